@@ -4,6 +4,7 @@
 //! SQL text, since text outlives every change of the planner's internal form. Those of indexes mean the same in every
 //! session: the planner refuses what depends on a time zone or the like when the index is made.
 
+use crate::foreign_key::Timing;
 use std::sync::Arc;
 
 use meridian_datum::{DataType, Datum};
@@ -217,16 +218,42 @@ pub struct IndexDesc {
 /// What no two rows may have in common that an EXCLUDE constraint is about, unless one of their values is NULL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Excluded {
+    /// All columns of the key, by a UNIQUE constraint that is deferrable. Equal rows may be there for a while, so its index
+    /// is not unique.
+    Duplicate(Timing),
     /// All columns of the key: `a WITH =, b WITH =`.
-    Equal,
+    Equal(Timing),
     /// All columns but the last, which are ranges that overlap: `a WITH =, b WITH &&`.
-    Overlapping,
+    Overlapping(Timing),
+}
+
+impl IndexDesc {
+    /// When its constraint is checked.
+    pub fn timing(&self) -> Timing {
+        self.excluded.map_or(Timing::Immediate, Excluded::timing)
+    }
+
+    /// Whether clients are told that it is unique.
+    pub fn is_shown_unique(&self) -> bool {
+        self.unique || matches!(self.excluded, Some(Excluded::Duplicate(_)))
+    }
 }
 
 impl Excluded {
+    /// When the constraint is checked.
+    pub fn timing(self) -> Timing {
+        let (Excluded::Duplicate(timing) | Excluded::Equal(timing) | Excluded::Overlapping(timing)) = self;
+        timing
+    }
+
+    /// Whether the last column is one of ranges that may not overlap.
+    pub fn is_overlapping(self) -> bool {
+        matches!(self, Excluded::Overlapping(_))
+    }
+
     /// The operator by which the values of a column of the key are compared, of `columns`.
     pub fn operator(self, column: usize, columns: usize) -> &'static str {
-        if self == Excluded::Overlapping && column + 1 == columns { "&&" } else { "=" }
+        if self.is_overlapping() && column + 1 == columns { "&&" } else { "=" }
     }
 }
 

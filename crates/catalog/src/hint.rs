@@ -22,10 +22,12 @@ pub enum Hint {
     Unlogged = 6,
     /// `CONNECTION LIMIT`: of a database.
     Connections = 7,
+    /// Of a database: the settings that its sessions begin with, `name=value`, each ended by a zero byte.
+    Settings = 8,
 }
 
 impl Hint {
-    const ALL: [Hint; 7] = [
+    const ALL: [Hint; 8] = [
         Hint::Statistics,
         Hint::Storage,
         Hint::Compression,
@@ -33,6 +35,7 @@ impl Hint {
         Hint::Clustered,
         Hint::Unlogged,
         Hint::Connections,
+        Hint::Settings,
     ];
 }
 
@@ -57,4 +60,15 @@ impl HintRecord {
         let hint = Hint::ALL.into_iter().find(|hint| *hint as u32 == self.hint).ok_or(unknown)?;
         Ok(((part, hint), self.value))
     }
+}
+
+/// The names and values in a [`Hint::Settings`].
+pub fn settings_in(hints: &std::collections::BTreeMap<(crate::Part, Hint), String>) -> Vec<(String, String)> {
+    let all = hints
+        .get(&(crate::Part::Whole, Hint::Settings))
+        .into_iter()
+        .flat_map(|text| text.split_terminator('\0'));
+    all.filter_map(|setting| setting.split_once('='))
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
 }

@@ -306,10 +306,7 @@ fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {
                 Kind::Check(check) => ("CHECK", Some(format!("(({}))", check.expr))),
                 Kind::Foreign { .. } => ("FOREIGN KEY", None),
             };
-            let timing = match &c.kind {
-                Kind::Foreign { key, .. } => key.timing,
-                _ => Timing::Immediate,
-            };
+            let timing = c.kind.timing();
             out.push(Shown { schema: &schema.name, table: &t.name, name: c.name, word, clause, timing });
         }
         for c in columns(t).filter(|c| !c.nullable) {

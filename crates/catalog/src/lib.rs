@@ -38,6 +38,7 @@ mod notes;
 pub mod notify;
 mod object;
 mod objects;
+mod operator_functions;
 mod partition;
 mod pg_catalog;
 mod policy;
@@ -47,6 +48,7 @@ mod references;
 mod region;
 mod replica_identity;
 mod role;
+mod row_type;
 mod slot;
 mod snapshot;
 mod statistics;
@@ -75,18 +77,19 @@ pub use functions::{
     CatalogFunction, CursorPlace, SessionInfo, evaluate, lookup_catalog_function, parse_reg, quote_ident,
     reg_input, reg_output, reg_text,
 };
-pub use hint::Hint;
+pub use hint::{Hint, settings_in};
 pub use ids::{ColumnId, DatabaseId, FIRST_USER_OID, IndexId, ObjectId, SchemaId, TableId};
 pub use job::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, Transition};
 pub use memo::Memo;
 pub use notes::{Notes, Part};
 pub use object::{
-    Changes, CheckOption, CompositeDesc, Counter, DomainCheck, DomainDesc, Head, LabelPosition, Language,
-    Mark, Materialized, Member, Mode, Object, Parameter, Planning, PublicationDesc, Published, Returns,
-    RoutineDesc, RoutineVolatility, Run, SequenceDesc, Side, Space, Sql, TypeDesc, TypeKind, ViewColumn,
-    ViewDesc, signature,
+    AggregateDesc, Callee, CastDesc, Changes, CheckOption, CompositeDesc, Counter, DomainCheck, DomainDesc,
+    Fold, Head, LabelPosition, Language, Mark, Materialized, Member, Mode, Object, OperatorDesc, Parameter,
+    Planning, PublicationDesc, Published, ROUTINE_MARK, Returns, RoutineDesc, RoutineVolatility, Run,
+    SequenceDesc, Side, Space, Sql, TypeDesc, TypeKind, ViewColumn, ViewDesc, signature,
 };
 pub use objects::relation_name;
+pub use operator_functions::{OperatorFunction, fixed_type, operator_functions};
 pub use partition::{
     Bound, Edge, PartitionKey, PartitionMap, PartitionOf, Partitioning, Reader, Strategy, ValueBound,
     is_empty_range,

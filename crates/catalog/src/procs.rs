@@ -56,6 +56,9 @@ pub(crate) fn all() -> &'static [Proc] {
         }));
         all.extend(all_functions().map(scalar));
         all.extend(aggregates());
+        let is_typed = |oid: &u32| crate::pg_catalog::type_name(*oid).is_some();
+        let behind = crate::operator_functions::all().iter().filter(|f| f.operands.iter().all(is_typed));
+        all.extend(behind.map(|f| derived(Proc { result: f.result, ..plain(f.name, f.operands.clone()) })));
         all.sort_by(|a, b| (a.name, &a.args).cmp(&(b.name, &b.args)));
         all.dedup_by(|a, b| a.name == b.name && a.args == b.args);
         all

@@ -3,6 +3,7 @@
 //! References are read off the descriptors. The other direction is worked out for a snapshot when it is first asked for, and
 //! stored nowhere, so that the two can't disagree.
 
+use crate::object::routines_in;
 use std::collections::HashMap;
 
 use meridian_datum::DataType;
@@ -88,7 +89,10 @@ impl TableDesc {
             extensions.map(move |to| Reference { from, to: (ObjectId(to), Part::Whole), bond: Bond::Normal })
         });
         let named = texts.into_iter().flat_map(|(part, text)| {
-            types_in(text).chain(extensions_in(text)).map(move |needed| (part, needed))
+            types_in(text)
+                .chain(extensions_in(text))
+                .chain(routines_in(text))
+                .map(move |needed| (part, needed))
         });
         let named = named.map(|(part, ty)| Reference {
             from: (self.id.into(), part),

@@ -3,6 +3,7 @@
 //! Immutable and shared: a statement that was planned on a snapshot keeps it by reference, whatever happens to the
 //! catalog meanwhile. Names are folded by the parser; look-ups here are exact.
 
+use crate::object::{CastDesc, OperatorDesc};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
@@ -61,6 +62,8 @@ pub struct CatalogSnapshot {
     objects: BTreeMap<ObjectId, Object>,
     /// Those that are publications: each write asks for them.
     publications: BTreeSet<ObjectId>,
+    /// Those that are operators or casts: expressions ask for them, and most catalogs have none.
+    operators_and_casts: BTreeSet<ObjectId>,
     /// What users' types are. Wherever a table or a view names one, it is one of these.
     types: Types,
     names: HashMap<SchemaId, Arc<Names>>,
@@ -153,10 +156,15 @@ impl CatalogSnapshot {
         known.version == next.version && next.dropped_at.is_none() && is_like
     }
 
-    /// Whether one of these is a type, or the schema of one, whose name is a part of the type's.
+    /// Whether the types have to be made anew for these descriptors: one is a type, or the schema of one, whose name is a part of
+    /// the type's; or one is a relation whose row type a signature names, or names such a type for the first time.
     fn has_type_among(&self, ids: &[u32]) -> bool {
         let is_named = |o: &Object| ids.contains(&o.id().0) || ids.contains(&o.head().schema.0);
+        let names_new = |o: &Object| o.signature_types().into_iter().any(|oid| self.types.get(oid).is_none());
         self.objects.values().any(|o| matches!(o, Object::Type(_)) && is_named(o))
+            || ids
+                .iter()
+                .any(|id| self.types.get(*id).is_some() || self.object(ObjectId(*id)).is_some_and(names_new))
     }
 
     /// Makes users' types those of this snapshot: in some descriptors, or in all of them, since the types have changed.
@@ -172,9 +180,9 @@ impl CatalogSnapshot {
         self.types = types;
     }
 
-    /// The user's type, or the array over one, with this oid.
-    pub fn user_type(&self, oid: u32) -> Option<&meridian_datum::DataType> {
-        self.types.get(oid)
+    /// The user's type or the row type of a relation with this oid, or the array over one.
+    pub fn user_type(&self, oid: u32) -> Option<meridian_datum::DataType> {
+        self.types.get(oid).cloned().or_else(|| crate::row_type::by_oid(self, oid))
     }
 
     fn names_in(&mut self, schema: SchemaId) -> &mut Names {
@@ -198,6 +206,9 @@ impl CatalogSnapshot {
                 if o.space() == Space::Publications {
                     self.publications.insert(head.id);
                 }
+                if matches!(o.space(), Space::Operators | Space::Casts) {
+                    self.operators_and_casts.insert(head.id);
+                }
                 let names = self.names_in(head.schema);
                 match o.space() {
                     Space::Relations => {
@@ -211,7 +222,7 @@ impl CatalogSnapshot {
                         same.push(head.id);
                         same.sort_unstable();
                     }
-                    Space::Publications => {}
+                    Space::Publications | Space::Operators | Space::Casts => {}
                 }
                 self.objects.insert(o.id(), o);
             }
@@ -244,6 +255,9 @@ impl CatalogSnapshot {
                 }
                 Space::Publications => {
                     self.publications.remove(&object.id());
+                }
+                Space::Operators | Space::Casts => {
+                    self.operators_and_casts.remove(&object.id());
                 }
             }
         }
@@ -379,10 +393,23 @@ impl CatalogSnapshot {
 
     /// The database that an object lies in.
     pub fn database_of(&self, object: &Object) -> Option<DatabaseId> {
-        match object {
-            Object::Publication(publication) => Some(publication.database()),
-            _ => self.schema_by_id(object.head().schema).map(|s| s.database),
-        }
+        object.database().or_else(|| self.schema_by_id(object.head().schema).map(|s| s.database))
+    }
+
+    /// Users' operators, of all databases.
+    pub fn operators(&self) -> impl Iterator<Item = &Arc<OperatorDesc>> {
+        self.operators_and_casts.iter().filter_map(|id| match self.object(*id)? {
+            Object::Operator(operator) => Some(operator),
+            _ => None,
+        })
+    }
+
+    /// Users' casts, of all databases.
+    pub fn casts(&self) -> impl Iterator<Item = &Arc<CastDesc>> {
+        self.operators_and_casts.iter().filter_map(|id| match self.object(*id)? {
+            Object::Cast(cast) => Some(cast),
+            _ => None,
+        })
     }
 
     /// The name of a column of a table or a view.

@@ -66,6 +66,8 @@ pub fn trigger_function(trigger: &TriggerDesc) -> Option<RoutineDesc> {
         is_definer: false,
         settings: Vec::new(),
         planning: Planning::default(),
+        aggregate: None,
+        atomic: None,
         memo: Memo::default(),
     })
 }

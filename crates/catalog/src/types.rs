@@ -3,6 +3,7 @@
 //! Descriptors name a type by its oid. What it is by now, the snapshot tells: it makes each type once, and puts it wherever a
 //! descriptor names it. When a type changes, what names it is made anew, so that a snapshot never holds two versions of one.
 
+use crate::row_type;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use meridian_datum::{DataType, Datum, Field, UserKind, UserType, decode_values, 
 use crate::descriptor::TableDesc;
 use crate::functions::quote_ident;
 use crate::ids::ObjectId;
-use crate::object::{Object, Returns, TypeDesc, TypeKind};
+use crate::object::{Object, TypeDesc, TypeKind};
 use crate::snapshot::CatalogSnapshot;
 use crate::successor::Source;
 
@@ -28,7 +29,14 @@ impl Types {
         });
         let mut making = Making { snapshot, arrays: arrays.collect(), made: HashMap::new() };
         for object in snapshot.objects() {
-            making.get(object.id().0);
+            if matches!(object, Object::Type(_)) {
+                making.get(object.id().0);
+            }
+            // Row types are kept only where a signature names them: others are made when they are asked for.
+            for oid in object.signature_types() {
+                making.get(oid & !row_type::ARRAY);
+                making.get(oid);
+            }
         }
         let Making { arrays, mut made, .. } = making;
         for (array, element) in arrays {
@@ -81,41 +89,14 @@ impl Types {
 
     /// The same for an object.
     pub(crate) fn resolve_object(&self, object: &mut Object) {
-        if let Object::Type(desc) = object
-            && !desc.references().is_empty()
-        {
-            let parts: Vec<&mut DataType> = match &mut Arc::make_mut(desc).kind {
-                TypeKind::Enum(_) => Vec::new(),
-                TypeKind::Domain(domain) => vec![&mut domain.base],
-                TypeKind::Composite(composite) => composite.fields.iter_mut().map(|f| &mut f.ty).collect(),
-            };
-            for ty in parts {
-                if let Some(resolved) = self.resolve(ty) {
-                    *ty = resolved;
-                }
-            }
+        // Most objects name none, and stay shared with earlier snapshots.
+        let is_made_of_others = matches!(object, Object::Type(desc) if !desc.references().is_empty());
+        if !is_made_of_others && object.signature_types().is_empty() {
+            return;
         }
-        if let Object::Routine(routine) = object
-            && !routine.references().is_empty()
-        {
-            let routine = Arc::make_mut(routine);
-            let result = match &mut routine.returns {
-                Returns::Value(ty) => Some(ty),
-                _ => None,
-            };
-            for ty in routine.parameters.iter_mut().map(|p| &mut p.ty).chain(result) {
-                if let Some(resolved) = self.resolve(ty) {
-                    *ty = resolved;
-                }
-            }
-        }
-        if let Object::View(view) = object
-            && view.columns.iter().any(|c| c.ty.user_type().is_some())
-        {
-            for column in &mut Arc::make_mut(view).columns {
-                if let Some(ty) = self.resolve(&column.ty) {
-                    column.ty = ty;
-                }
+        for ty in object.types_mut() {
+            if let Some(resolved) = self.resolve(ty) {
+                *ty = resolved;
             }
         }
     }
@@ -144,7 +125,12 @@ impl Making<'_> {
         if let Some(element) = self.arrays.get(&oid).copied() {
             return self.get(element.0).map(DataType::array);
         }
-        let Some(Object::Type(desc)) = self.snapshot.object(ObjectId(oid)) else { return None };
+        let snapshot = self.snapshot;
+        let Some(Object::Type(desc)) = snapshot.object(ObjectId(oid)) else {
+            let made = row_type::made(snapshot, oid, &mut |ty| self.resolved(ty))?;
+            self.made.insert(oid, made.clone());
+            return Some(made);
+        };
         let kind = match &desc.kind {
             TypeKind::Enum(labels) => UserKind::Enum(labels.clone()),
             TypeKind::Domain(domain) => UserKind::Domain(self.resolved(&domain.base)),
@@ -210,7 +196,8 @@ pub(crate) fn with_names(
 /// A label by its place; its type follows.
 fn label(place: &str, after: &str, snapshot: &CatalogSnapshot) -> Option<String> {
     let of = types_in(after.strip_prefix("::")?).next()?;
-    let value = snapshot.user_type(of.0)?.user_type()?.value_named(&format!("\0{place}"))?;
+    let ty = snapshot.user_type(of.0)?;
+    let value = ty.user_type()?.value_named(&format!("\0{place}"))?;
     Some(format!("'{}'", value.label().replace('\'', "''")))
 }
 

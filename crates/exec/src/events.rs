@@ -111,6 +111,10 @@ impl Statement {
                 Event::Trigger(fired) => fired.follow(self).await?,
             }
         }
+        // A statement of a function may run in the middle of another, whose rows are not all written.
+        if self.depth == 0 && !self.deferred.is_empty() {
+            Box::pin(self.look_at_suspects(false)).await?;
+        }
         Ok(())
     }
 }

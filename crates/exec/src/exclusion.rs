@@ -1,10 +1,11 @@
-//! EXCLUDE: rows that may not be together.
+//! EXCLUDE, and UNIQUE that is deferrable: rows that may not be together.
 //!
 //! The constraint's index has its entries in the order of its columns, and ranges by their lower bounds. Of rows that agree
 //! on the columns before the range and overlap in it, two are neighbours there: whatever lies between them begins before the
 //! first one ends. Rows that were there before keep the constraint, so it is enough to compare new ones with the entries
 //! on both sides of their own.
 
+use meridian_catalog::Timing;
 use std::cmp::Ordering;
 
 use bytes::Bytes;
@@ -22,6 +23,8 @@ use crate::table::{Entries, IndexReader, IndexWriter};
 #[derive(Clone, Debug)]
 pub(crate) struct Exclusion {
     excluded: Excluded,
+    /// The oid of its constraint.
+    oid: u32,
     writer: IndexWriter,
     /// Of the index's own columns.
     reader: IndexReader,
@@ -38,7 +41,12 @@ impl Exclusion {
             let Some(excluded) = index.excluded else { continue };
             let own: Vec<usize> = writer.own_columns().collect();
             let reader = IndexReader::new(catalog, table, index, &own)?;
-            found.push(Exclusion { excluded, writer: writer.clone(), reader });
+            found.push(Exclusion {
+                excluded,
+                oid: index.constraint_oid.unwrap_or_default(),
+                writer: writer.clone(),
+                reader,
+            });
         }
         Ok(found)
     }
@@ -67,23 +75,20 @@ impl Exclusion {
 
     /// The values of the index's columns, of which equal ones are as many as this.
     fn equal(&self, values: &[Datum]) -> usize {
-        match self.excluded {
-            Excluded::Equal => values.len(),
-            Excluded::Overlapping => values.len() - 1,
-        }
+        values.len() - usize::from(self.excluded.is_overlapping())
     }
 
     /// Whether a row with these values may conflict with any other: NULLs and empty ranges do not.
     fn takes_part(&self, values: &[Datum]) -> bool {
         let last = &values[values.len() - 1];
-        !values.iter().any(Datum::is_null) && (self.excluded == Excluded::Equal || ranges_overlap(last, last))
+        !values.iter().any(Datum::is_null) && (!self.excluded.is_overlapping() || ranges_overlap(last, last))
     }
 
     /// Whether rows with these values may not be together. Both take part.
     fn conflicts(&self, one: &[Datum], other: &[Datum]) -> bool {
         let equal = self.equal(one);
         one[..equal].iter().zip(other).all(|(a, b)| a.sql_cmp(b) == Some(Ordering::Equal))
-            && (self.excluded == Excluded::Equal || ranges_overlap(&one[equal], &other[equal]))
+            && (!self.excluded.is_overlapping() || ranges_overlap(&one[equal], &other[equal]))
     }
 
     /// The values of an entry that a row with these values may not have beside it.
@@ -128,6 +133,10 @@ impl Exclusion {
     /// # Errors
     /// 23P01 for the first that has another row beside it.
     pub(crate) async fn check(&self, stmt: &Statement, table: &TableDesc, rows: &[TableRow]) -> Result<()> {
+        // The index of a table's successor is not found again by the table, and is checked at once.
+        if self.excluded.timing() != Timing::Immediate && self.writer.successor().is_none() {
+            return self.suspect(stmt, table, rows).await;
+        }
         for (at, row) in rows.iter().enumerate() {
             let Some((mut values, key)) = self.entry(row)? else { continue };
             if let Some((mut other, key)) = self.conflict(stmt, &values, &key).await? {
@@ -137,12 +146,23 @@ impl Exclusion {
                 if rows[at + 1..].iter().any(is_other) {
                     std::mem::swap(&mut values, &mut other);
                 }
-                let message =
-                    format!("conflicting key value violates exclusion constraint \"{}\"", self.writer.name);
-                return Err(self.violation(stmt, table, message, "existing key", &values, &other));
+                return Err(self.violation(stmt, table, false, &values, &other));
             }
         }
         Ok(())
+    }
+
+    /// Notes the new entries that are looked at again when the statement or the transaction ends.
+    async fn suspect(&self, stmt: &Statement, table: &TableDesc, rows: &[TableRow]) -> Result<()> {
+        let mut suspects = Vec::new();
+        for row in rows {
+            let Some((values, key)) = self.entry(row)? else { continue };
+            // A range may lie behind one that hides a third from it, and that goes later. Equal values hide nothing.
+            if self.excluded.is_overlapping() || self.conflict(stmt, &values, &key).await?.is_some() {
+                suspects.push((key, values));
+            }
+        }
+        stmt.deferred.suspect((table.id, self.oid, self.excluded.timing()), suspects, &stmt.memory)
     }
 
     /// Looks at all rows, whose entries are there.
@@ -169,8 +189,7 @@ impl Exclusion {
                     continue;
                 }
                 if let Some(before) = before.as_ref().filter(|before| self.conflicts(before, &values)) {
-                    let message = format!("could not create exclusion constraint \"{}\"", self.writer.name);
-                    return Err(self.violation(stmt, table, message, "key", before, &values));
+                    return Err(self.violation(stmt, table, true, before, &values));
                 }
                 before = Some(values);
             }
@@ -184,8 +203,7 @@ impl Exclusion {
         &self,
         stmt: &Statement,
         table: &TableDesc,
-        message: String,
-        kind: &str,
+        is_new: bool,
         one: &[Datum],
         other: &[Datum],
     ) -> SqlError {
@@ -197,14 +215,57 @@ impl Exclusion {
                 values.iter().zip(types).map(|(value, ty)| to_text(&stmt.eval, value, ty)).collect();
             format!("({})=({})", names.join(", "), values.join(", "))
         };
-        SqlError::new(SqlState::EXCLUSION_VIOLATION, message)
-            .with_detail(format!("Key {} conflicts with {kind} {}.", text(one), text(other)))
-            .with_table(stmt.catalog.schema_name(table), table.name.clone())
-            .with_constraint(self.writer.name.clone())
+        let (name, one, other) = (&self.writer.name, text(one), text(other));
+        let (message, detail) = match (self.excluded, is_new) {
+            (Excluded::Duplicate(_), true) => {
+                (format!("could not create unique index \"{name}\""), format!("Key {one} is duplicated."))
+            }
+            (Excluded::Duplicate(_), false) => (
+                format!("duplicate key value violates unique constraint \"{name}\""),
+                format!("Key {one} already exists."),
+            ),
+            (_, true) => (
+                format!("could not create exclusion constraint \"{name}\""),
+                format!("Key {one} conflicts with key {other}."),
+            ),
+            (_, false) => (
+                format!("conflicting key value violates exclusion constraint \"{name}\""),
+                format!("Key {one} conflicts with existing key {other}."),
+            ),
+        };
+        let is_unique = matches!(self.excluded, Excluded::Duplicate(_));
+        SqlError::new(
+            if is_unique { SqlState::UNIQUE_VIOLATION } else { SqlState::EXCLUSION_VIOLATION },
+            message,
+        )
+        .with_detail(detail)
+        .with_table(stmt.catalog.schema_name(table), table.name.clone())
+        .with_constraint(self.writer.name.clone())
     }
 }
 
 impl Statement {
+    /// Refuses the noted entries that are still there and still in conflict, of constraints that are not deferred; `is_end`: of
+    /// all.
+    pub(crate) async fn look_at_suspects(&self, is_end: bool) -> Result<()> {
+        while let Some(((table, oid, _), suspects)) = self.deferred.next_suspects(is_end) {
+            // The table or the constraint may be gone by now.
+            let Some(table) = self.catalog.table(table) else { continue };
+            let all = Exclusion::of_table(&self.catalog, table, &[])?;
+            let Some(exclusion) = all.iter().find(|exclusion| exclusion.oid == oid) else { continue };
+            for (key, values) in suspects.iter().flat_map(|some| some.iter()) {
+                self.checkpoint().await?;
+                let own = Span::new(key.clone(), Some(key.next()));
+                if self.first_written_in(own, false, Locking::SHARED).await?.is_some()
+                    && let Some((other, _)) = exclusion.conflict(self, values, key).await?
+                {
+                    return Err(exclusion.violation(self, table, false, values, &other));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// The first entry of a span, from either end, with the statement's own writes.
     async fn first_written_in(
         &self,

@@ -844,7 +844,7 @@ impl Rel {
                 .keys
                 .iter()
                 .map(|(c, e)| (*c, e.ty()))
-                .chain(a.aggs.iter().map(|(c, g)| (*c, g.function.result_type.clone())))
+                .chain(a.aggs.iter().map(|(c, g)| (*c, g.function.result_type())))
                 .collect(),
             Rel::Window { input, functions, .. } => {
                 let mut cols = input.typed_cols();

@@ -416,11 +416,43 @@ pub struct Aggregate {
     pub input_sorted: bool,
 }
 
+/// How an aggregate is computed.
+#[derive(Clone, Debug)]
+pub enum Aggregation {
+    /// By code of its own.
+    BuiltIn(Arc<AggregateFn>),
+    /// By the functions that a user has named.
+    Defined(Arc<Folding>),
+}
+
+impl Aggregation {
+    /// The type of its result.
+    pub fn result_type(&self) -> DataType {
+        match self {
+            Aggregation::BuiltIn(function) => function.result_type.clone(),
+            Aggregation::Defined(folding) => folding.finish.ty(),
+        }
+    }
+}
+
+/// A user's aggregate for the types of one call.
+#[derive(Debug)]
+pub struct Folding {
+    /// The first state.
+    pub initial: meridian_datum::Datum,
+    /// The next state, over a row of the state and the arguments.
+    pub step: Expr,
+    /// Rows with a NULL argument are left out, and without a first state the first argument becomes it.
+    pub is_strict: bool,
+    /// The result, over a row of the state.
+    pub finish: Expr,
+}
+
 /// One aggregate.
 #[derive(Clone, Debug)]
 pub struct AggregateCall {
     /// The aggregate function.
-    pub function: Arc<AggregateFn>,
+    pub function: Aggregation,
     /// Its name, for EXPLAIN.
     pub name: Arc<str>,
     /// Arguments over the input row, of `function.arg_types`.
@@ -515,6 +547,8 @@ pub enum WindowFunction {
     NthValue,
     /// An aggregate over the frame.
     Aggregate(Arc<AggregateFn>),
+    /// A user's aggregate over the frame.
+    Fold(Arc<Folding>),
 }
 
 /// The frame of a window function.
@@ -655,7 +689,7 @@ impl SetFunction {
     }
 
     /// The types of the columns, but for the ordinality.
-    pub(crate) fn output_types(&self, args: &[Expr]) -> Vec<DataType> {
+    pub fn output_types(&self, args: &[Expr]) -> Vec<DataType> {
         match self {
             SetFunction::GenerateSeries(t) => vec![t.clone()],
             SetFunction::GenerateSubscripts => vec![DataType::Int4],

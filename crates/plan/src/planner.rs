@@ -110,22 +110,29 @@ pub struct PlannedValue {
     pub uses: Vec<meridian_catalog::ObjectId>,
 }
 
-/// Plans `SELECT e` as a value; `None` where it takes a query, or is wrong: then planning the statement says how.
-pub fn plan_value(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Option<PlannedValue> {
-    let select = match &*statement.query()?.body {
-        ast::SetExpr::Select(select) if statement.query()?.with.is_none() && !statement.is_deep => select,
-        _ => return None,
+/// The expression of `SELECT e`, if the statement has nothing else.
+pub(crate) fn only_value(statement: &ParsedStatement) -> Option<&ast::Expr> {
+    let query = statement.query().filter(|_| !statement.is_deep)?;
+    let ast::SetExpr::Select(select) = &*query.body else { return None };
+    let ([ast::SelectItem::UnnamedExpr(e)] | [ast::SelectItem::ExprWithAlias { expr: e, .. }]) =
+        select.projection.as_slice()
+    else {
+        return None;
     };
-    let [ast::SelectItem::UnnamedExpr(e)] = select.projection.as_slice() else { return None };
     let is_bare = select.from.is_empty()
         && select.selection.is_none()
         && select.having.is_none()
         && select.distinct.is_none()
-        && statement.query()?.order_by.is_none()
-        && statement.query()?.limit_clause.is_none();
-    if !is_bare {
-        return None;
-    }
+        && query.with.is_none()
+        && query.order_by.is_none()
+        && query.limit_clause.is_none()
+        && query.fetch.is_none();
+    (is_bare && !crate::bind::is_expanded(e)).then_some(e)
+}
+
+/// Plans `SELECT e` as a value; `None` where it takes a query, or is wrong: then planning the statement says how.
+pub fn plan_value(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Option<PlannedValue> {
+    let e = only_value(statement)?;
     contain(|| {
         let mut binder = Binder::new(ctx, &statement.source);
         let mut expr = binder.value(e, ctx.variables)?;

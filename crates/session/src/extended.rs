@@ -524,7 +524,7 @@ impl Session {
         if matches!(oid, 0 | 705) {
             return Ok(DataType::Unknown);
         }
-        let ty = DataType::from_oid(oid, -1).or_else(|| self.snapshot().user_type(oid).map(DataType::base));
+        let ty = DataType::from_oid(oid, -1).or_else(|| self.snapshot().user_type(oid).map(|ty| ty.base()));
         ty.ok_or_else(|| {
             SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist"))
         })

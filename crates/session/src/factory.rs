@@ -248,12 +248,14 @@ impl SessionFactory {
     /// 3D000 for an unknown database; the errors of `SET` for settings of the start-up packet.
     pub async fn open(&self, params: SessionParams) -> Result<Session, SqlError> {
         let catalog = self.shared.catalog.acquire().await.map_err(sql_error)?;
-        if catalog.snapshot().database(&params.database).is_none() {
+        let Some(database) = catalog.snapshot().database(&params.database).cloned() else {
             let message = format!("database \"{}\" does not exist", params.database);
             return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
-        }
+        };
         drop(catalog);
-        let login = self.admit(&params).await?;
+        let mut login = self.admit(&params).await?;
+        // Settings of the role come after those of the database, and win.
+        login.settings.splice(..0, meridian_catalog::settings_in(&database.notes.hints));
         let replicates = params.replicates;
         let mut session = self.open_as(params, login)?;
         if replicates {

@@ -173,8 +173,13 @@ impl Session {
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{role}\" does not exist")))
     }
 
-    /// Settings of a role are ones that there are, with values that they take.
+    /// Settings of a role or a database are ones that there are, with values that they take.
     pub(crate) fn check_settings_of_roles(&self, ddl: &Ddl) -> Result<(), SqlError> {
+        if let Ddl::Hint { hints, .. } = ddl {
+            let mut settings = self.settings.lock().clone();
+            let all = meridian_catalog::settings_in(hints);
+            return all.iter().try_for_each(|(name, value)| settings.set(name, Some(value), false));
+        }
         let Ddl::Roles(changes) = ddl else { return Ok(()) };
         let mut settings = self.settings.lock().clone();
         for change in changes {

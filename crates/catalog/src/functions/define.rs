@@ -101,7 +101,7 @@ pub(crate) fn index_def(
     schema: Option<&str>,
     is_pretty: bool,
 ) -> String {
-    let unique = if index.unique { "UNIQUE " } else { "" };
+    let unique = if index.is_shown_unique() { "UNIQUE " } else { "" };
     // Partitions have indexes of their own.
     let only = if table.partitioning.is_some() { "ONLY " } else { "" };
     let mut out = format!("CREATE {unique}INDEX {} ON {only}", quote_ident(&index.name));
@@ -192,11 +192,21 @@ fn constraint_def(table: &TableRef, kind: &Kind<'_>, is_pretty: bool, scope: Sco
             let word = if matches!(kind, Kind::Primary(_)) { "PRIMARY KEY" } else { "UNIQUE" };
             let key: Vec<ColumnId> = index.columns.iter().map(|c| c.column).collect();
             let nulls = if index.nulls_equal { " NULLS NOT DISTINCT" } else { "" };
-            format!("{word}{nulls} ({}){}", names(table, &key), include(table, index))
+            format!("{word}{nulls} ({}){}{}", names(table, &key), include(table, index), deferral(index))
         }
-        Kind::Exclusion(index, excluded) => exclusion_def(table, index, *excluded, is_pretty),
+        Kind::Exclusion(index, excluded) => {
+            exclusion_def(table, index, *excluded, is_pretty) + deferral(index)
+        }
         Kind::Check(check) => check_def(&check.expr, check.validated, is_pretty),
         Kind::Foreign { parent, key } => foreign_key_def(table, parent, key, scope),
+    }
+}
+
+fn deferral(index: &IndexDesc) -> &'static str {
+    match index.timing() {
+        crate::Timing::Immediate => "",
+        crate::Timing::Deferrable => " DEFERRABLE",
+        crate::Timing::Deferred => " DEFERRABLE INITIALLY DEFERRED",
     }
 }
 

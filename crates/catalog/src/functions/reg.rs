@@ -94,6 +94,10 @@ pub(super) fn type_text_in(oid: u32, scope: Scope<'_>) -> Option<String> {
             None => crate::pg_catalog::type_name(oid),
         };
     };
+    if let Some(relation) = scope.snapshot.relation_of_type(&ty) {
+        return class_text(relation.0, scope)
+            .map(|name| if ty.is_array() { format!("{name}[]") } else { name });
+    }
     let object = scope.snapshot.object(ObjectId(ty.user_type()?.oid))?;
     let mut name = quote_ident(&object.head().name);
     if !visible::is_visible_type(object, scope) {
@@ -119,6 +123,8 @@ pub(crate) fn stored_text(text: &str, scope: Scope<'_>) -> String {
     crate::types::with_names(text, scope.snapshot, |marker| match marker.split_once(' ')? {
         ("type", oid) => type_text_in(oid.parse().ok()?, scope),
         ("function", name) => Some(function_text(name, scope)),
+        ("routine", oid) => Some(routine_text(super::routine::routine(scope, oid.parse().ok()?)?, scope)),
+        ("row", star) => Some(star.to_owned()),
         _ => None,
     })
 }

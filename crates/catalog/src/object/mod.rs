@@ -3,7 +3,11 @@
 //! A kind is a file here, with its descriptor and its record, and a case of [`Object`]. Everything that is the same for all
 //! kinds asks the object: names and their places, what stops a DROP, comments, whether a plan is still good.
 
+mod aggregate;
+mod callee;
+mod cast;
 mod counter;
+mod operator;
 mod publication;
 mod routine;
 mod sequence;
@@ -13,9 +17,15 @@ mod view;
 
 use std::sync::Arc;
 
+use meridian_datum::DataType;
 use prost::Message;
 
+pub use aggregate::{AggregateDesc, Fold};
+pub(crate) use callee::routines_in;
+pub use callee::{Callee, ROUTINE_MARK};
+pub use cast::CastDesc;
 pub use counter::{Counter, Run};
+pub use operator::OperatorDesc;
 pub use publication::{Changes, Member, PublicationDesc, Published};
 pub use routine::{Language, Mode, Parameter, Planning, Returns, RoutineDesc, RoutineVolatility, signature};
 pub use sequence::SequenceDesc;
@@ -25,7 +35,7 @@ pub use user_type::{CompositeDesc, DomainCheck, DomainDesc, LabelPosition, TypeD
 pub use view::{CheckOption, Materialized, Sql, ViewColumn, ViewDesc};
 pub(crate) use view::{MaterializedRecord, SqlRecord};
 
-use crate::ids::{ColumnId, ObjectId, SchemaId};
+use crate::ids::{ColumnId, DatabaseId, ObjectId, SchemaId};
 use crate::notes::{Notes, NotesRecord};
 use crate::privilege::Securable;
 use crate::references::Reference;
@@ -36,7 +46,7 @@ use crate::store::CodecError;
 pub struct Head {
     /// Its oid, for ever; 0 while it is yet to be made.
     pub id: ObjectId,
-    /// Where it lies. A publication lies in no schema: it has the number of its database there.
+    /// Where it lies. Publications and casts lie in no schema: they have the number of their database here.
     pub schema: SchemaId,
     /// Its name.
     pub name: String,
@@ -55,10 +65,14 @@ pub enum Object {
     Sequence(Arc<SequenceDesc>),
     /// A type.
     Type(Arc<TypeDesc>),
-    /// A function or a procedure.
+    /// A function, a procedure or an aggregate.
     Routine(Arc<RoutineDesc>),
     /// A publication.
     Publication(Arc<PublicationDesc>),
+    /// An operator.
+    Operator(Arc<OperatorDesc>),
+    /// A cast.
+    Cast(Arc<CastDesc>),
 }
 
 /// What names are unique in, within a schema.
@@ -72,6 +86,10 @@ pub enum Space {
     Routines,
     /// Publications of a database.
     Publications,
+    /// Operators, which may share a symbol when their operands differ.
+    Operators,
+    /// Casts of a database.
+    Casts,
 }
 
 impl Object {
@@ -83,6 +101,8 @@ impl Object {
             Object::Type(t) => &t.head,
             Object::Routine(r) => &r.head,
             Object::Publication(p) => &p.head,
+            Object::Operator(o) => &o.head,
+            Object::Cast(c) => &c.head,
         }
     }
 
@@ -94,6 +114,8 @@ impl Object {
             Object::Type(t) => &mut Arc::make_mut(t).head,
             Object::Routine(r) => &mut Arc::make_mut(r).head,
             Object::Publication(p) => &mut Arc::make_mut(p).head,
+            Object::Operator(o) => &mut Arc::make_mut(o).head,
+            Object::Cast(c) => &mut Arc::make_mut(c).head,
         }
     }
 
@@ -109,6 +131,8 @@ impl Object {
             Object::Type(_) => Space::Types,
             Object::Routine(_) => Space::Routines,
             Object::Publication(_) => Space::Publications,
+            Object::Operator(_) => Space::Operators,
+            Object::Cast(_) => Space::Casts,
         }
     }
 
@@ -121,6 +145,8 @@ impl Object {
             Object::Routine(r) if r.is_procedure => "procedure",
             Object::Routine(_) => "function",
             Object::Publication(_) => "publication",
+            Object::Operator(_) => "operator",
+            Object::Cast(_) => "cast",
         }
     }
 
@@ -130,7 +156,8 @@ impl Object {
             Object::View(_) => Securable::Table,
             Object::Sequence(_) => Securable::Sequence,
             Object::Type(_) => Securable::Type,
-            Object::Routine(_) => Securable::Function,
+            // Operators and casts have no privileges of their own: those of their functions count.
+            Object::Routine(_) | Object::Operator(_) | Object::Cast(_) => Securable::Function,
             Object::Publication(_) => Securable::Publication,
         }
     }
@@ -139,6 +166,8 @@ impl Object {
     pub fn unique_name(&self) -> std::borrow::Cow<'_, str> {
         match self {
             Object::Routine(r) => r.signature().into(),
+            Object::Operator(o) => o.signature().into(),
+            Object::Cast(c) => c.signature().into(),
             _ => self.head().name.as_str().into(),
         }
     }
@@ -148,7 +177,7 @@ impl Object {
         let at = match self {
             Object::View(v) => v.columns.iter().position(|c| c.name == name),
             Object::Type(t) => t.fields().iter().position(|f| f.name == name),
-            Object::Sequence(_) | Object::Routine(_) | Object::Publication(_) => None,
+            _ => None,
         };
         u32::try_from(at? + 1).ok().map(ColumnId)
     }
@@ -161,7 +190,52 @@ impl Object {
             Object::Type(t) => t.references(),
             Object::Routine(r) => r.references(),
             Object::Publication(p) => p.references(),
+            Object::Operator(o) => o.references(),
+            Object::Cast(c) => c.references(),
         }
+    }
+
+    /// The database of an object that lies in no schema.
+    pub fn database(&self) -> Option<DatabaseId> {
+        match self {
+            Object::Publication(p) => Some(p.database()),
+            Object::Cast(c) => Some(c.database()),
+            _ => None,
+        }
+    }
+
+    /// The types that its descriptor names, to be changed. Those in SQL text are not among them.
+    pub(crate) fn types_mut(&mut self) -> Vec<&mut DataType> {
+        match self {
+            Object::View(v) => Arc::make_mut(v).columns.iter_mut().map(|c| &mut c.ty).collect(),
+            Object::Type(t) => Arc::make_mut(t).parts_mut(),
+            Object::Routine(r) => Arc::make_mut(r).types_mut(),
+            Object::Operator(o) => {
+                let o = Arc::make_mut(o);
+                o.operands.iter_mut().chain([&mut o.result]).collect()
+            }
+            Object::Cast(c) => {
+                let c = Arc::make_mut(c);
+                vec![&mut c.from, &mut c.to]
+            }
+            Object::Sequence(_) | Object::Publication(_) => Vec::new(),
+        }
+    }
+
+    /// The oids of the users' types in its signature or its columns, which may be row types of relations.
+    pub(crate) fn signature_types(&self) -> Vec<u32> {
+        let types: Vec<&DataType> = match self {
+            Object::View(v) => v.columns.iter().map(|c| &c.ty).collect(),
+            Object::Routine(r) => r.types().collect(),
+            Object::Operator(o) => o.operands.iter().chain([&o.result]).collect(),
+            Object::Cast(c) => vec![&c.from, &c.to],
+            Object::Type(_) | Object::Sequence(_) | Object::Publication(_) => Vec::new(),
+        };
+        types
+            .into_iter()
+            .filter(|ty| ty.polymorphic().is_none() && ty.user_type().is_some())
+            .map(DataType::oid)
+            .collect()
     }
 
     /// Whether plans that were made with one of them are good with the other.
@@ -200,6 +274,10 @@ pub(crate) struct ObjectRecord {
     routine: Option<routine::RoutineRecord>,
     #[prost(message, optional, tag = "14")]
     publication: Option<publication::PublicationRecord>,
+    #[prost(message, optional, tag = "15")]
+    operator: Option<operator::OperatorRecord>,
+    #[prost(message, optional, tag = "16")]
+    cast: Option<cast::CastRecord>,
 }
 
 impl ObjectRecord {
@@ -219,6 +297,8 @@ impl ObjectRecord {
             Object::Type(t) => record.user_type = Some(user_type::TypeRecord::of(t)),
             Object::Routine(r) => record.routine = Some(routine::RoutineRecord::of(r)),
             Object::Publication(p) => record.publication = Some(publication::PublicationRecord::of(p)),
+            Object::Operator(o) => record.operator = Some(operator::OperatorRecord::of(o)),
+            Object::Cast(c) => record.cast = Some(cast::CastRecord::of(c)),
         }
         record
     }
@@ -231,14 +311,18 @@ impl ObjectRecord {
             owner: self.owner,
             notes: NotesRecord::notes(self.notes)?,
         };
-        match (self.view, self.sequence, self.user_type, self.routine, self.publication) {
-            (Some(view), None, None, None, None) => Ok(Object::View(Arc::new(view.desc(head)?))),
-            (None, Some(sequence), None, None, None) => Ok(Object::Sequence(Arc::new(sequence.desc(head)?))),
-            (None, None, Some(ty), None, None) => Ok(Object::Type(Arc::new(ty.desc(head)?))),
-            (None, None, None, Some(routine), None) => Ok(Object::Routine(Arc::new(routine.desc(head)?))),
-            (None, None, None, None, Some(publication)) => {
-                Ok(Object::Publication(Arc::new(publication.desc(head)?)))
-            }
+        let kinds = [
+            self.view.map(|r| r.desc(head.clone()).map(|d| Object::View(Arc::new(d)))),
+            self.sequence.map(|r| r.desc(head.clone()).map(|d| Object::Sequence(Arc::new(d)))),
+            self.user_type.map(|r| r.desc(head.clone()).map(|d| Object::Type(Arc::new(d)))),
+            self.routine.map(|r| r.desc(head.clone()).map(|d| Object::Routine(Arc::new(d)))),
+            self.publication.map(|r| r.desc(head.clone()).map(|d| Object::Publication(Arc::new(d)))),
+            self.operator.map(|r| r.desc(head.clone()).map(|d| Object::Operator(Arc::new(d)))),
+            self.cast.map(|r| r.desc(head.clone()).map(|d| Object::Cast(Arc::new(d)))),
+        ];
+        let mut kinds = kinds.into_iter().flatten();
+        match (kinds.next(), kinds.next()) {
+            (Some(object), None) => object,
             _ => Err(CodecError::Missing("the one kind of an object")),
         }
     }

@@ -4,6 +4,8 @@ use meridian_datum::DataType;
 use prost::Message;
 
 use super::Head;
+use super::aggregate::{AggregateDesc, AggregateRecord};
+use super::callee::{Callee, routines_in};
 use crate::ids::ObjectId;
 use crate::memo::Memo;
 use crate::notes::Part;
@@ -37,6 +39,10 @@ pub struct RoutineDesc {
     pub settings: Vec<(String, String)>,
     /// What it says of itself, which changes nothing here: `LEAKPROOF`, `PARALLEL`, `COST`, `ROWS`.
     pub planning: Planning,
+    /// How it folds rows, if it is an aggregate. An aggregate has no body.
+    pub aggregate: Option<Box<AggregateDesc>>,
+    /// The body was written without quotes: `RETURN x`, or `BEGIN ATOMIC ... END`. These are the objects that it names.
+    pub atomic: Option<Vec<ObjectId>>,
     /// What was made of its body.
     pub memo: Memo,
 }
@@ -175,25 +181,51 @@ impl RoutineDesc {
         signature(&self.head.name, self.inputs().map(|p| &p.ty))
     }
 
-    pub(crate) fn references(&self) -> Vec<Reference> {
-        let types = self.parameters.iter().map(|p| &p.ty);
+    /// The types of its parameters, its result and its states.
+    pub(super) fn types(&self) -> impl Iterator<Item = &DataType> {
         let result = match &self.returns {
             Returns::Value(ty) => Some(ty),
             _ => None,
         };
-        let types = types.chain(result).filter(|ty| ty.polymorphic().is_none());
-        let types = types.filter_map(|ty| Some(ObjectId(ty.named_oid()?)));
+        let states = self.aggregate.iter().flat_map(|a| a.folds()).map(|fold| &fold.state);
+        self.parameters.iter().map(|p| &p.ty).chain(result).chain(states)
+    }
+
+    /// The same, to be changed.
+    pub fn types_mut(&mut self) -> Vec<&mut DataType> {
+        let result = match &mut self.returns {
+            Returns::Value(ty) => Some(ty),
+            _ => None,
+        };
+        let states = self.aggregate.iter_mut().flat_map(|a| a.states_mut());
+        self.parameters.iter_mut().map(|p| &mut p.ty).chain(result).chain(states).collect()
+    }
+
+    pub(crate) fn references(&self) -> Vec<Reference> {
         let rows = match self.returns {
             Returns::RowOf(id) => Some(id),
             _ => None,
         };
-        let mut needed: Vec<ObjectId> = types.chain(rows).collect();
-        needed.sort_unstable();
-        needed.dedup();
-        let from = (self.head.id, Part::Whole);
-        let reference = |id| Reference { from, to: (id, Part::Whole), bond: Bond::Normal };
-        needed.into_iter().map(reference).collect()
+        let callees = self.aggregate.iter().flat_map(|a| a.callees()).filter_map(Callee::routine);
+        let defaults = self.parameters.iter().filter_map(|p| p.default.as_deref()).flat_map(routines_in);
+        let named = self.atomic.iter().flatten().copied();
+        needing(self.head.id, self.types(), rows.into_iter().chain(callees).chain(defaults).chain(named))
     }
+}
+
+/// The references of an object to the users' types among `types`, and to `others`.
+pub(super) fn needing<'t>(
+    user: ObjectId,
+    types: impl IntoIterator<Item = &'t DataType>,
+    others: impl IntoIterator<Item = ObjectId>,
+) -> Vec<Reference> {
+    let types = types.into_iter().filter(|ty| ty.polymorphic().is_none());
+    let mut needed: Vec<ObjectId> =
+        types.filter_map(|ty| ty.named_oid().map(ObjectId)).chain(others).collect();
+    needed.sort_unstable();
+    needed.dedup();
+    let reference = |id| Reference { from: (user, Part::Whole), to: (id, Part::Whole), bond: Bond::Normal };
+    needed.into_iter().map(reference).collect()
 }
 
 /// A name with the types of arguments: `f(23,25)`.
@@ -256,6 +288,12 @@ pub(super) struct RoutineRecord {
     cost: Option<String>,
     #[prost(string, optional, tag = "15")]
     rows: Option<String>,
+    #[prost(message, optional, tag = "16")]
+    aggregate: Option<AggregateRecord>,
+    #[prost(bool, tag = "17")]
+    is_atomic: bool,
+    #[prost(uint32, repeated, tag = "18")]
+    named: Vec<u32>,
 }
 
 fn unknown(field: &'static str, value: u32) -> CodecError {
@@ -293,6 +331,9 @@ impl RoutineRecord {
             parallel: r.planning.parallel.to_string(),
             cost: r.planning.cost.clone(),
             rows: r.planning.rows.clone(),
+            aggregate: r.aggregate.as_deref().map(AggregateRecord::of),
+            is_atomic: r.atomic.is_some(),
+            named: r.atomic.iter().flatten().map(|id| id.0).collect(),
         }
     }
 
@@ -341,6 +382,8 @@ impl RoutineRecord {
                 cost: self.cost,
                 rows: self.rows,
             },
+            aggregate: self.aggregate.map(AggregateRecord::desc).transpose()?.map(Box::new),
+            atomic: self.is_atomic.then(|| self.named.into_iter().map(ObjectId).collect()),
             memo: Memo::default(),
         })
     }

@@ -87,6 +87,15 @@ impl TypeKind {
 }
 
 impl TypeDesc {
+    /// The types that it is made of, to be changed.
+    pub(super) fn parts_mut(&mut self) -> Vec<&mut DataType> {
+        match &mut self.kind {
+            TypeKind::Enum(_) => Vec::new(),
+            TypeKind::Domain(domain) => vec![&mut domain.base],
+            TypeKind::Composite(composite) => composite.fields.iter_mut().map(|f| &mut f.ty).collect(),
+        }
+    }
+
     /// The number of a domain's check in `pg_constraint`.
     pub fn check_oid(&self, name: &str) -> u32 {
         derived_oid("domain check", &[&self.head.id.0.to_be_bytes(), name.as_bytes()])
@@ -153,6 +162,8 @@ impl TypeDesc {
         let bases = self.domain().map(|d| &d.base);
         let needed =
             bases.into_iter().chain(self.fields().iter().map(|f| &f.ty)).filter_map(DataType::named_oid);
+        let checks = self.domain().into_iter().flat_map(|d| &d.checks);
+        let needed = needed.chain(checks.flat_map(|check| super::routines_in(&check.expr)).map(|id| id.0));
         let reference = |oid: u32| Reference {
             from: (self.head.id, Part::Whole),
             to: (ObjectId(oid), Part::Whole),

@@ -38,6 +38,15 @@ pub(crate) struct Constraint<'a> {
 }
 
 impl Kind<'_> {
+    /// When it is checked.
+    pub(crate) fn timing(&self) -> Timing {
+        match self {
+            Kind::Primary(i) | Kind::Unique(i) | Kind::Exclusion(i, _) => i.timing(),
+            Kind::Check(_) => Timing::Immediate,
+            Kind::Foreign { key, .. } => key.timing,
+        }
+    }
+
     /// `pg_constraint.contype`.
     pub(crate) fn letter(&self) -> &'static str {
         match self {
@@ -73,7 +82,7 @@ pub(crate) fn of<'a>(snapshot: &'a CatalogSnapshot, table: &'a TableRef) -> Vec<
         };
         let kind = match index.excluded {
             _ if primary => Kind::Primary(index),
-            None => Kind::Unique(index),
+            None | Some(Excluded::Duplicate(_)) => Kind::Unique(index),
             Some(excluded) => Kind::Exclusion(index, excluded),
         };
         out.push(Constraint { oid, name: index.name.clone(), kind });
@@ -163,7 +172,7 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let numbers = |ids: &[ColumnId]| ints(DataType::Int2, ids.iter().map(|c| i64::from(c.0)));
     for (t, schema) in ctx.tables() {
         for c in of(ctx.scope.snapshot, t) {
-            let (mut validated, mut index, mut parent_oid, mut timing) = (true, 0, 0, Timing::Immediate);
+            let (mut validated, mut index, mut parent_oid, timing) = (true, 0, 0, c.kind.timing());
             let (mut update, mut delete, mut matching) = (" ", " ", " ");
             let (mut referenced, mut condition, mut set) = (Datum::Null, Datum::Null, Datum::Null);
             let mut equal = [Datum::Null, Datum::Null, Datum::Null];
@@ -182,7 +191,7 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 }
                 Kind::Foreign { parent, key } => {
                     index = parent.unique_on(&key.referenced).map_or(0, |i| i.oid);
-                    (parent_oid, validated, timing) = (parent.id.oid(), key.validated, key.timing);
+                    (parent_oid, validated) = (parent.id.oid(), key.validated);
                     (update, delete) = (action_letter(key.on_update), action_letter(key.on_delete));
                     matching = if key.matching == Matching::Full { "f" } else { "s" };
                     referenced = numbers(&key.referenced);

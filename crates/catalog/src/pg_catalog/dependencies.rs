@@ -66,6 +66,8 @@ fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) -> Option<A
         Some(Space::Types) => TYPE,
         Some(Space::Routines) => super::descriptions::PROC,
         Some(Space::Publications) => super::descriptions::PUBLICATION,
+        Some(Space::Operators) => super::defined::OPERATOR,
+        Some(Space::Casts) => super::defined::CAST,
         None if snapshot.schema_by_id(SchemaId(id.0)).is_some() => NAMESPACE,
         Some(Space::Relations) | None => CLASS_OID,
     };
@@ -268,6 +270,9 @@ pub(super) fn pg_shdepend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             Space::Types => TYPE,
             Space::Routines => super::descriptions::PROC,
             Space::Publications => super::descriptions::PUBLICATION,
+            Space::Operators => super::defined::OPERATOR,
+            // A cast has no owner of its own.
+            Space::Casts => continue,
         };
         object(here, (class, o.id().0), &o.head().owner, &o.head().notes);
     }

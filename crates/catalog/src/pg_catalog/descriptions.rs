@@ -44,6 +44,8 @@ fn address(object: &Object, part: Part) -> Option<(u32, u32, u32)> {
         Space::Types => TYPE,
         Space::Routines => PROC,
         Space::Publications => PUBLICATION,
+        Space::Operators => super::defined::OPERATOR,
+        Space::Casts => super::defined::CAST,
     };
     match part {
         Part::Whole => Some((class, object.id().0, 0)),
@@ -132,6 +134,11 @@ fn of_class(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<&str> {
         PROC => {
             let object = snapshot.object(ObjectId(id)).filter(|o| o.space() == Space::Routines)?;
             comment(&object.head().notes, Part::Whole)
+        }
+        super::defined::OPERATOR | super::defined::CAST => {
+            let object = snapshot.object(ObjectId(id))?;
+            matches!(object.space(), Space::Operators | Space::Casts)
+                .then(|| comment(&object.head().notes, Part::Whole))?
         }
         PUBLICATION => match snapshot.object(ObjectId(id))? {
             Object::Publication(publication) => comment(&publication.head.notes, Part::Whole),

@@ -7,6 +7,7 @@
 mod access;
 pub(crate) mod constraints;
 mod databases;
+mod defined;
 pub(crate) mod dependencies;
 pub(crate) mod descriptions;
 pub(crate) mod maker;
@@ -140,6 +141,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let rows = match table.name {
         "pg_class" => {
             let mut rows = relations::pg_class(ctx, table);
+            with_row_types(table, &mut rows, ctx);
             rows.extend(user_types::relations(ctx, table));
             rows
         }
@@ -168,9 +170,10 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             rows.extend(user_types::domain_constraints(ctx, table));
             rows
         }
-        "pg_type" => user_types::pg_type(ctx, table),
+        "pg_type" => [user_types::pg_type(ctx, table), defined::row_types(ctx, table)].concat(),
+        "pg_aggregate" => defined::pg_aggregate(ctx, table),
         "pg_enum" => user_types::pg_enum(ctx, table),
-        "pg_cast" => constant("pg_cast", || types::pg_cast(table)),
+        "pg_cast" => [constant("pg_cast", || types::pg_cast(table)), defined::pg_cast(ctx, table)].concat(),
         "pg_collation" => types::pg_collation(table),
         "pg_opclass" => types::pg_opclass(table),
         "pg_opfamily" => types::pg_opfamily(table),
@@ -189,6 +192,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             for (extension, _, schema) in databases::extensions(ctx) {
                 rows.extend(routines::pg_operator(table, Some((extension.object, schema))));
             }
+            rows.extend(defined::pg_operator(ctx, table));
             rows
         }
         "pg_extension" => databases::pg_extension(ctx, table),
@@ -226,6 +230,20 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     };
     let rows = partitions::with_partitions(ctx, table, rows);
     access::with_lists(ctx, table, rows)
+}
+
+/// Fills `reltype` of users' tables and views, whose row types have their oids.
+fn with_row_types(table: &VirtualTable, rows: &mut Rows, ctx: Context<'_>) {
+    let at = |name: &str| table.columns.iter().position(|c| c.name == name).expect("a column of pg_class");
+    let (id, ty) = (at("oid"), at("reltype"));
+    let snapshot = ctx.scope.snapshot;
+    for row in rows {
+        let oid = row[id].as_int().unwrap_or_default() as u32;
+        let is_view = matches!(snapshot.object(crate::ObjectId(oid)), Some(Object::View(_)));
+        if is_view || snapshot.table(crate::TableId(oid)).is_some() {
+            row[ty] = row[id].clone();
+        }
+    }
 }
 
 /// The oid of a role that was never renamed; [`Roles::id_of`](crate::Roles::id_of) knows all.

@@ -354,9 +354,9 @@ fn index_row(rows: &mut Maker, t: &TableRef, i: &IndexDesc) {
         oid(t.id.oid()),
         int(i.columns.len() + i.storing.len()),
         int(i.columns.len()),
-        flag(i.unique),
+        flag(i.is_shown_unique()),
         flag(t.is_key(i)),
-        flag(true),
+        flag(i.timing() == crate::Timing::Immediate),
         flag(i.state == IndexState::Public),
         flag(i.state != IndexState::DeleteOnly),
         flag(true),
@@ -373,7 +373,7 @@ fn index_row(rows: &mut Maker, t: &TableRef, i: &IndexDesc) {
         i.predicate.as_deref().map_or(Datum::Null, text),
         has(Hint::Clustered),
         has(Hint::Identity),
-        flag(i.excluded.is_some()),
+        flag(i.excluded.is_some() && !i.is_shown_unique()),
         flag(i.nulls_equal),
     ]);
 }

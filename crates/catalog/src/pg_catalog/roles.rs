@@ -124,6 +124,13 @@ pub(super) fn pg_auth_members(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 
 pub(super) fn pg_db_role_setting(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "setdatabase setrole setconfig");
+    for database in ctx.scope.snapshot.databases() {
+        let own = crate::settings_in(&database.notes.hints);
+        if !own.is_empty() {
+            let own = super::maker::texts(own.iter().map(|(name, value)| format!("{name}={value}")));
+            rows.push([oid(database.id.0), oid(0), own]);
+        }
+    }
     for role in ctx.scope.snapshot.roles().iter() {
         let mut databases: Vec<Option<DatabaseId>> = role.settings.iter().map(|s| s.database).collect();
         databases.sort_unstable();

@@ -74,7 +74,7 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         let defaults: Vec<&str> = r.parameters.iter().filter_map(|p| p.default.as_deref()).collect();
         let result = match &r.returns {
             Returns::Value(ty) => ty.oid(),
-            Returns::RowOf(_) => DataType::Record.oid(),
+            Returns::RowOf(id) => id.0,
             Returns::Trigger => TRIGGER,
         };
         let each = |of: &dyn Fn(&Parameter) -> Datum| r.parameters.iter().map(of).collect::<Vec<_>>();
@@ -85,11 +85,19 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             text(&*r.head.name),
             oid(schema.id.0),
             oid(ctx.scope.snapshot.roles().id_of(&r.head.owner).0),
-            oid(if r.language == Language::Sql { SQL } else { PL_PG_SQL }),
+            oid(match r.language {
+                _ if r.aggregate.is_some() => INTERNAL,
+                Language::Sql => SQL,
+                Language::PlPgSql => PL_PG_SQL,
+            }),
             Datum::Float4(cost),
             Datum::Float4(count.unwrap_or(if r.returns_set { 1000.0 } else { 0.0 })),
             oid(variadic),
-            text(if r.is_procedure { "p" } else { "f" }),
+            text(match r.aggregate {
+                Some(_) => "a",
+                None if r.is_procedure => "p",
+                None => "f",
+            }),
             flag(r.is_definer),
             flag(r.planning.is_leakproof),
             flag(r.is_strict),
@@ -115,7 +123,7 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 false => Datum::Null,
             },
             if defaults.is_empty() { Datum::Null } else { text(defaults.join(", ")) },
-            text(&*r.body),
+            text(if r.aggregate.is_some() { "aggregate_dummy" } else { &r.body }),
             match r.settings.is_empty() {
                 true => Datum::Null,
                 false => {

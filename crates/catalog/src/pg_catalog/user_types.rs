@@ -14,10 +14,10 @@ use crate::virtual_table::VirtualTable;
 type Functions = [u32; 6];
 
 const OF_ENUMS: Functions = [3506, 3507, 3532, 3533, 0, 0];
-const OF_ROWS: Functions = [2290, 2291, 2402, 2403, 0, 0];
+pub(super) const OF_ROWS: Functions = [2290, 2291, 2402, 2403, 0, 0];
 /// Input and receive; the others are those of the type beneath.
 const OF_DOMAINS: [u32; 2] = [2597, 2598];
-const OF_ARRAYS: Functions = [750, 751, 2400, 2401, 3816, 6179];
+pub(super) const OF_ARRAYS: Functions = [750, 751, 2400, 2401, 3816, 6179];
 
 /// The users' types of the session's database.
 fn types_of(ctx: Context<'_>) -> impl Iterator<Item = &TypeDesc> {

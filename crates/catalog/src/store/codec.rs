@@ -4,6 +4,7 @@
 //! added to a descriptor does not compile until it has a tag here. Enumerations have explicit ordinals, of which 0 is
 //! never one: a missing field is an error and not the first variant.
 
+use crate::foreign_key::Timing;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -239,6 +240,9 @@ struct IndexRecord {
     /// 0 nothing, 1 equal rows, 2 rows whose last columns overlap.
     #[prost(uint32, tag = "14")]
     excluded: u32,
+    /// Of an exclusion: 0 is not deferrable, 1 deferrable, 2 deferred.
+    #[prost(uint32, tag = "18")]
+    timing: u32,
     #[prost(bool, tag = "15")]
     nulls_equal: bool,
     #[prost(bytes = "bytes", optional, tag = "16")]
@@ -361,8 +365,10 @@ impl Descriptor {
             Descriptor::Database(_) => None,
             Descriptor::Schema(s) => Some((ObjectKind::Database, s.database.0)),
             Descriptor::Table(t) => t.dropped_at.is_none().then_some((ObjectKind::Schema, t.schema.0)),
-            Descriptor::Object(Object::Publication(p)) => Some((ObjectKind::Database, p.database().0)),
-            Descriptor::Object(o) => Some((ObjectKind::Schema, o.head().schema.0)),
+            Descriptor::Object(o) => Some(match o.database() {
+                Some(database) => (ObjectKind::Database, database.0),
+                None => (ObjectKind::Schema, o.head().schema.0),
+            }),
         }
     }
 
@@ -582,10 +588,16 @@ fn index_record(i: &IndexDesc) -> IndexRecord {
             AccessMethod::Brin => 7,
         },
         buckets: i.buckets,
+        timing: match i.timing() {
+            Timing::Immediate => 0,
+            Timing::Deferrable => 1,
+            Timing::Deferred => 2,
+        },
         excluded: match i.excluded {
             None => 0,
-            Some(Excluded::Equal) => 1,
-            Some(Excluded::Overlapping) => 2,
+            Some(Excluded::Equal(_)) => 1,
+            Some(Excluded::Overlapping(_)) => 2,
+            Some(Excluded::Duplicate(_)) => 3,
         },
         nulls_equal: i.nulls_equal,
         lists: i.near.as_ref().map(|near| near.lists.to_bytes().into()),
@@ -709,10 +721,17 @@ fn index_desc(i: IndexRecord) -> Result<IndexDesc, CodecError> {
         7 => AccessMethod::Brin,
         value => return Err(CodecError::Unknown { field: "access method", value: u64::from(value) }),
     };
+    let timing = match i.timing {
+        0 => Timing::Immediate,
+        1 => Timing::Deferrable,
+        2 => Timing::Deferred,
+        value => return Err(CodecError::Unknown { field: "timing", value: u64::from(value) }),
+    };
     let excluded = match i.excluded {
         0 => None,
-        1 => Some(Excluded::Equal),
-        2 => Some(Excluded::Overlapping),
+        1 => Some(Excluded::Equal(timing)),
+        2 => Some(Excluded::Overlapping(timing)),
+        3 => Some(Excluded::Duplicate(timing)),
         value => return Err(CodecError::Unknown { field: "exclusion", value: u64::from(value) }),
     };
     let lists = i.lists.map(|bytes| {

@@ -23,6 +23,10 @@ pub enum ObjectKind {
     Role,
     /// A publication.
     Publication,
+    /// An operator.
+    Operator,
+    /// A cast.
+    Cast,
 }
 
 impl ObjectKind {
@@ -32,6 +36,8 @@ impl ObjectKind {
             Space::Types => ObjectKind::Type,
             Space::Routines => ObjectKind::Routine,
             Space::Publications => ObjectKind::Publication,
+            Space::Operators => ObjectKind::Operator,
+            Space::Casts => ObjectKind::Cast,
         }
     }
 
@@ -42,6 +48,8 @@ impl ObjectKind {
             ObjectKind::Type => format!("\0type {name}"),
             ObjectKind::Routine => format!("\0routine {name}"),
             ObjectKind::Publication => format!("\0publication {name}"),
+            ObjectKind::Operator => format!("\0operator {name}"),
+            ObjectKind::Cast => format!("\0cast {name}"),
             ObjectKind::Database | ObjectKind::Schema | ObjectKind::Relation | ObjectKind::Role => {
                 name.to_owned()
             }
@@ -62,6 +70,8 @@ impl ObjectKind {
             ObjectKind::Routine => "function",
             ObjectKind::Role => "role",
             ObjectKind::Publication => "publication",
+            ObjectKind::Operator => "operator",
+            ObjectKind::Cast => "cast",
         }
     }
 
@@ -70,8 +80,10 @@ impl ObjectKind {
             ObjectKind::Database => SqlState::DUPLICATE_DATABASE,
             ObjectKind::Schema => SqlState::DUPLICATE_SCHEMA,
             ObjectKind::Relation => SqlState::DUPLICATE_TABLE,
-            ObjectKind::Type | ObjectKind::Role | ObjectKind::Publication => SqlState::DUPLICATE_OBJECT,
-            ObjectKind::Routine => SqlState::DUPLICATE_FUNCTION,
+            ObjectKind::Type | ObjectKind::Role | ObjectKind::Publication | ObjectKind::Cast => {
+                SqlState::DUPLICATE_OBJECT
+            }
+            ObjectKind::Routine | ObjectKind::Operator => SqlState::DUPLICATE_FUNCTION,
         }
     }
 
@@ -80,8 +92,10 @@ impl ObjectKind {
             ObjectKind::Database => SqlState::INVALID_CATALOG_NAME,
             ObjectKind::Schema => SqlState::INVALID_SCHEMA_NAME,
             ObjectKind::Relation => SqlState::UNDEFINED_TABLE,
-            ObjectKind::Type | ObjectKind::Role | ObjectKind::Publication => SqlState::UNDEFINED_OBJECT,
-            ObjectKind::Routine => SqlState::UNDEFINED_FUNCTION,
+            ObjectKind::Type | ObjectKind::Role | ObjectKind::Publication | ObjectKind::Cast => {
+                SqlState::UNDEFINED_OBJECT
+            }
+            ObjectKind::Routine | ObjectKind::Operator => SqlState::UNDEFINED_FUNCTION,
         }
     }
 }

@@ -259,7 +259,15 @@ impl<'a> Chooser<'a> {
                 same.next().cloned().map(Object::Routine)
             }
             // Nothing needs one.
-            Object::Publication(_) => None,
+            Object::Publication(_) | Object::Cast(_) => None,
+            Object::Operator(operator) => {
+                let types = |o: &crate::object::OperatorDesc| {
+                    o.operands.iter().map(ToString::to_string).collect::<Vec<_>>()
+                };
+                let mut same =
+                    self.now.operators().filter(|o| o.head.schema == schema && o.head.name == head.name);
+                same.find(|o| types(o) == types(operator)).cloned().map(Object::Operator)
+            }
             Object::View(_) | Object::Sequence(_) => match self.now.relation_in(schema, &head.name) {
                 Some(Relation::Object(there)) if there.kind() == object.kind() => Some(there),
                 _ => None,

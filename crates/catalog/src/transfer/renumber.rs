@@ -3,6 +3,8 @@
 //! Each descriptor is taken apart whole, so that a field that is added to one does not compile until it is clear whether it
 //! holds a number. They are descriptors as they were read: users' types in them are nothing but numbers yet.
 
+use crate::object::{Callee, CastDesc, OperatorDesc, ROUTINE_MARK};
+use crate::row_type;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -72,7 +74,8 @@ impl Renumber<'_> {
         match &ty {
             DataType::User(t) => {
                 assert!(ty.is_unresolved(), "a descriptor is renumbered as it was read");
-                DataType::unresolved((self.id)(t.oid))
+                let array = t.oid & row_type::ARRAY;
+                DataType::unresolved((self.id)(t.oid & !array) | array)
             }
             _ => ty,
         }
@@ -84,13 +87,18 @@ impl Renumber<'_> {
             true => stored_oids::with_names(&text, &|oid| (self.id)(oid).to_string()).into_owned(),
             false => text,
         };
-        if !text.contains(TYPE) {
+        self.marked(self.marked(text, TYPE), ROUTINE_MARK)
+    }
+
+    /// The text with the numbers behind a mark renumbered.
+    fn marked(&self, text: String, mark: &str) -> String {
+        if !text.contains(mark) {
             return text;
         }
-        let mut parts = text.split(TYPE);
+        let mut parts = text.split(mark);
         let mut out = parts.next().unwrap_or_default().to_owned();
         for part in parts {
-            out.push_str(TYPE);
+            out.push_str(mark);
             let digits = part.len() - part.trim_start_matches(|c: char| c.is_ascii_digit()).len();
             match part[..digits].parse() {
                 Ok(oid) => out.extend([&(self.id)(oid).to_string(), &part[digits..]]),
@@ -294,6 +302,22 @@ impl Renumber<'_> {
             Object::Publication(p) => {
                 Object::Publication(Arc::new(self.publication(Arc::unwrap_or_clone(p))))
             }
+            Object::Operator(o) => {
+                let OperatorDesc { head, operands, result, function, planning } = Arc::unwrap_or_clone(o);
+                Object::Operator(Arc::new(OperatorDesc {
+                    head: self.head(head),
+                    operands: operands.into_iter().map(|ty| self.ty(ty)).collect(),
+                    result: self.ty(result),
+                    function: self.callee(&function),
+                    planning,
+                }))
+            }
+            Object::Cast(c) => {
+                let CastDesc { head, from, to, context, function } = Arc::unwrap_or_clone(c);
+                let function = function.map(|function| self.callee(&function));
+                let (head, from, to) = (self.head(head), self.ty(from), self.ty(to));
+                Object::Cast(Arc::new(CastDesc { head, from, to, context, function }))
+            }
         }
     }
 
@@ -376,6 +400,10 @@ impl Renumber<'_> {
         }
     }
 
+    fn callee(&self, callee: &Callee) -> Callee {
+        callee.routine().map_or_else(|| callee.clone(), |id| Callee::Routine(self.of_object(id)))
+    }
+
     fn routine(&self, routine: RoutineDesc) -> RoutineDesc {
         let parameter = |Parameter { name, ty, mode, default }: Parameter| Parameter {
             name,
@@ -388,7 +416,14 @@ impl Renumber<'_> {
             Returns::RowOf(id) => Returns::RowOf(self.of_object(id)),
             Returns::Trigger => Returns::Trigger,
         };
+        let mut aggregate = routine.aggregate;
+        if let Some(aggregate) = &mut aggregate {
+            aggregate.states_mut().for_each(|ty| *ty = self.ty(ty.clone()));
+            aggregate.callees_mut().into_iter().for_each(|callee| *callee = self.callee(callee));
+        }
         RoutineDesc {
+            aggregate,
+            atomic: routine.atomic.map(|named| named.into_iter().map(|id| self.of_object(id)).collect()),
             head: self.head(routine.head),
             parameters: routine.parameters.into_iter().map(parameter).collect(),
             returns,

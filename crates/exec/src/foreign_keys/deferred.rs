@@ -1,6 +1,7 @@
 //! What a transaction does later: keys that it looks at again at SET CONSTRAINTS or before it commits, constraint triggers that it
 //! calls then, and notifications.
 
+use meridian_types::Key;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -34,9 +35,17 @@ struct State {
     keys: BTreeMap<(TableId, u32, Cause), BTreeSet<Vec<Datum>>>,
     /// Constraint triggers that are to be called, with the bytes that their rows take.
     calls: VecDeque<(Arc<Fired>, usize)>,
+    /// Entries that may break deferrable unique and exclusion constraints, and the bytes that they take.
+    suspects: Vec<(Exclusive, Suspects, usize)>,
     /// What it has to tell, and to what its session listens then.
     news: News,
 }
+
+/// A deferrable constraint that an index keeps: its table, its oid, and when it is checked.
+type Exclusive = (TableId, u32, Timing);
+
+/// Entries of such an index with their values, in the portions in which they were written. Marks share the portions.
+type Suspects = Vec<Arc<[(Key, Vec<Datum>)]>>;
 
 impl State {
     fn waits(&self, (oid, timing): (u32, Timing)) -> bool {
@@ -60,6 +69,41 @@ impl Deferred {
         let calls = &mut Arc::make_mut(&mut state).calls;
         calls.push_back((Arc::new(fired), bytes));
         memory.check(calls.iter().map(|(_, bytes)| bytes).sum())
+    }
+
+    /// Notes entries to be looked at again.
+    pub(crate) fn suspect(
+        &self,
+        of: Exclusive,
+        entries: Vec<(Key, Vec<Datum>)>,
+        memory: &MemoryAccount,
+    ) -> Result<()> {
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let size = |(key, values): &(Key, Vec<Datum>)| {
+            2 * key.as_bytes().len() + (2 + values.len()) * size_of::<Datum>()
+        };
+        let mut state = self.0.lock();
+        let all = &mut Arc::make_mut(&mut state).suspects;
+        let at = all.iter().position(|(known, ..)| *known == of).unwrap_or_else(|| {
+            all.push((of, Vec::new(), 0));
+            all.len() - 1
+        });
+        all[at].2 += entries.iter().map(size).sum::<usize>();
+        all[at].1.push(entries.into());
+        memory.check(all.iter().map(|(.., bytes)| bytes).sum())
+    }
+
+    /// Takes the entries of a constraint that is due.
+    pub(crate) fn next_suspects(&self, is_end: bool) -> Option<(Exclusive, Suspects)> {
+        let mut state = self.0.lock();
+        let at = state
+            .suspects
+            .iter()
+            .position(|((_, oid, timing), ..)| is_end || !state.waits((*oid, *timing)))?;
+        let (of, suspects, _) = Arc::make_mut(&mut state).suspects.remove(at);
+        Some((of, suspects))
     }
 
     /// The next trigger that is to be called at the end, or that does not wait any more.
@@ -107,7 +151,7 @@ impl Deferred {
     /// Whether nothing is left to be looked at.
     pub fn is_empty(&self) -> bool {
         let state = self.0.lock();
-        state.keys.is_empty() && state.calls.is_empty()
+        state.keys.is_empty() && state.calls.is_empty() && state.suspects.is_empty()
     }
 
     /// How it is now.
@@ -132,6 +176,7 @@ impl Statement {
             fired.follow(self).await?;
             self.settle().await?;
         }
+        self.look_at_suspects(is_end).await?;
         let state = self.deferred.mark().0;
         for (of, keys) in &state.keys {
             let (table, oid, cause) = *of;

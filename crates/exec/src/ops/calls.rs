@@ -1,5 +1,9 @@
 //! The calls of aggregates: their arguments, and their states by group.
 
+use super::fold::Folded;
+use crate::memory::Reservation;
+use meridian_datum::AggregateFn;
+use meridian_plan::physical::{Aggregation, Folding};
 use std::collections::HashSet;
 
 use meridian_datum::{AggState, Batch, Column, DataType, Datum, Result};
@@ -89,10 +93,44 @@ impl CallInput {
 /// The states of a call, one for each group.
 pub(super) struct CallState<'a> {
     call: &'a AggregateCall,
-    states: Vec<AggState>,
+    states: States<'a>,
     distinct: Option<DistinctArgs<'a>>,
     /// Rows to be sorted before they are fed: order arguments, arguments, group.
     ordered: Option<Sorter<'a>>,
+}
+
+/// The function of a call with its state for each group.
+enum States<'a> {
+    BuiltIn(&'a AggregateFn, Vec<AggState>),
+    Defined(&'a Folding, Vec<Folded>, Held),
+}
+
+/// What the states of a user's aggregate hold, which can't go into files. The most that they have held is reserved.
+struct Held {
+    now: usize,
+    most: usize,
+    reservation: Reservation,
+}
+
+impl States<'_> {
+    async fn update(&mut self, ctx: Ctx<'_>, groups: &[u32], args: &[Column]) -> Result<()> {
+        match self {
+            States::BuiltIn(function, states) => {
+                function.update_groups(states, groups, &args.iter().collect::<Vec<_>>())
+            }
+            States::Defined(folding, states, held) => {
+                for (row, group) in groups.iter().enumerate() {
+                    let state = &mut states[*group as usize];
+                    let before = state.heap_size();
+                    state.step(ctx, folding, args, row).await?;
+                    held.now = (held.now + state.heap_size()).saturating_sub(before);
+                    held.reservation.grow(held.now.saturating_sub(held.most))?;
+                    held.most = held.most.max(held.now);
+                }
+                Ok(())
+            }
+        }
+    }
 }
 
 /// Arguments of a call with DISTINCT.
@@ -132,14 +170,24 @@ impl<'a> CallState<'a> {
         let new = || DistinctArgs { seen: HashSet::new(), late: None, is_closed: false, keys: keys() };
         CallState {
             call,
-            states: Vec::new(),
+            states: match &call.function {
+                Aggregation::BuiltIn(function) => States::BuiltIn(function, Vec::new()),
+                Aggregation::Defined(folding) => States::Defined(
+                    folding,
+                    Vec::new(),
+                    Held { now: 0, most: 0, reservation: ctx.stmt.memory.reservation() },
+                ),
+            },
             distinct: call.distinct.then(new),
             ordered: (!call.order_by.is_empty()).then(|| Sorter::new(ctx.stmt, &call.order_by)),
         }
     }
 
     pub(super) fn add_group(&mut self) {
-        self.states.push(self.call.function.init());
+        match &mut self.states {
+            States::BuiltIn(function, states) => states.push(function.init()),
+            States::Defined(folding, states, _) => states.push(Folded::new(folding)),
+        }
     }
 
     /// There is no memory for more distinct arguments.
@@ -207,7 +255,7 @@ impl<'a> CallState<'a> {
             let columns = order_args.iter().chain(args).cloned();
             return ordered.push(ctx.stmt, with_groups(columns, groups)).await;
         }
-        self.call.function.update_groups(&mut self.states, groups, &args.iter().collect::<Vec<_>>())
+        self.states.update(ctx, groups, args).await
     }
 
     /// Feeds distinct arguments that had no room before.
@@ -246,13 +294,21 @@ impl<'a> CallState<'a> {
             while let Some(batch) = rows.next(ctx.stmt).await? {
                 ctx.stmt.checkpoint().await?;
                 let (columns, groups) = split_groups(batch);
-                let args: Vec<&Column> = columns[self.call.order_args.len()..].iter().collect();
-                self.call.function.update_groups(&mut self.states, &groups, &args)?;
+                self.states.update(ctx, &groups, &columns[self.call.order_args.len()..]).await?;
             }
         }
-        let mut out = Column::with_capacity(&self.call.function.result_type, self.states.len());
-        for state in &self.states {
-            out.push(self.call.function.finish(&ctx.stmt.eval, state)?);
+        let mut out = Column::with_capacity(&self.call.function.result_type(), 0);
+        match &self.states {
+            States::BuiltIn(function, states) => {
+                for state in states {
+                    out.push(function.finish(&ctx.stmt.eval, state)?);
+                }
+            }
+            States::Defined(folding, states, _) => {
+                for state in states {
+                    out.push(state.finish(ctx, folding).await?);
+                }
+            }
         }
         Ok(out)
     }

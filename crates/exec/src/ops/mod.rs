@@ -12,6 +12,7 @@ mod cluster;
 mod distinct;
 mod filter;
 mod first_locked;
+mod fold;
 mod groups;
 mod hash_join;
 mod hot;

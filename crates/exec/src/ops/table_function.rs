@@ -20,6 +20,8 @@ pub(super) struct TableFunctionOp<'a> {
     types: &'a [DataType],
     /// One for each function.
     rows: Option<Vec<Rows>>,
+    /// How many columns each function has.
+    widths: Vec<usize>,
     ordinal: i64,
 }
 
@@ -121,7 +123,12 @@ fn subscripts(array: &Datum, dimension: Option<i64>) -> Vec<Vec<Datum>> {
 
 impl<'a> TableFunctionOp<'a> {
     pub(super) fn new(ctx: Ctx<'a>, plan: &'a TableFunction, types: &'a [DataType]) -> Self {
-        TableFunctionOp { ctx, plan, types, rows: None, ordinal: 0 }
+        let mut widths = Vec::new();
+        if matches!(plan.function, SetFunction::Lockstep(_)) {
+            plan.function
+                .each(&plan.args, &mut |function, args| widths.push(function.output_types(args).len()));
+        }
+        TableFunctionOp { ctx, plan, types, rows: None, widths, ordinal: 0 }
     }
 
     /// The rows of each function.
@@ -167,17 +174,17 @@ impl<'a> TableFunctionOp<'a> {
                 crate::routine::rows(self.ctx.stmt, routine, args.to_vec()).await?
             }
             SetFunction::Counter(id) => vec![sequences::row(self.ctx.stmt, *id).await?],
-            SetFunction::Given(_) => {
+            SetFunction::Given(columns) => {
                 // A record is a row of its own.
                 let rows = args.iter().flat_map(|rows| match rows {
                     Datum::Record(_) => std::slice::from_ref(rows),
                     rows => rows.as_array().map_or(&[][..], |rows| rows.elements()),
                 });
                 let values = |row: &Datum| match row {
-                    Datum::Record(values) => Some(values.to_vec()),
-                    _ => None,
+                    Datum::Record(values) => values.to_vec(),
+                    _ => vec![Datum::Null; columns.len()],
                 };
-                rows.filter_map(values).collect()
+                rows.map(values).collect()
             }
             SetFunction::AccessItems => {
                 let roles = self.ctx.stmt.catalog.roles();
@@ -212,14 +219,13 @@ impl<'a> TableFunctionOp<'a> {
             several => {
                 let mut row = Vec::with_capacity(several.len());
                 let mut is_end = true;
-                for rows in several {
+                for (rows, width) in several.iter_mut().zip(&self.widths) {
                     match rows.next(ctx)? {
                         Some(value) => {
                             is_end = false;
                             row.extend(value);
                         }
-                        // In a SELECT list a function has one column.
-                        None => row.push(Datum::Null),
+                        None => row.resize(row.len() + width, Datum::Null),
                     }
                 }
                 Ok((!is_end).then_some(row))

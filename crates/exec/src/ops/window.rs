@@ -5,6 +5,8 @@
 
 mod large;
 
+use super::fold::Folded;
+use meridian_plan::physical::Folding;
 use std::ops::Range;
 
 use async_trait::async_trait;
@@ -333,11 +335,48 @@ impl<'a> WindowOp<'a> {
                 self.aggregate(function, &args, passes.as_deref(), p, &frame, &mut out)?;
                 continue;
             }
+            if let WindowFunction::Fold(folding) = &call.function {
+                self.fold(folding, &args, passes.as_deref(), p, &frame, &mut out).await?;
+                continue;
+            }
             for row in p.rows.clone() {
                 out.push(value(&call.function, &args, p, row, &frame)?);
             }
         }
         Ok(out)
+    }
+
+    /// A user's aggregate over each frame of a partition.
+    async fn fold(
+        &self,
+        folding: &Folding,
+        args: &[Column],
+        passes: Option<&[bool]>,
+        p: &Partition,
+        frame: &Frame<'_>,
+        out: &mut Column,
+    ) -> Result<()> {
+        let mut state = Folded::new(folding);
+        let mut fed = p.rows.start..p.rows.start;
+        for row in p.rows.clone() {
+            self.ctx.stmt.checkpoint().await?;
+            let rows = frame.rows(p, row);
+            let grows = frame.plan.exclusion == FrameExclusion::None
+                && rows.start == fed.start
+                && rows.end >= fed.end;
+            let fresh: Vec<usize> = if grows {
+                (fed.end..rows.end).collect()
+            } else {
+                state = Folded::new(folding);
+                frame.pieces(p, row).into_iter().flatten().collect()
+            };
+            for at in fresh.into_iter().filter(|at| passes.is_none_or(|passes| passes[*at])) {
+                state.step(self.ctx, folding, args, at).await?;
+            }
+            fed = rows;
+            out.push(state.finish(self.ctx, folding).await?);
+        }
+        Ok(())
     }
 
     fn aggregate(
@@ -489,7 +528,9 @@ fn value(f: &WindowFunction, args: &[Column], p: &Partition, row: usize, frame: 
             }
             found
         }
-        WindowFunction::Aggregate(_) => panic!("aggregates are computed by partition"),
+        WindowFunction::Aggregate(_) | WindowFunction::Fold(_) => {
+            panic!("aggregates are computed by partition")
+        }
     })
 }
 

@@ -1,5 +1,7 @@
 //! SQL of a body: planned when it is first reached, and kept while the catalog and the variables stay as they are.
 
+use meridian_datum::natural_type;
+use meridian_plan::routine::Routine;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -56,6 +58,42 @@ pub(super) struct Rows {
     pub(super) affected: u64,
     /// It gives rows, whether or not there are any.
     pub(super) has_rows: bool,
+}
+
+impl Rows {
+    /// The rows as a function gives them: the fields of its result may come as columns, or as one value.
+    pub(super) fn shaped_for(mut self, routine: &Routine) -> Rows {
+        let is_row = |ty: &DataType| ty.is_composite() || *ty == DataType::Record;
+        let is_one_row = matches!(&*self.fields, [(_, ty)] if is_row(ty));
+        let wanted = routine.output_types();
+        if routine.columns.is_empty() && routine.result == DataType::Record && !is_one_row {
+            self.fields = [(Arc::from(""), DataType::Record)].into();
+            self.rows.iter_mut().for_each(|row| *row = vec![Datum::Record(std::mem::take(row).into())]);
+        } else if is_one_row
+            && !routine.columns.is_empty()
+            && !matches!(wanted.as_slice(), [ty] if is_row(ty))
+        {
+            for row in &mut self.rows {
+                *row = match row.pop() {
+                    Some(Datum::Record(fields)) => fields.to_vec(),
+                    _ => vec![Datum::Null; wanted.len()],
+                };
+            }
+            // Nothing but the values tells the types of `ROW(...)`.
+            let found = |(at, ty): (usize, &DataType)| match self.fields[0].1.fields().get(at) {
+                Some(field) => field.ty.clone(),
+                None => {
+                    let known = self.rows.iter().filter_map(|row| row.get(at)).find(|value| !value.is_null());
+                    known.map_or_else(|| ty.clone(), natural_type)
+                }
+            };
+            let width =
+                self.rows.iter().map(Vec::len).find(|len| *len != wanted.len()).unwrap_or(wanted.len());
+            let types = wanted.iter().cycle().take(width).enumerate().map(found);
+            self.fields = types.map(|ty| (Arc::from(""), ty)).collect();
+        }
+        self
+    }
 }
 
 impl<'h, 'b> Run<'h, 'b> {

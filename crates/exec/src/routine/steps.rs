@@ -133,6 +133,7 @@ impl<'h, 'b> Run<'h, 'b> {
             return Err(of(mismatch(detail.to_owned())));
         };
         let wanted = routine.output_types();
+        let last = last.shaped_for(&routine);
         if last.fields.len() != wanted.len() {
             let detail = if last.fields.len() > wanted.len() {
                 "Final statement returns too many columns."

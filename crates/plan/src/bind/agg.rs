@@ -11,7 +11,7 @@ use super::types::{needs_equality, needs_order};
 use super::{At, Binder};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet};
-use crate::physical::{AggregateCall, SortKey};
+use crate::physical::{AggregateCall, Aggregation, SortKey};
 use crate::same::same_expr;
 
 /// The aggregates of a query level.
@@ -36,7 +36,7 @@ impl Binder<'_> {
     pub(super) fn aggregate(&mut self, call: &CallSyntax<'_>, cx: &mut Cx<'_, '_>) -> Result<Expr> {
         let at = call.position;
         let bound = self.aggregate_call(call, cx)?;
-        let ty = bound.function.result_type.clone();
+        let ty = bound.function.result_type();
         if let Some(level) = self.level_of(&bound, cx)? {
             let enclosing = &mut self.enclosing[level];
             if !enclosing.takes_aggregates {
@@ -94,27 +94,17 @@ impl Binder<'_> {
         result
     }
 
-    fn aggregate_parts(&mut self, call: &CallSyntax<'_>, cx: &Cx<'_, '_>) -> Result<AggregateCall> {
-        let at = call.position;
-        let mut inner = Cx::new(cx.scope, Clause::AggregateArgument);
-        let mut args = Vec::with_capacity(call.args.len());
-        for a in &call.args {
-            let bound = self.expr(a, &mut inner)?;
-            args.push((self.named_row(&call.name, a, bound, cx.scope), position(a)));
-        }
-        if call.args.is_empty() && !call.star {
-            let message = format!("{}(*) must be used to call a parameterless aggregate function", call.name);
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
-        }
-        if call.star && call.name != "count" {
-            let message = format!("function {}() does not exist", call.name);
-            return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(at));
+    /// The aggregate that a call means, with the arguments as it takes them.
+    pub(super) fn aggregation(
+        &mut self,
+        call: &CallSyntax<'_>,
+        args: Vec<(Expr, u32)>,
+    ) -> Result<(Aggregation, Vec<Expr>)> {
+        if let Some((folding, args)) = self.folding(call, &args)? {
+            return Ok((Aggregation::Defined(folding), args));
         }
         let types: Vec<DataType> = args.iter().map(|(a, _)| a.ty()).collect();
-        let function = lookup_aggregate(&call.name, &types).at(at)?;
-        if call.distinct {
-            args.iter().try_for_each(|(a, p)| needs_equality(&a.ty(), *p))?;
-        }
+        let function = lookup_aggregate(&call.name, &types).at(call.position)?;
         let mut cast = Vec::with_capacity(args.len());
         for ((a, p), t) in args.into_iter().zip(&function.arg_types) {
             cast.push(if makes_json(&call.name) {
@@ -125,6 +115,24 @@ impl Binder<'_> {
                 self.coerce(a, t, CastContext::Implicit, p)?
             });
         }
+        Ok((Aggregation::BuiltIn(Arc::new(function)), cast))
+    }
+
+    fn aggregate_parts(&mut self, call: &CallSyntax<'_>, cx: &Cx<'_, '_>) -> Result<AggregateCall> {
+        let at = call.position;
+        let mut inner = Cx::new(cx.scope, Clause::AggregateArgument);
+        let mut args = Vec::with_capacity(call.args.len());
+        for a in &call.args {
+            args.push((self.expr(a, &mut inner)?, position(a)));
+        }
+        if call.args.is_empty() && !call.star {
+            let message = format!("{}(*) must be used to call a parameterless aggregate function", call.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
+        }
+        if call.distinct {
+            args.iter().try_for_each(|(a, p)| needs_equality(&a.ty(), *p))?;
+        }
+        let (function, cast) = self.aggregation(call, args)?;
         let mut order_args: Vec<Expr> = Vec::new();
         let mut order_by = Vec::new();
         for key in call.order_by {
@@ -139,7 +147,7 @@ impl Binder<'_> {
             let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(at));
         }
-        if call.distinct && heeds_order(&call.name) {
+        if call.distinct && (heeds_order(&call.name) || matches!(function, Aggregation::Defined(_))) {
             // PostgreSQL finds duplicates by sorting, and applications count on the order.
             for a in &cast {
                 if !order_args.iter().any(|o| same_expr(a, o)) {
@@ -154,7 +162,7 @@ impl Binder<'_> {
             None => None,
         };
         Ok(AggregateCall {
-            function: Arc::new(function),
+            function,
             name: call.name.as_str().into(),
             args: cast,
             distinct: call.distinct,

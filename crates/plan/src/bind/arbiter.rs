@@ -109,3 +109,17 @@ fn conflict_column(table: &TableRef, name: &ast::Ident) -> Result<usize> {
         SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos(name.span))
     })
 }
+
+/// Refuses deferrable constraints among the arbiters; `None` is all constraints. Whether a row is in conflict is open there.
+pub(super) fn refuse_deferrable(
+    table: &meridian_catalog::TableDesc,
+    arbiters: Option<&[meridian_catalog::IndexId]>,
+) -> Result<()> {
+    let mut deferrable = table.indexes.iter().filter(|i| i.timing() != meridian_catalog::Timing::Immediate);
+    if deferrable.any(|i| arbiters.is_none_or(|ids| ids.contains(&i.id))) {
+        let message =
+            "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    Ok(())
+}

@@ -135,6 +135,10 @@ impl Binder<'_> {
                 let ddl = self.limit_connections(database, *limit).map_err(|e| e.or_position(*position))?;
                 return Ok(BoundCommand::Ddl(ddl, "ALTER DATABASE"));
             }
+            Command::DatabaseSetting { database, setting, value } => {
+                let ddl = self.set_for_database(database, setting.as_deref(), value.as_deref())?;
+                return Ok(BoundCommand::Ddl(ddl, "ALTER DATABASE"));
+            }
             Command::Locality { table, if_exists, locality } => {
                 let ddl = self.set_locality(table, *if_exists, locality)?;
                 return Ok(BoundCommand::Ddl(ddl, "ALTER TABLE"));
@@ -150,6 +154,7 @@ impl Binder<'_> {
                 return Ok(BoundCommand::Ddl(ddl, tag));
             }
             Command::Type(statement) => return self.type_statement(statement),
+            Command::Defined(statement) => return self.defined_statement(statement),
             Command::Routine(statement) => return self.routine_statement(statement),
             Command::CreateView(v) => {
                 if as_of.is_some() {

@@ -1,5 +1,8 @@
 //! Composite types: rows that are cast to them, and fields that are taken out of them.
 
+use super::{NamedExpr, row};
+use crate::parse::WHOLE_ROW;
+use meridian_datum::Field;
 use meridian_datum::{
     CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
     TypeCategory, Volatility, to_text,
@@ -18,11 +21,6 @@ impl Binder<'_> {
         at: u32,
     ) -> Result<Expr> {
         let fields = to.fields();
-        // A table's row, whose columns have their types already.
-        let row = match row {
-            Expr::Cast { input, .. } if to.is_composite() && matches!(*input, Expr::Row(_)) => *input,
-            row => row,
-        };
         if to.category() == TypeCategory::String {
             let row = self.settle(row)?;
             let function = ResolvedFunction {
@@ -33,12 +31,21 @@ impl Binder<'_> {
             let text = self.call(function, vec![row], at)?;
             return self.coerce(text, to, context, at);
         }
-        let Expr::Row(items) = row else {
-            return Err(SqlError::unsupported("a cast of a row value").at(at));
-        };
         if !to.is_composite() {
-            return Err(SqlError::unsupported("a cast of a row value").at(at));
+            return Err(SqlError::cannot_cast("record", &to.to_string()).at(at));
         }
+        let items = match row {
+            Expr::Row(items) => items,
+            Expr::Cast { input, to: own, .. } if own.is_composite() && matches!(*input, Expr::Row(_)) => {
+                return self.cast_row(*input, to, context, at);
+            }
+            // Its fields are known when it is there.
+            row if row.ty().fields().is_empty() || row.ty().fields().len() == fields.len() => {
+                let from = row.ty();
+                return Ok(Expr::Cast { input: Box::new(row), from, to: to.clone(), context });
+            }
+            row => return Err(SqlError::cannot_cast(&row.ty().to_string(), &to.to_string()).at(at)),
+        };
         if items.len() != fields.len() {
             let few = if items.len() < fields.len() { "few" } else { "many" };
             return Err(SqlError::cannot_cast("record", &to.to_string())
@@ -55,6 +62,15 @@ impl Binder<'_> {
     /// `(value).name`
     pub(super) fn field(&mut self, value: Expr, name: &str, at: u32) -> Result<Expr> {
         let ty = value.ty();
+        // The fields of `ROW(...)` are `f1`, `f2` and so on.
+        if let Expr::Row(items) = &value {
+            let numbered = |(item, n): (&Expr, usize)| Field { name: format!("f{n}"), ty: item.ty() };
+            let ty = row::anonymous(items.iter().zip(1..).map(numbered).collect());
+            return self.field(row::packed(items.clone(), ty), name, at);
+        }
+        if name == WHOLE_ROW && ty.is_composite() {
+            return Ok(value);
+        }
         if !ty.is_composite() {
             if ty == DataType::Record {
                 let message = format!("could not identify column \"{name}\" in record data type");
@@ -65,9 +81,37 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
         }
         let Some(number) = ty.fields().iter().position(|f| f.name == name) else {
+            if let Some(call) = self.computed_field(value, name, at)? {
+                return Ok(call);
+            }
             let message = format!("column \"{name}\" not found in data type {ty}");
             return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(at));
         };
+        self.field_at(value, number, at)
+    }
+
+    /// All fields of a row, with their names.
+    pub(super) fn fields(&mut self, row: &Expr, at: u32) -> Result<Vec<NamedExpr>> {
+        let ty = row.ty();
+        let field = |(number, field): (usize, &Field)| {
+            Ok(NamedExpr { expr: self.field_at(row.clone(), number, at)?, name: field.name.clone() })
+        };
+        ty.fields().iter().enumerate().map(field).collect()
+    }
+
+    /// `row.f` as a call of the user's function `f(row)`, if there is one.
+    pub(super) fn computed_field(&mut self, row: Expr, name: &str, at: u32) -> Result<Option<Expr>> {
+        if self.yields_rows(name) || self.names_aggregate(name) {
+            return Ok(None);
+        }
+        self.user_function(name, vec![(None, row)], false, at)
+    }
+
+    fn field_at(&mut self, value: Expr, number: usize, at: u32) -> Result<Expr> {
+        let ty = value.ty();
+        if let Some(items) = row::unpacked(&value).filter(|_| !self.verbatim) {
+            return Ok(items[number].clone());
+        }
         let result_type = ty.fields()[number].ty.of_values();
         let arg_types = vec![DataType::Record, DataType::Int4];
         let function = ResolvedFunction { def: &FIELD, arg_types, result_type };

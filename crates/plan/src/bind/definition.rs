@@ -73,10 +73,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(at));
         }
         let (ty, serial) = self.column_type(&c.data_type)?;
-        if matches!(ty, DataType::Unknown | DataType::Record | DataType::Void) {
-            let message = format!("column \"{name}\" has pseudo-type {ty}");
-            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).at(at));
-        }
+        self.check_storable(&name, &ty)?;
         let mut column = NewColumn::plain(name, ty);
         if serial {
             column.nullable = false;
@@ -137,9 +134,10 @@ impl Binder<'_> {
                 self.primary_key(name, &[(ordinal, Direction::Ascending)], &[], d)?;
             }
             ColumnOption::Unique(u) => {
-                refuse_deferrable(u.characteristics.as_ref())?;
+                let before = d.indexes.len();
                 self.unique(name, &[(ordinal, Direction::Ascending)], &[], d)?;
                 compare_nulls(u.nulls_distinct, d);
+                defer(u.characteristics.as_ref(), &mut d.indexes[before..])?;
             }
             ColumnOption::Check(c) => self.check(name, &c.expr, false, d)?,
             ColumnOption::ForeignKey(k) => self.foreign_key(k, name, Some(ordinal), false, d)?,
@@ -334,11 +332,12 @@ impl Binder<'_> {
                 Ok(())
             }
             ast::TableConstraint::Unique(u) => {
-                refuse_deferrable(u.characteristics.as_ref())?;
                 let columns = key_columns(&u.columns, "unique", d)?;
                 let storing = plain_columns(&u.include, d)?;
+                let before = d.indexes.len();
                 self.unique(u.name.as_ref().map(name_of), &columns, &storing, d)?;
                 compare_nulls(u.nulls_distinct, d);
+                defer(u.characteristics.as_ref(), &mut d.indexes[before..])?;
                 self.spread(first_position(&u.columns), &columns, d);
                 Ok(())
             }
@@ -536,7 +535,8 @@ pub(super) fn row_scope(d: &Definition, cols: &[usize]) -> Scope<'static> {
         })
         .collect();
     let schema = Some(d.schema.as_str().into());
-    let table = ScopeTable { alias: d.table.as_str().into(), schema, columns, invisible: false };
+    let table =
+        ScopeTable { alias: d.table.as_str().into(), schema, columns, invisible: false, is_optional: false };
     Scope { from: FromScope::of_table(table), ..Scope::default() }
 }
 
@@ -694,10 +694,26 @@ pub(super) fn key_type(ty: &DataType) -> Result<()> {
 pub(super) fn refuse_deferrable(c: Option<&ast::ConstraintCharacteristics>) -> Result<()> {
     match c {
         Some(c) if c.deferrable == Some(true) || c.initially == Some(ast::DeferrableInitial::Deferred) => {
-            Err(SqlError::unsupported("a DEFERRABLE constraint"))
+            Err(SqlError::unsupported("DEFERRABLE of a primary key or with USING INDEX"))
         }
         _ => Ok(()),
     }
+}
+
+/// Makes a unique constraint that was just defined deferrable, if it says so.
+fn defer(written: Option<&ast::ConstraintCharacteristics>, new: &mut [NewIndex]) -> Result<()> {
+    match (super::foreign_key::timing(written)?, new) {
+        (meridian_catalog::Timing::Immediate, _) => {}
+        (timing, [index]) if !index.nulls_equal => {
+            (index.unique, index.excluded) = (false, Some(meridian_catalog::Excluded::Duplicate(timing)));
+        }
+        _ => {
+            return Err(SqlError::unsupported(
+                "DEFERRABLE with NULLS NOT DISTINCT, or beside an equal constraint",
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Says of the unique constraint that was defined last whether NULLs are equal in it.

@@ -4,6 +4,7 @@
 //! PostgreSQL prints. The binder keeps the expression as it was written for this ([`Binder::verbatim`]): constants are not
 //! folded, AND is not flattened.
 
+use meridian_catalog::{Callee, Mode};
 use meridian_catalog::{CatalogFunction, FUNCTION_MARK, extension_of, quote_ident};
 use meridian_datum::{DataType, Datum, EvalContext, TimeZone, to_text};
 
@@ -202,8 +203,16 @@ impl Writer<'_> {
                     self.text("]");
                 }
             }
-            Expr::Routine { .. }
-            | Expr::Outer { .. }
+            Expr::Routine { routine, args } => {
+                self.out.extend([&function_name(&Callee::Routine(routine.desc.head.id).name()), "("]);
+                for (at, (arg, parameter)) in args.iter().zip(routine.desc.inputs()).enumerate() {
+                    self.text(if at > 0 { ", " } else { "" });
+                    self.text(if parameter.mode == Mode::Variadic { "VARIADIC " } else { "" });
+                    self.write(arg)?;
+                }
+                self.text(")");
+            }
+            Expr::Outer { .. }
             | Expr::Param { .. }
             | Expr::InSet { .. }
             | Expr::Row(_)

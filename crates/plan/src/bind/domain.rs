@@ -71,7 +71,13 @@ impl Binder<'_> {
             hidden: false,
             origin: (0, 0),
         };
-        let table = ScopeTable { alias: "".into(), schema: None, columns: vec![value], invisible: false };
+        let table = ScopeTable {
+            alias: "".into(),
+            schema: None,
+            columns: vec![value],
+            invisible: false,
+            is_optional: false,
+        };
         let scope = Scope { from: FromScope::of_table(table), ..Scope::default() };
         let condition = self.condition(ast, &mut Cx::new(&scope, Clause::Check))?;
         let lowered = Lowerer::new(self.ctx.snapshot).expr_over(&condition, &[col])?;

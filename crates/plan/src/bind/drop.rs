@@ -326,6 +326,15 @@ impl Binder<'_> {
                 };
                 return format!("publication of {member} in publication {}", publication.head.name);
             }
+            if let Object::Operator(operator) = object {
+                return format!(
+                    "operator {}",
+                    super::operator::shown(&operator.head.name, &operator.operands)
+                );
+            }
+            if let Object::Cast(cast) = object {
+                return format!("cast from {} to {}", cast.from, cast.to);
+            }
             if let Object::Routine(routine) = object {
                 let types: Vec<String> = routine.inputs().map(|p| p.ty.to_string()).collect();
                 let name = quote_ident(&routine.head.name);

@@ -5,7 +5,7 @@ use meridian_datum::plain::{element_of, range_in};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
-use super::definition::{Definition, key_type, plain_columns, refuse_deferrable};
+use super::definition::{Definition, key_type, plain_columns};
 use super::{Binder, name_of};
 use crate::ddl::NewIndex;
 
@@ -51,7 +51,7 @@ fn overlaps(element: &ast::ExcludeConstraintElement, method: AccessMethod, ty: &
 
 impl Binder<'_> {
     pub(super) fn exclusion(&mut self, c: &ast::ExcludeConstraint, d: &mut Definition) -> Result<()> {
-        refuse_deferrable(c.characteristics.as_ref())?;
+        let timing = super::foreign_key::timing(c.characteristics.as_ref())?;
         let method = access_method(c.index_method.as_ref())?;
         let columns: Vec<ast::IndexColumn> = c.elements.iter().map(|e| e.column.clone()).collect();
         if let Some(c) = columns.iter().find(|c| c.operator_class.is_some()) {
@@ -98,7 +98,11 @@ impl Binder<'_> {
             predicate,
             buckets: 0,
             near: None,
-            excluded: Some(if overlapping.is_some() { Excluded::Overlapping } else { Excluded::Equal }),
+            excluded: Some(if overlapping.is_some() {
+                Excluded::Overlapping(timing)
+            } else {
+                Excluded::Equal(timing)
+            }),
         });
         Ok(())
     }

@@ -266,6 +266,9 @@ impl Binder<'_> {
             let parts = items.into_iter().map(|i| Expr::IsNull { input: Box::new(i), negated }).collect();
             return Ok(conjunction(parts));
         }
+        if !self.verbatim && (input.ty().is_composite() || input.ty() == DataType::Record) {
+            return self.row_is_null(input, negated);
+        }
         if let Expr::Const(d, _) = &input {
             return Ok(Expr::bool(d.is_null() != negated));
         }
@@ -322,11 +325,22 @@ impl Binder<'_> {
         self.distinct_pair(l, r, negated, at)
     }
 
+    /// `=` as one call, also of rows.
+    fn compare_values(&mut self, l: Expr, r: Expr, position: u32) -> Result<Expr> {
+        if l.ty().is_composite() || r.ty().is_composite() {
+            return self.compare("=", l, r, position);
+        }
+        self.operator("=", l, r, position)
+    }
+
     fn distinct_pair(&mut self, l: Expr, r: Expr, negated: bool, position: u32) -> Result<Expr> {
         let is_null = |e: &Expr| matches!(e, Expr::Const(Datum::Null, _));
         let both_null = is_null(&l) && is_null(&r);
+        if self.user_operator(None, "=", &[l.ty(), r.ty()]).at(position)?.is_some() {
+            return Err(SqlError::unsupported("IS DISTINCT FROM by an operator of one's own").at(position));
+        }
         // The comparison is chosen as for `=`; only its argument types are used.
-        let equal = self.operator("=", l, r, position)?;
+        let equal = self.compare_values(l, r, position)?;
         let Expr::Call { args, .. } = equal else {
             return match equal {
                 // Folded: both sides were constant, and NULL came out if either was NULL.

@@ -300,7 +300,7 @@ impl Binder<'_> {
 fn constraints_of(table: &TableRef, name: &str) -> Vec<(u32, bool)> {
     let checks = table.checks.iter().filter(|c| c.name == name).map(|c| (c.oid, false));
     let indexes = table.all_indexes().filter(|i| i.name == name);
-    let indexes = indexes.filter_map(|i| Some((i.constraint_oid?, false)));
+    let indexes = indexes.filter_map(|i| Some((i.constraint_oid?, i.timing() != Timing::Immediate)));
     let keys = table.foreign_keys.iter().filter(|k| k.name == name);
     let keys = keys.map(|k| (k.oid, k.timing));
     let triggers = table.notes.triggers.iter().filter(|t| t.name == name);
@@ -352,7 +352,7 @@ fn action(written: Option<ReferentialAction>) -> KeyAction {
 }
 
 /// `[NOT] DEFERRABLE [INITIALLY DEFERRED | IMMEDIATE]`
-fn timing(written: Option<&ast::ConstraintCharacteristics>) -> Result<Timing> {
+pub(super) fn timing(written: Option<&ast::ConstraintCharacteristics>) -> Result<Timing> {
     let Some(c) = written else { return Ok(Timing::Immediate) };
     if c.enforced.is_some() {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"enforced\""));

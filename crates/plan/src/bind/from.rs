@@ -1,5 +1,6 @@
 //! FROM: tables, joins, subqueries, functions.
 
+use crate::parse::JOIN_ALIAS;
 use std::sync::Arc;
 
 use meridian_catalog::{Mark, Object, Relation, SEQUENCE_COLUMNS, SequenceDesc, TableRef, VirtualTable};
@@ -86,7 +87,8 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
                 .with_detail("The combining JOIN type must be INNER or LEFT for a LATERAL reference."));
         }
-        let (on, scope) = match constraint {
+        let left_tables = left.scope.tables.len();
+        let (on, mut scope) = match constraint {
             JoinConstraint::On(e) => {
                 let both = left.scope.clone().join(right.scope.clone())?;
                 let mut scope = Scope::child(parent);
@@ -95,11 +97,24 @@ impl Binder<'_> {
                 (conjuncts(condition), both)
             }
             JoinConstraint::Using(names) => {
-                let names = names
+                let mut names = names
                     .iter()
                     .map(|n| Ok((names_of(n)?.pop().unwrap_or_default(), position_of(n))))
                     .collect::<Result<Vec<_>>>()?;
-                self.using(&left.scope, &right.scope, &names, kind)?
+                let alias = names.pop_if(|(name, _)| name.starts_with(JOIN_ALIAS));
+                let (on, mut scope) = self.using(&left.scope, &right.scope, &names, kind)?;
+                if let Some((alias, at)) = alias {
+                    if self.findings.is_some() {
+                        return Err(SqlError::unsupported("an alias behind USING in a view").at(at));
+                    }
+                    // The alias has the merged columns, which come first.
+                    let columns = scope.columns[..names.len()].iter().map(|(c, _)| c.clone()).collect();
+                    let alias = alias[JOIN_ALIAS.len()..].into();
+                    let table =
+                        ScopeTable { alias, schema: None, columns, invisible: false, is_optional: false };
+                    scope = scope.join(FromScope { tables: vec![table], columns: Vec::new() })?;
+                }
+                (on, scope)
             }
             JoinConstraint::Natural => {
                 let mut names = Vec::new();
@@ -115,6 +130,10 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
         };
+        for (at, table) in scope.tables.iter_mut().enumerate() {
+            let other_side = if at < left_tables { JoinKind::Right } else { JoinKind::Left };
+            table.is_optional |= kind == other_side || kind == JoinKind::Full;
+        }
         let rel = Rel::Join { kind, left: Box::new(left.rel), right: Box::new(right.rel), on, lateral };
         Ok(FromItem { rel, scope })
     }
@@ -329,7 +348,8 @@ impl Binder<'_> {
         if let Some(alias) = alias {
             return named(rel, columns, None, alias).map(Some);
         }
-        let table = ScopeTable { alias: name.into(), schema: None, columns, invisible: false };
+        let table =
+            ScopeTable { alias: name.into(), schema: None, columns, invisible: false, is_optional: false };
         Ok(Some(FromItem { rel, scope: FromScope::of_table(table) }))
     }
 
@@ -360,7 +380,7 @@ impl Binder<'_> {
         }
         let schema = self.ctx.snapshot.schema_by_id(sequence.head.schema).map(|s| s.name.as_str().into());
         let alias = sequence.head.name.as_str().into();
-        let table = ScopeTable { alias, schema, columns, invisible: false };
+        let table = ScopeTable { alias, schema, columns, invisible: false, is_optional: false };
         Ok(FromItem { rel, scope: FromScope::of_table(table) })
     }
 
@@ -392,7 +412,13 @@ impl Binder<'_> {
                 let name: Arc<str> = table.name.as_str().into();
                 Ok(FromItem {
                     rel,
-                    scope: FromScope::of_table(ScopeTable { alias: name, schema, columns, invisible: false }),
+                    scope: FromScope::of_table(ScopeTable {
+                        alias: name,
+                        schema,
+                        columns,
+                        invisible: false,
+                        is_optional: false,
+                    }),
                 })
             }
         }
@@ -427,6 +453,7 @@ impl Binder<'_> {
                     schema: Some(v.schema.into()),
                     columns,
                     invisible: false,
+                    is_optional: false,
                 }),
             }),
         }
@@ -483,6 +510,7 @@ impl Binder<'_> {
                     schema: None,
                     columns,
                     invisible: false,
+                    is_optional: false,
                 }),
             }),
         }
@@ -601,7 +629,13 @@ pub(super) fn named(
     }
     Ok(FromItem {
         rel,
-        scope: FromScope::of_table(ScopeTable { alias: name, schema, columns, invisible: false }),
+        scope: FromScope::of_table(ScopeTable {
+            alias: name,
+            schema,
+            columns,
+            invisible: false,
+            is_optional: false,
+        }),
     })
 }
 

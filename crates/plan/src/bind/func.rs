@@ -5,13 +5,13 @@ use meridian_catalog::advisory::AdvisoryCall;
 use meridian_catalog::{FUNCTION_MARK, ObjectId, extension_of, lookup_catalog_function};
 use meridian_datum::{
     CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError, SqlState,
-    TimeType, Ty, Volatility, can_cast, is_aggregate, is_ordered_set, lookup_function,
+    TimeType, Ty, Volatility, can_cast, is_ordered_set, lookup_function,
 };
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::arguments::{Named, has_parameters, in_order};
 use super::expr::{Cx, position};
-use super::json::makes_json;
+use super::json::{JsonRows, makes_json};
 use super::{At, Binder, function_names, name_of, pos, position_of};
 use crate::expr::Expr;
 use crate::parse::{VARIADIC, WHOLE_ROW};
@@ -81,12 +81,13 @@ impl Binder<'_> {
         let mut items = Vec::with_capacity(args.len());
         for e in args {
             let is_star = matches!(e, ast::Expr::CompoundIdentifier(parts) if parts.last().is_some_and(|p| p.value == WHOLE_ROW));
-            match self.expr(e, cx)? {
-                Expr::Cast { input, .. } if is_star && matches!(*input, Expr::Row(_)) => {
-                    let Expr::Row(columns) = *input else { unreachable!("it was looked at") };
-                    items.extend(columns);
+            let item = self.expr(e, cx)?;
+            match super::row::unpacked(&item).filter(|_| is_star) {
+                Some(columns) => items.extend_from_slice(columns),
+                None if super::row::is_expanded(e) => {
+                    items.extend(self.fields(&item, position(e))?.into_iter().map(|f| f.expr))
                 }
-                item => items.push(item),
+                None => items.push(item),
             }
         }
         Ok(Expr::Row(items))
@@ -127,7 +128,7 @@ impl Binder<'_> {
         if call.name == "grouping" {
             return self.grouping(&call, cx);
         }
-        if is_aggregate(&call.name) {
+        if self.names_aggregate(&call.name) {
             return self.aggregate(&call, cx);
         }
         if is_window_function(&call.name) {
@@ -152,17 +153,15 @@ impl Binder<'_> {
             return Ok(e);
         }
         let is_set = super::table_function::is_set_returning(&call.name) && !self.is_free_name(&call.name);
-        if is_set || self.yields_rows(&call.name) {
+        let is_populated = JsonRows::named(&call.name).is_some() && cx.functions.is_some();
+        if is_set || is_populated || self.yields_rows(&call.name) {
             return match &cx.functions {
                 Some(_) => self.set_returning(&call, cx),
                 None => Err(super::set_functions::misplaced(cx, at)),
             };
         }
         let bind_args = |b: &mut Self, cx: &mut Cx<'_, '_>| {
-            let bind = |a: &&ast::Expr| {
-                let bound = b.expr(a, cx)?;
-                Ok((b.named_row(&call.name, a, bound, cx.scope), position(a)))
-            };
+            let bind = |a: &&ast::Expr| Ok((b.expr(a, cx)?, position(a)));
             call.args.iter().map(bind).collect::<Result<Vec<_>>>()
         };
         let args = if call.name == "coalesce" {
@@ -260,8 +259,25 @@ impl Binder<'_> {
         match lookup_function(name, &types) {
             Ok(function) => self.call(function, args, at),
             Err(e) => {
+                if let Some(call) = self.operator_function(name, &args, at)? {
+                    return Ok(call);
+                }
+                if let Some((function, args)) =
+                    self.with_user_casts(&args, at, |types| lookup_function(name, types).ok())?
+                {
+                    return self.call(function, args, at);
+                }
+                // `name(row)` is `(row).name`.
+                if let [row] = args.as_slice()
+                    && row.ty().fields().iter().any(|field| field.name == name)
+                {
+                    return self.field(row.clone(), name, at);
+                }
                 // `int4(x)` and `text(x)` are casts.
                 let to = DataType::from_name(name).filter(|ty| self.has_type(ty, None));
+                let of_user =
+                    || self.user_type(&[name.to_owned()]).ok().flatten().filter(|ty| !ty.is_composite());
+                let to = to.or_else(of_user);
                 if let ([_], Some(to)) = (args.as_slice(), to) {
                     let arg = args.into_iter().next().expect("one");
                     return self.coerce(arg, &to.without_modifier(), CastContext::Explicit, at);

@@ -14,6 +14,36 @@ pub(super) fn connection_hint(limit: i32) -> Option<((Part, Hint), String)> {
 
 impl Binder<'_> {
     pub(super) fn limit_connections(&mut self, name: &str, limit: i32) -> Result<Ddl> {
+        let database = self.own_database(name)?;
+        let mut hints = database.notes.hints.clone();
+        hints.remove(&(Part::Whole, Hint::Connections));
+        hints.extend(connection_hint(limit));
+        Ok(Ddl::Hint { table: database.id.into(), hints })
+    }
+
+    /// Changes the settings that sessions of a database begin with. The session checks names and values.
+    pub(super) fn set_for_database(
+        &mut self,
+        name: &str,
+        setting: Option<&str>,
+        value: Option<&str>,
+    ) -> Result<Ddl> {
+        // Every role that connects would get them, whatever it may be.
+        if let Some(setting @ ("role" | "session_authorization")) = setting {
+            return Err(SqlError::unsupported(format!("ALTER DATABASE ... SET {setting}")));
+        }
+        let database = self.own_database(name)?;
+        let mut hints = database.notes.hints.clone();
+        let mut settings = meridian_catalog::settings_in(&hints);
+        settings.retain(|(known, _)| setting.is_some_and(|setting| setting != known));
+        settings.extend(setting.zip(value).map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let text: String = settings.iter().map(|(name, value)| format!("{name}={value}\0")).collect();
+        hints.remove(&(Part::Whole, Hint::Settings));
+        hints.extend((!text.is_empty()).then_some(((Part::Whole, Hint::Settings), text)));
+        Ok(Ddl::Hint { table: database.id.into(), hints })
+    }
+
+    fn own_database(&self, name: &str) -> Result<&meridian_catalog::DatabaseDesc> {
         let Some(database) = self.ctx.snapshot.database(name) else {
             let message = format!("database \"{name}\" does not exist");
             return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
@@ -21,10 +51,7 @@ impl Binder<'_> {
         if !self.authority().is(&database.owner) {
             return Err(must_be_owner("database", name));
         }
-        let mut hints = database.notes.hints.clone();
-        hints.remove(&(Part::Whole, Hint::Connections));
-        hints.extend(connection_hint(limit));
-        Ok(Ddl::Hint { table: database.id.into(), hints })
+        Ok(database)
     }
 
     pub(super) fn hint(&mut self, s: &HintSyntax) -> Result<Ddl> {

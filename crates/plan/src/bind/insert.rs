@@ -272,6 +272,7 @@ impl Binder<'_> {
             Some(ConflictTarget::Columns(names)) => Some(self.arbiters(table, alias.clone(), names)?),
             Some(ConflictTarget::OnConstraint(name)) => Some(self.arbiter_by_name(table, name)?),
         };
+        super::arbiter::refuse_deferrable(table, arbiters.as_deref())?;
         let update = match &c.action {
             OnConflictAction::DoNothing => None,
             OnConflictAction::DoUpdate(u) => {
@@ -319,6 +320,7 @@ impl Binder<'_> {
             schema: None,
             columns: table_columns(table, &excluded_cols),
             invisible: false,
+            is_optional: false,
         });
         let mut scope = Scope::child(parent);
         // A table of that name is ambiguous where it is mentioned.

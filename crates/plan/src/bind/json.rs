@@ -5,13 +5,10 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{
-    CastContext, DataType, Datum, Field, Result, SqlError, SqlState, UserKind, UserType, lookup_function,
-};
+use meridian_datum::{CastContext, DataType, Datum, Field, Result, SqlError, SqlState, lookup_function};
 use sqlparser::ast;
 
 use super::expr::{Cx, position};
-use super::scope::{Scope, ScopeTable, find_table};
 use super::{At, Binder, name_of};
 use crate::expr::Expr;
 use crate::physical::SetFunction;
@@ -56,43 +53,7 @@ impl JsonRows {
     }
 }
 
-/// A row type that has no name of its own.
-fn row_type(fields: Vec<Field>) -> DataType {
-    let of = DataType::Record.info();
-    DataType::User(Arc::new(UserType {
-        oid: of.oid,
-        array_oid: of.array_oid,
-        name: of.name.to_owned(),
-        sql_name: of.sql_name.to_owned(),
-        kind: UserKind::Composite(fields),
-    }))
-}
-
-/// A table's row as one value, which is compared as a whole: two NULLs are the same in it.
-pub(super) fn row_value(table: &ScopeTable, row: Vec<Expr>) -> Expr {
-    let names = table.columns.iter().filter(|c| !c.hidden).map(|c| c.name.to_string());
-    let fields = names.zip(&row).map(|(name, item)| Field { name, ty: item.ty().of_values() }).collect();
-    let (from, to) = (DataType::Record, row_type(fields));
-    Expr::Cast { input: Box::new(Expr::Row(row)), from, to, context: CastContext::Implicit }
-}
-
 impl Binder<'_> {
-    /// The argument of a function that makes JSON or an `hstore`: a table's row keeps the names of its columns.
-    pub(super) fn named_row(
-        &self,
-        function: &str,
-        written: &ast::Expr,
-        bound: Expr,
-        scope: &Scope<'_>,
-    ) -> Expr {
-        let keeps_names = makes_json(function) || matches!(function, "hstore" | "populate_record");
-        let (true, Expr::Row(items), ast::Expr::Identifier(name)) = (keeps_names, &bound, written) else {
-            return bound;
-        };
-        let Some(table) = find_table(scope, None, &name_of(name)) else { return bound };
-        row_value(table, items.clone())
-    }
-
     /// A value as JSON.
     pub(super) fn json_of(&mut self, value: Expr, at: u32) -> Result<Expr> {
         let value = self.settle(value)?;
@@ -186,7 +147,21 @@ impl Binder<'_> {
             };
             columns.iter().map(field).collect::<Result<_>>()?
         } else {
-            args.first().map(|(a, _)| a.ty().fields().to_vec()).unwrap_or_default()
+            // A row that has no type tells its fields itself, or the column definitions do.
+            match args.first().map(|(a, _)| a) {
+                Some(Expr::Row(items)) if alias.is_none() => {
+                    let field = |(item, n): (&Expr, usize)| Field { name: format!("f{n}"), ty: item.ty() };
+                    items.iter().zip(1..).map(field).collect()
+                }
+                Some(row) if row.ty() == DataType::Record => {
+                    let defined = alias.iter().flat_map(|a| &a.columns);
+                    let typed = defined.filter_map(|c| Some((name_of(&c.name), c.data_type.as_ref()?)));
+                    typed
+                        .map(|(name, ty)| Ok(Field { name, ty: self.data_type(ty)? }))
+                        .collect::<Result<_>>()?
+                }
+                other => other.map(|row| row.ty().base().fields().to_vec()).unwrap_or_default(),
+            }
         };
         if fields.is_empty() && rows.has_definitions {
             return Err(needs_definitions(at));

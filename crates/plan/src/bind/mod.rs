@@ -21,6 +21,9 @@
 //! | [`command`], [`copy`], [`rebuild`] | statements of the session |
 //! | [`subject`], [`comment`], [`owner`], [`grant`] | what is said of objects |
 //! | [`routine`], [`trigger`] | functions and procedures that users write, and when they are called |
+//! | [`inline`] | functions whose body takes the place of their call |
+//! | [`defined`], [`fold`], [`operator`], [`cast`] | aggregates, operators and casts that users define |
+//! | [`row`] | whole rows as values |
 //! | [`region`] | regions of databases, localities of tables |
 //! | [`role`], [`permission`], [`policy`] | roles, what they may do, and which rows they see |
 
@@ -29,6 +32,7 @@ mod agg;
 mod alter;
 mod arbiter;
 mod arguments;
+mod cast;
 mod collation;
 mod column_name;
 mod command;
@@ -37,6 +41,7 @@ mod composite;
 mod copy;
 mod current_of;
 mod ddl;
+mod defined;
 mod definition;
 mod deparse;
 mod domain;
@@ -44,6 +49,7 @@ mod drop;
 mod exclusion;
 mod expr;
 mod extension;
+mod fold;
 mod foreign_key;
 mod from;
 mod func;
@@ -51,6 +57,7 @@ mod grant;
 mod group;
 mod hint;
 mod hstore;
+mod inline;
 mod insert;
 mod json;
 mod like;
@@ -58,6 +65,7 @@ mod literal;
 mod materialized;
 mod merge;
 mod near;
+mod operator;
 mod ops;
 mod order;
 mod ordered_set;
@@ -74,6 +82,7 @@ mod recursive;
 mod region;
 mod role;
 mod routine;
+mod row;
 mod sample;
 mod schema;
 mod scope;
@@ -124,6 +133,7 @@ pub use publication::published_rows;
 pub(crate) use query::BoundQuery;
 pub(crate) use routine::variables_scope;
 pub use routine::{VariableType, plan_type};
+pub(crate) use row::{is_expanded, of_columns as row_of_columns};
 pub(crate) use scope::Scope;
 use size::Size;
 pub use stored::{generated_columns, index_expressions, index_predicate};
@@ -218,6 +228,8 @@ pub(crate) struct Binder<'a> {
     stored: Option<Arc<[(ObjectId, Part)]>>,
     /// Views whose queries are being bound, each within the one before it.
     views: Vec<ObjectId>,
+    /// Functions whose bodies are being bound in the place of their calls, each within the one before it.
+    inlining: Vec<ObjectId>,
     /// GROUPING has been asked for.
     asks_grouping: bool,
     /// The view that rows are being written through.
@@ -280,6 +292,7 @@ impl<'a> Binder<'a> {
             findings: None,
             stored: None,
             views: Vec::new(),
+            inlining: Vec::new(),
             asks_grouping: false,
             written: None,
             keeps_keys: false,
@@ -426,7 +439,7 @@ pub(crate) const NAME_BYTES_MAX: usize = 63;
 pub(crate) fn name_of(ident: &Ident) -> String {
     let mut name =
         if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() };
-    if name.len() > NAME_BYTES_MAX && Mark::of(&name).is_none() {
+    if name.len() > NAME_BYTES_MAX && !name.starts_with('\0') {
         let mut end = NAME_BYTES_MAX;
         while !name.is_char_boundary(end) {
             end -= 1;

@@ -1,5 +1,6 @@
 //! Operators: overloads, AND and OR, comparisons of rows, IN, BETWEEN, LIKE, ANY and ALL over arrays.
 
+use super::operator::built_in;
 use std::sync::Arc;
 
 use meridian_datum::{
@@ -45,11 +46,13 @@ impl Binder<'_> {
             && let [schema, _] = parts.as_slice()
             && schema != "pg_catalog"
         {
+            if let Some(found) = self.user_operator(Some(schema), &symbol, &[l.ty(), r.ty()]).at(at)? {
+                return self.apply_operator(&found, vec![l, r], at);
+            }
             self.check_operator_schema(schema, &symbol, [&l.ty(), &r.ty()]).at(at)?;
         }
         if symbol == "#=" {
-            let row = self.named_row("populate_record", left, l, cx.scope);
-            return self.populated(&row, r, at);
+            return self.populated(&l, r, at);
         }
         self.compare(&symbol, l, r, at)
     }
@@ -109,6 +112,23 @@ impl Binder<'_> {
     pub(super) fn compare(&mut self, symbol: &str, l: Expr, r: Expr, at: u32) -> Result<Expr> {
         match (l, r) {
             (Expr::Row(a), Expr::Row(b)) => self.compare_rows(symbol, a, b, at),
+            // Beside a row of a type, `ROW(...)` is one of that type.
+            (row @ Expr::Row(_), r) if r.ty().is_composite() => {
+                let l = self.cast_row(row, &r.ty(), CastContext::Implicit, at)?;
+                self.operator(symbol, l, r, at)
+            }
+            (l, row @ Expr::Row(_)) if l.ty().is_composite() => {
+                let r = self.cast_row(row, &l.ty(), CastContext::Implicit, at)?;
+                self.operator(symbol, l, r, at)
+            }
+            // Rows of two types are compared by position.
+            (l, r) if l.ty().is_composite() && r.ty().is_composite() && l.ty() != r.ty() => {
+                if self.user_operator(None, symbol, &[l.ty(), r.ty()]).at(at)?.is_some() {
+                    return self.operator(symbol, l, r, at);
+                }
+                let r = self.cast_row(r, &l.ty(), CastContext::Implicit, at)?;
+                self.operator(symbol, l, r, at)
+            }
             (l, r) => self.operator(symbol, l, r, at),
         }
     }
@@ -153,13 +173,25 @@ impl Binder<'_> {
 
     /// The call that an operator means, its arguments cast; folded when constant.
     pub(super) fn operator(&mut self, symbol: &str, l: Expr, r: Expr, at: u32) -> Result<Expr> {
-        let function = lookup_operator(symbol, Some(&l.ty()), &r.ty()).at(at)?;
-        self.call(function, vec![l, r], at)
+        self.operator_call(symbol, vec![l, r], at)
     }
 
     pub(super) fn prefix_operator(&mut self, symbol: &str, operand: Expr, at: u32) -> Result<Expr> {
-        let function = lookup_operator(symbol, None, &operand.ty()).at(at)?;
-        self.call(function, vec![operand], at)
+        self.operator_call(symbol, vec![operand], at)
+    }
+
+    fn operator_call(&mut self, symbol: &str, operands: Vec<Expr>, at: u32) -> Result<Expr> {
+        let types: Vec<DataType> = operands.iter().map(Expr::ty).collect();
+        if let Some(found) = self.user_operator(None, symbol, &types).at(at)? {
+            return self.apply_operator(&found, operands, at);
+        }
+        match built_in(symbol, &types) {
+            Ok(function) => self.call(function, operands, at),
+            Err(e) => match self.with_user_casts(&operands, at, |types| built_in(symbol, types).ok())? {
+                Some((function, operands)) => self.call(function, operands, at),
+                None => Err(e.at(at)),
+            },
+        }
     }
 
     /// A call of a resolved function: casts the arguments and folds constants.
@@ -261,6 +293,9 @@ impl Binder<'_> {
         let mut types = vec![left.ty()];
         types.extend(items.iter().map(|(i, _)| i.ty()));
         let Ok(ty) = super::types::common_type("IN", &types) else { return Ok(None) };
+        if self.user_operator(None, "=", &[ty.clone(), ty.clone()]).at(at)?.is_some() {
+            return Ok(None);
+        }
         let function = lookup_operator("=", Some(&ty), &ty).at(at)?;
         let ty = function.arg_types[0].clone();
         let input = self.coerce(left.clone(), &ty, CastContext::Implicit, at)?;
@@ -422,6 +457,11 @@ impl Binder<'_> {
         element: DataType,
         at: u32,
     ) -> Result<Expr> {
+        if self.user_operator(None, symbol, &[l.ty(), element.clone()]).at(at)?.is_some() {
+            return Err(
+                SqlError::unsupported("an operator of one's own before ANY or ALL of an array").at(at)
+            );
+        }
         let function = lookup_operator(symbol, Some(&l.ty()), &element).at(at)?;
         if function.result_type != DataType::Bool {
             let message = "op ANY/ALL (array) requires operator to yield boolean";

@@ -12,7 +12,10 @@ use crate::logical::{ColId, ColSet, Rel};
 
 /// Descending, and NULLs first; their default follows the direction.
 pub(super) fn direction(options: &ast::OrderByOptions) -> (bool, bool) {
-    let descending = matches!(options.sort, Some(ast::OrderBySort::Desc));
+    let descending = match &options.sort {
+        Some(ast::OrderBySort::Using(op)) => op.to_string() == ">",
+        other => matches!(other, Some(ast::OrderBySort::Desc)),
+    };
     (descending, options.nulls_first.unwrap_or(descending))
 }
 
@@ -25,7 +28,9 @@ pub(super) fn order_keys(order: Option<&ast::OrderBy>) -> Result<&[ast::OrderByE
     match &order.kind {
         ast::OrderByKind::Expressions(keys) => {
             for k in keys {
-                if let Some(ast::OrderBySort::Using(op)) = &k.options.sort {
+                if let Some(ast::OrderBySort::Using(op)) = &k.options.sort
+                    && !matches!(op.to_string().as_str(), "<" | ">")
+                {
                     return Err(SqlError::unsupported(format!("ORDER BY USING {op}")));
                 }
             }

@@ -51,7 +51,7 @@ impl Binder<'_> {
             None => None,
         };
         Ok(AggregateCall {
-            function: Arc::new(function),
+            function: crate::physical::Aggregation::BuiltIn(Arc::new(function)),
             name: call.name.as_str().into(),
             args: cast,
             distinct: false,

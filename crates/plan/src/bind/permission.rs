@@ -243,6 +243,7 @@ impl Binder<'_> {
             Ddl::Locality { table, .. } => self.owner_of(*table),
             Ddl::AlterDomain(altered) => self.owner_of(altered.before.id()),
             Ddl::AlterSequence { sequence, .. } => self.owner_of(sequence.head.id),
+            Ddl::CreateObject(meridian_catalog::Object::Cast(cast)) => self.may_define_cast(cast),
             Ddl::CreateObject(object) => self.may_create(object.head().schema.into()),
             Ddl::ReplaceObject(object) => {
                 self.owner_of(object.id())?;

@@ -3,9 +3,10 @@
 //! A call is bound to a copy of the function in which the polymorphic types have become others, so that nothing behind the binder
 //! knows of them.
 
+use crate::routine::syntax::TypeName;
 use std::sync::Arc;
 
-use meridian_catalog::{Memo, Mode, Parameter, Returns, RoutineDesc};
+use meridian_catalog::{Memo, Mode, Parameter, RoutineDesc};
 use meridian_datum::plain::element_of;
 use meridian_datum::{DataType, Polymorphic, Result, SqlError, SqlState, TypeCategory};
 use sqlparser::ast;
@@ -88,10 +89,7 @@ pub(super) fn made_for(
         found.common = Some(common.without_modifier());
     }
     let mut made = RoutineDesc::clone(desc);
-    for parameter in &mut made.parameters {
-        parameter.ty = found.stands_for(&parameter.ty)?;
-    }
-    if let Returns::Value(ty) = &mut made.returns {
+    for ty in made.types_mut() {
         *ty = found.stands_for(ty)?;
     }
     // What was made of the body knows the types of another call.
@@ -163,6 +161,14 @@ impl Binder<'_> {
             && let Some(ty) = DataType::polymorphic_named(name)
         {
             return Ok(ty);
+        }
+        if let ast::DataType::Custom(name, modifiers) = ty
+            && modifiers.first().is_some_and(|modifier| modifier == crate::parse::TYPE_OF)
+        {
+            return match super::plan_type(self.ctx, &TypeName::TypeOf(names_of(name)?))? {
+                super::VariableType::Value(ty) => Ok(ty),
+                _ => Err(SqlError::unsupported("%TYPE of a column that holds rows")),
+            };
         }
         self.data_type(ty)
     }

@@ -313,7 +313,7 @@ impl Binder<'_> {
     /// Defines the common table expressions of a query.
     pub(super) fn with(&mut self, with: &ast::With, scope: &mut Scope<'_>, q: &ast::Query) -> Result<()> {
         let uses = count_relations(q);
-        for cte in &with.cte_tables {
+        for cte in in_order_of_use(with)? {
             let name = name_of(&cte.alias.name);
             if scope.ctes.contains_key(&name) {
                 let message = format!("WITH query name \"{name}\" specified more than once");
@@ -424,4 +424,31 @@ pub(super) fn set_expr_position(e: &SetExpr) -> u32 {
         }
         _ => start,
     }
+}
+
+/// The queries of a WITH, each behind those that it names. Under RECURSIVE one may name any other.
+fn in_order_of_use(with: &ast::With) -> Result<Vec<&ast::Cte>> {
+    if !with.recursive || with.cte_tables.len() == 1 {
+        return Ok(with.cte_tables.iter().collect());
+    }
+    let mut rest: Vec<_> = with
+        .cte_tables
+        .iter()
+        .map(|cte| (name_of(&cte.alias.name), count_relations(&cte.query), cte))
+        .collect();
+    let mut ordered = Vec::with_capacity(rest.len());
+    while let Some((.., first)) = rest.first() {
+        let is_ready = |(own, named, _): &(String, _, _)| {
+            !rest.iter().any(|(other, ..)| {
+                other != own && std::collections::HashMap::<String, usize>::contains_key(named, other)
+            })
+        };
+        let Some(next) = rest.iter().position(is_ready) else {
+            return Err(
+                SqlError::unsupported("mutual recursion between WITH items").at(pos(first.alias.name.span))
+            );
+        };
+        ordered.push(rest.remove(next).2);
+    }
+    Ok(ordered)
 }

@@ -1,5 +1,8 @@
 //! Functions and procedures that users write: which one a call means, and statements about them.
 
+use crate::parse::ParameterSyntax;
+use meridian_catalog::Callee;
+use meridian_datum::{lookup_aggregate, lookup_function};
 use std::sync::Arc;
 
 use meridian_catalog::{
@@ -7,8 +10,7 @@ use meridian_catalog::{
     RoutineVolatility, SchemaId, signature,
 };
 use meridian_datum::{
-    CastContext, DataType, Polymorphic, Result, SqlError, SqlState, TypeCategory, can_cast, is_aggregate,
-    is_function,
+    CastContext, DataType, Polymorphic, Result, SqlError, SqlState, TypeCategory, can_cast,
 };
 use sqlparser::ast;
 
@@ -44,9 +46,21 @@ pub(crate) fn variables_scope(variables: &Variables) -> FromScope {
             }
             columns.push(column);
         }
-        scope.tables.push(ScopeTable { alias: row.name.clone(), schema: None, columns, invisible: false });
+        scope.tables.push(ScopeTable {
+            alias: row.name.clone(),
+            schema: None,
+            columns,
+            invisible: false,
+            is_optional: false,
+        });
     }
     scope
+}
+
+/// `f(integer, text)`
+fn shown_call(name: &str, given: &[(Option<String>, DataType)]) -> String {
+    let types: Vec<String> = given.iter().map(|(_, ty)| ty.without_modifier().to_string()).collect();
+    format!("{name}({})", types.join(", "))
 }
 
 /// How well a routine fits a call.
@@ -68,6 +82,10 @@ impl Binder<'_> {
     /// The routines of a name, which may have its schema in front. One hides those with the same arguments in later schemas.
     pub(super) fn routines_named(&self, name: &str) -> Vec<Arc<RoutineDesc>> {
         let snapshot = self.ctx.snapshot;
+        if let Some(id) = Callee::marked(name) {
+            let Some(Object::Routine(routine)) = snapshot.object(id) else { return Vec::new() };
+            return vec![routine.clone()];
+        }
         let Some(database) = snapshot.database(self.ctx.database) else { return Vec::new() };
         let (schemas, name): (Vec<&str>, &str) = match name.split_once('.') {
             Some((schema, name)) => (vec![schema], name),
@@ -92,15 +110,13 @@ impl Binder<'_> {
         self.routines_named(name).iter().any(|r| r.returns_set)
     }
 
-    /// The user's routine that a call means; `None` where it means none of them.
-    pub(super) fn find_routine(
-        &mut self,
+    /// The user's routine that a call means, with the types that polymorphic ones stand for; `None` where it means none.
+    pub(super) fn chosen_routine(
+        &self,
         name: &str,
         given: &[(Option<String>, DataType)],
         is_variadic: bool,
-        is_call: bool,
-        at: u32,
-    ) -> Result<Option<Routine>> {
+    ) -> Result<Option<Arc<RoutineDesc>>> {
         let named = self.routines_named(name);
         if named.is_empty() {
             return Ok(None);
@@ -118,26 +134,32 @@ impl Binder<'_> {
         let best = fits.iter().map(|f| f.score).max();
         fits.retain(|f| Some(f.score) == best);
         // What is built in comes first, unless it fits worse.
-        if is_function(name) && !self.is_free_name(name) || is_aggregate(name) {
+        let types: Vec<DataType> = given.iter().map(|(_, ty)| ty.clone()).collect();
+        if lookup_function(name, &types).is_ok() && !self.is_free_name(name)
+            || lookup_aggregate(name, &types).is_ok()
+        {
             fits.retain(|f| f.is_exact);
         }
-        let shown = || {
-            let types: Vec<String> = given.iter().map(|(_, ty)| ty.without_modifier().to_string()).collect();
-            format!("{name}({})", types.join(", "))
-        };
-        match fits.len() {
-            0 => return Ok(None),
-            1 => {}
-            _ => {
-                let message = format!("function {} is not unique", shown());
-                return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message)
-                    .with_hint(
-                        "Could not choose a best candidate function. You might need to add explicit type casts.",
-                    )
-                    .at(at));
-            }
+        if fits.len() > 1 {
+            let message = format!("function {} is not unique", shown_call(name, given));
+            return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(
+                "Could not choose a best candidate function. You might need to add explicit type casts.",
+            ));
         }
-        let desc = fits.remove(0).desc;
+        Ok(fits.pop().map(|fit| fit.desc))
+    }
+
+    /// The same as something that the statement calls.
+    pub(super) fn find_routine(
+        &mut self,
+        name: &str,
+        given: &[(Option<String>, DataType)],
+        is_variadic: bool,
+        is_call: bool,
+        at: u32,
+    ) -> Result<Option<Routine>> {
+        let Some(desc) = self.chosen_routine(name, given, is_variadic).at(at)? else { return Ok(None) };
+        let shown = || shown_call(name, given);
         if desc.is_procedure != is_call {
             let (message, hint) = if is_call {
                 (format!("{} is not a procedure", shown()), "To call a function, use SELECT.")
@@ -154,24 +176,29 @@ impl Binder<'_> {
         self.needs.push(Need::On(desc.head.id, Privileges::EXECUTE));
         self.calls_routine = true;
         self.calls_volatile |= desc.volatility == RoutineVolatility::Volatile;
-        let rows_of = match desc.returns {
-            Returns::RowOf(id) => self.row_of(id)?,
-            _ => Vec::new(),
+        let row = match desc.returns {
+            Returns::RowOf(id) => {
+                self.note_use(id);
+                Some(
+                    self.ctx
+                        .snapshot
+                        .user_type(id.0)
+                        .ok_or_else(|| SqlError::internal("a function's table is gone"))?,
+                )
+            }
+            _ => None,
         };
-        Ok(Some(Routine::new(desc, rows_of)))
+        Ok(Some(Routine::new(desc, row)))
     }
 
     /// The columns of a table's or a view's rows.
-    fn row_of(&mut self, id: ObjectId) -> Result<Vec<(Arc<str>, DataType)>> {
-        let snapshot = self.ctx.snapshot;
-        self.note_use(id);
-        if let Some(Object::View(view)) = snapshot.object(id) {
-            return Ok(view.columns.iter().map(|c| (Arc::from(c.name.as_str()), c.ty.clone())).collect());
-        }
-        let table = snapshot.table(meridian_catalog::TableId(id.0));
-        let table = table.ok_or_else(|| SqlError::internal("a function's table is gone"))?;
-        let columns = table.columns.iter().filter(|c| !c.hidden);
-        Ok(columns.map(|c| (Arc::from(c.name.as_str()), c.ty.clone())).collect())
+    fn row_of(&self, id: ObjectId) -> Result<Vec<(Arc<str>, DataType)>> {
+        let row = self
+            .ctx
+            .snapshot
+            .user_type(id.0)
+            .ok_or_else(|| SqlError::internal("a relation has a row type"))?;
+        Ok(row.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect())
     }
 
     /// The arguments of a call as the routine takes them: one for each parameter that goes in.
@@ -229,15 +256,29 @@ impl Binder<'_> {
         call: &CallSyntax<'_>,
         args: &[(Expr, u32)],
     ) -> Result<Option<Expr>> {
-        let given: Vec<_> =
-            args.iter().enumerate().map(|(i, (a, _))| (call.name_of_argument(i), a.ty())).collect();
-        let Some(routine) = self.find_routine(&call.name, &given, call.variadic, false, call.position)?
-        else {
+        if self.routines_named(&call.name).is_empty() {
             return Ok(None);
-        };
+        }
         let given = args.iter().enumerate().map(|(i, (a, _))| (call.name_of_argument(i), a.clone()));
-        let args = self.routine_arguments(&routine, given.collect(), call.variadic, call.position)?;
-        Ok(Some(Expr::Routine { routine: Arc::new(routine), args }))
+        self.user_function(&call.name, given.collect(), call.variadic, call.position)
+    }
+
+    /// The call of the user's function that has this name and takes these arguments, if there is one.
+    pub(super) fn user_function(
+        &mut self,
+        name: &str,
+        given: Vec<(Option<String>, Expr)>,
+        is_variadic: bool,
+        at: u32,
+    ) -> Result<Option<Expr>> {
+        let types: Vec<_> = given.iter().map(|(name, a)| (name.clone(), a.ty())).collect();
+        let Some(routine) = self.find_routine(name, &types, is_variadic, false, at)? else { return Ok(None) };
+        refuse_aggregate(&routine, at)?;
+        let args = self.routine_arguments(&routine, given, is_variadic, at)?;
+        Ok(Some(match self.inlined(&routine, &args) {
+            Some(body) => body,
+            None => Expr::Routine { routine: Arc::new(routine), args },
+        }))
     }
 
     /// A user's function in FROM: its arguments, and its columns, which the alias tells where the function does not.
@@ -251,6 +292,7 @@ impl Binder<'_> {
         let name_of = |i: usize| names.get(i).cloned().flatten();
         let given: Vec<_> = args.iter().enumerate().map(|(i, (a, _))| (name_of(i), a.ty())).collect();
         let Some(mut routine) = self.find_routine(name, &given, false, false, at)? else { return Ok(None) };
+        refuse_aggregate(&routine, at)?;
         if routine.columns.is_empty() && routine.result == DataType::Record {
             let defined = alias.map_or(&[][..], |a| &a.columns);
             for column in defined {
@@ -282,6 +324,7 @@ impl Binder<'_> {
                 let tag = match *kind {
                     "FUNCTION" => "DROP FUNCTION",
                     "PROCEDURE" => "DROP PROCEDURE",
+                    "AGGREGATE" => "DROP AGGREGATE",
                     _ => "DROP ROUTINE",
                 };
                 let mut roots = Vec::new();
@@ -294,6 +337,7 @@ impl Binder<'_> {
                         Err(e) => return Err(e),
                     }
                 }
+                self.may_drop(&roots)?;
                 let ddl = if roots.is_empty() {
                     Ddl::Nothing
                 } else {
@@ -305,6 +349,7 @@ impl Binder<'_> {
                 let tag = match *kind {
                     "FUNCTION" => "ALTER FUNCTION",
                     "PROCEDURE" => "ALTER PROCEDURE",
+                    "AGGREGATE" => "ALTER AGGREGATE",
                     _ => "ALTER ROUTINE",
                 };
                 BoundCommand::Ddl(self.alter_routine(kind, name, change)?, tag)
@@ -325,8 +370,17 @@ impl Binder<'_> {
         for a in &call.args {
             args.push((self.expr(a, &mut cx)?, position(a)));
         }
-        let given: Vec<_> =
-            args.iter().enumerate().map(|(i, (a, _))| (call.name_of_argument(i), a.ty())).collect();
+        // CALL has an argument for each OUT parameter, too, whose value does not count.
+        let is_out = |r: &RoutineDesc, at: usize| {
+            let named =
+                call.name_of_argument(at).and_then(|name| r.parameters.iter().find(|p| p.name == name));
+            named.or(r.parameters.get(at)).is_some_and(|p| p.mode == Mode::Out)
+        };
+        let named = self.routines_named(&call.name);
+        let with_outs = named.iter().find(|r| r.is_procedure && r.parameters.len() == args.len());
+        let args = args.into_iter().enumerate().filter(|(at, _)| !with_outs.is_some_and(|r| is_out(r, *at)));
+        let args: Vec<_> = args.map(|(at, (a, _))| (call.name_of_argument(at), a)).collect();
+        let given: Vec<_> = args.iter().map(|(name, a)| (name.clone(), a.ty())).collect();
         let found = self.find_routine(&call.name, &given, call.variadic, true, call.position)?;
         let Some(routine) = found else {
             let types: Vec<String> = given.iter().map(|(_, ty)| ty.without_modifier().to_string()).collect();
@@ -337,8 +391,7 @@ impl Binder<'_> {
                 )
                 .at(call.position));
         };
-        let given = args.into_iter().enumerate().map(|(i, (a, _))| (call.name_of_argument(i), a));
-        let args = self.routine_arguments(&routine, given.collect(), call.variadic, call.position)?;
+        let args = self.routine_arguments(&routine, args, call.variadic, call.position)?;
         let lowerer = crate::lower::Lowerer::new;
         let args = args.iter().map(|a| lowerer(self.ctx.snapshot).expr_alone(a)).collect::<Result<_>>()?;
         Ok(BoundCommand::Session(SessionStatement::Call { routine: Arc::new(routine), args }))
@@ -352,6 +405,7 @@ impl Binder<'_> {
         found.retain(|r| match kind {
             "FUNCTION" => !r.is_procedure,
             "PROCEDURE" => r.is_procedure,
+            "AGGREGATE" => r.aggregate.is_some(),
             _ => true,
         });
         let mut shown = full.clone();
@@ -382,7 +436,8 @@ impl Binder<'_> {
     }
 
     fn alter_routine(&mut self, kind: &str, name: &RoutineName, change: &RoutineChange) -> Result<Ddl> {
-        let mut routine = RoutineDesc::clone(&*self.routine(kind, name)?);
+        let old = self.routine(kind, name)?;
+        let mut routine = RoutineDesc::clone(&old);
         match change {
             RoutineChange::Rename(to) => routine.head.name.clone_from(to),
             RoutineChange::SetSchema(to) => {
@@ -398,15 +453,26 @@ impl Binder<'_> {
                     routine.settings.retain(|(known, _)| known != name);
                     routine.settings.extend(value.clone().map(|value| (name.clone(), value)));
                 }
-                let Planning { is_leakproof, parallel, cost, rows } = options.planning.clone();
-                routine.planning.is_leakproof |= is_leakproof;
+                let Planning { parallel, cost, rows, .. } = options.planning.clone();
+                routine.planning.is_leakproof =
+                    self.is_leakproof(options.is_leakproof)?.unwrap_or(routine.planning.is_leakproof);
                 routine.planning.parallel =
                     if parallel == 'u' { routine.planning.parallel } else { parallel };
                 routine.planning.cost = cost.or(routine.planning.cost.take());
                 routine.planning.rows = rows.or(routine.planning.rows.take());
             }
         }
+        self.check_replaceable(&old, &routine)?;
         Ok(Ddl::ReplaceObject(Object::Routine(Arc::new(routine))))
+    }
+
+    /// A leakproof function sees rows before policies do, so only superusers declare one.
+    fn is_leakproof(&self, declared: Option<bool>) -> Result<Option<bool>> {
+        if declared == Some(true) && !self.authority().is_superuser() {
+            let message = "only superuser can define a leakproof function";
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        Ok(declared)
     }
 
     /// The schema and the name of a routine to be made.
@@ -422,9 +488,103 @@ impl Binder<'_> {
             None => return Err(invalid("no language specified")),
         };
         let body = new.body.clone().ok_or_else(|| invalid("no function body specified"))?;
-        let mut parameters = Vec::with_capacity(new.parameters.len());
+        let parameters = self.parameters(&new.parameters)?;
+        let (returns, returns_set) = self.result_of(new, &parameters)?;
+        let types = |is_input: bool| {
+            let meant = move |p: &&Parameter| if is_input { p.mode.is_input() } else { p.mode.is_output() };
+            parameters.iter().filter(meant).map(|p| &p.ty)
+        };
+        let result = match &returns {
+            Returns::Value(ty) => Some(ty),
+            _ => None,
+        };
+        check_result(types(true), result.into_iter().chain(types(false)))?;
+        let mut desc = RoutineDesc {
+            head: super::user_type::new_head(schema, name),
+            is_procedure: new.is_procedure,
+            parameters,
+            returns,
+            returns_set,
+            language,
+            body,
+            volatility: new.options.volatility.unwrap_or(RoutineVolatility::Volatile),
+            is_strict: new.options.is_strict.unwrap_or(false),
+            is_definer: new.options.is_definer.unwrap_or(false),
+            settings: new
+                .options
+                .settings
+                .iter()
+                .filter_map(|(n, v)| Some((n.clone(), v.clone()?)))
+                .collect(),
+            planning: Planning {
+                is_leakproof: self.is_leakproof(new.options.is_leakproof)?.unwrap_or(false),
+                ..new.options.planning.clone()
+            },
+            aggregate: None,
+            atomic: None,
+            memo: Memo::default(),
+        };
+        if desc.returns == Returns::Trigger && desc.inputs().next().is_some() {
+            return Err(invalid("trigger functions cannot have declared arguments").with_hint(
+                "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.",
+            ));
+        }
+        if language == Language::PlPgSql {
+            crate::routine::parse_body(&desc.body)?;
+        } else if desc.returns == Returns::Trigger {
+            return Err(invalid("SQL functions cannot return type trigger"));
+        }
+        if new.is_atomic {
+            desc.atomic = Some(self.named_by_body(&desc)?);
+        }
+        self.put_routine(desc, new.or_replace)
+    }
+
+    /// Makes a routine, or puts it in the place of the one with its signature.
+    pub(super) fn put_routine(&mut self, mut desc: RoutineDesc, or_replace: bool) -> Result<Ddl> {
+        let same = self.ctx.snapshot.routines_in(desc.head.schema, &desc.head.name);
+        let Some(old) = same.into_iter().find(|r| r.signature() == desc.signature()).cloned() else {
+            return Ok(Ddl::CreateObject(Object::Routine(Arc::new(desc))));
+        };
+        let shown = || {
+            let types: Vec<String> = desc.inputs().map(|p| p.ty.to_string()).collect();
+            format!("{}({})", desc.head.name, types.join(", "))
+        };
+        if !or_replace {
+            let message = format!("function \"{}\" already exists with same argument types", desc.head.name);
+            return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));
+        }
+        if (old.is_procedure, old.aggregate.is_some()) != (desc.is_procedure, desc.aggregate.is_some()) {
+            let message = "cannot change routine kind";
+            let kind = if old.is_procedure { "procedure" } else { "function" };
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_detail(format!("\"{}\" is a {kind}.", old.head.name)));
+        }
+        if (&old.returns, old.returns_set) != (&desc.returns, desc.returns_set)
+            || old.outputs().map(|p| &p.ty).ne(desc.outputs().map(|p| &p.ty))
+        {
+            let message = "cannot change return type of existing function";
+            return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
+                .with_hint(format!("Use DROP FUNCTION {} first.", shown())));
+        }
+        for (before, after) in old.inputs().zip(desc.inputs()) {
+            if !before.name.is_empty() && before.name != after.name {
+                let message = format!("cannot change name of input parameter \"{}\"", before.name);
+                return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
+                    .with_hint(format!("Use DROP FUNCTION {} first.", shown())));
+            }
+        }
+        self.check_replaceable(&old, &desc)?;
+        desc.head = old.head.clone();
+        Ok(Ddl::ReplaceObject(Object::Routine(Arc::new(desc))))
+    }
+
+    /// The parameters of a new routine.
+    pub(super) fn parameters(&mut self, written: &[ParameterSyntax]) -> Result<Vec<Parameter>> {
+        let invalid = |message: &'static str| SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message);
+        let mut parameters = Vec::with_capacity(written.len());
         let mut needs_default = false;
-        for p in &new.parameters {
+        for p in written {
             let ty = self.routine_type(&p.ty)?;
             let kind = ty.polymorphic();
             if p.mode == Mode::Variadic && !ty.is_array() && !kind.is_some_and(Polymorphic::is_array) {
@@ -465,80 +625,7 @@ impl Binder<'_> {
                 default,
             });
         }
-        let (returns, returns_set) = self.result_of(new, &parameters)?;
-        let types = |is_input: bool| {
-            let meant = move |p: &&Parameter| if is_input { p.mode.is_input() } else { p.mode.is_output() };
-            parameters.iter().filter(meant).map(|p| &p.ty)
-        };
-        let result = match &returns {
-            Returns::Value(ty) => Some(ty),
-            _ => None,
-        };
-        check_result(types(true), result.into_iter().chain(types(false)))?;
-        let mut desc = RoutineDesc {
-            head: super::user_type::new_head(schema, name),
-            is_procedure: new.is_procedure,
-            parameters,
-            returns,
-            returns_set,
-            language,
-            body,
-            volatility: new.options.volatility.unwrap_or(RoutineVolatility::Volatile),
-            is_strict: new.options.is_strict.unwrap_or(false),
-            is_definer: new.options.is_definer.unwrap_or(false),
-            settings: new
-                .options
-                .settings
-                .iter()
-                .filter_map(|(n, v)| Some((n.clone(), v.clone()?)))
-                .collect(),
-            planning: new.options.planning.clone(),
-            memo: Memo::default(),
-        };
-        if desc.returns == Returns::Trigger && desc.inputs().next().is_some() {
-            return Err(invalid("trigger functions cannot have declared arguments").with_hint(
-                "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.",
-            ));
-        }
-        if language == Language::PlPgSql {
-            crate::routine::parse_body(&desc.body)?;
-        } else if desc.returns == Returns::Trigger {
-            return Err(invalid("SQL functions cannot return type trigger"));
-        }
-        let same = self.ctx.snapshot.routines_in(schema, &desc.head.name);
-        let Some(old) = same.into_iter().find(|r| r.signature() == desc.signature()).cloned() else {
-            return Ok(Ddl::CreateObject(Object::Routine(Arc::new(desc))));
-        };
-        let shown = || {
-            let types: Vec<String> = desc.inputs().map(|p| p.ty.to_string()).collect();
-            format!("{}({})", desc.head.name, types.join(", "))
-        };
-        if !new.or_replace {
-            let message = format!("function \"{}\" already exists with same argument types", desc.head.name);
-            return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));
-        }
-        if old.is_procedure != desc.is_procedure {
-            let message = "cannot change routine kind";
-            let kind = if old.is_procedure { "procedure" } else { "function" };
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
-                .with_detail(format!("\"{}\" is a {kind}.", old.head.name)));
-        }
-        if (&old.returns, old.returns_set) != (&desc.returns, desc.returns_set)
-            || old.outputs().map(|p| &p.ty).ne(desc.outputs().map(|p| &p.ty))
-        {
-            let message = "cannot change return type of existing function";
-            return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
-                .with_hint(format!("Use DROP FUNCTION {} first.", shown())));
-        }
-        for (before, after) in old.inputs().zip(desc.inputs()) {
-            if !before.name.is_empty() && before.name != after.name {
-                let message = format!("cannot change name of input parameter \"{}\"", before.name);
-                return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
-                    .with_hint(format!("Use DROP FUNCTION {} first.", shown())));
-            }
-        }
-        desc.head = old.head.clone();
-        Ok(Ddl::ReplaceObject(Object::Routine(Arc::new(desc))))
+        Ok(parameters)
     }
 
     /// What a new routine gives.
@@ -564,15 +651,13 @@ impl Binder<'_> {
         };
         let ty = match result {
             ResultType::Trigger => return Ok((Returns::Trigger, false)),
-            ResultType::Type(ast) => match self.routine_type(ast) {
-                Ok(ty) => ty.without_modifier(),
-                // The name of a table is a type, too: that of its rows.
-                Err(e) => match self.relation_type(ast)? {
-                    Some(id) => return Ok((Returns::RowOf(id), *is_set)),
-                    None => return Err(e),
-                },
-            },
+            ResultType::Type(ast) => self.routine_type(ast)?.without_modifier(),
         };
+        if let Some(id) =
+            self.ctx.snapshot.relation_of_type(&ty).filter(|_| of_outputs.is_none() && !ty.is_array())
+        {
+            return Ok((Returns::RowOf(id), *is_set));
+        }
         if let Some(expected) = of_outputs.filter(|expected| *expected != ty) {
             let message = format!("function result type must be {expected} because of OUT parameters");
             return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
@@ -696,7 +781,7 @@ fn fit(
             texts += usize::from(is_declared && wanted.category() == TypeCategory::String);
         } else if ty.same_type(&wanted) {
             exact += usize::from(is_declared);
-        } else if !can_cast(ty, &wanted, CastContext::Implicit) {
+        } else if !(can_cast(ty, &wanted, CastContext::Implicit) || is_row_for(ty, &wanted)) {
             return Ok(None);
         }
     }
@@ -726,4 +811,19 @@ fn places(desc: &RoutineDesc, given: &[(Option<String>, DataType)], is_variadic:
     }
     let is_whole = inputs.iter().zip(&taken).all(|(p, taken)| *taken || p.default.is_some());
     is_whole.then_some(places)
+}
+
+/// Aggregates have no body that a call could run.
+fn refuse_aggregate(routine: &Routine, at: u32) -> Result<()> {
+    if routine.desc.aggregate.is_none() {
+        return Ok(());
+    }
+    let message = format!("aggregate function {} is not allowed here", routine.desc.head.name);
+    Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at))
+}
+
+/// Any row is a `record`, and a `record` may be a row of any type.
+fn is_row_for(given: &DataType, wanted: &DataType) -> bool {
+    given.is_composite()
+        && (*wanted == DataType::Record || super::row::is_record(given) && wanted.is_composite())
 }

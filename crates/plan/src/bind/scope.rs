@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
-use super::json::row_value;
 use super::{At, Binder, ColRef};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel};
@@ -21,6 +20,8 @@ pub(crate) struct ScopeTable {
     pub(crate) columns: Vec<ScopeColumn>,
     /// Not to be seen from here: the left side of a join that is not LATERAL.
     pub(crate) invisible: bool,
+    /// An outer join may give rows without one of this table.
+    pub(crate) is_optional: bool,
 }
 
 /// A column of a table in FROM.
@@ -169,7 +170,7 @@ impl Binder<'_> {
         }
         // A table's name alone is its row.
         if let Some(t) = find_table(scope, None, name) {
-            return Ok(Expr::Row(self.whole_row(t)));
+            return Ok(self.row_value(t));
         }
         let mut e = SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
             .at(position);
@@ -177,13 +178,6 @@ impl Binder<'_> {
             e = e.with_hint(hint);
         }
         Err(e)
-    }
-
-    /// The columns of a table that a query can see.
-    pub(super) fn whole_row(&mut self, table: &ScopeTable) -> Vec<Expr> {
-        let row: Vec<Expr> = table.columns.iter().filter(|c| !c.hidden).map(|c| c.expr.clone()).collect();
-        row.iter().for_each(|column| column.collect_cols(&mut self.read));
-        row
     }
 
     /// `table.column` or `schema.table.column`.
@@ -206,6 +200,10 @@ impl Binder<'_> {
             }
         };
         let Some(t) = find_table(scope, schema, table) else {
+            // `parameter.field` in a function's body.
+            if let Some(row @ Expr::Param { .. }) = self.find_column(scope, table, position)? {
+                return self.field(row, name, position);
+            }
             return Err(missing_table(scope, table).at(position));
         };
         if schema.is_none()
@@ -223,8 +221,7 @@ impl Binder<'_> {
                 .at(position));
         }
         if name == WHOLE_ROW {
-            let row = self.whole_row(t);
-            return Ok(row_value(t, row));
+            return Ok(self.row_value(t));
         }
         let mut found: Option<&ScopeColumn> = None;
         for c in t.columns.iter().filter(|c| *c.name == *name) {
@@ -236,6 +233,12 @@ impl Binder<'_> {
         let Some(c) = found else {
             if let Some(column) = self.system_column(t, name)? {
                 return Ok(column);
+            }
+            if !self.routines_named(name).is_empty() {
+                let row = self.row_value(t);
+                if let Some(call) = self.computed_field(row, name, position)? {
+                    return Ok(call);
+                }
             }
             let message = format!("column {table}.{name} does not exist");
             let mut e = SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position);

@@ -177,6 +177,11 @@ impl Binder<'_> {
         let mut items = Vec::with_capacity(list.len());
         for item in list.iter().filter(|item| !is_empty_list(item)) {
             match item {
+                SelectItem::UnnamedExpr(e) if super::row::is_expanded(e) => {
+                    let row = self.select_item(e, String::new(), None, scope, parts)?.named.expr;
+                    let fields = self.fields(&row, position(e))?.into_iter();
+                    items.extend(fields.map(|named| Item { named, origin: (0, 0), untyped: None }));
+                }
                 SelectItem::UnnamedExpr(e) => {
                     let name = column_name(e).unwrap_or("?column?".into());
                     let target = targets.get(items.len());

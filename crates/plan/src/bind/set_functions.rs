@@ -4,6 +4,9 @@
 //! query below the projection. Functions of one level step together, and one whose argument is another comes a level above
 //! it, as in PostgreSQL.
 
+use super::json::JsonRows;
+use super::row;
+use meridian_datum::DataType;
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::expr::{Cx, position};
@@ -20,9 +23,15 @@ pub(crate) struct SetFunctions(Vec<SetCall>);
 struct SetCall {
     function: SetFunction,
     args: Vec<Expr>,
-    col: ColId,
+    cols: Vec<ColId>,
     /// How many functions stand within each other here.
     level: usize,
+}
+
+impl SetCall {
+    fn is_among(&self, cols: &ColSet) -> bool {
+        self.cols.iter().any(|col| cols.contains(*col))
+    }
 }
 
 impl SetFunctions {
@@ -36,12 +45,12 @@ impl SetFunctions {
 
     /// The functions' columns.
     pub(super) fn cols(&self) -> ColSet {
-        ColSet::from_cols(self.0.iter().map(|c| c.col))
+        ColSet::from_cols(self.0.iter().flat_map(|c| c.cols.iter().copied()))
     }
 
     /// Joins those functions to the rows whose columns are wanted below.
     pub(super) fn join_before(&mut self, rel: Rel, wanted: &ColSet) -> Rel {
-        let (below, above) = std::mem::take(&mut self.0).into_iter().partition(|c| wanted.contains(c.col));
+        let (below, above) = std::mem::take(&mut self.0).into_iter().partition(|c| c.is_among(wanted));
         self.0 = above;
         SetFunctions(below).join(rel)
     }
@@ -64,10 +73,10 @@ fn step_together(rel: Rel, mut calls: Vec<SetCall>) -> Rel {
         0 => return rel,
         1 => {
             let only = calls.remove(0);
-            (only.function, only.args, vec![only.col])
+            (only.function, only.args, only.cols)
         }
         _ => {
-            let cols = calls.iter().map(|c| c.col).collect();
+            let cols = calls.iter().flat_map(|c| c.cols.iter().copied()).collect();
             let mut all = Vec::new();
             let mut each = Vec::with_capacity(calls.len());
             for call in calls {
@@ -95,21 +104,28 @@ impl Binder<'_> {
         for a in &call.args {
             args.push((self.expr(a, cx)?, position(a)));
         }
-        let found = self.routine_rows(&call.name, (&args, &call.names), None, call.position)?;
-        let (function, args, outputs) = match found {
-            Some(found) => found,
-            None => self.set_function(&call.name, args, call.position)?,
+        let base = args.first().map(|(a, _)| a.ty()).filter(|_| JsonRows::named(&call.name).is_some());
+        let (function, args, outputs) =
+            self.function_rows(&call.name, args, &call.names, None, call.position)?;
+        let cols = self.new_cols(outputs.len());
+        let mut values: Vec<Expr> =
+            cols.iter().zip(&outputs).map(|(col, (_, ty))| Expr::column(*col, ty.clone())).collect();
+        // Several columns are one row here.
+        let declared = match &function {
+            SetFunction::Routine(routine) => Some(routine.result.clone()),
+            _ => base,
         };
-        let [(_, ty)] = outputs.as_slice() else {
-            return Err(SqlError::unsupported(format!("{} in a select list", call.name)).at(call.position));
+        let value = match declared.filter(DataType::is_composite) {
+            Some(ty) => row::packed(values, ty),
+            None if values.len() == 1 => values.remove(0),
+            None => row::packed(values, row::of_columns(&outputs)),
         };
-        let col = self.new_col();
         let functions = cx.functions.as_mut().expect("asked by the caller");
         let mut used = ColSet::new();
         args.iter().for_each(|a| a.collect_cols(&mut used));
-        let below = functions.0.iter().filter(|c| used.contains(c.col)).map(|c| c.level + 1).max();
-        functions.0.push(SetCall { function, args, col, level: below.unwrap_or(0) });
-        Ok(Expr::column(col, ty.clone()))
+        let below = functions.0.iter().filter(|c| c.is_among(&used)).map(|c| c.level + 1).max();
+        functions.0.push(SetCall { function, args, cols, level: below.unwrap_or(0) });
+        Ok(value)
     }
 
     /// Binds operands that may not be evaluated for a row, among which no function can add rows.

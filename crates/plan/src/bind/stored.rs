@@ -34,7 +34,7 @@ impl Binder<'_> {
     /// An expression in the key of an index to be made.
     pub(super) fn index_expression(&mut self, e: &ast::Expr, d: &Definition) -> Result<NewExpression> {
         let (text, ty) = self.stored_text(e, d, Clause::IndexExpression)?;
-        if ty == DataType::Record {
+        if super::row::is_record(&ty) {
             return Err(SqlError::unsupported("a row value in the key of an index").at(position(e)));
         }
         let name = super::column_name::column_name(e).unwrap_or_else(|| "expr".to_owned());
@@ -49,7 +49,21 @@ impl Binder<'_> {
     ) -> Result<(String, DataType)> {
         let at = position(e);
         let bound = self.bind_stored(e, d, clause)?;
-        check_stored(&bound, clause).at(at)?;
+        // A function counts as what it declares, whatever its body calls.
+        self.verbatim = self.calls_routine;
+        let declared = self.bind_stored(e, d, clause);
+        self.verbatim = false;
+        check_stored(&declared?, clause).at(at)?;
+        if bound.any(&mut |e| matches!(e, Expr::Routine { .. })) {
+            let what = format!(
+                "a function that is more than one expression in {} {}",
+                super::drop::article(noun(clause)),
+                noun(clause)
+            );
+            return Err(SqlError::unsupported(what)
+                .with_hint("Write its body as one SELECT without FROM, or as one RETURN.")
+                .at(at));
+        }
         let text = match self.verbatim_text(e, d, clause) {
             Some(text) => text,
             None => canonical(e, &d.columns).at(at)?,

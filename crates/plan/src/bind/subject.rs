@@ -40,7 +40,9 @@ impl Binder<'_> {
                 Some(domain) => self.constraint_of_domain(last, domain),
                 None => Err(SqlError::internal("a constraint is of a domain")),
             },
-            "FUNCTION" | "PROCEDURE" | "ROUTINE" => {
+            "OPERATOR" => self.named_operator(s).map(|operator| whole(operator.head.id)),
+            "CAST" => self.named_cast(s).map(whole),
+            "FUNCTION" | "PROCEDURE" | "ROUTINE" | "AGGREGATE" => {
                 let name = RoutineName { name: s.name.clone(), arguments: s.arguments.clone() };
                 self.routine(s.kind, &name).map(|routine| whole(routine.head.id))
             }

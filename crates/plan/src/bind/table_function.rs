@@ -1,5 +1,6 @@
 //! Functions that yield rows, in FROM and in select lists.
 
+use crate::parse::ROWS_FROM;
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogFunction, VirtualSource, virtual_table};
@@ -68,6 +69,9 @@ static RANGES: FunctionDef = FunctionDef {
     extension: "",
 };
 
+/// A function that yields rows, its arguments, and the names and types of its columns.
+pub(super) type Rows = (SetFunction, Vec<Expr>, Vec<(Arc<str>, DataType)>);
+
 impl Binder<'_> {
     pub(super) fn table_function(
         &mut self,
@@ -123,20 +127,13 @@ impl Binder<'_> {
         let mut scope = Scope::child(parent);
         scope.from = left.clone();
         let mut cx = Cx::new(&scope, Clause::FromFunction);
-        let mut bound = Vec::with_capacity(args.len());
-        for a in args {
-            bound.push((self.expr(a, &mut cx)?, position(a)));
-        }
         let short = name.rsplit('.').next().unwrap_or(name);
-        if name == "pg_get_keywords" && bound.is_empty() && !ordinality {
+        if name == "pg_get_keywords" && args.is_empty() && !ordinality {
             return self.key_words(alias);
         }
-        let (function, args, mut outputs) = match JsonRows::named(name) {
-            Some(rows) => self.json_rows(name, rows, bound, alias, at)?,
-            None => match self.routine_rows(name, (&bound, names), alias, at)? {
-                Some(found) => found,
-                None => self.set_function(name, bound, at)?,
-            },
+        let (function, args, mut outputs) = match name {
+            ROWS_FROM => self.side_by_side(args, &mut cx)?,
+            _ => self.function_columns(name, (args, names), alias, &mut cx, at)?,
         };
         let bare = alias.map(|a| ast::TableAlias {
             columns: a
@@ -155,7 +152,9 @@ impl Binder<'_> {
         let cols = self.new_cols(outputs.len());
         // A function's only column takes the alias of the table.
         let is_named = matches!(&function, SetFunction::Rows(def) if def.columns[0].0 != def.name);
-        let single = outputs.len() == 1 + usize::from(ordinality) && !is_named;
+        let has_fields = matches!(&function, SetFunction::Given(_))
+            || matches!(&function, SetFunction::Routine(r) if r.gives_rows());
+        let single = outputs.len() == 1 + usize::from(ordinality) && !is_named && !has_fields;
         let columns: Vec<ScopeColumn> = outputs
             .iter()
             .zip(&cols)
@@ -182,6 +181,7 @@ impl Binder<'_> {
                     schema: None,
                     columns,
                     invisible: false,
+                    is_optional: false,
                 }),
             },
         };
@@ -192,6 +192,73 @@ impl Binder<'_> {
             }
         }
         Ok(item)
+    }
+
+    /// The function that a name means where it yields rows.
+    pub(super) fn function_rows(
+        &mut self,
+        name: &str,
+        args: Vec<(Expr, u32)>,
+        names: &[Option<String>],
+        alias: Option<&ast::TableAlias>,
+        at: u32,
+    ) -> Result<Rows> {
+        if let Some(rows) = JsonRows::named(name) {
+            return self.json_rows(name, rows, args, alias, at);
+        }
+        match self.routine_rows(name, (&args, names), alias, at)? {
+            Some(found) => Ok(found),
+            None => self.set_function(name, args, at),
+        }
+    }
+
+    /// The same in FROM, where the fields of composite values are columns.
+    fn function_columns(
+        &mut self,
+        name: &str,
+        (args, names): (&[&ast::Expr], &[Option<String>]),
+        alias: Option<&ast::TableAlias>,
+        cx: &mut Cx<'_, '_>,
+        at: u32,
+    ) -> Result<Rows> {
+        let bound = args.iter().map(|a| Ok((self.expr(a, cx)?, position(a)))).collect::<Result<_>>()?;
+        let (function, args, outputs) = self.function_rows(name, bound, names, alias, at)?;
+        let fields = match outputs.as_slice() {
+            [(_, ty)] if ty.is_composite() => ty.fields(),
+            _ => return Ok((function, args, outputs)),
+        };
+        let rows = match function {
+            SetFunction::Unnest => args,
+            SetFunction::Scalar(row) => {
+                vec![Expr::Array { ty: DataType::array(row.ty()), elements: vec![row] }]
+            }
+            other => return Ok((other, args, outputs)),
+        };
+        let columns: Vec<_> = fields.iter().map(|f| (Arc::from(f.name.as_str()), f.ty.of_values())).collect();
+        Ok((SetFunction::Given(columns.iter().map(|(_, ty)| ty.clone()).collect()), rows, columns))
+    }
+
+    /// `ROWS FROM (f(), g())`: the functions step together, and one that has ended gives NULLs.
+    fn side_by_side(&mut self, calls: &[&ast::Expr], cx: &mut Cx<'_, '_>) -> Result<Rows> {
+        let (mut each, mut all_args, mut all_outputs) = (Vec::new(), Vec::new(), Vec::new());
+        for call in calls {
+            let ast::Expr::Function(call) = call else {
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, "ROWS FROM takes calls of functions")
+                    .at(position(call)));
+            };
+            let call = super::func::call_syntax(call)?;
+            let (function, args, outputs) =
+                self.function_columns(&call.name, (&call.args, &call.names), None, cx, call.position)?;
+            if matches!(function, SetFunction::Scalar(_)) {
+                return Err(
+                    SqlError::unsupported("a function that yields no rows in ROWS FROM").at(call.position)
+                );
+            }
+            each.push((function, args.len()));
+            all_args.extend(args);
+            all_outputs.extend(outputs);
+        }
+        Ok((SetFunction::Lockstep(each), all_args, all_outputs))
     }
 
     /// `pg_get_keywords()`, by which drivers learn what to quote.
@@ -222,7 +289,7 @@ impl Binder<'_> {
             Some(a) => named(rel, columns, None, a),
             None => {
                 let alias = "pg_get_keywords".into();
-                let table = ScopeTable { alias, schema: None, columns, invisible: false };
+                let table = ScopeTable { alias, schema: None, columns, invisible: false, is_optional: false };
                 Ok(FromItem { rel, scope: FromScope::of_table(table) })
             }
         }

@@ -91,6 +91,7 @@ impl Binder<'_> {
             schema,
             columns,
             invisible: false,
+            is_optional: false,
         })
     }
 

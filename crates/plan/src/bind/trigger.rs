@@ -190,6 +190,7 @@ impl Binder<'_> {
                         schema: None,
                         columns,
                         invisible: false,
+                        is_optional: false,
                     });
                 }
                 let scope = Scope { from, ..Scope::default() };

@@ -1,5 +1,6 @@
 //! Coercion: casts that are written, casts that are implied, untyped literals and parameters.
 
+use super::row::is_record;
 use meridian_datum::{
     CastContext, DataType, Datum, Result, SqlError, SqlState, TimeType, can_cast, cast, parse_text,
     resolve_common_type,
@@ -53,6 +54,20 @@ impl Binder<'_> {
         context: CastContext,
         position: u32,
     ) -> Result<Expr> {
+        if let Some(cast) = self.user_cast(&expr.ty(), to, context) {
+            return self.apply_cast(&cast, expr, to, position);
+        }
+        self.built_in_cast(expr, to, context, position)
+    }
+
+    /// The same by the casts that every database has.
+    pub(super) fn built_in_cast(
+        &mut self,
+        expr: Expr,
+        to: &DataType,
+        context: CastContext,
+        position: u32,
+    ) -> Result<Expr> {
         if to.is_domain() {
             return self.make_domain(expr, to, context, position);
         }
@@ -66,6 +81,12 @@ impl Binder<'_> {
         if from.same_type(to) && (context == CastContext::Implicit || to.type_modifier() < 0) {
             // Only the modifier differs, and a type without one takes any value of the type.
             return Ok(retyped(expr, &to.of_values()));
+        }
+        if from.is_composite() && *to == DataType::Record {
+            return Ok(expr);
+        }
+        if from.is_composite() && is_record(&from) && to.is_composite() {
+            return self.cast_row(expr, to, context, position);
         }
         if !from.same_type(to) && !can_cast(&from, to, context) {
             return Err(SqlError::cannot_cast(&from.to_string(), &to.to_string()).at(position));
@@ -197,7 +218,12 @@ impl Binder<'_> {
     /// A value for a column: assignment casts are allowed, and the error names the column.
     pub(super) fn assign(&mut self, expr: Expr, column: &str, to: &DataType, position: u32) -> Result<Expr> {
         let from = expr.ty();
-        if from != DataType::Unknown && !from.same_type(to) && !can_cast(&from, to, CastContext::Assignment) {
+        let has_cast = || {
+            can_cast(&from, to, CastContext::Assignment)
+                || is_record(&from) && to.base().is_composite()
+                || self.user_cast(&from, to, CastContext::Assignment).is_some()
+        };
+        if from != DataType::Unknown && !from.same_type(to) && !has_cast() {
             let message = format!("column \"{column}\" is of type {to} but expression is of type {from}");
             return Err(SqlError::new(
                 SqlState::DATATYPE_MISMATCH,

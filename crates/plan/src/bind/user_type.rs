@@ -46,11 +46,16 @@ impl Binder<'_> {
                 return Ok(Some(ty));
             }
             self.note_type_use(ObjectId(oid));
-            return Ok(self.ctx.snapshot.user_type(oid).cloned());
+            return Ok(self.ctx.snapshot.user_type(oid));
         }
-        let Some(object) = self.find_type(parts)? else { return Ok(None) };
-        self.note_type_use(object.id());
-        Ok(self.ctx.snapshot.user_type(object.id().oid()).cloned())
+        // The name of a table or a view is a type, too: that of its rows.
+        let id = match (self.find_type(parts)?, self.find_relation(parts).ok().flatten()) {
+            (Some(object), _) | (None, Some(Relation::Object(object @ Object::View(_)))) => object.id(),
+            (None, Some(Relation::Table(table))) => table.id.into(),
+            _ => return Ok(None),
+        };
+        self.note_type_use(id);
+        Ok(self.ctx.snapshot.user_type(id.oid()))
     }
 
     fn create_enum(&mut self, name: &TableName, labels: &[String]) -> Result<Ddl> {
@@ -82,10 +87,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
         let ty = self.data_type(ty)?;
-        if matches!(ty, DataType::Unknown | DataType::Record | DataType::Void) {
-            let message = format!("column \"{name}\" has pseudo-type {ty}");
-            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-        }
+        self.check_storable(name, &ty)?;
         Ok(Field { name: name.to_owned(), ty })
     }
 

@@ -200,7 +200,7 @@ fn no_view(name: &str) -> SqlError {
 }
 
 fn is_pseudo_type(ty: &DataType) -> bool {
-    matches!(ty, DataType::Record | DataType::Void)
+    *ty == DataType::Void || super::row::is_record(ty)
 }
 
 /// Refuses options that views do not have, and values that these do not take.

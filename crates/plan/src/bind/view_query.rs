@@ -78,7 +78,13 @@ impl Binder<'_> {
             return named(rel, columns, None, alias);
         }
         let schema = self.ctx.snapshot.schema_by_id(view.head.schema).map(|s| s.name.as_str().into());
-        let table = ScopeTable { alias: view.head.name.as_str().into(), schema, columns, invisible: false };
+        let table = ScopeTable {
+            alias: view.head.name.as_str().into(),
+            schema,
+            columns,
+            invisible: false,
+            is_optional: false,
+        };
         Ok(FromItem { rel, scope: FromScope::of_table(table) })
     }
 
@@ -145,6 +151,8 @@ impl Binder<'_> {
         self.recursions = inner.recursions;
         self.time_dependent |= inner.time_dependent;
         self.locks_for_session |= inner.locks_for_session;
+        self.calls_routine |= inner.calls_routine;
+        self.calls_volatile |= inner.calls_volatile;
         self.views = std::mem::take(&mut inner.views);
         self.uses = std::mem::take(&mut inner.uses);
         self.ctes = std::mem::take(&mut inner.ctes);

@@ -192,6 +192,7 @@ impl Binder<'_> {
             alias: alias.unwrap_or_else(|| head.name.clone()).into(),
             columns: row.columns,
             invisible: false,
+            is_optional: false,
         });
         Ok((scope, row.conditions.into_iter().flat_map(|(_, condition)| conjuncts(condition)).collect()))
     }

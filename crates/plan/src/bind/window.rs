@@ -1,10 +1,10 @@
 //! Window functions: gathered while the select list and ORDER BY are bound, computed after grouping.
 
+use crate::physical::Aggregation;
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::sync::Arc;
 
-use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState, is_aggregate};
+use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState};
 use sqlparser::ast::{self, WindowFrameBound, WindowFrameUnits, WindowType};
 
 use super::agg::Aggregates;
@@ -158,7 +158,7 @@ impl Binder<'_> {
             Some(f) => Some(self.condition(f, &mut Cx::new(cx.scope, Clause::Filter))?),
             None => None,
         };
-        if filter.is_some() && !matches!(function, WindowFunction::Aggregate(_)) {
+        if filter.is_some() && !matches!(function, WindowFunction::Aggregate(_) | WindowFunction::Fold(_)) {
             let message = "FILTER is not implemented for non-aggregate window functions";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
@@ -241,7 +241,7 @@ impl Binder<'_> {
     ) -> Result<(WindowFunction, Vec<Expr>, DataType)> {
         use WindowFunction as W;
         let at = call.position;
-        if is_aggregate(&call.name) {
+        if self.names_aggregate(&call.name) {
             let bound = self.window_aggregate(call, cx)?;
             return Ok(bound);
         }
@@ -338,21 +338,15 @@ impl Binder<'_> {
         for a in &call.args {
             let mut acx = Cx::new(cx.scope, cx.clause);
             acx.aggregates = cx.aggregates.as_deref_mut();
-            let bound = self.expr(a, &mut acx)?;
-            args.push((self.named_row(&call.name, a, bound, cx.scope), position(a)));
+            args.push((self.expr(a, &mut acx)?, position(a)));
         }
-        let types: Vec<DataType> = args.iter().map(|(a, _)| a.ty()).collect();
-        let function = meridian_datum::lookup_aggregate(&call.name, &types).at(call.position)?;
-        let mut cast = Vec::with_capacity(args.len());
-        for ((a, p), t) in args.into_iter().zip(&function.arg_types) {
-            cast.push(if super::json::makes_json(&call.name) {
-                self.json_of(a, p)?
-            } else {
-                self.coerce(a, t, CastContext::Implicit, p)?
-            });
-        }
-        let ty = function.result_type.clone();
-        Ok((WindowFunction::Aggregate(Arc::new(function)), cast, ty))
+        let (function, args) = self.aggregation(call, args)?;
+        let ty = function.result_type();
+        let function = match function {
+            Aggregation::BuiltIn(function) => WindowFunction::Aggregate(function),
+            Aggregation::Defined(folding) => WindowFunction::Fold(folding),
+        };
+        Ok((function, args, ty))
     }
 
     fn frame(

@@ -29,7 +29,11 @@ impl Lowerer<'_> {
             "min" => false,
             _ => return None,
         };
-        if !a.keys.is_empty() || a.sets.is_some() || call.filter.is_some() {
+        if !a.keys.is_empty()
+            || a.sets.is_some()
+            || call.filter.is_some()
+            || matches!(call.function, crate::physical::Aggregation::Defined(_))
+        {
             return None;
         }
         let [Expr::Column { index, ty }] = call.args.as_slice() else { return None };

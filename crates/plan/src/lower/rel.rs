@@ -219,7 +219,7 @@ impl Lowerer<'_> {
             });
         }
         let mut types: Vec<DataType> = group_by.iter().map(Expr::ty).collect();
-        types.extend(calls.iter().map(|c| c.function.result_type.clone()));
+        types.extend(calls.iter().map(|c| c.function.result_type()));
         let cols = a.keys.iter().map(|(c, _)| *c).chain(aggs.iter().map(|(c, _)| *c)).collect();
         let keys: Vec<&Expr> = a.keys.iter().map(|(_, e)| e).collect();
         let rows = self.est.groups(&keys, Input::Rels(&[&a.input]), input.plan.rows);
@@ -278,7 +278,7 @@ impl Lowerer<'_> {
             plan(Operator::Limit { input: Box::new(scan.plan), limit: Some(one), offset: None }, types, 1.0);
         let mut lowered_call = call.clone();
         lowered_call.args = self.exprs(&call.args, &cols)?;
-        let types = vec![call.function.result_type.clone()];
+        let types = vec![call.function.result_type()];
         let node = Aggregate {
             input: limited,
             group_by: Vec::new(),

@@ -55,6 +55,8 @@ pub(crate) enum Command {
     Region(Box<RegionSyntax>),
     /// `ALTER DATABASE ... CONNECTION LIMIT`
     LimitConnections { database: String, position: u32, limit: i32 },
+    /// `ALTER DATABASE ... SET`, `RESET`. Without a setting all are reset.
+    DatabaseSetting { database: String, setting: Option<String>, value: Option<String> },
     /// `ALTER SEQUENCE`
     AlterSequence { name: TableName, if_exists: bool, change: SequenceChange },
     /// `COMMENT ON`
@@ -90,6 +92,8 @@ pub(crate) enum Command {
     Type(Box<TypeSyntax>),
     /// Statements about functions and procedures, `CALL`, `DO`
     Routine(Box<RoutineSyntax>),
+    /// Statements about aggregates, operators and casts
+    Defined(Box<super::DefinedSyntax>),
     /// `ALTER MATERIALIZED VIEW`, as ALTER TABLE
     AlterMaterialized(Arc<ParsedStatement>),
     /// `CREATE MATERIALIZED VIEW`
@@ -232,7 +236,7 @@ pub(super) fn read(
             if let Some(command) = super::regions::alter(&mut c)? {
                 return Ok(Some(command));
             }
-            if let Some(command) = super::objects::limit_connections(&mut c)? {
+            if let Some(command) = super::objects::alter_database(&mut c)? {
                 return Ok(Some(command));
             }
             if let Some(command) = super::owner::alter(&mut c)? {
@@ -392,7 +396,7 @@ fn set(c: &mut Cursor<'_>) -> Result<SessionStatement> {
     if c.word("NAMES") {
         return Ok(SessionStatement::Set { name: "client_encoding".into(), value: setting_value(c)?, local });
     }
-    if c.word("AUTHORIZATION") {
+    if c.words(&["SESSION", "AUTHORIZATION"]) || c.word("AUTHORIZATION") {
         return Ok(SessionStatement::Set {
             name: "session_authorization".into(),
             value: setting_value(c)?,

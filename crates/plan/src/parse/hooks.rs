@@ -1,5 +1,6 @@
 //! Clauses that are taken out of the token stream before sqlparser reads it.
 
+use super::spellings;
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 use sqlparser::keywords::Keyword;
@@ -90,6 +91,7 @@ pub(crate) struct InterleaveClause {
 pub(super) fn apply(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Hooks> {
     let mut hooks = Hooks { at_timestamp: take_at_timestamp(tokens), ..Hooks::default() };
     expand_table(tokens);
+    spellings::select_into(tokens);
     begin_options_of_extension(tokens);
     super::search_cycle::expand(tokens, source)?;
     // Nobody waits for the removal of an index anyway; sqlparser does not know the word here.
@@ -135,6 +137,14 @@ pub(super) fn apply(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Hoo
             Keyword::ALTER => sequences::take_change(tokens, i, source, &mut hooks.identity_changes)?,
             Keyword::IDENTITY => {
                 sequences::take_options(tokens, i, source, &mut hooks.sequence_options)?;
+            }
+            Keyword::ROWS => spellings::rows_from(tokens, i),
+            Keyword::PRECEDING | Keyword::FOLLOWING => spellings::frame_bound(tokens, i),
+            Keyword::USING | Keyword::WITHOUT => {
+                if spellings::usual_table(tokens, i) {
+                    continue;
+                }
+                spellings::join_alias(tokens, i);
             }
             Keyword::ARRAY => bracket_array(tokens, i),
             Keyword::FOR => shorten_lock(tokens, i),

@@ -22,6 +22,7 @@ mod copy_options;
 mod current_of;
 mod cursor;
 mod cursors;
+mod defined;
 mod dialect;
 mod domains;
 mod error;
@@ -51,6 +52,7 @@ mod roles;
 mod routines;
 mod search_cycle;
 mod sequences;
+mod spellings;
 mod strings;
 mod subject;
 mod subscriptions;
@@ -74,6 +76,7 @@ pub(crate) use conflict::{ConflictElements, target_number};
 pub(crate) use copy::{CopySource, CopySyntax};
 pub(crate) use copy_options::ForcedColumns;
 pub(crate) use current_of::CURRENT_OF;
+pub(crate) use defined::{DefinedSyntax, Setting};
 pub(crate) use dialect::{SYMMETRIC, VARIADIC};
 pub(crate) use domains::{DomainChange, DomainRule, DomainSyntax};
 pub(crate) use exclusion::{exclusion, without_name};
@@ -95,12 +98,14 @@ pub(crate) use references::SetColumns;
 pub(crate) use regions::{LocalityClause, NewRegions, RegionChange, RegionName, RegionSyntax};
 pub(crate) use roles::{Members, RoleName, RoleSyntax};
 pub(crate) use routines::{
-    CreateRoutine, ResultType, RoutineChange, RoutineName, RoutineSyntax, language as routine_language,
+    CreateRoutine, ParameterSyntax, ResultType, RoutineChange, RoutineName, RoutineSyntax, TYPE_OF,
+    language as routine_language,
 };
 pub(crate) use sequences::{
     IdentityChange, Overriding, SequenceChange, SequenceOption, SequenceOptions, identity_change,
     options_number,
 };
+pub(crate) use spellings::{JOIN_ALIAS, ROWS_FROM};
 pub(crate) use subject::Subject;
 pub(crate) use triggers::{CreateTrigger, TriggerAction, TriggerSyntax};
 pub(crate) use types::{Beside, TypeChange, TypeSyntax};
@@ -216,7 +221,9 @@ pub fn parse(sql: &str) -> Result<Vec<ParsedStatement>> {
     let offsets = Offsets::new(sql);
     while tokens.len() > 0 {
         // Moved, not cloned: each token owns its text.
-        let piece: Vec<TokenWithSpan> = tokens.by_ref().take_while(|t| t.token != Token::SemiColon).collect();
+        let length = routines::statement_length(tokens.as_slice());
+        let piece: Vec<TokenWithSpan> = tokens.by_ref().take(length).collect();
+        tokens.next();
         let (Some(first), Some(last)) = (piece.first(), piece.last()) else { continue };
         let range = (offsets.byte(first.span.start.column), offsets.byte(last.span.end.column));
         let is_deep = limits::check(&piece)?;

@@ -13,8 +13,6 @@ use super::cursor::Cursor;
 /// Kinds of objects, each with the verbs of the statements that are refused.
 const MISSING: &[(&str, &[&str])] = &[
     ("ACCESS METHOD", &["CREATE", "DROP"]),
-    ("AGGREGATE", &["CREATE", "ALTER", "DROP"]),
-    ("CAST", &["CREATE", "DROP"]),
     ("COLLATION", &["CREATE", "ALTER", "DROP"]),
     ("CONVERSION", &["CREATE", "ALTER", "DROP"]),
     ("DATABASE", &["ALTER"]),
@@ -27,7 +25,6 @@ const MISSING: &[(&str, &[&str])] = &[
     ("LARGE OBJECT", &["ALTER"]),
     ("OPERATOR CLASS", &["CREATE", "ALTER", "DROP"]),
     ("OPERATOR FAMILY", &["CREATE", "ALTER", "DROP"]),
-    ("OPERATOR", &["CREATE", "ALTER", "DROP"]),
     ("RULE", &["CREATE", "ALTER", "DROP"]),
     ("SERVER", &["CREATE", "ALTER", "DROP"]),
     ("STATISTICS", &["CREATE", "ALTER", "DROP"]),
@@ -51,6 +48,9 @@ pub(super) fn read(verb: &'static str, c: &mut Cursor<'_>) -> Result<Option<Comm
         return Ok(Some(command));
     }
     if let Some(command) = super::triggers::read(verb, c)? {
+        return Ok(Some(command));
+    }
+    if let Some(command) = super::defined::read(verb, c)? {
         return Ok(Some(command));
     }
     if let Some(command) = super::routines::read(verb, c)? {
@@ -127,13 +127,23 @@ fn limit(value: Option<&str>) -> Result<i32> {
     }
 }
 
-/// Reads `ALTER DATABASE name [WITH] CONNECTION LIMIT n` behind its first word; the place stays as it was if it is another
+/// Reads `ALTER DATABASE name` with `CONNECTION LIMIT`, `SET` or `RESET` behind its first word; the place stays as it was if it is another
 /// statement.
-pub(super) fn limit_connections(c: &mut Cursor<'_>) -> Result<Option<Command>> {
+pub(super) fn alter_database(c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
     if c.word("DATABASE") {
         let position = c.position();
         if let Ok(database) = c.ident() {
+            let is_reset = c.word("RESET");
+            if is_reset || !c.words(&["SET", "TABLESPACE"]) && c.word("SET") {
+                let (setting, value) = match is_reset {
+                    true if c.word("ALL") => (None, None),
+                    true => (Some(c.dotted()?.join(".").to_lowercase()), None),
+                    false => super::commands::setting(c).map(|(name, value)| (Some(name), value))?,
+                };
+                c.expect_end()?;
+                return Ok(Some(Command::DatabaseSetting { database, setting, value }));
+            }
             let _ = c.word("WITH");
             if c.words(&["CONNECTION", "LIMIT"]) {
                 let _ = c.token(&Token::Eq);

@@ -17,10 +17,12 @@ pub(crate) enum OwnerSyntax {
 
 /// Tags of ALTER by kind.
 const TAGS: &[(&str, &str)] = &[
+    ("AGGREGATE", "ALTER AGGREGATE"),
     ("DATABASE", "ALTER DATABASE"),
     ("DOMAIN", "ALTER DOMAIN"),
     ("FUNCTION", "ALTER FUNCTION"),
     ("MATERIALIZED VIEW", "ALTER MATERIALIZED VIEW"),
+    ("OPERATOR", "ALTER OPERATOR"),
     ("PROCEDURE", "ALTER PROCEDURE"),
     ("PUBLICATION", "ALTER PUBLICATION"),
     ("ROUTINE", "ALTER ROUTINE"),

@@ -60,6 +60,8 @@ pub(crate) struct CreateRoutine {
     pub(crate) returns: Option<(ResultType, bool)>,
     pub(crate) language: Option<String>,
     pub(crate) body: Option<String>,
+    /// The body was written without quotes.
+    pub(crate) is_atomic: bool,
     pub(crate) options: RoutineOptions,
 }
 
@@ -77,11 +79,49 @@ pub(crate) struct RoutineOptions {
     pub(crate) volatility: Option<RoutineVolatility>,
     pub(crate) is_strict: Option<bool>,
     pub(crate) is_definer: Option<bool>,
+    pub(crate) is_leakproof: Option<bool>,
     pub(crate) settings: Vec<(String, Option<String>)>,
     pub(crate) planning: Planning,
 }
 
-const KINDS: [&str; 3] = ["FUNCTION", "PROCEDURE", "ROUTINE"];
+const KINDS: [&str; 4] = ["FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE"];
+
+/// How many tokens the first statement has. Semicolons between `BEGIN ATOMIC` and its `END` do not end it.
+pub(super) fn statement_length(tokens: &[TokenWithSpan]) -> usize {
+    let may_have_body = tokens.first().is_some_and(|t| is_word(&t.token, "CREATE"));
+    let mut depth = 0usize;
+    for (at, t) in tokens.iter().enumerate() {
+        match &t.token {
+            Token::SemiColon if depth == 0 => return at,
+            _ if !may_have_body => {}
+            token if is_word(token, "ATOMIC") && is_word(&tokens[at - 1].token, "BEGIN") => depth += 1,
+            token if depth > 0 && is_word(token, "CASE") => depth += 1,
+            token if depth > 0 && is_word(token, "END") => depth -= 1,
+            _ => {}
+        }
+    }
+    tokens.len()
+}
+
+/// A body without quotes, up to the statement's end, as the statements that a body in quotes would have.
+fn atomic_body(c: &mut Cursor<'_>) -> Result<String> {
+    let mut tokens = &c.tokens[c.at..];
+    if c.words(&["BEGIN", "ATOMIC"]) {
+        match c.tokens[c.at..].split_last() {
+            Some((last, inner)) if is_word(&last.token, "END") => tokens = inner,
+            _ => return Err(super::error::end_of_input(c.source)),
+        }
+    }
+    c.at = c.tokens.len();
+    let text = |statement: &[TokenWithSpan]| {
+        let (first, last) = (statement.first()?, statement.last()?);
+        Some(match is_word(&first.token, "RETURN") {
+            true => format!("SELECT {}", slice(c.source, first.span.end.column, last.span.end.column).trim()),
+            false => slice(c.source, first.span.start.column, last.span.end.column).to_owned(),
+        })
+    };
+    Ok(tokens.split(|t| t.token == Token::SemiColon).filter_map(text).collect::<Vec<_>>().join(";\n"))
+}
 
 /// Reads a statement about routines whose verb is read; `None` for others.
 pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
@@ -92,7 +132,7 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
         return Ok(None);
     };
     let statement = match verb {
-        "CREATE" if kind == "ROUTINE" => return Err(c.error()),
+        "CREATE" if matches!(kind, "ROUTINE" | "AGGREGATE") => return Err(c.error()),
         "CREATE" => RoutineSyntax::Create(Box::new(create(c, kind == "PROCEDURE", or_replace)?)),
         "DROP" => {
             let if_exists = c.words(&["IF", "EXISTS"]);
@@ -205,6 +245,7 @@ fn create(c: &mut Cursor<'_>, is_procedure: bool, or_replace: bool) -> Result<Cr
         returns: None,
         language: None,
         body: None,
+        is_atomic: false,
         options: RoutineOptions::default(),
     };
     if !is_procedure && c.word("RETURNS") {
@@ -222,7 +263,7 @@ fn create(c: &mut Cursor<'_>, is_procedure: bool, or_replace: bool) -> Result<Cr
             let ty = if c.word("TRIGGER") {
                 ResultType::Trigger
             } else {
-                ResultType::Type(with_parser(c, Parser::parse_data_type)?)
+                ResultType::Type(with_parser(c, signature_type)?)
             };
             routine.returns = Some((ty, is_set));
         }
@@ -236,8 +277,14 @@ fn create(c: &mut Cursor<'_>, is_procedure: bool, or_replace: bool) -> Result<Cr
             if c.peek() == Some(&Token::Comma) {
                 return Err(SqlError::unsupported("functions in libraries").with_position(position));
             }
-        } else if c.word("RETURN") || c.word("BEGIN") {
-            return Err(SqlError::unsupported("a function's body without quotes").with_position(position));
+        } else if c.peek().is_some_and(|t| is_word(t, "RETURN") || is_word(t, "BEGIN")) {
+            if routine.body.is_some() {
+                let message = "duplicate function body specified";
+                return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
+            }
+            routine.body = Some(atomic_body(c)?);
+            routine.is_atomic = true;
+            routine.language.get_or_insert_with(|| "sql".to_owned());
         } else if c.word("WINDOW") {
             return Err(SqlError::unsupported("CREATE FUNCTION ... WINDOW").with_position(position));
         } else if c.word("TRANSFORM") {
@@ -260,9 +307,9 @@ fn option(c: &mut Cursor<'_>, options: &mut RoutineOptions) -> Result<bool> {
     } else if c.word("VOLATILE") {
         options.volatility = Some(RoutineVolatility::Volatile);
     } else if c.words(&["NOT", "LEAKPROOF"]) {
-        options.planning.is_leakproof = false;
+        options.is_leakproof = Some(false);
     } else if c.word("LEAKPROOF") {
-        options.planning.is_leakproof = true;
+        options.is_leakproof = Some(true);
     } else if c.words(&["CALLED", "ON", "NULL", "INPUT"]) {
         options.is_strict = Some(false);
     } else if c.word("STRICT") || c.words(&["RETURNS", "NULL", "ON", "NULL", "INPUT"]) {
@@ -290,6 +337,8 @@ fn option(c: &mut Cursor<'_>, options: &mut RoutineOptions) -> Result<bool> {
     } else if c.word("SET") {
         let (name, value) = setting(c)?;
         options.settings.push((name, value));
+    } else if c.word("RESET") {
+        options.settings.push((c.dotted()?.join("."), None));
     } else {
         return Ok(false);
     }
@@ -302,21 +351,41 @@ fn number(c: &mut Cursor<'_>) -> Result<String> {
     Ok(n.clone())
 }
 
-/// `[mode] [name] type [DEFAULT e], ...`, also with the mode behind the name.
-fn parameters(tokens: &[TokenWithSpan], source: &str) -> Result<Vec<ParameterSyntax>> {
+/// The parts of a list, between the commas that are in no parentheses.
+pub(super) fn comma_separated(tokens: &[TokenWithSpan]) -> impl Iterator<Item = &[TokenWithSpan]> {
     let mut depth = 0usize;
-    let commas = tokens.split(|t| {
+    tokens.split(move |t| {
         match t.token {
             Token::LParen | Token::LBracket => depth += 1,
-            Token::RParen | Token::RBracket => depth -= 1,
+            Token::RParen | Token::RBracket => depth = depth.saturating_sub(1),
             _ => {}
         }
         depth == 0 && t.token == Token::Comma
-    });
-    if tokens.is_empty() {
+    })
+}
+
+/// `[mode] [name] type [DEFAULT e], ...`, also with the mode behind the name. An aggregate without parameters has `*`.
+pub(super) fn parameters(tokens: &[TokenWithSpan], source: &str) -> Result<Vec<ParameterSyntax>> {
+    if matches!(tokens, [] | [TokenWithSpan { token: Token::Mul, .. }]) {
         return Ok(Vec::new());
     }
-    commas.map(|own| parameter(own, source)).collect()
+    if tokens.windows(2).any(|pair| is_word(&pair[0].token, "ORDER") && is_word(&pair[1].token, "BY")) {
+        return Err(SqlError::unsupported("an ordered-set aggregate of one's own"));
+    }
+    comma_separated(tokens).map(|own| parameter(own, source)).collect()
+}
+
+/// A type in a signature. `table.column%TYPE` comes out as the column's name with this modifier.
+pub(crate) const TYPE_OF: &str = "%TYPE";
+
+fn signature_type(p: &mut Parser<'_>) -> std::result::Result<ast::DataType, sqlparser::parser::ParserError> {
+    let of_column = p.maybe_parse(|p| {
+        let name = p.parse_object_name(false)?;
+        p.expect_token(&Token::Mod)?;
+        p.expect_keyword(sqlparser::keywords::Keyword::TYPE)?;
+        Ok(ast::DataType::Custom(name, vec![TYPE_OF.to_owned()]))
+    })?;
+    of_column.map_or_else(|| p.parse_data_type(), Ok)
 }
 
 fn mode(c: &mut Cursor<'_>) -> Option<Mode> {
@@ -341,7 +410,7 @@ fn parameter(tokens: &[TokenWithSpan], source: &str) -> Result<ParameterSyntax> 
     let (named, default) = rest.split_at(end.unwrap_or(rest.len()));
     let whole = |tokens: &[TokenWithSpan]| {
         let mut p = parser(tokens.to_vec());
-        p.parse_data_type().ok().filter(|_| p.peek_token().token == Token::EOF)
+        signature_type(&mut p).ok().filter(|_| p.peek_token().token == Token::EOF)
     };
     // A type that takes all of it has no name before it.
     let (name, ty) = match whole(named) {
@@ -353,14 +422,7 @@ fn parameter(tokens: &[TokenWithSpan], source: &str) -> Result<ParameterSyntax> 
             let ty = &named[c.at..];
             match whole(ty) {
                 Some(ty) => (Some(name), ty),
-                None => {
-                    let (Some(from), Some(to)) = (ty.first(), ty.last()) else { return Err(c.error()) };
-                    let text = slice(source, from.span.start.column, to.span.end.column);
-                    if text.to_ascii_uppercase().ends_with("%TYPE") {
-                        return Err(SqlError::unsupported("%TYPE in a function's signature"));
-                    }
-                    return Err(c.error());
-                }
+                None => return Err(c.error()),
             }
         }
     };

@@ -56,11 +56,10 @@ const PLAIN: &[&str] = &[
 const OF_TABLE: &[&str] = &["CONSTRAINT", "POLICY", "RULE", "TRIGGER"];
 
 /// Kinds that the database has none of, and whose names have a grammar of their own.
-const REFUSED: &[&str] =
-    &["AGGREGATE", "CAST", "LARGE OBJECT", "OPERATOR CLASS", "OPERATOR FAMILY", "OPERATOR", "TRANSFORM"];
+const REFUSED: &[&str] = &["LARGE OBJECT", "OPERATOR CLASS", "OPERATOR FAMILY", "TRANSFORM"];
 
 /// Kinds whose objects are told apart by their arguments.
-const ROUTINES: &[&str] = &["FUNCTION", "PROCEDURE", "ROUTINE"];
+const ROUTINES: &[&str] = &["AGGREGATE", "CAST", "FUNCTION", "OPERATOR", "PROCEDURE", "ROUTINE"];
 
 fn kind(kinds: &'static [&'static str], c: &mut Cursor<'_>) -> Option<&'static str> {
     kinds.iter().copied().find(|kind| c.words(&kind.split(' ').collect::<Vec<_>>()))
@@ -73,6 +72,14 @@ pub(super) fn refused(c: &mut Cursor<'_>) -> Option<&'static str> {
 
 /// Reads the name of an object whose kind is read.
 pub(super) fn named(kind: &'static str, c: &mut Cursor<'_>) -> Result<Subject> {
+    if kind == "OPERATOR" {
+        let name = super::defined::operator_name(c)?;
+        return Ok(Subject { kind, name, of: None, arguments: Some(super::defined::operand_types(c)?) });
+    }
+    if kind == "CAST" {
+        let name = TableName { parts: Vec::new(), position: c.position() };
+        return Ok(Subject { kind, name, of: None, arguments: Some(super::defined::cast_types(c)?) });
+    }
     if ROUTINES.contains(&kind) {
         let RoutineName { name, arguments } = routine_name(c)?;
         return Ok(Subject { kind, name, of: None, arguments });

@@ -6,7 +6,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 use super::cursor::is_word;
 
 /// The name in the place of the star, which no column has.
-pub(crate) const WHOLE_ROW: &str = "\0*";
+pub(crate) const WHOLE_ROW: &str = "\0row *";
 
 /// Marks the stars that operators stand beside.
 pub(super) fn mark(tokens: &mut [TokenWithSpan]) {
@@ -14,7 +14,14 @@ pub(super) fn mark(tokens: &mut [TokenWithSpan]) {
         let is_star = tokens[at].token == Token::Mul
             && tokens[at - 1].token == Token::Period
             && matches!(tokens[at - 2].token, Token::Word(_));
-        if is_star && (compares(tokens, at + 1) || is_compared(tokens, at - 2) || stands_alone(tokens, at)) {
+        // `(value).*` and `array[1].*`, which a select list takes apart.
+        let is_of_value = tokens[at].token == Token::Mul
+            && tokens[at - 1].token == Token::Period
+            && matches!(tokens[at - 2].token, Token::RParen | Token::RBracket);
+        if is_of_value
+            || is_star
+                && (compares(tokens, at + 1) || is_compared(tokens, at - 2) || stands_alone(tokens, at))
+        {
             let word =
                 Word { value: WHOLE_ROW.to_owned(), quote_style: Some('"'), keyword: Keyword::NoKeyword };
             tokens[at].token = Token::Word(word);
@@ -32,7 +39,11 @@ fn is_operator(token: &Token) -> bool {
 /// Whether an operator follows.
 fn compares(tokens: &[TokenWithSpan], at: usize) -> bool {
     let Some(next) = tokens.get(at).map(|t| &t.token) else { return false };
-    is_operator(next) || next == &Token::RBracket || is_word(next, "IS") || is_word(next, "IN")
+    is_operator(next)
+        || ["THEN", "ELSE", "END"].iter().any(|word| is_word(next, word))
+        || next == &Token::RBracket
+        || is_word(next, "IS")
+        || is_word(next, "IN")
 }
 
 /// Whether parentheses are around it alone, which are not those of a call or a list.
@@ -45,7 +56,7 @@ fn stands_alone(tokens: &[TokenWithSpan], star: usize) -> bool {
         && is(star + 1, &Token::RParen)
         && !is_name(star - 4)
         && !is_word(&tokens[star - 4].token, "ROW")
-        && tokens.get(star + 2).is_some_and(|t| is_operator(&t.token))
+        && tokens.get(star + 2).is_some_and(|t| is_operator(&t.token) || t.token == Token::Period)
 }
 
 /// Whether an operator comes before a name that begins at `at` or before.

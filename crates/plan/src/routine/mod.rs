@@ -69,18 +69,18 @@ pub struct Routine {
 }
 
 impl Routine {
-    /// A routine, with the columns of the relation whose rows it gives.
-    pub(crate) fn new(desc: Arc<RoutineDesc>, rows_of: Vec<(Arc<str>, DataType)>) -> Self {
+    /// A routine, with the row type of the relation whose rows it gives.
+    pub(crate) fn new(desc: Arc<RoutineDesc>, row: Option<DataType>) -> Self {
         let outputs: Vec<_> = desc.outputs().map(|p| (Arc::from(p.name.as_str()), p.ty.clone())).collect();
-        let (result, columns) = match &desc.returns {
-            Returns::RowOf(_) => (DataType::Record, rows_of),
-            Returns::Value(DataType::Record) if !outputs.is_empty() => (DataType::Record, outputs),
-            Returns::Value(ty) => {
-                let fields = if ty.is_composite() { ty.fields() } else { &[] };
-                (ty.clone(), fields.iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect())
+        let result = match &desc.returns {
+            Returns::RowOf(_) => row.expect("the caller knows the relation"),
+            Returns::Value(DataType::Record) if !outputs.is_empty() => {
+                return Routine { desc, result: crate::bind::row_of_columns(&outputs), columns: outputs };
             }
-            Returns::Trigger => (DataType::Void, Vec::new()),
+            Returns::Value(ty) => ty.clone(),
+            Returns::Trigger => DataType::Void,
         };
+        let columns = result.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
         Routine { desc, result, columns }
     }
 
@@ -91,7 +91,7 @@ impl Routine {
 
     /// The function of a trigger.
     pub fn of_trigger(desc: Arc<RoutineDesc>) -> Self {
-        Self::new(desc, Vec::new())
+        Self::new(desc, None)
     }
 
     /// The types of its columns in FROM.

@@ -117,7 +117,7 @@ pub(super) fn can_stream(plan: &Window) -> bool {
         F::RowNumber | F::Rank | F::DenseRank | F::PercentRank | F::CumeDist | F::Ntile => true,
         F::Lag | F::Lead => call.args[1].is_row_independent() && !call.args[1].is_volatile(),
         F::FirstValue | F::LastValue | F::Aggregate(_) => until(call).is_some(),
-        F::NthValue => false,
+        F::NthValue | F::Fold(_) => false,
     })
 }
 

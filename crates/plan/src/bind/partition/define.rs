@@ -98,6 +98,12 @@ impl Binder<'_> {
         if d.is_temporary {
             return Err(SqlError::unsupported("a temporary partitioned table"));
         }
+        if d.indexes
+            .iter()
+            .any(|index| matches!(index.excluded, Some(meridian_catalog::Excluded::Duplicate(_))))
+        {
+            return Err(SqlError::unsupported("a deferrable unique constraint of a partitioned table"));
+        }
         if d.indexes.iter().any(|index| index.excluded.is_some()) {
             return Err(no_exclusion());
         }

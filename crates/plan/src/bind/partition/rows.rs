@@ -54,7 +54,8 @@ impl Binder<'_> {
         }
         let schema = Some(self.ctx.snapshot.schema_name(table).into());
         let alias = table.name.as_str().into();
-        let scope = FromScope::of_table(ScopeTable { alias, schema, columns, invisible: false });
+        let scope =
+            FromScope::of_table(ScopeTable { alias, schema, columns, invisible: false, is_optional: false });
         Ok(FromItem { rel, scope })
     }
 

@@ -2,8 +2,7 @@
 
 use meridian_catalog::lookup_catalog_function;
 use meridian_datum::{
-    DataType, Datum, Result, SqlError, Ty, is_aggregate, lookup_aggregate, lookup_function, lookup_operator,
-    parse_text,
+    DataType, Datum, Result, SqlError, Ty, lookup_aggregate, lookup_function, lookup_operator, parse_text,
 };
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
@@ -106,6 +105,16 @@ impl<'q> Writer<'_, 'q> {
             return self.compare_rows(symbol, &a, &b);
         }
         let (l, r) = (self.ty(left), self.ty(right));
+        if let Some(node) = self.user_operator(None, symbol, &[left, right])? {
+            return Ok(node);
+        }
+        if l.is_composite() || r.is_composite() {
+            // Rows are compared as they are, and a literal is read as the other row's type.
+            let own = |ty: &DataType, other: &DataType| {
+                if *ty == DataType::Unknown { other.clone() } else { ty.clone() }
+            };
+            return Ok(binary(symbol, self.coerced(left, &own(&l, &r))?, self.coerced(right, &own(&r, &l))?));
+        }
         let types = operand_types(symbol, &l, &r)?;
         Ok(binary(symbol, self.coerced(left, &types[0])?, self.coerced(right, &types[1])?))
     }
@@ -168,6 +177,12 @@ impl<'q> Writer<'_, 'q> {
                 if let (Some(items), A::Subquery(query)) = (row_items(left), strip_nested(right)) {
                     let left = items.iter().map(|i| self.settled(i)).collect::<Result<_>>()?;
                     return Ok(Node::Subquery { left, words: format!(" {symbol} "), query });
+                }
+                if let BinaryOperator::PGCustomBinaryOperator(parts) = op
+                    && let [schema, _] = parts.as_slice()
+                    && let Some(node) = self.user_operator(Some(schema), &symbol, &[left, right])?
+                {
+                    return Ok(node);
                 }
                 return self.operator(&symbol, left, right);
             }
@@ -285,6 +300,9 @@ impl<'q> Writer<'_, 'q> {
     }
 
     fn prefix(&mut self, symbol: &str, e: &'q ast::Expr) -> Result<Node<'q>> {
+        if let Some(node) = self.user_operator(None, symbol, &[e])? {
+            return Ok(node);
+        }
         let function = lookup_operator(symbol, None, &self.ty(e))?;
         let operand = self.coerced(e, &function.arg_types[0])?;
         Ok(Node::Operator { symbol: symbol.to_owned(), args: vec![operand] })
@@ -474,6 +492,11 @@ impl<'q> Writer<'_, 'q> {
         let mut node = array;
         for access in &chain[names..] {
             node = match access {
+                ast::AccessExpr::Dot(ast::Expr::Identifier(field))
+                    if field.value == crate::parse::WHOLE_ROW =>
+                {
+                    node
+                }
                 ast::AccessExpr::Dot(ast::Expr::Identifier(field)) => {
                     Node::Field { row: Box::new(node), name: name_of(field) }
                 }
@@ -532,11 +555,8 @@ impl<'q> Writer<'_, 'q> {
         if is_row_constructor(f) {
             return Ok(Node::Row(call.args.iter().map(|a| self.settled(a)).collect::<Result<_>>()?));
         }
-        if !call.within_group.is_empty() {
-            return Err(SqlError::unsupported("WITHIN GROUP in a stored query"));
-        }
         let types: Vec<DataType> = call.args.iter().map(|a| self.ty(a)).collect();
-        if call.over.is_some() || is_aggregate(&call.name) {
+        if call.over.is_some() || !call.within_group.is_empty() || self.b.names_aggregate(&call.name) {
             return self.aggregate(&call, &types);
         }
         if matches!(f.args, ast::FunctionArguments::None) {
@@ -563,6 +583,9 @@ impl<'q> Writer<'_, 'q> {
         {
             return Ok(Node::KeyWord(format!("{}({})", call.name.to_uppercase(), call.args[0])));
         }
+        if let Some((name, args)) = self.user_call(&call.name, &call.args, &call.names, call.variadic)? {
+            return Ok(Node::Call { name, args, variadic: call.variadic });
+        }
         let types = argument_types(&call.name, &types);
         let args = self.arguments(&call.args, &types)?;
         Ok(Node::Call { name: call.name.clone(), args, variadic: call.variadic })
@@ -571,6 +594,9 @@ impl<'q> Writer<'_, 'q> {
     /// The arguments of a function in FROM or in a select list that yields rows, too.
     pub(super) fn call(&mut self, name: &str, args: &[&'q ast::Expr]) -> Result<Node<'q>> {
         let types: Vec<DataType> = args.iter().map(|a| self.ty(a)).collect();
+        if let Some((name, args)) = self.user_call(name, args, &[], false)? {
+            return Ok(Node::Call { name, args, variadic: false });
+        }
         let args = self.arguments(args, &argument_types(name, &types))?;
         Ok(Node::Call { name: name.to_owned(), args, variadic: false })
     }
@@ -578,7 +604,7 @@ impl<'q> Writer<'_, 'q> {
     fn aggregate(&mut self, call: &CallSyntax<'q>, types: &[DataType]) -> Result<Node<'q>> {
         let taken: Vec<DataType> = match lookup_aggregate(&call.name, types) {
             // Numbers are summed as they are.
-            Ok(f) => types
+            Ok(f) if call.within_group.is_empty() => types
                 .iter()
                 .zip(&f.arg_types)
                 .map(|(from, to)| match from {
@@ -589,18 +615,29 @@ impl<'q> Writer<'_, 'q> {
                     own => own.clone(),
                 })
                 .collect(),
-            Err(_) => types.to_vec(),
+            _ if call.name.starts_with("percentile_") => {
+                let fraction = |ty: &DataType| {
+                    if ty.is_array() { DataType::array(DataType::Float8) } else { DataType::Float8 }
+                };
+                types.iter().map(fraction).collect()
+            }
+            _ => types.to_vec(),
         };
         let over = match call.over {
             None => None,
             Some(ast::WindowType::NamedWindow(name)) => Some(Over::Named(name_of(name))),
             Some(ast::WindowType::WindowSpec(spec)) => Some(Over::Spec(self.window_spec(spec)?)),
         };
+        let (name, args) = match self.user_call(&call.name, &call.args, &[], false)? {
+            Some(found) => found,
+            None => (call.name.clone(), self.arguments(&call.args, &taken)?),
+        };
         Ok(Node::Aggregate {
-            name: call.name.clone(),
+            name,
+            within: call.within_group.iter().map(|key| self.order_key(key)).collect::<Result<_>>()?,
             distinct: call.distinct,
             star: call.star,
-            args: self.arguments(&call.args, &taken)?,
+            args,
             order: call
                 .order_by
                 .iter()

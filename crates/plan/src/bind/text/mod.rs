@@ -6,6 +6,7 @@
 //!
 //! What can be renamed stands in the text as a mark: see [`meridian_catalog::Sql`].
 
+mod defined;
 mod expr;
 mod findings;
 mod names;
@@ -48,6 +49,8 @@ struct Output<'q> {
 enum Source<'q> {
     Expr(&'q ast::Expr),
     Star(&'q ScopeColumn),
+    /// A field of `(value).*`, by its position.
+    Field(&'q ast::Expr, usize),
 }
 
 /// Who sees the names of a query's columns.
@@ -190,6 +193,9 @@ impl<'q> Writer<'_, 'q> {
 
     /// A type's name.
     fn type_name(&mut self, ty: &DataType) -> String {
+        if super::row::is_record(ty) {
+            return ty.to_string();
+        }
         if let Some(oid) = ty.named_oid() {
             self.reference(ObjectId(oid), Part::Whole);
             return ty.stored_name();
@@ -334,6 +340,15 @@ impl<'q> Writer<'_, 'q> {
             |c: &'q ScopeColumn| Output { source: Source::Star(c), name: c.name.to_string(), ty: None };
         for item in select.projection.iter().filter(|item| !crate::parse::is_empty_list(item)) {
             match item {
+                SelectItem::UnnamedExpr(e) if super::row::is_expanded(e) => {
+                    for (at, field) in self.ty(e).fields().iter().enumerate() {
+                        outputs.push(Output {
+                            source: Source::Field(e, at),
+                            name: field.name.clone(),
+                            ty: None,
+                        });
+                    }
+                }
                 SelectItem::UnnamedExpr(e) | SelectItem::ExprWithAlias { expr: e, .. } => {
                     let name = match item {
                         SelectItem::ExprWithAlias { alias, .. } => name_of(alias),
@@ -369,7 +384,17 @@ impl<'q> Writer<'_, 'q> {
         match (output.source, &output.ty) {
             (Source::Star(column), _) => self.star_column(column),
             (Source::Expr(e), Some(ty)) if self.ty(e) == DataType::Unknown => self.coerced(e, ty),
-            (Source::Expr(e), _) => self.settled(e),
+            (Source::Field(e, at), _) => {
+                Ok(Node::Field { row: Box::new(self.expr(e)?), name: self.ty(e).fields()[at].name.clone() })
+            }
+            (Source::Expr(e), _) => Ok(match self.settled(e)? {
+                // Without a cast `t.*` would be read as columns here.
+                Node::Column { qualifier, name, domain } if name == names::whole_row_mark() => {
+                    let name = format!("{name}::{}", self.type_name(&self.ty(e)));
+                    Node::Column { qualifier, name, domain }
+                }
+                node => node,
+            }),
         }
     }
 
@@ -844,12 +869,20 @@ impl<'q> Writer<'_, 'q> {
     ) -> Result<()> {
         self.text(if args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
         let mut parts = names_of(name)?;
-        let function = parts.pop().unwrap_or_default();
-        if parts.last().is_some_and(|schema| schema == "meridian") {
-            self.text("meridian.");
+        let mut function = parts.join(".");
+        if self.b.routines_named(&function).is_empty() {
+            function = parts.pop().unwrap_or_default();
         }
-        let call = self.call(&function, args)?;
-        self.node(&call, true)?;
+        if function == crate::parse::ROWS_FROM {
+            let calls = args.iter().map(|call| self.expr(call)).collect::<Result<Vec<_>>>()?;
+            self.text("ROWS FROM(");
+            self.list(&calls)?;
+            self.text(")");
+        } else {
+            self.text(if parts.last().is_some_and(|schema| schema == "meridian") { "meridian." } else { "" });
+            let call = self.call(&function, args)?;
+            self.node(&call, true)?;
+        }
         self.text(if ordinality { " WITH ORDINALITY" } else { "" });
         Ok(())
     }

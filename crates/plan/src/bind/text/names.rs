@@ -189,7 +189,10 @@ impl<'q> Writer<'_, 'q> {
                 if name == WHOLE_ROW {
                     return self.starred_row(parts).ok_or_else(missing);
                 }
-                self.whole_row(&name).ok_or_else(missing)
+                // `t.f` is a call of `f(t)`.
+                let computed =
+                    || SqlError::unsupported(format!("the call {name}(row) written as a column in a view"));
+                self.whole_row(&name).filter(|_| parts.len() == 1).ok_or_else(computed)
             }
             // Rows of a partitioned table have it among their columns.
             Some(f) => self.find(parts, f.col).or_else(|| self.table_oid(&name, parts)).ok_or_else(missing),
@@ -252,15 +255,12 @@ impl<'q> Writer<'_, 'q> {
         let table = parts.iter().rev().nth(1).map(name_of)?;
         let item =
             self.levels.iter().rev().flat_map(|level| &level.items).find(|item| *item.alias == *table)?;
-        Some(Node::Column { qualifier: item.qualifier.clone(), name: "*".to_owned(), domain: None })
+        Some(Node::Column { qualifier: item.qualifier.clone(), name: whole_row_mark(), domain: None })
     }
 
-    /// A table's name as a value.
-    fn whole_row(&mut self, name: &str) -> Option<Node<'q>> {
-        let mut items = self.levels.iter().rev().flat_map(|level| level.items.iter());
-        let item = items.find(|item| *item.alias == *name)?.clone();
-        let columns = item.columns.into_iter().filter(|c| c.col.is_some());
-        Some(Node::Row(columns.map(|c| self.shown_column(item.qualifier.clone(), c.text, None)).collect()))
+    /// A table's name alone, which is stored like `t.*`.
+    fn whole_row(&self, name: &str) -> Option<Node<'q>> {
+        self.starred_row(&[ast::Ident::with_quote('"', name), ast::Ident::new(WHOLE_ROW)])
     }
 
     /// A column that `*` stands for.
@@ -374,4 +374,9 @@ pub(super) fn fixed_name(name: &ast::ObjectName) -> Result<String> {
     let parts = names_of(name)?;
     let parts = if parts.first().is_some_and(|p| p == "pg_catalog") { &parts[1..] } else { &parts[..] };
     Ok(parts.iter().map(|p| quote_ident(p)).collect::<Vec<_>>().join("."))
+}
+
+/// What stands behind a table's name where its row is one value. Clients see `*`.
+pub(super) fn whole_row_mark() -> String {
+    format!("\"{WHOLE_ROW}\"")
 }

@@ -133,6 +133,8 @@ pub(super) enum Node<'q> {
         name: String,
         distinct: bool,
         star: bool,
+        /// `WITHIN GROUP (ORDER BY ...)`
+        within: Vec<Key<'q>>,
         args: Vec<Node<'q>>,
         order: Vec<Key<'q>>,
         filter: Option<Box<Node<'q>>>,
@@ -254,7 +256,7 @@ impl<'q> Writer<'_, 'q> {
         Ok(())
     }
 
-    fn list(&mut self, nodes: &[Node<'q>]) -> Result<()> {
+    pub(super) fn list(&mut self, nodes: &[Node<'q>]) -> Result<()> {
         for (i, node) in nodes.iter().enumerate() {
             self.text(if i > 0 { ", " } else { "" });
             self.node(node, true)?;
@@ -404,13 +406,17 @@ impl<'q> Writer<'_, 'q> {
                 self.node(otherwise, true)?;
                 self.key_word("END", -ITEM, 0, 0);
             }
-            N::Aggregate { name, distinct, star, args, order, filter, over } => {
+            N::Aggregate { name, distinct, star, within, args, order, filter, over } => {
                 self.texts(&[&quote_ident(name), if *distinct { "(DISTINCT " } else { "(" }]);
                 self.text(if *star { "*" } else { "" });
                 self.list(args)?;
                 if !order.is_empty() {
                     self.text(" ORDER BY ");
                     self.keys(order)?;
+                }
+                if !within.is_empty() {
+                    self.text(") WITHIN GROUP (ORDER BY ");
+                    self.keys(within)?;
                 }
                 if let Some(filter) = filter {
                     self.text(") FILTER (WHERE ");

@@ -1,0 +1,63 @@
+//! Row types: every table and view is also the composite type of its rows.
+//!
+//! A row type has the oid of its relation. So what names the type needs the relation, and nothing has to be stored. Its values are
+//! never stored either: fields lie by position, and the relation's columns come and go.
+
+use std::sync::Arc;
+
+use meridian_datum::{DataType, Field, UserKind, UserType};
+
+use crate::ids::{ObjectId, SchemaId, TableId};
+use crate::object::Object;
+use crate::quote_ident;
+use crate::snapshot::CatalogSnapshot;
+
+/// The array over a row type has its oid with this bit, which the counter of descriptors does not reach.
+pub(crate) const ARRAY: u32 = 0x8000_0000;
+
+/// The schema, the name and the visible columns of a table or a view.
+fn relation(snapshot: &CatalogSnapshot, id: ObjectId) -> Option<(SchemaId, &str, Vec<Field>)> {
+    let field = |name: &String, ty: &DataType| Field { name: name.clone(), ty: ty.clone() };
+    if let Some(Object::View(view)) = snapshot.object(id) {
+        let fields = view.columns.iter().map(|c| field(&c.name, &c.ty));
+        return Some((view.head.schema, &view.head.name, fields.collect()));
+    }
+    let table = snapshot.table(TableId(id.0))?;
+    let fields = table.columns.iter().filter(|c| !c.hidden).map(|c| field(&c.name, &c.ty));
+    Some((table.schema, &table.name, fields.collect()))
+}
+
+/// The row type with this oid, or the array over one. `resolved` gives each field's type as the snapshot is going to have it.
+pub(crate) fn made(
+    snapshot: &CatalogSnapshot,
+    oid: u32,
+    resolved: &mut dyn FnMut(&DataType) -> DataType,
+) -> Option<DataType> {
+    let id = oid & !ARRAY;
+    let (schema, name, mut fields) = relation(snapshot, ObjectId(id))?;
+    fields.iter_mut().for_each(|field| field.ty = resolved(&field.ty));
+    let schema = snapshot.schema_by_id(schema).filter(|s| s.name != "public" && s.id != SchemaId::TEMPORARY);
+    let sql_name = match schema {
+        Some(schema) => format!("{}.{}", quote_ident(&schema.name), quote_ident(name)),
+        None => quote_ident(name),
+    };
+    let kind = UserKind::Composite(fields);
+    let row = UserType { oid: id, array_oid: id | ARRAY, name: name.to_owned(), sql_name, kind };
+    let row = DataType::User(Arc::new(row));
+    Some(if oid == id { row } else { DataType::array(row) })
+}
+
+/// The same of a snapshot whose types are complete.
+pub(crate) fn by_oid(snapshot: &CatalogSnapshot, oid: u32) -> Option<DataType> {
+    made(snapshot, oid, &mut DataType::clone)
+}
+
+impl CatalogSnapshot {
+    /// The relation whose row type this is, or an array over it.
+    pub fn relation_of_type(&self, ty: &DataType) -> Option<ObjectId> {
+        let id = ObjectId(ty.user_type()?.oid);
+        let is_relation =
+            self.table(TableId(id.0)).is_some() || matches!(self.object(id), Some(Object::View(_)));
+        is_relation.then_some(id)
+    }
+}

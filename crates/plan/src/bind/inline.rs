@@ -1,0 +1,180 @@
+//! Immutable functions whose body is one expression: the body takes the place of the call.
+//!
+//! That saves the call, and lets indexes and generated columns have such functions. Their expressions are computed wherever a
+//! row is written, where no statement can run.
+
+use std::sync::Arc;
+
+use meridian_catalog::{Language, ObjectId, Part, RoutineDesc, RoutineVolatility, TableId};
+use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState};
+
+use super::Binder;
+use super::expr::{disjunction, strip_nested};
+use crate::PlanContext;
+use crate::expr::Expr;
+use crate::planner::only_value;
+use crate::routine::syntax::Action;
+use crate::routine::{Routine, Variable, VariableRow, Variables, parse_body};
+
+/// Functions within functions. Deeper ones are called.
+const DEPTH_MAX: usize = 8;
+
+/// Parts of an expression after its arguments are put in. An argument is copied for each use, so that nested calls multiply.
+const PARTS_MAX: usize = 1_000;
+
+/// The body as a SELECT, if it does nothing but give a value.
+fn query_of(desc: &RoutineDesc) -> Option<String> {
+    if desc.language == Language::Sql {
+        return Some(desc.body.clone());
+    }
+    let block = parse_body(&desc.body).ok().filter(|b| b.declarations.is_empty() && b.handlers.is_empty())?;
+    match block.steps.as_slice() {
+        [step] => match &step.action {
+            Action::Return(Some(value)) => Some(format!("SELECT {}", value.text)),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// The parameters that go in, as a body names them.
+fn variables_of(desc: &RoutineDesc) -> Variables {
+    let values =
+        desc.inputs().map(|p| Variable { name: p.name.as_str().into(), ty: p.ty.of_values(), is_bare: true });
+    Variables(vec![VariableRow { name: desc.head.name.as_str().into(), values: values.collect() }])
+}
+
+fn put_arguments(e: &mut Expr, args: &[Expr]) {
+    match e {
+        Expr::Param { index, .. } => *e = args[*index].clone(),
+        _ => e.for_each_child_mut(&mut |child| put_arguments(child, args)),
+    }
+}
+
+fn parts(e: &Expr, of_parameter: &dyn Fn(usize) -> usize) -> usize {
+    let mut sum = match e {
+        Expr::Param { index, .. } => of_parameter(*index),
+        _ => 1,
+    };
+    e.for_each_child(&mut |child| sum += parts(child, of_parameter));
+    sum
+}
+
+impl Binder<'_> {
+    /// The body of a function over these arguments; `None` where the function has to be called.
+    pub(super) fn inlined(&mut self, routine: &Routine, args: &[Expr]) -> Option<Expr> {
+        let desc = &routine.desc;
+        let is_plain = desc.volatility == RoutineVolatility::Immutable
+            && !(desc.is_definer || desc.returns_set || routine.gives_rows() || routine.has_outputs())
+            && routine.result != DataType::Void
+            && desc.settings.iter().all(|(name, _)| name == "search_path");
+        let is_nested = self.inlining.contains(&desc.head.id) || self.inlining.len() == DEPTH_MAX;
+        if self.verbatim || !is_plain || is_nested || args.iter().any(|a| a.is_volatile() || a.has_subquery())
+        {
+            return None;
+        }
+        let mut body = self.body_of(desc, &routine.result)?;
+        if parts(&body, &|at| parts(&args[at], &|_| 1)) > PARTS_MAX {
+            return None;
+        }
+        put_arguments(&mut body, args);
+        if !desc.is_strict || args.is_empty() {
+            return Some(body);
+        }
+        let is_null = |a: &Expr| Expr::IsNull { input: Box::new(a.clone()), negated: false };
+        let ty = body.ty();
+        let branches = vec![(disjunction(args.iter().map(is_null).collect()), Expr::null(ty.clone()))];
+        Some(Expr::Case { branches, otherwise: Box::new(body), ty })
+    }
+
+    /// The body over its parameters. One that is wrong gives `None`, and its error when it is called.
+    fn body_of(&mut self, desc: &RoutineDesc, result: &DataType) -> Option<Expr> {
+        let snapshot = self.ctx.snapshot;
+        let text = query_of(desc)?;
+        let statements = crate::parse::parse(&text).ok()?;
+        let [statement] = statements.as_slice() else { return None };
+        let schema = snapshot.schema_by_id(desc.head.schema)?;
+        // Stored SQL has no search path.
+        let path: Vec<String> = match desc.settings.last() {
+            Some((_, path)) => path.split(',').map(|name| name.trim().trim_matches('"').to_owned()).collect(),
+            None if self.ctx.search_path.is_empty() => vec![schema.name.clone(), "public".to_owned()],
+            None => self.ctx.search_path.to_vec(),
+        };
+        let variables = variables_of(desc);
+        let types = variables.types();
+        let ctx = PlanContext {
+            database: &snapshot.database_by_id(schema.database)?.name,
+            search_path: &path,
+            param_types: &types,
+            variables: &variables,
+            ..self.ctx.clone()
+        };
+        let mut inner = Binder::new(&ctx, &text);
+        inner.inlining = [self.inlining.as_slice(), &[desc.head.id]].concat();
+        let body = inner.value(strip_nested(only_value(statement)?), &variables).ok()?;
+        let body = inner.coerce(body, result, CastContext::Assignment, 0).ok()?;
+        let needs_more = |e: &Expr| match e {
+            Expr::Param { index, .. } => *index >= types.len(),
+            // Calls that a query may skip would be made by others than the function's callers.
+            Expr::Session { .. } | Expr::Routine { .. } => true,
+            _ => false,
+        };
+        if body.has_subquery()
+            || body.is_volatile()
+            || inner.time_dependent
+            || body.any(&mut |e| needs_more(e))
+        {
+            return None;
+        }
+        inner.take_uses().into_iter().for_each(|id| self.note_use(id));
+        self.needs.append(&mut inner.needs);
+        Some(body)
+    }
+
+    /// Refuses another body for a function whose values an index holds: its entries would not be found again.
+    pub(super) fn check_replaceable(&self, old: &Arc<RoutineDesc>, new: &RoutineDesc) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let is_kept = |(id, part): &(ObjectId, Part)| match part {
+            Part::Index(_) => true,
+            Part::Default(column) => snapshot
+                .table(TableId(id.0))
+                .is_some_and(|t| t.columns.iter().any(|c| c.id == *column && c.generated)),
+            _ => false,
+        };
+        let words = |r: &RoutineDesc| r.body.split_whitespace().collect::<Vec<_>>().join(" ");
+        let meaning = |r: &RoutineDesc| {
+            (words(r), r.language, r.volatility, r.is_strict, r.is_definer, r.settings.clone())
+        };
+        match snapshot.users(old.head.id).iter().map(|user| user.from).find(is_kept) {
+            Some(user) if meaning(old) != meaning(new) => {
+                let (function, user) = (self.describe((old.head.id, Part::Whole)), self.describe(user));
+                let message = format!("cannot change {function} because {user} holds its values");
+                Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_hint("Make a function of another name, and an index or a column with that."))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Binds a body that was written without quotes; returns the objects that it names.
+    pub(super) fn named_by_body(&self, desc: &RoutineDesc) -> Result<Vec<ObjectId>> {
+        let invalid = |message| Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
+        if desc.language != Language::Sql {
+            return invalid("inline SQL function body only valid for language SQL");
+        }
+        if super::polymorphic::is_polymorphic(desc) {
+            return invalid("SQL function with unquoted function body cannot have polymorphic arguments");
+        }
+        let variables = variables_of(desc);
+        let types = variables.types();
+        let ctx = PlanContext { param_types: &types, variables: &variables, ..self.ctx.clone() };
+        let mut named = Vec::new();
+        for statement in crate::parse::parse(&desc.body).map_err(SqlError::without_position)? {
+            let planned = crate::plan_statement(&ctx, &statement).map_err(SqlError::without_position)?;
+            named.extend(planned.uses.iter().copied());
+        }
+        let snapshot = self.ctx.snapshot;
+        named.retain(|id| snapshot.object(*id).is_some() || snapshot.table(TableId(id.0)).is_some());
+        Ok(named)
+    }
+}

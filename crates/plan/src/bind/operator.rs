@@ -1,0 +1,155 @@
+//! Operators that users define: CREATE OPERATOR, and which one an expression means.
+
+use std::sync::Arc;
+
+use meridian_catalog::{Object, OperatorDesc};
+use meridian_datum::{
+    CastContext, DataType, ResolvedFunction, Result, SqlError, SqlState, can_cast, lookup_operator,
+};
+
+use super::{At, Binder};
+use crate::ddl::Ddl;
+use crate::expr::Expr;
+use crate::parse::{Setting, Subject, TableName};
+
+/// The built-in operator for one operand or two.
+pub(super) fn built_in(symbol: &str, operands: &[DataType]) -> Result<ResolvedFunction> {
+    let (right, left) = operands.split_last().expect("an operator has an operand");
+    lookup_operator(symbol, left.first(), right)
+}
+
+/// `integer === text`
+pub(super) fn shown(symbol: &str, operands: &[DataType]) -> String {
+    let mut words: Vec<String> = operands.iter().map(|ty| ty.without_modifier().to_string()).collect();
+    words.insert(words.len() - 1, symbol.to_owned());
+    words.join(" ")
+}
+
+/// How many operands are of the operator's own types; `None` where it can't take them.
+fn fit(operator: &OperatorDesc, operands: &[DataType]) -> Option<usize> {
+    let known = operands.iter().find(|ty| **ty != DataType::Unknown);
+    let exact = |(given, wanted): (&DataType, &DataType)| match wanted.polymorphic() {
+        Some(kind) => (!kind.is_array() || given.is_array() || *given == DataType::Unknown).then_some(0),
+        // An untyped literal is taken to be like the other operand.
+        None if *given == DataType::Unknown => {
+            Some(usize::from(known.is_some_and(|ty| ty.same_type(wanted))))
+        }
+        None if given.same_type(wanted) => Some(1),
+        None => can_cast(given, wanted, CastContext::Implicit).then_some(0),
+    };
+    (operands.len() == operator.operands.len())
+        .then(|| operands.iter().zip(&operator.operands).map(exact).sum())?
+}
+
+impl Binder<'_> {
+    /// The users' operators of a symbol that are in a schema, or else in the search path.
+    fn operators_named(&self, schema: Option<&str>, symbol: &str) -> Vec<Arc<OperatorDesc>> {
+        let snapshot = self.ctx.snapshot;
+        let is_visible = |operator: &OperatorDesc| {
+            // Stored SQL keeps the operators that it was made with, wherever they have moved.
+            if let Some(references) = &self.stored {
+                return references.iter().any(|(id, _)| *id == operator.head.id);
+            }
+            let Some(own) = snapshot.schema_by_id(operator.head.schema) else { return false };
+            let is_own = |name: &str| own.name == if name == "$user" { self.ctx.user } else { name };
+            snapshot.database(self.ctx.database).is_some_and(|d| d.id == own.database)
+                && schema.map_or_else(|| self.ctx.search_path.iter().any(|s| is_own(s)), is_own)
+        };
+        snapshot.operators().filter(|o| o.head.name == symbol && is_visible(o)).cloned().collect()
+    }
+
+    /// The user's operator that an expression means. A built-in one comes first, unless it fits worse.
+    pub(super) fn user_operator(
+        &self,
+        schema: Option<&str>,
+        symbol: &str,
+        operands: &[DataType],
+    ) -> Result<Option<Arc<OperatorDesc>>> {
+        let named = self.operators_named(schema, symbol).into_iter();
+        let mut fits: Vec<_> = named.filter_map(|o| Some((fit(&o, operands)?, o))).collect();
+        let Some(best) = fits.iter().map(|(exact, _)| *exact).max() else { return Ok(None) };
+        if let (None, Ok(usual)) = (schema, built_in(symbol, operands)) {
+            let formal = usual.def.args.iter().map(|ty| ty.data_type());
+            let is_exact =
+                formal.zip(operands).all(|(formal, ty)| formal.is_some_and(|formal| formal.same_type(ty)));
+            if is_exact || best < operands.len() {
+                return Ok(None);
+            }
+        }
+        fits.retain(|(exact, _)| *exact == best);
+        if fits.iter().any(|(_, other)| other.operands != fits[0].1.operands) {
+            let message = format!("operator is not unique: {}", shown(symbol, operands));
+            return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(
+                "Could not choose a best candidate operator. You might need to add explicit type casts.",
+            ));
+        }
+        Ok(Some(fits.swap_remove(0).1))
+    }
+
+    /// A use of a user's operator, which is a call of its function.
+    pub(super) fn apply_operator(
+        &mut self,
+        operator: &OperatorDesc,
+        operands: Vec<Expr>,
+        at: u32,
+    ) -> Result<Expr> {
+        self.note_use(operator.head.id);
+        let cast = |(operand, ty): (Expr, &DataType)| match ty.polymorphic() {
+            Some(_) => Ok(operand),
+            None => self.coerce(operand, ty, CastContext::Implicit, at),
+        };
+        let args = operands.into_iter().zip(&operator.operands).map(cast).collect::<Result<_>>()?;
+        self.call_callee(&operator.function, args, at)
+    }
+
+    /// The operator that DROP, ALTER and COMMENT name.
+    pub(super) fn named_operator(&self, s: &Subject) -> Result<Arc<OperatorDesc>> {
+        let (symbol, schema) = s.name.parts.split_last().expect("an operator has a symbol");
+        let operands =
+            s.arguments.iter().flatten().map(|ty| self.routine_type(ty)).collect::<Result<Vec<_>>>()?;
+        let is_it = |o: &Arc<OperatorDesc>| {
+            o.operands.iter().map(DataType::oid).eq(operands.iter().map(DataType::oid))
+        };
+        self.operators_named(schema.last().map(String::as_str), symbol).into_iter().find(is_it).ok_or_else(
+            || {
+                let message =
+                    format!("operator does not exist: {}", shown(&s.name.parts.join("."), &operands));
+                SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
+            },
+        )
+    }
+
+    pub(super) fn create_operator(&mut self, name: &TableName, options: &[Setting]) -> Result<Ddl> {
+        let (schema, symbol) = self.place_of(&name.parts).at(name.position)?;
+        let invalid = |message: String| SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message);
+        let (mut left, mut right, mut function, mut planning) = (None, None, None, Vec::new());
+        for option in options {
+            let ty =
+                || Ok::<_, SqlError>(self.routine_type(&option.data_type(self.source)?)?.without_modifier());
+            match option.name.as_str() {
+                "leftarg" => left = Some(ty()?),
+                "rightarg" => right = Some(ty()?),
+                "function" | "procedure" => function = Some(option.function(self.source)?),
+                "commutator" | "negator" => planning.push((option.name.clone(), option.symbol())),
+                "restrict" | "join" | "hashes" | "merges" => {
+                    planning.push((option.name.clone(), option.text()))
+                }
+                other => return Err(invalid(format!("operator attribute \"{other}\" not recognized"))),
+            }
+        }
+        let function = function.ok_or_else(|| invalid("operator function must be specified".to_owned()))?;
+        let right =
+            right.ok_or_else(|| invalid("operator right argument type must be specified".to_owned()))?;
+        let operands: Vec<DataType> = left.into_iter().chain([right]).collect();
+        let (function, result) = self.callee(&function, &operands)?;
+        let head = super::user_type::new_head(schema, symbol);
+        let operator = OperatorDesc { head, operands, result, function, planning };
+        let is_same =
+            |o: &Arc<OperatorDesc>| o.head.schema == schema && o.signature() == operator.signature();
+        if self.ctx.snapshot.operators().any(is_same) {
+            let message = format!("operator {} already exists", operator.head.name);
+            return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));
+        }
+        Ok(Ddl::CreateObject(Object::Operator(Arc::new(operator))))
+    }
+}

@@ -1,0 +1,145 @@
+//! Whole rows as values: a table's name alone, `t.*`, and what functions of several columns give.
+
+use std::sync::Arc;
+
+use meridian_datum::{
+    CastContext, DataType, Datum, Field, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
+    UserKind, UserType, Volatility,
+};
+use sqlparser::ast;
+
+use super::Binder;
+use super::expr::disjunction;
+use super::scope::ScopeTable;
+use crate::expr::Expr;
+use crate::parse::WHOLE_ROW;
+
+/// The type of rows whose fields have names although no type was declared. Clients see `record`.
+pub(super) fn anonymous(fields: Vec<Field>) -> DataType {
+    let of = DataType::Record.info();
+    DataType::User(Arc::new(UserType {
+        oid: of.oid,
+        array_oid: of.array_oid,
+        name: of.name.to_owned(),
+        sql_name: of.sql_name.to_owned(),
+        kind: UserKind::Composite(fields),
+    }))
+}
+
+/// The same from the columns of a function.
+pub(crate) fn of_columns(columns: &[(Arc<str>, DataType)]) -> DataType {
+    anonymous(columns.iter().map(|(name, ty)| Field { name: name.to_string(), ty: ty.of_values() }).collect())
+}
+
+/// Whether it is `record`, with or without names for its fields, or an array over that.
+pub(super) fn is_record(ty: &DataType) -> bool {
+    ty.element().as_ref().unwrap_or(ty).oid() == DataType::Record.oid()
+}
+
+/// Values that have the types of a composite type's fields already, as one value of it.
+pub(super) fn packed(items: Vec<Expr>, to: DataType) -> Expr {
+    Expr::Cast {
+        input: Box::new(Expr::Row(items)),
+        from: DataType::Record,
+        to,
+        context: CastContext::Implicit,
+    }
+}
+
+/// The values that [`packed`] has put together, also where an outer join may leave the row out: they are all NULL then.
+pub(super) fn unpacked(row: &Expr) -> Option<&[Expr]> {
+    match row {
+        Expr::Cast { input, to, .. } if to.is_composite() => match &**input {
+            Expr::Row(items) => Some(items),
+            _ => None,
+        },
+        Expr::Case { branches, otherwise, .. } if otherwise.as_const() == Some(&Datum::Null) => {
+            let [(Expr::Or(tests), row)] = branches.as_slice() else { return None };
+            // No statement can be written that leaves an OR with one operand.
+            unpacked(row).filter(|_| tests.len() == 1)
+        }
+        _ => None,
+    }
+}
+
+/// `(value).*`, whose fields a select list takes for columns.
+pub(crate) fn is_expanded(e: &ast::Expr) -> bool {
+    let ast::Expr::CompoundFieldAccess { access_chain, .. } = e else { return false };
+    matches!(access_chain.last(), Some(ast::AccessExpr::Dot(ast::Expr::Identifier(i))) if i.value == WHOLE_ROW)
+}
+
+impl Binder<'_> {
+    /// A table's row as one value, which is compared as a whole: two NULLs are the same in it.
+    pub(super) fn row_value(&mut self, table: &ScopeTable) -> Expr {
+        let visible = || table.columns.iter().filter(|c| !c.hidden);
+        let items: Vec<Expr> = visible().map(|c| c.expr.clone()).collect();
+        items.iter().for_each(|column| column.collect_cols(&mut self.read));
+        // Only tables have `tableoid`, which is NULL where an outer join has found no row.
+        let table_oid = table.columns.iter().find(|c| c.hidden && &*c.name == "tableoid");
+        let own =
+            table_oid.and(visible().next()).and_then(|first| self.ctx.snapshot.user_type(first.origin.0));
+        let ty = own.filter(|ty| ty.fields().len() == items.len()).unwrap_or_else(|| {
+            anonymous(
+                visible().map(|c| Field { name: c.name.to_string(), ty: c.expr.ty().of_values() }).collect(),
+            )
+        });
+        if !table.is_optional {
+            return packed(items, ty);
+        }
+        let is_there = |input: &Expr| Expr::IsNull { input: Box::new(input.clone()), negated: true };
+        let found = match table_oid.filter(|c| c.expr.as_const().is_none()) {
+            Some(table_oid) => is_there(&table_oid.expr),
+            // The rows of a subquery have no key: one of NULLs alone is taken for a missing one.
+            None => disjunction(items.iter().map(is_there).collect()),
+        };
+        let otherwise = Box::new(Expr::null(ty.clone()));
+        Expr::Case { branches: vec![(Expr::Or(vec![found]), packed(items, ty.clone()))], otherwise, ty }
+    }
+
+    /// `row IS NULL` holds when all fields are NULL, and `row IS NOT NULL` when none is.
+    pub(super) fn row_is_null(&mut self, row: Expr, negated: bool) -> Result<Expr> {
+        let def = if negated { &HAS_NO_NULL } else { &HAS_ONLY_NULLS };
+        let function =
+            ResolvedFunction { def, arg_types: vec![DataType::Record], result_type: DataType::Bool };
+        self.call(function, vec![row], 0)
+    }
+
+    /// Refuses a type whose values can't be stored, for a column or a field.
+    pub(super) fn check_storable(&self, name: &str, ty: &DataType) -> Result<()> {
+        if matches!(ty, DataType::Unknown | DataType::Void) || is_record(ty) {
+            let message = format!("column \"{name}\" has pseudo-type {ty}");
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        if self.ctx.snapshot.relation_of_type(ty).is_some() {
+            return Err(SqlError::unsupported(format!("storing rows of relation {ty} in \"{name}\""))
+                .with_hint("Use a composite type of CREATE TYPE, or to_jsonb()."));
+        }
+        Ok(())
+    }
+}
+
+static HAS_ONLY_NULLS: FunctionDef = FunctionDef {
+    name: "record_is_null",
+    args: &[Ty::Record],
+    variadic: false,
+    result: Ty::Bool,
+    strict: false,
+    volatility: Volatility::Immutable,
+    eval: |_, args| Ok(Datum::Bool(fields_of(&args[0]).iter().all(Datum::is_null))),
+    kernel: None,
+    extension: "",
+};
+
+static HAS_NO_NULL: FunctionDef = FunctionDef {
+    name: "record_is_not_null",
+    eval: |_, args| Ok(Datum::Bool(!fields_of(&args[0]).iter().any(Datum::is_null))),
+    ..HAS_ONLY_NULLS
+};
+
+/// A row that is NULL counts as one of a NULL.
+fn fields_of(row: &Datum) -> &[Datum] {
+    match row {
+        Datum::Record(fields) => fields,
+        null => std::slice::from_ref(null),
+    }
+}

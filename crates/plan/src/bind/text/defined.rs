@@ -1,0 +1,68 @@
+//! Users' functions and operators in stored SQL. The text refers to them, so that they can't be dropped from under it.
+
+use meridian_catalog::{Callee, Mode, Part, quote_ident};
+use meridian_datum::{DataType, Result};
+use sqlparser::ast;
+
+use super::Writer;
+use super::node::{Node, Piece};
+
+impl<'q> Writer<'_, 'q> {
+    /// The name and the arguments of a call as they are stored, if it is one of a user's function.
+    pub(super) fn user_call(
+        &mut self,
+        name: &str,
+        args: &[&'q ast::Expr],
+        names: &[Option<String>],
+        is_variadic: bool,
+    ) -> Result<Option<(String, Vec<Node<'q>>)>> {
+        let given: Vec<_> =
+            args.iter().enumerate().map(|(at, a)| (names.get(at).cloned().flatten(), self.ty(a))).collect();
+        let Some(routine) = self.b.chosen_routine(name, &given, is_variadic)? else { return Ok(None) };
+        self.reference(routine.head.id, Part::Whole);
+        let mut nodes = Vec::with_capacity(args.len());
+        for (at, (arg, (name, _))) in args.iter().zip(given).enumerate() {
+            let parameter = match &name {
+                Some(name) => routine.inputs().find(|p| p.name == *name),
+                None => routine.inputs().take(at + 1).last(),
+            };
+            let ty = parameter.and_then(|p| match p.mode {
+                Mode::Variadic if !is_variadic => p.ty.element(),
+                _ => Some(p.ty.clone()),
+            });
+            let node = self.argument(arg, ty)?;
+            nodes.push(match name {
+                Some(name) => {
+                    Node::Syntax(vec![Piece::Text(format!("{} => ", quote_ident(&name))), Piece::Node(node)])
+                }
+                None => node,
+            });
+        }
+        Ok(Some((Callee::Routine(routine.head.id).name(), nodes)))
+    }
+
+    /// A use of a user's operator, if it is one. It has its schema, so that a dump finds it without a search path.
+    pub(super) fn user_operator(
+        &mut self,
+        schema: Option<&str>,
+        symbol: &str,
+        operands: &[&'q ast::Expr],
+    ) -> Result<Option<Node<'q>>> {
+        let types: Vec<DataType> = operands.iter().map(|e| self.ty(e)).collect();
+        let Some(operator) = self.b.user_operator(schema, symbol, &types)? else { return Ok(None) };
+        self.reference(operator.head.id, Part::Whole);
+        let typed = operands.iter().zip(&operator.operands).map(|(e, ty)| self.argument(e, Some(ty.clone())));
+        let args = typed.collect::<Result<Vec<_>>>()?;
+        let schema = self.b.ctx.snapshot.schema_by_id(operator.head.schema).filter(|_| args.len() == 2);
+        let symbol = schema
+            .map_or_else(|| symbol.to_owned(), |s| format!("OPERATOR({}.{symbol})", quote_ident(&s.name)));
+        Ok(Some(Node::Operator { symbol, args }))
+    }
+
+    fn argument(&mut self, e: &'q ast::Expr, ty: Option<DataType>) -> Result<Node<'q>> {
+        match ty.filter(|ty| ty.polymorphic().is_none() && !self.ty(e).is_composite()) {
+            Some(ty) => self.coerced(e, &ty),
+            None => self.settled(e),
+        }
+    }
+}

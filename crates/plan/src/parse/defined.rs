@@ -1,0 +1,214 @@
+//! `CREATE AGGREGATE`, `CREATE OPERATOR` and `CREATE CAST`, and how other statements name operators and casts.
+
+use meridian_datum::{CastContext, Result, SqlError};
+use sqlparser::ast;
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::commands::{Command, TableName, table_name};
+use super::cursor::Cursor;
+use super::domains::with_parser;
+use super::routines::{ParameterSyntax, RoutineName, comma_separated, parameters, routine_name};
+use super::subject::{self, Subject};
+
+/// A statement about aggregates, operators or casts.
+#[derive(Debug)]
+pub(crate) enum DefinedSyntax {
+    Aggregate {
+        name: TableName,
+        or_replace: bool,
+        parameters: Option<Vec<ParameterSyntax>>,
+        options: Vec<Setting>,
+    },
+    Operator {
+        name: TableName,
+        options: Vec<Setting>,
+    },
+    /// Without a function it is `WITH INOUT`.
+    Cast {
+        types: Vec<ast::DataType>,
+        function: Option<RoutineName>,
+        context: CastContext,
+    },
+    /// `ALTER OPERATOR ... SET SCHEMA`
+    Move {
+        what: Subject,
+        schema: String,
+    },
+    /// `DROP OPERATOR`, `DROP CAST`
+    Drop {
+        what: Vec<Subject>,
+        if_exists: bool,
+        cascade: bool,
+    },
+}
+
+/// `name [= value]` in the list of a definition. The name says how its value is read.
+#[derive(Debug)]
+pub(crate) struct Setting {
+    pub(crate) name: String,
+    tokens: Vec<TokenWithSpan>,
+}
+
+impl Setting {
+    fn read<T>(&self, source: &str, read: impl FnOnce(&mut Cursor<'_>) -> Result<T>) -> Result<T> {
+        let mut c = Cursor::new(&self.tokens, source);
+        let value = read(&mut c)?;
+        c.expect_end()?;
+        Ok(value)
+    }
+
+    /// The value as a type, whose name may be in quotes.
+    pub(crate) fn data_type(&self, source: &str) -> Result<ast::DataType> {
+        match self.tokens.as_slice() {
+            [TokenWithSpan { token: Token::SingleQuotedString(name), .. }] => super::parse_type(name),
+            _ => self.read(source, |c| with_parser(c, Parser::parse_data_type)),
+        }
+    }
+
+    /// The value as the name of a function. Arguments behind it say nothing: the definition tells them.
+    pub(crate) fn function(&self, source: &str) -> Result<String> {
+        match self.tokens.as_slice() {
+            [TokenWithSpan { token: Token::SingleQuotedString(name), .. }] => Ok(name.clone()),
+            _ => Ok(self.read(source, routine_name)?.name.parts.join(".")),
+        }
+    }
+
+    /// The value as the symbol of an operator, which `OPERATOR(schema.symbol)` may surround.
+    pub(crate) fn symbol(&self) -> String {
+        let last = self.tokens.iter().rev().find(|t| t.token != Token::RParen);
+        last.map(|t| t.token.to_string().trim_matches('\'').to_owned()).unwrap_or_default()
+    }
+
+    /// The value as text; empty where there is none.
+    pub(crate) fn text(&self) -> String {
+        let text = |t: &TokenWithSpan| match &t.token {
+            Token::SingleQuotedString(text) => text.clone(),
+            Token::Word(word) if word.quote_style.is_none() => word.value.to_ascii_lowercase(),
+            other => other.to_string(),
+        };
+        self.tokens.iter().map(text).collect()
+    }
+}
+
+/// Reads such a statement behind its verb; `None` for others. ALTER and DROP of aggregates are those of routines.
+pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
+    let start = c.at;
+    let or_replace = verb == "CREATE" && c.words(&["OR", "REPLACE"]);
+    let is_other = c.words(&["OPERATOR", "CLASS"]) || c.words(&["OPERATOR", "FAMILY"]);
+    let kind = ["AGGREGATE", "OPERATOR", "CAST"].into_iter().find(|kind| !is_other && c.word(kind));
+    let statement = match (verb, kind) {
+        ("CREATE", Some("AGGREGATE")) => aggregate(c, or_replace)?,
+        ("CREATE", Some("OPERATOR")) if !or_replace => {
+            DefinedSyntax::Operator { name: operator_name(c)?, options: settings(c)? }
+        }
+        ("CREATE", Some("CAST")) if !or_replace => cast(c)?,
+        ("ALTER", Some("OPERATOR")) => {
+            let what = subject::named("OPERATOR", c)?;
+            if !c.words(&["SET", "SCHEMA"]) {
+                return Err(SqlError::unsupported("ALTER OPERATOR ... SET (...)").with_position(c.position()));
+            }
+            DefinedSyntax::Move { what, schema: c.ident()? }
+        }
+        ("DROP", Some(kind @ ("OPERATOR" | "CAST"))) => {
+            let if_exists = c.words(&["IF", "EXISTS"]);
+            let mut what = vec![subject::named(kind, c)?];
+            while c.token(&Token::Comma) {
+                what.push(subject::named(kind, c)?);
+            }
+            let cascade = c.word("CASCADE");
+            let _ = !cascade && c.word("RESTRICT");
+            DefinedSyntax::Drop { what, if_exists, cascade }
+        }
+        _ => {
+            c.at = start;
+            return Ok(None);
+        }
+    };
+    c.expect_end()?;
+    Ok(Some(Command::Defined(Box::new(statement))))
+}
+
+fn aggregate(c: &mut Cursor<'_>, or_replace: bool) -> Result<DefinedSyntax> {
+    let name = table_name(c)?;
+    let start = c.at;
+    c.expect(&Token::LParen)?;
+    let arguments = c.group()?;
+    // The old form has one list, in which `basetype` is the argument.
+    if c.at_end() {
+        c.at = start;
+        return Ok(DefinedSyntax::Aggregate { name, or_replace, parameters: None, options: settings(c)? });
+    }
+    let parameters = Some(parameters(&arguments, c.source)?);
+    Ok(DefinedSyntax::Aggregate { name, or_replace, parameters, options: settings(c)? })
+}
+
+fn cast(c: &mut Cursor<'_>) -> Result<DefinedSyntax> {
+    let types = cast_types(c)?;
+    if c.words(&["WITHOUT", "FUNCTION"]) {
+        return Err(SqlError::unsupported("CREATE CAST ... WITHOUT FUNCTION").with_hint("Use WITH INOUT."));
+    }
+    c.expect_word("WITH")?;
+    let function = match c.word("INOUT") {
+        true => None,
+        false => Some(c.expect_word("FUNCTION").and_then(|()| routine_name(c))?),
+    };
+    let context = match () {
+        () if c.words(&["AS", "IMPLICIT"]) => CastContext::Implicit,
+        () if c.words(&["AS", "ASSIGNMENT"]) => CastContext::Assignment,
+        () => CastContext::Explicit,
+    };
+    Ok(DefinedSyntax::Cast { types, function, context })
+}
+
+/// `(source AS target)`
+pub(super) fn cast_types(c: &mut Cursor<'_>) -> Result<Vec<ast::DataType>> {
+    c.expect(&Token::LParen)?;
+    let from = with_parser(c, Parser::parse_data_type)?;
+    c.expect_word("AS")?;
+    let to = with_parser(c, Parser::parse_data_type)?;
+    c.expect(&Token::RParen)?;
+    Ok(vec![from, to])
+}
+
+/// `[schema.]symbol`
+pub(super) fn operator_name(c: &mut Cursor<'_>) -> Result<TableName> {
+    let position = c.position();
+    let mut parts = Vec::new();
+    if matches!(c.peek(), Some(Token::Word(_))) {
+        parts.push(c.ident()?);
+        c.expect(&Token::Period)?;
+    }
+    let symbol = c.peek().map(ToString::to_string).unwrap_or_default();
+    if symbol.is_empty() || symbol == "=>" || !symbol.chars().all(|ch| "+-*/<>=~!@#%^&|`?".contains(ch)) {
+        return Err(c.error());
+    }
+    c.at += 1;
+    parts.push(symbol);
+    Ok(TableName { parts, position })
+}
+
+/// `(left, right)`, or `(NONE, right)` of a prefix operator.
+pub(super) fn operand_types(c: &mut Cursor<'_>) -> Result<Vec<ast::DataType>> {
+    c.expect(&Token::LParen)?;
+    let left = if c.word("NONE") { None } else { Some(with_parser(c, Parser::parse_data_type)?) };
+    c.expect(&Token::Comma)?;
+    let right = with_parser(c, Parser::parse_data_type)?;
+    c.expect(&Token::RParen)?;
+    Ok(left.into_iter().chain([right]).collect())
+}
+
+/// `(name [= value], ...)`
+fn settings(c: &mut Cursor<'_>) -> Result<Vec<Setting>> {
+    c.expect(&Token::LParen)?;
+    let (group, source) = (c.group()?, c.source);
+    let setting = |tokens: &[TokenWithSpan]| {
+        let mut c = Cursor::new(tokens, source);
+        let name = c.ident()?;
+        if !c.at_end() {
+            c.expect(&Token::Eq)?;
+        }
+        Ok(Setting { name, tokens: tokens[c.at..].to_vec() })
+    };
+    comma_separated(&group).map(setting).collect()
+}
