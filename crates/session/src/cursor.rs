@@ -29,6 +29,10 @@ use crate::portal::{Hold, Portal, PortalState, Running, Source};
 use crate::session::Session;
 
 /// `34000`
+fn plan_of_cursor(query: &PlannedStatement) -> Arc<CachedPlan> {
+    Arc::new(CachedPlan::new(query.clone(), None, None, &CatalogSnapshot::default(), None))
+}
+
 fn unknown_cursor(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
 }
@@ -230,13 +234,7 @@ impl Session {
         }
         self.keep_cursors().await?;
         let statement = Arc::new(self.statement(query, params)?);
-        let plan = Arc::new(CachedPlan::new(
-            PlannedStatement::clone(query),
-            None,
-            None,
-            &CatalogSnapshot::default(),
-            None,
-        ));
+        let plan = plan_of_cursor(query);
         let source = match source_of(query, &statement).await? {
             Source::Execution(execution) if scroll || hold => self.gather(execution, &statement).await?,
             source => source,
@@ -319,7 +317,38 @@ impl Session {
 
     /// What FETCH from this cursor gives, where there is one.
     pub(crate) fn cursor_rows(&self, name: &str) -> Option<Arc<RowDescription>> {
-        self.portals.get(name).and_then(|portal| portal.rows.clone())
+        match self.portals.get(name) {
+            Some(portal) => portal.rows.clone(),
+            None => {
+                let cursor =
+                    self.transaction.as_ref()?.deferred.cursors(|cursors| cursors.open.get(name).cloned())?;
+                plan_of_cursor(&cursor.query().1).rows.clone()
+            }
+        }
+    }
+
+    /// Makes a portal of the cursor that a function has opened under this name. From then on it is the client's alone.
+    fn take_over(&mut self, name: &str) -> Result<(), SqlError> {
+        let transaction = self.transaction.as_ref().filter(|_| self.portals.get(name).is_none());
+        let Some(cursor) = transaction.and_then(|t| t.deferred.cursors(|cursors| cursors.open.remove(name)))
+        else {
+            return Ok(());
+        };
+        let (text, query) = cursor.query().clone();
+        let types = query.columns.iter().flat_map(|columns| columns.iter()).map(|c| &c.ty);
+        let mut all = Batch::with_capacity(types, 0);
+        for row in cursor.rows() {
+            all.push_with(|columns| {
+                columns.iter_mut().zip(row).for_each(|(column, value)| column.push_ref(value));
+                Ok::<(), SqlError>(())
+            })?;
+        }
+        let (plan, statement) = (plan_of_cursor(&query), Arc::new(self.statement(&query, Vec::new())?));
+        let running =
+            Running::new(Source::Rows(Rows { all, at: cursor.at as i64 }), statement, KeyColumns::of(&query));
+        let prepared = Arc::new(Prepared::new(text, None, Vec::new(), plan.clone(), true, self.now()));
+        self.portals.insert(name, Portal::running(prepared, plan, running, Hold::Transaction));
+        Ok(())
     }
 
     /// FETCH and MOVE.
@@ -330,6 +359,7 @@ impl Session {
         rows: Option<&Arc<RowDescription>>,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
+        self.take_over(name)?;
         let mut portal = self.portals.remove(name).ok_or_else(|| unknown_cursor(name))?;
         if portal.has_failed() {
             self.portals.insert(name, portal);
@@ -422,6 +452,11 @@ impl Session {
 
     /// CLOSE.
     pub(crate) fn close_cursor(&mut self, name: Option<&str>) -> Result<&'static str, SqlError> {
+        match (name, &self.transaction) {
+            (Some(name), _) => self.take_over(name)?,
+            (None, Some(transaction)) => transaction.deferred.cursors(|cursors| cursors.open.clear()),
+            (None, None) => {}
+        }
         match name {
             None => {
                 self.portals.clear();

@@ -13,6 +13,7 @@ mod mac;
 mod money;
 pub mod near;
 mod range;
+mod refcursor;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -98,6 +99,7 @@ const ALL: &[&[&PlainType]] = &[
         &bits::BIT,
         &bits::VARBIT,
         &lsn::PG_LSN,
+        &refcursor::REFCURSOR,
         &search::TSVECTOR,
         &search::TSQUERY,
         &search::REGCONFIG,

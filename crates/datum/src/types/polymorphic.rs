@@ -23,10 +23,16 @@ pub enum Polymorphic {
     CompatibleArray,
     /// `anycompatiblenonarray`
     CompatibleNonArray,
+    /// `anymultirange`
+    MultiRange,
+    /// `anycompatiblerange`
+    CompatibleRange,
+    /// `anycompatiblemultirange`
+    CompatibleMultiRange,
 }
 
 /// Their rows of `pg_type`.
-const ALL: [(u32, &str, Polymorphic); 8] = [
+const ALL: [(u32, &str, Polymorphic); 11] = [
     (2283, "anyelement", Polymorphic::Element),
     (2277, "anyarray", Polymorphic::Array),
     (2776, "anynonarray", Polymorphic::NonArray),
@@ -35,12 +41,32 @@ const ALL: [(u32, &str, Polymorphic); 8] = [
     (5077, "anycompatible", Polymorphic::Compatible),
     (5078, "anycompatiblearray", Polymorphic::CompatibleArray),
     (5079, "anycompatiblenonarray", Polymorphic::CompatibleNonArray),
+    (4537, "anymultirange", Polymorphic::MultiRange),
+    (5080, "anycompatiblerange", Polymorphic::CompatibleRange),
+    (4538, "anycompatiblemultirange", Polymorphic::CompatibleMultiRange),
 ];
 
 impl Polymorphic {
     /// Whether arguments of one function need no more than a common type.
     pub fn is_compatible(self) -> bool {
-        matches!(self, Self::Compatible | Self::CompatibleArray | Self::CompatibleNonArray)
+        matches!(
+            self,
+            Self::Compatible
+                | Self::CompatibleArray
+                | Self::CompatibleNonArray
+                | Self::CompatibleRange
+                | Self::CompatibleMultiRange
+        )
+    }
+
+    /// Whether it stands for a range or a multirange.
+    pub fn is_of_ranges(self) -> bool {
+        self.is_multirange() || matches!(self, Self::Range | Self::CompatibleRange)
+    }
+
+    /// Whether it stands for a multirange.
+    pub fn is_multirange(self) -> bool {
+        matches!(self, Self::MultiRange | Self::CompatibleMultiRange)
     }
 
     /// Whether it stands for an array.

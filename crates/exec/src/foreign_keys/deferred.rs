@@ -1,6 +1,7 @@
 //! What a transaction does later: keys that it looks at again at SET CONSTRAINTS or before it commits, constraint triggers that it
 //! calls then, and notifications.
 
+use crate::routine::Cursors;
 use meridian_types::Key;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -39,6 +40,7 @@ struct State {
     suspects: Vec<(Exclusive, Suspects, usize)>,
     /// What it has to tell, and to what its session listens then.
     news: News,
+    cursors: Cursors,
 }
 
 /// A deferrable constraint that an index keeps: its table, its oid, and when it is checked.
@@ -69,6 +71,11 @@ impl Deferred {
         let calls = &mut Arc::make_mut(&mut state).calls;
         calls.push_back((Arc::new(fired), bytes));
         memory.check(calls.iter().map(|(_, bytes)| bytes).sum())
+    }
+
+    /// Looks at the cursors that functions have opened, or changes them.
+    pub fn cursors<T>(&self, change: impl FnOnce(&mut Cursors) -> T) -> T {
+        change(&mut Arc::make_mut(&mut self.0.lock()).cursors)
     }
 
     /// Notes entries to be looked at again.

@@ -1,22 +1,57 @@
-//! Cursors of PL/pgSQL. Their rows are read when they are opened.
+//! Cursors of PL/pgSQL. Their rows are read when they are opened. They belong to the transaction, so that other functions and
+//! the client can fetch from them by name.
 
+use super::variables::Place;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use meridian_datum::DataType;
 use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_plan::PlannedStatement;
 use meridian_plan::VariableType;
 use meridian_plan::routine::cursor_row;
 use meridian_plan::routine::syntax::{Declared, Direction, Into, Opened, Sql, Target};
 
 use super::sql::{Keys, Rows, apart};
 use super::steps::Run;
-use super::variables::{Fields, RowValue, Slot};
+use super::variables::{ RowValue, Slot};
 
-/// A cursor that is open.
-pub(super) struct Cursor {
-    fields: Fields,
-    rows: Vec<Vec<Datum>>,
-    /// The row that it stands on, from 1; 0 before the first one.
-    at: usize,
-    /// For `WHERE CURRENT OF`.
+/// An open cursor.
+#[derive(Clone, Debug)]
+pub struct Cursor {
+    read: Arc<Read>,
+    /// The row that it stands on, from 1; 0 is before the first.
+    pub at: usize,
+}
+
+/// What its query has given.
+#[derive(Debug)]
+struct Read {
+    rows: Rows,
     keys: Option<Keys>,
+    bytes: usize,
+}
+
+impl Cursor {
+    /// Its query, with its text.
+    pub fn query(&self) -> &(Arc<str>, Arc<PlannedStatement>) {
+        &self.read.rows.query
+    }
+
+    /// Its rows, with all columns that the query has.
+    pub fn rows(&self) -> impl Iterator<Item = impl Iterator<Item = &Datum>> {
+        let key = |at: usize| self.read.keys.iter().flat_map(move |keys| &keys.rows[at]);
+        self.read.rows.rows.iter().enumerate().map(move |(at, row)| row.iter().chain(key(at)))
+    }
+}
+
+/// The cursors that functions have opened in a transaction.
+#[derive(Clone, Debug, Default)]
+pub struct Cursors {
+    /// By name.
+    pub open: BTreeMap<String, Cursor>,
+    /// How many have got a name that no function has chosen.
+    unnamed: u64,
 }
 
 impl<'h, 'b> Run<'h, 'b> {
@@ -74,29 +109,34 @@ impl<'h, 'b> Run<'h, 'b> {
         rows.map(apart)
     }
 
-    /// The name that a cursor's variable holds.
+    /// The name that a variable holds, if it holds one.
+    fn held_name(&self, place: Place) -> Option<String> {
+        let value = self.frame.value_at(place);
+        (!value.is_null()).then(|| self.text_of(&value, &self.frame.type_at(place).unwrap_or(DataType::Text)))
+    }
+
     fn cursor_name(&self, target: &Target) -> Result<String> {
-        let place = self.frame.place(target)?;
-        match self.frame.value_at(place) {
-            Datum::Text(name) => Ok(name.to_string()),
-            _ => {
-                let message = format!("cursor variable \"{}\" is null", target.path.join("."));
-                Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message))
-            }
-        }
+        self.held_name(self.frame.place(target)?).ok_or_else(|| {
+            let message = format!("cursor variable \"{}\" is null", target.path.join("."));
+            SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message)
+        })
+    }
+
+    fn cursors<T>(&self, change: impl FnOnce(&mut Cursors) -> T) -> T {
+        self.host.statement().deferred.cursors(change)
     }
 
     pub(super) async fn open(&mut self, cursor: &Target, what: &Opened) -> Result<()> {
         let place = self.frame.place(cursor)?;
-        let name = match self.frame.value_at(place) {
-            Datum::Text(name) => name.to_string(),
-            _ if self.frame.slot(place.slot).cursor.is_some() => cursor.path.join("."),
-            _ => {
-                self.cursors_opened += 1;
-                format!("<unnamed portal {}>", self.cursors_opened)
-            }
+        let name = match self.held_name(place) {
+            Some(name) => name,
+            None if self.frame.slot(place.slot).cursor.is_some() => cursor.path.join("."),
+            None => self.cursors(|cursors| {
+                cursors.unnamed += 1;
+                format!("<unnamed portal {}>", cursors.unnamed)
+            }),
         };
-        if self.cursors.contains_key(&name) {
+        if self.cursors(|cursors| cursors.open.contains_key(&name)) {
             let message = format!("cursor \"{name}\" already in use");
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
         }
@@ -104,10 +144,15 @@ impl<'h, 'b> Run<'h, 'b> {
             Opened::Own(arguments) => self.bound_rows(&cursor.path.join("."), arguments).await?,
             Opened::Query(source) => self.with_keys(source).await?,
         };
-        self.memory.grow(rows.rows.iter().flatten().map(|d| d.heap_size() + size_of::<Datum>()).sum())?;
+        let bytes = rows.rows.iter().flatten().map(|d| d.heap_size() + size_of::<Datum>()).sum();
+        let others: usize = self.cursors(|cursors| cursors.open.values().map(|open| open.read.bytes).sum());
+        self.host.statement().memory.check(others + bytes)?;
         self.stand(&cursor.path.join("."), keys.as_ref(), None);
-        self.cursors.insert(name.clone(), Cursor { fields: rows.fields, rows: rows.rows, at: 0, keys });
-        self.frame.set(place, Datum::from(name))
+        let opened = Cursor { read: Arc::new(Read { rows, keys, bytes }), at: 0 };
+        self.cursors(|cursors| cursors.open.insert(name.clone(), opened));
+        let ty = self.frame.type_at(place).unwrap_or(DataType::Text);
+        let name = self.convert(Datum::from(name), &DataType::Text, &ty).await?;
+        self.frame.set(place, name)
     }
 
     pub(super) async fn fetch(
@@ -117,18 +162,21 @@ impl<'h, 'b> Run<'h, 'b> {
         into: Option<&Into>,
     ) -> Result<()> {
         let name = self.cursor_name(cursor)?;
-        let Some(open) = self.cursors.get_mut(&name) else { return Err(no_cursor(&name)) };
-        let count = open.rows.len() as i64;
-        let to = match direction {
-            Direction::Relative(by) => (open.at as i64).saturating_add(by),
-            Direction::Absolute(n @ 0..) => n,
-            Direction::Absolute(n) => count + 1 + n,
-        };
-        open.at = to.clamp(0, count + 1) as usize;
-        let row = open.at.checked_sub(1).and_then(|at| open.rows.get(at)).cloned();
-        let fields = open.fields.clone();
-        let place = row.is_some().then(|| open.at - 1);
-        let key = open.keys.as_ref().map(|keys| keys.at(place));
+        let moved = self.cursors(|cursors| {
+            let open = cursors.open.get_mut(&name)?;
+            let count = open.read.rows.rows.len() as i64;
+            let to = match direction {
+                Direction::Relative(by) => (open.at as i64).saturating_add(by),
+                Direction::Absolute(n @ 0..) => n,
+                Direction::Absolute(n) => count + 1 + n,
+            };
+            open.at = to.clamp(0, count + 1) as usize;
+            Some(open.clone())
+        });
+        let Cursor { read, at } = moved.ok_or_else(|| no_cursor(&name))?;
+        let row = at.checked_sub(1).and_then(|at| read.rows.rows.get(at)).cloned();
+        let fields = read.rows.fields.clone();
+        let key = read.keys.as_ref().map(|keys| keys.at(row.is_some().then(|| at - 1)));
         self.stand_on(&cursor.path.join("."), key);
         self.row_count = u64::from(row.is_some());
         self.set_found(row.is_some())?;
@@ -156,7 +204,7 @@ impl<'h, 'b> Run<'h, 'b> {
 
     pub(super) fn close(&mut self, cursor: &Target) -> Result<()> {
         let name = self.cursor_name(cursor)?;
-        self.cursors.remove(&name).map(drop).ok_or_else(|| no_cursor(&name))
+        self.cursors(|cursors| cursors.open.remove(&name)).map(drop).ok_or_else(|| no_cursor(&name))
     }
 }
 

@@ -34,6 +34,7 @@ use crate::context::Statement;
 pub(crate) use within::Within;
 pub use within::run_statement;
 
+pub use cursors::{Cursor, Cursors};
 pub use steps::Run;
 pub(crate) use trigger::{TriggerCall, fire, plan_context};
 

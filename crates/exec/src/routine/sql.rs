@@ -52,7 +52,10 @@ struct PlannedType {
 }
 
 /// The rows of a statement with their columns.
+#[derive(Debug)]
 pub(super) struct Rows {
+    /// The statement, with its text.
+    pub(super) query: (Arc<str>, Arc<PlannedStatement>),
     pub(super) fields: Fields,
     pub(super) rows: Vec<Vec<Datum>>,
     pub(super) affected: u64,
@@ -66,13 +69,7 @@ impl Rows {
         let is_row = |ty: &DataType| ty.is_composite() || *ty == DataType::Record;
         let is_one_row = matches!(&*self.fields, [(_, ty)] if is_row(ty));
         let wanted = routine.output_types();
-        if routine.columns.is_empty() && routine.result == DataType::Record && !is_one_row {
-            self.fields = [(Arc::from(""), DataType::Record)].into();
-            self.rows.iter_mut().for_each(|row| *row = vec![Datum::Record(std::mem::take(row).into())]);
-        } else if is_one_row
-            && !routine.columns.is_empty()
-            && !matches!(wanted.as_slice(), [ty] if is_row(ty))
-        {
+        if is_one_row && routine.gives_rows() && !matches!(routine.columns.as_slice(), [(_, ty)] if is_row(ty)) {
             for row in &mut self.rows {
                 *row = match row.pop() {
                     Some(Datum::Record(fields)) => fields.to_vec(),
@@ -199,7 +196,7 @@ impl<'h, 'b> Run<'h, 'b> {
         params: Vec<Datum>,
     ) -> Result<Rows> {
         self.authorize(&planned.needs)?;
-        let columns = planned.columns.clone();
+        let (columns, query) = (planned.columns.clone(), (text.clone(), planned.clone()));
         let Outcome { rows, affected } = self
             .host
             .run(text, planned, params)
@@ -209,7 +206,7 @@ impl<'h, 'b> Run<'h, 'b> {
         self.path = None;
         let columns = columns.as_deref();
         let fields = columns.unwrap_or_default().iter().map(|c| (Arc::from(c.name.as_str()), c.ty.clone()));
-        Ok(Rows { fields: fields.collect(), rows, affected, has_rows: columns.is_some() })
+        Ok(Rows { query, fields: fields.collect(), rows, affected, has_rows: columns.is_some() })
     }
 
     /// Runs a statement of the body.
@@ -365,6 +362,7 @@ impl<'h, 'b> Run<'h, 'b> {
 }
 
 /// The keys of the rows of a cursor.
+#[derive(Debug)]
 pub(super) struct Keys {
     pub(super) fields: Fields,
     pub(super) rows: Vec<Vec<Datum>>,

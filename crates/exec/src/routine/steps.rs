@@ -1,6 +1,5 @@
 //! What the statements of a body do.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -12,7 +11,6 @@ use meridian_plan::routine::cursor_row;
 use meridian_plan::routine::syntax::{Action, Block, Declared, Into, Kept, Source, Sql, Step, Target};
 use meridian_plan::routine::{Routine, condition_matches};
 
-use super::cursors::Cursor;
 use super::sql::{Path, Rows};
 use super::variables::{Frame, Place, RowValue, Slot};
 use super::{Host, is_void, shown};
@@ -32,8 +30,6 @@ pub struct Run<'h, 'b> {
     pub(super) row_count: u64,
     /// What the handlers around this place have caught, the innermost last.
     pub(super) caught: Vec<SqlError>,
-    pub(super) cursors: HashMap<String, Cursor>,
-    pub(super) cursors_opened: u64,
     /// In the function of a trigger: which of `new` and `old` there is none of.
     pub(super) absent: Option<&'static str>,
     /// Steps since others had their turn.
@@ -65,8 +61,6 @@ impl<'h, 'b> Run<'h, 'b> {
             memory,
             row_count: 0,
             caught: Vec::new(),
-            cursors: HashMap::new(),
-            cursors_opened: 0,
             absent: None,
             steps: 0,
             keeps_keys: false,
@@ -134,6 +128,10 @@ impl<'h, 'b> Run<'h, 'b> {
         };
         let wanted = routine.output_types();
         let last = last.shaped_for(&routine);
+        if routine.gives_rows() && routine.columns.is_empty() {
+            // Nothing tells what a `record` consists of.
+            return Ok(last.rows);
+        }
         if last.fields.len() != wanted.len() {
             let detail = if last.fields.len() > wanted.len() {
                 "Final statement returns too many columns."
@@ -402,7 +400,13 @@ impl<'h, 'b> Run<'h, 'b> {
             }
             Action::Raise(raise) => self.raise(raise).await?,
             Action::Assert(condition, message) => {
-                if !self.holds(condition).await? {
+                let is_checked = self
+                    .host
+                    .statement()
+                    .session
+                    .setting("plpgsql.check_asserts")
+                    .is_none_or(|value| !matches!(&*value, "off" | "false"));
+                if is_checked && !self.holds(condition).await? {
                     let text = match message {
                         Some(message) => {
                             let (value, ty) = self.value(message).await?;

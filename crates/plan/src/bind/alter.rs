@@ -482,6 +482,7 @@ impl Binder<'_> {
         d: &mut Definition,
     ) -> Result<AlterAction> {
         let ty = self.data_type(data_type)?;
+        self.check_storable(&ty.to_string(), &ty)?;
         let desc = &table.columns[column];
         self.keep_keys(table, desc, &ty, using.is_some())?;
         self.refuse_new_type(table, desc)?;

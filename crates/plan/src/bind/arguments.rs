@@ -169,6 +169,10 @@ impl Binder<'_> {
             _ => {}
         }
         match array {
+            Expr::Const(Datum::Null, _) => {
+                let two = vec![Expr::Const(Datum::text(""), DataType::Text); 2];
+                return Ok(Expr::null(self.call_named(name, [args, two].concat(), at)?.ty()));
+            }
             Expr::Array { elements, .. } => args.extend(elements),
             Expr::Const(Datum::Array(a), _) => {
                 args.extend(a.elements().iter().map(|d| Expr::Const(d.clone(), element.clone())));

@@ -302,6 +302,7 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
             }
             super::definition::room_for_column(i)?;
+            self.check_storable(&name, &col.ty)?;
             d.columns.push(NewColumn::plain(name, col.ty.clone()));
         }
         let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();

@@ -114,6 +114,9 @@ impl Binder<'_> {
     fn create_domain(&mut self, name: &TableName, base: &ast::DataType, rules: &[DomainRule]) -> Result<Ddl> {
         let (schema, own) = self.new_type_name(name)?;
         let base = self.data_type(base)?;
+        if self.ctx.snapshot.relation_of_type(&base).is_some() {
+            return Err(SqlError::unsupported(format!("a domain over the rows of relation {base}")));
+        }
         if matches!(base, DataType::Unknown | DataType::Record | DataType::Void) {
             let message = format!("\"{base}\" is not a valid base type for a domain");
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));

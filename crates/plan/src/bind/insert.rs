@@ -1,6 +1,7 @@
 //! INSERT.
 
 use std::collections::HashMap;
+use std::ops::ControlFlow;
 
 use meridian_catalog::{Identity, IndexId, PolicyCommand, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
@@ -133,6 +134,8 @@ impl Binder<'_> {
         parent: &Scope<'_>,
     ) -> Result<(Rel, Vec<(usize, Expr)>)> {
         let Some(q) = source else { return Ok((Rel::single_row(), Vec::new())) };
+        let as_select = self.values_with_sets(q)?;
+        let q = as_select.as_ref().unwrap_or(q);
         if let SetExpr::Values(v) = &*q.body
             && q.with.is_none()
             && q.order_by.is_none()
@@ -169,6 +172,31 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(columns[width].at));
         }
         Ok(())
+    }
+
+    /// One row of VALUES that calls a function which yields rows, as the SELECT that it stands for.
+    fn values_with_sets(&self, q: &ast::Query) -> Result<Option<ast::Query>> {
+        let SetExpr::Values(values) = &*q.body else { return Ok(None) };
+        let [row] = values.rows.as_slice() else { return Ok(None) };
+        let is_set = |e: &ast::Expr| match e {
+            ast::Expr::Function(f) => super::func::call_syntax(f).is_ok_and(|call| {
+                super::table_function::is_set_returning(&call.name) || self.yields_rows(&call.name)
+            }),
+            _ => false,
+        };
+        let found = ast::visit_expressions(&row.content, |e| {
+            if is_set(e) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        // DEFAULT has no meaning in a select list.
+        if found.is_continue() || row.content.iter().any(is_default) {
+            return Ok(None);
+        }
+        let mut query = q.clone();
+        query.body = crate::parse::parse_stored("SELECT 1")?.query().expect("it is a query").body.clone();
+        if let SetExpr::Select(select) = &mut *query.body {
+            select.projection = row.content.iter().cloned().map(ast::SelectItem::UnnamedExpr).collect();
+        }
+        Ok(Some(query))
     }
 
     fn insert_values(

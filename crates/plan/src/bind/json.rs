@@ -3,9 +3,10 @@
 //! From a value alone a text can't be told from a `json`, an object identifier from a number, nor the names of a row's fields. So
 //! arguments become JSON here, where their types are known, and the functions put JSON together.
 
+use meridian_datum::{FunctionDef, ResolvedFunction, Ty, Volatility};
 use std::sync::Arc;
 
-use meridian_datum::{CastContext, DataType, Datum, Field, Result, SqlError, SqlState, lookup_function};
+use meridian_datum::{CastContext, DataType,  Field, Result, SqlError, SqlState, lookup_function};
 use sqlparser::ast;
 
 use super::expr::{Cx, position};
@@ -87,23 +88,24 @@ impl Binder<'_> {
                 "array_to_json" => a.ty().is_array(),
                 _ => true,
             };
-            let is_pretty = match args.as_slice() {
-                [a] if fits(a) => false,
-                [a, flag] if name.ends_with("_to_json") && name != "to_json" && fits(a) => match flag {
-                    Expr::Const(Datum::Bool(flag), _) => *flag,
-                    _ => return Err(SqlError::unsupported(format!("{name} with a computed flag")).at(at)),
-                },
+            let has_lines = match args.as_slice() {
+                [a] if fits(a) => None,
+                [a, flag] if name.ends_with("_to_json") && fits(a) => {
+                    Some(self.coerce(flag.clone(), &DataType::Bool, CastContext::Implicit, at)?)
+                }
                 _ => return Err(missing(&args)),
             };
-            if is_pretty {
-                return Err(SqlError::unsupported(format!("{name} with line feeds")).at(at));
-            }
             let value = args.swap_remove(0);
             if value.ty() == DataType::Unknown {
                 let message = "could not determine polymorphic type because input has type unknown";
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
             }
             let json = self.json_of(value, at)?;
+            if let Some(has_lines) = has_lines {
+                let arg_types = vec![DataType::Json, DataType::Bool];
+                let function = ResolvedFunction { def: &IN_LINES, arg_types, result_type: DataType::Json };
+                return self.call(function, vec![json, has_lines], at);
+            }
             return if is_binary { self.jsonb_of(json, at) } else { Ok(json) };
         }
         let mut json = Vec::with_capacity(args.len());
@@ -229,4 +231,42 @@ impl Binder<'_> {
 fn needs_definitions(at: u32) -> SqlError {
     let message = "a column definition list is required for functions returning \"record\"";
     SqlError::new(SqlState::SYNTAX_ERROR, message).at(at)
+}
+
+/// The second argument of `row_to_json` and `array_to_json`: each member of the outermost level gets a line.
+static IN_LINES: FunctionDef = FunctionDef {
+    name: "json_in_lines",
+    args: &[Ty::Json, Ty::Bool],
+    variadic: false,
+    result: Ty::Json,
+    strict: true,
+    volatility: Volatility::Stable,
+    eval: |ctx, args| {
+        if args[1].as_bool() != Some(true) {
+            return Ok(args[0].clone());
+        }
+        let text = meridian_datum::to_text(ctx, &args[0], &DataType::Json);
+        meridian_datum::parse_text(ctx, &in_lines(&text), &DataType::Json)
+    },
+    kernel: None,
+    extension: "",
+};
+
+fn in_lines(json: &str) -> String {
+    let mut out = String::with_capacity(json.len());
+    let (mut depth, mut in_string, mut is_escaped) = (0usize, false, false);
+    for c in json.chars() {
+        out.push(c);
+        match c {
+            _ if std::mem::take(&mut is_escaped) => {}
+            '\\' => is_escaped = true,
+            '"' => in_string = !in_string,
+            _ if in_string => {}
+            '[' | '{' => depth += 1,
+            ']' | '}' => depth -= 1,
+            ',' if depth == 1 => out.push_str("\n "),
+            _ => {}
+        }
+    }
+    out
 }

@@ -32,6 +32,7 @@ impl Binder<'_> {
         d.taken.push(name.clone());
         for (i, c) in columns.into_iter().enumerate() {
             room_for_column(i)?;
+            self.check_storable(&c.name, &c.ty)?;
             d.columns.push(NewColumn::plain(c.name, c.ty));
         }
         let primary = hidden_key(&mut d);

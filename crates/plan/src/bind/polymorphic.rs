@@ -7,7 +7,7 @@ use crate::routine::syntax::TypeName;
 use std::sync::Arc;
 
 use meridian_catalog::{Memo, Mode, Parameter, RoutineDesc};
-use meridian_datum::plain::element_of;
+use meridian_datum::plain::{element_of, multirange_of, range_in};
 use meridian_datum::{DataType, Polymorphic, Result, SqlError, SqlState, TypeCategory};
 use sqlparser::ast;
 
@@ -18,7 +18,8 @@ use super::{Binder, names_of};
 #[derive(Default)]
 struct Found {
     element: Option<DataType>,
-    range: Option<DataType>,
+    /// The range type of the plain family, and of the compatible one.
+    ranges: [Option<DataType>; 2],
     /// The common type of what is `anycompatible`.
     common: Option<DataType>,
 }
@@ -59,19 +60,20 @@ pub(super) fn made_for(
             Polymorphic::NonArray | Polymorphic::CompatibleNonArray => !ty.is_array(),
             Polymorphic::Enum => ty.category() == TypeCategory::Enum,
             Polymorphic::Array | Polymorphic::CompatibleArray => ty.base().is_array(),
-            Polymorphic::Range => element_of(&ty).is_some() && ty.category() == TypeCategory::Range,
+            _ => multirange_of(&ty).is_some() && range_in(&ty).is_some() == kind.is_multirange(),
         };
         if !is_fit {
             return Ok(None);
         }
-        if kind == Polymorphic::Range {
-            if found.range.as_ref().is_some_and(|known| !known.same_type(&ty)) {
+        let range = kind.is_of_ranges().then(|| range_in(&ty).unwrap_or_else(|| ty.clone()));
+        if let Some(range) = &range {
+            let known = found.ranges[usize::from(kind.is_compatible())].get_or_insert_with(|| range.clone());
+            if !known.same_type(range) {
                 return Ok(None);
             }
-            found.range = Some(ty.clone());
         }
-        let element = match kind {
-            Polymorphic::Range => element_of(&ty),
+        let element = match range {
+            Some(range) => element_of(&range),
             _ if kind.is_array() => ty.base().element(),
             _ => Some(ty),
         };
@@ -86,6 +88,10 @@ pub(super) fn made_for(
     }
     if !compatible.is_empty() {
         let Ok(common) = common_type("", &compatible) else { return Ok(None) };
+        // The elements of a range are not cast.
+        if found.ranges[1].as_ref().and_then(element_of).is_some_and(|own| !own.same_type(&common)) {
+            return Ok(None);
+        }
         found.common = Some(common.without_modifier());
     }
     let mut made = RoutineDesc::clone(desc);
@@ -101,7 +107,10 @@ impl Found {
     fn stands_for(&self, ty: &DataType) -> Result<DataType> {
         let Some(kind) = ty.polymorphic() else { return Ok(ty.clone()) };
         let found = match kind {
-            Polymorphic::Range => self.range.clone(),
+            _ if kind.is_of_ranges() => {
+                let range = self.ranges[usize::from(kind.is_compatible())].clone();
+                if kind.is_multirange() { range.as_ref().and_then(multirange_of) } else { range }
+            }
             _ if kind.is_compatible() => self.common.clone(),
             _ => self.element.clone(),
         };
@@ -128,16 +137,17 @@ pub(super) fn check_result<'t>(
     for output in outputs {
         let Some(kind) = output.polymorphic() else { continue };
         let tells = |ty: &DataType| {
-            ty.polymorphic().is_some_and(|input| match kind {
-                Polymorphic::Range => input == Polymorphic::Range,
-                _ => input.is_compatible() == kind.is_compatible(),
+            ty.polymorphic().is_some_and(|input| {
+                input.is_compatible() == kind.is_compatible()
+                    && (input.is_of_ranges() || !kind.is_of_ranges())
             })
         };
         if inputs.clone().any(tells) {
             continue;
         }
         let needed = match kind {
-            Polymorphic::Range => "anyrange or anymultirange",
+            Polymorphic::Range | Polymorphic::MultiRange => "anyrange or anymultirange",
+            _ if kind.is_of_ranges() => "anycompatiblerange or anycompatiblemultirange",
             _ if kind.is_compatible() => {
                 "anycompatible, anycompatiblearray, anycompatiblenonarray, anycompatiblerange, or anycompatiblemultirange"
             }

@@ -704,7 +704,7 @@ pub enum VariableType {
 /// # Errors
 /// 42704 for a type that does not exist, 42P01 and 42703 for a table and a column.
 pub fn plan_type(ctx: &PlanContext<'_>, name: &TypeName) -> Result<VariableType> {
-    let mut binder = Binder::new(ctx, "");
+    let binder = Binder::new(ctx, "");
     match name {
         TypeName::Record => Ok(VariableType::Record),
         TypeName::Cursor => Ok(VariableType::Cursor),

@@ -283,7 +283,11 @@ impl Dialect for Postgres {
             (Token::Word(w), true) if w.keyword == Keyword::ILIKE => BinaryOperator::PGNotILikeMatch,
             (token, false) => match comparison(token) {
                 Some(comparison) => comparison,
-                None if is_other_operator(token) => BinaryOperator::Custom(token.to_string()),
+                None if is_other_operator(token)
+                    || matches!(token, Token::Plus | Token::Minus | Token::Mul | Token::Div) =>
+                {
+                    BinaryOperator::Custom(token.to_string())
+                }
                 None => return None,
             },
             _ => return None,
