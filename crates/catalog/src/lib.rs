@@ -86,7 +86,8 @@ pub use object::{
     AggregateDesc, Callee, CastDesc, Changes, CheckOption, CompositeDesc, Counter, DomainCheck, DomainDesc,
     Fold, Head, LabelPosition, Language, Mark, Materialized, Member, Mode, Object, OperatorDesc, Parameter,
     Planning, PublicationDesc, Published, ROUTINE_MARK, Returns, RoutineDesc, RoutineVolatility, Run,
-    SequenceDesc, Side, Space, Sql, TypeDesc, TypeKind, ViewColumn, ViewDesc, signature,
+    STATISTICS_KINDS, SequenceDesc, Side, Space, Sql, StatisticsDesc, TypeDesc, TypeKind, ViewColumn,
+    ViewDesc, signature,
 };
 pub use objects::relation_name;
 pub use operator_functions::{OperatorFunction, fixed_type, operator_functions};
@@ -121,6 +122,7 @@ pub use temporary::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, OnCommit, Temporary
 pub use transfer::{Carried, Landed, Landing, Wanted};
 pub use trigger::{TriggerDesc, TriggerEvent, TriggerTime};
 pub use trigger_function::{TRIGGER_ARGUMENTS_MIN, trigger_function, trigger_function_named};
+pub use types::readable;
 pub use virtual_table::{
     ClusterTable, SessionTable, VirtualColumn, VirtualSource, VirtualTable, secret, virtual_table,
     virtual_tables,

@@ -222,7 +222,7 @@ impl CatalogSnapshot {
                         same.push(head.id);
                         same.sort_unstable();
                     }
-                    Space::Publications | Space::Operators | Space::Casts => {}
+                    Space::Publications | Space::Operators | Space::Casts | Space::Statistics => {}
                 }
                 self.objects.insert(o.id(), o);
             }
@@ -256,6 +256,7 @@ impl CatalogSnapshot {
                 Space::Publications => {
                     self.publications.remove(&object.id());
                 }
+                Space::Statistics => {}
                 Space::Operators | Space::Casts => {
                     self.operators_and_casts.remove(&object.id());
                 }

@@ -193,6 +193,18 @@ pub(crate) fn with_names(
     out
 }
 
+/// The same for messages, which name no schemas.
+pub fn readable(text: &str, snapshot: &CatalogSnapshot) -> String {
+    with_names(text, snapshot, |marker| match marker.split_once(' ')? {
+        ("type", oid) => {
+            let oid = oid.parse().ok()?;
+            snapshot.user_type(oid).or_else(|| DataType::from_oid(oid, -1)).map(|ty| ty.to_string())
+        }
+        ("routine", oid) => snapshot.object(ObjectId(oid.parse().ok()?)).map(|o| quote_ident(&o.head().name)),
+        (_, name) => Some(name.to_owned()),
+    })
+}
+
 /// A label by its place; its type follows.
 fn label(place: &str, after: &str, snapshot: &CatalogSnapshot) -> Option<String> {
     let of = types_in(after.strip_prefix("::")?).next()?;

@@ -208,7 +208,8 @@ impl Exclusion {
         other: &[Datum],
     ) -> SqlError {
         let table = self.writer.successor().unwrap_or(table);
-        let names: Vec<String> = self.writer.own_columns().map(|o| table.part_name(o)).collect();
+        let name = |o| meridian_catalog::readable(&table.part_name(o), &stmt.catalog);
+        let names: Vec<String> = self.writer.own_columns().map(name).collect();
         let text = |values: &[Datum]| {
             let types = self.writer.own_columns().map(|o| table.part_type(o));
             let values: Vec<String> =

@@ -44,6 +44,17 @@ pub fn explain_met(
     snapshot: &CatalogSnapshot,
     met: Option<(&MetPlans, Outcome)>,
 ) -> Vec<String> {
+    // Expressions of indexes name types and functions by marks.
+    let lines = marked_lines(statement, form, snapshot, met);
+    lines.iter().map(|line| meridian_catalog::readable(line, snapshot)).collect()
+}
+
+fn marked_lines(
+    statement: &PlannedStatement,
+    form: Form,
+    snapshot: &CatalogSnapshot,
+    met: Option<(&MetPlans, Outcome)>,
+) -> Vec<String> {
     if let StatementPlan::Explain(inner) = &statement.plan {
         return inner.lines.clone();
     }

@@ -275,8 +275,7 @@ catalog_functions! {
     /// Gives up all advisory locks of the session.
     AdvisoryUnlockAll -> Void: "pg_advisory_unlock_all"();
     /// About objects that do not exist here.
-    NullText -> Text: "pg_get_function_sqlbody"(Oid), "pg_get_statisticsobjdef"(Oid),
-        "pg_get_statisticsobjdef_columns"(Oid), "pg_get_function_arg_default"(Oid, Int4);
+    NullText -> Text: "pg_get_function_sqlbody"(Oid), "pg_get_function_arg_default"(Oid, Int4);
     /// The tables of a publication, of which `pg_get_publication_tables` makes rows together with the following.
     PublishedTables -> OidArray: "meridian_published_tables"(Text);
     /// The columns of them that are sent.
@@ -354,6 +353,10 @@ catalog_functions! {
     GetFunctionIdentity -> Text: "pg_get_function_identity_arguments"(Oid);
     /// The statement that makes a trigger.
     GetTriggerDef -> Text: "pg_get_triggerdef"(Oid), "pg_get_triggerdef"(Oid, Bool);
+    /// The statement that makes a statistics object.
+    GetStatisticsDef -> Text: "pg_get_statisticsobjdef"(Oid);
+    /// Its columns.
+    GetStatisticsColumns -> Text: "pg_get_statisticsobjdef_columns"(Oid);
     /// The statement that makes a function.
     GetFunctionDef -> Text: "pg_get_functiondef"(Oid);
     /// A type's name in SQL.
@@ -631,6 +634,8 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::GetFunctionArguments
         | F::GetFunctionIdentity
         | F::GetFunctionDef
+        | F::GetStatisticsDef
+        | F::GetStatisticsColumns
         | F::GetTriggerDef => Ok(routine::evaluate(function, args, scope)),
         F::PublishedTables | F::PublishedColumns | F::PublishedRows | F::IsPublishable | F::ReplicaIndex => {
             publication::evaluate(function, args, scope)

@@ -124,9 +124,38 @@ fn definition(r: &RoutineDesc, scope: Scope<'_>) -> String {
     out
 }
 
+/// The columns of a statistics object, alone or within the statement that makes it.
+fn statistics(oid: u32, is_whole: bool, scope: Scope<'_>) -> Option<String> {
+    let Object::Statistics(s) = scope.snapshot.object(ObjectId(oid))? else { return None };
+    let names = s.columns.iter().filter_map(|c| scope.snapshot.column_name(s.table.into(), *c));
+    let columns = names.map(quote_ident).collect::<Vec<_>>().join(", ");
+    if !is_whole {
+        return Some(columns);
+    }
+    let kinds: Vec<&str> = crate::STATISTICS_KINDS
+        .iter()
+        .filter(|(_, letter)| s.kinds.contains(*letter))
+        .map(|(name, _)| *name)
+        .collect();
+    let kinds = if kinds.len() < crate::STATISTICS_KINDS.len() {
+        format!(" ({})", kinds.join(", "))
+    } else {
+        String::new()
+    };
+    let (schema, name) =
+        (quote_ident(&scope.snapshot.schema_by_id(s.head.schema)?.name), quote_ident(&s.head.name));
+    Some(format!(
+        "CREATE STATISTICS {schema}.{name}{kinds} ON {columns} FROM {}",
+        class_text(s.table.0, scope)?
+    ))
+}
+
 pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Datum {
     use CatalogFunction as F;
     let oid = args[0].as_int().unwrap_or_default() as u32;
+    if matches!(function, F::GetStatisticsDef | F::GetStatisticsColumns) {
+        return statistics(oid, function == F::GetStatisticsDef, scope).into();
+    }
     if function == F::GetTriggerDef {
         let is_pretty = args.get(1).and_then(Datum::as_bool).unwrap_or(false);
         let find = |t: &crate::descriptor::TableRef| {

@@ -11,6 +11,7 @@ mod operator;
 mod publication;
 mod routine;
 mod sequence;
+mod statistics;
 mod text;
 mod user_type;
 mod view;
@@ -29,6 +30,7 @@ pub use operator::OperatorDesc;
 pub use publication::{Changes, Member, PublicationDesc, Published};
 pub use routine::{Language, Mode, Parameter, Planning, Returns, RoutineDesc, RoutineVolatility, signature};
 pub use sequence::SequenceDesc;
+pub use statistics::{STATISTICS_KINDS, StatisticsDesc};
 pub use text::{Mark, Side};
 pub(crate) use text::{Piece, pieces};
 pub use user_type::{CompositeDesc, DomainCheck, DomainDesc, LabelPosition, TypeDesc, TypeKind};
@@ -73,6 +75,8 @@ pub enum Object {
     Operator(Arc<OperatorDesc>),
     /// A cast.
     Cast(Arc<CastDesc>),
+    /// Columns whose values go together.
+    Statistics(Arc<StatisticsDesc>),
 }
 
 /// What names are unique in, within a schema.
@@ -90,6 +94,8 @@ pub enum Space {
     Operators,
     /// Casts of a database.
     Casts,
+    /// Statistics objects.
+    Statistics,
 }
 
 impl Object {
@@ -103,6 +109,7 @@ impl Object {
             Object::Publication(p) => &p.head,
             Object::Operator(o) => &o.head,
             Object::Cast(c) => &c.head,
+            Object::Statistics(s) => &s.head,
         }
     }
 
@@ -116,6 +123,7 @@ impl Object {
             Object::Publication(p) => &mut Arc::make_mut(p).head,
             Object::Operator(o) => &mut Arc::make_mut(o).head,
             Object::Cast(c) => &mut Arc::make_mut(c).head,
+            Object::Statistics(s) => &mut Arc::make_mut(s).head,
         }
     }
 
@@ -133,6 +141,7 @@ impl Object {
             Object::Publication(_) => Space::Publications,
             Object::Operator(_) => Space::Operators,
             Object::Cast(_) => Space::Casts,
+            Object::Statistics(_) => Space::Statistics,
         }
     }
 
@@ -147,6 +156,7 @@ impl Object {
             Object::Publication(_) => "publication",
             Object::Operator(_) => "operator",
             Object::Cast(_) => "cast",
+            Object::Statistics(_) => "statistics object",
         }
     }
 
@@ -158,7 +168,8 @@ impl Object {
             Object::Type(_) => Securable::Type,
             // Operators and casts have no privileges of their own: those of their functions count.
             Object::Routine(_) | Object::Operator(_) | Object::Cast(_) => Securable::Function,
-            Object::Publication(_) => Securable::Publication,
+            // Their owners alone have to do with them.
+            Object::Publication(_) | Object::Statistics(_) => Securable::Publication,
         }
     }
 
@@ -192,6 +203,7 @@ impl Object {
             Object::Publication(p) => p.references(),
             Object::Operator(o) => o.references(),
             Object::Cast(c) => c.references(),
+            Object::Statistics(s) => s.references(),
         }
     }
 
@@ -218,7 +230,7 @@ impl Object {
                 let c = Arc::make_mut(c);
                 vec![&mut c.from, &mut c.to]
             }
-            Object::Sequence(_) | Object::Publication(_) => Vec::new(),
+            Object::Sequence(_) | Object::Publication(_) | Object::Statistics(_) => Vec::new(),
         }
     }
 
@@ -229,7 +241,9 @@ impl Object {
             Object::Routine(r) => r.types().collect(),
             Object::Operator(o) => o.operands.iter().chain([&o.result]).collect(),
             Object::Cast(c) => vec![&c.from, &c.to],
-            Object::Type(_) | Object::Sequence(_) | Object::Publication(_) => Vec::new(),
+            Object::Type(_) | Object::Sequence(_) | Object::Publication(_) | Object::Statistics(_) => {
+                Vec::new()
+            }
         };
         types
             .into_iter()
@@ -278,6 +292,8 @@ pub(crate) struct ObjectRecord {
     operator: Option<operator::OperatorRecord>,
     #[prost(message, optional, tag = "16")]
     cast: Option<cast::CastRecord>,
+    #[prost(message, optional, tag = "17")]
+    statistics: Option<statistics::StatisticsRecord>,
 }
 
 impl ObjectRecord {
@@ -299,6 +315,7 @@ impl ObjectRecord {
             Object::Publication(p) => record.publication = Some(publication::PublicationRecord::of(p)),
             Object::Operator(o) => record.operator = Some(operator::OperatorRecord::of(o)),
             Object::Cast(c) => record.cast = Some(cast::CastRecord::of(c)),
+            Object::Statistics(s) => record.statistics = Some(statistics::StatisticsRecord::of(s)),
         }
         record
     }
@@ -319,6 +336,7 @@ impl ObjectRecord {
             self.publication.map(|r| r.desc(head.clone()).map(|d| Object::Publication(Arc::new(d)))),
             self.operator.map(|r| r.desc(head.clone()).map(|d| Object::Operator(Arc::new(d)))),
             self.cast.map(|r| r.desc(head.clone()).map(|d| Object::Cast(Arc::new(d)))),
+            self.statistics.map(|r| Ok(Object::Statistics(Arc::new(r.desc(head.clone()))))),
         ];
         let mut kinds = kinds.into_iter().flatten();
         match (kinds.next(), kinds.next()) {

@@ -68,6 +68,7 @@ fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) -> Option<A
         Some(Space::Publications) => super::descriptions::PUBLICATION,
         Some(Space::Operators) => super::defined::OPERATOR,
         Some(Space::Casts) => super::defined::CAST,
+        Some(Space::Statistics) => super::statistics::EXTENDED,
         None if snapshot.schema_by_id(SchemaId(id.0)).is_some() => NAMESPACE,
         Some(Space::Relations) | None => CLASS_OID,
     };
@@ -273,6 +274,7 @@ pub(super) fn pg_shdepend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             Space::Operators => super::defined::OPERATOR,
             // A cast has no owner of its own.
             Space::Casts => continue,
+            Space::Statistics => super::statistics::EXTENDED,
         };
         object(here, (class, o.id().0), &o.head().owner, &o.head().notes);
     }

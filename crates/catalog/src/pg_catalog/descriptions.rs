@@ -46,6 +46,7 @@ fn address(object: &Object, part: Part) -> Option<(u32, u32, u32)> {
         Space::Publications => PUBLICATION,
         Space::Operators => super::defined::OPERATOR,
         Space::Casts => super::defined::CAST,
+        Space::Statistics => super::statistics::EXTENDED,
     };
     match part {
         Part::Whole => Some((class, object.id().0, 0)),
@@ -135,9 +136,9 @@ fn of_class(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<&str> {
             let object = snapshot.object(ObjectId(id)).filter(|o| o.space() == Space::Routines)?;
             comment(&object.head().notes, Part::Whole)
         }
-        super::defined::OPERATOR | super::defined::CAST => {
+        super::defined::OPERATOR | super::defined::CAST | super::statistics::EXTENDED => {
             let object = snapshot.object(ObjectId(id))?;
-            matches!(object.space(), Space::Operators | Space::Casts)
+            matches!(object.space(), Space::Operators | Space::Casts | Space::Statistics)
                 .then(|| comment(&object.head().notes, Part::Whole))?
         }
         PUBLICATION => match snapshot.object(ObjectId(id))? {

@@ -153,6 +153,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "pg_index" => relations::pg_index(ctx, table),
         "pg_indexes" => relations::pg_indexes(ctx, table),
         "pg_stats" => statistics::pg_stats(ctx, table),
+        "pg_statistic_ext" => statistics::pg_statistic_ext(ctx, table),
         "pg_tables" => relations::pg_tables(ctx, table),
         "pg_matviews" => views::pg_matviews(ctx, table),
         "pg_rewrite" => views::pg_rewrite(ctx, table),

@@ -54,3 +54,29 @@ pub(super) fn pg_stats(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     }
     rows.finish()
 }
+
+/// `pg_statistic_ext` in `pg_class`.
+pub(super) const EXTENDED: u32 = 3381;
+
+pub(super) fn pg_statistic_ext(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    use super::maker::{int, oid, text, vector};
+    let mut rows =
+        Maker::new(table, "oid stxrelid stxname stxnamespace stxowner stxstattarget stxkeys stxkind");
+    for object in ctx.objects() {
+        let crate::Object::Statistics(s) = object else { continue };
+        let kinds = s.kinds.chars().map(|kind| text(kind.to_string())).collect();
+        rows.push([
+            oid(s.head.id.0),
+            oid(s.table.0),
+            text(&*s.head.name),
+            oid(s.head.schema.0),
+            ctx.role(&s.head.owner),
+            int(-1),
+            vector(meridian_datum::DataType::Int2, s.columns.iter().map(|c| i64::from(c.0))),
+            Datum::Array(
+                meridian_datum::ArrayValue::new(meridian_datum::DataType::InternalChar, kinds).into(),
+            ),
+        ]);
+    }
+    rows.finish()
+}

@@ -27,6 +27,8 @@ pub enum ObjectKind {
     Operator,
     /// A cast.
     Cast,
+    /// A statistics object.
+    Statistics,
 }
 
 impl ObjectKind {
@@ -38,6 +40,7 @@ impl ObjectKind {
             Space::Publications => ObjectKind::Publication,
             Space::Operators => ObjectKind::Operator,
             Space::Casts => ObjectKind::Cast,
+            Space::Statistics => ObjectKind::Statistics,
         }
     }
 
@@ -50,6 +53,7 @@ impl ObjectKind {
             ObjectKind::Publication => format!("\0publication {name}"),
             ObjectKind::Operator => format!("\0operator {name}"),
             ObjectKind::Cast => format!("\0cast {name}"),
+            ObjectKind::Statistics => format!("\0statistics {name}"),
             ObjectKind::Database | ObjectKind::Schema | ObjectKind::Relation | ObjectKind::Role => {
                 name.to_owned()
             }
@@ -72,6 +76,7 @@ impl ObjectKind {
             ObjectKind::Publication => "publication",
             ObjectKind::Operator => "operator",
             ObjectKind::Cast => "cast",
+            ObjectKind::Statistics => "statistics object",
         }
     }
 
@@ -80,9 +85,11 @@ impl ObjectKind {
             ObjectKind::Database => SqlState::DUPLICATE_DATABASE,
             ObjectKind::Schema => SqlState::DUPLICATE_SCHEMA,
             ObjectKind::Relation => SqlState::DUPLICATE_TABLE,
-            ObjectKind::Type | ObjectKind::Role | ObjectKind::Publication | ObjectKind::Cast => {
-                SqlState::DUPLICATE_OBJECT
-            }
+            ObjectKind::Type
+            | ObjectKind::Role
+            | ObjectKind::Publication
+            | ObjectKind::Cast
+            | ObjectKind::Statistics => SqlState::DUPLICATE_OBJECT,
             ObjectKind::Routine | ObjectKind::Operator => SqlState::DUPLICATE_FUNCTION,
         }
     }
@@ -92,9 +99,11 @@ impl ObjectKind {
             ObjectKind::Database => SqlState::INVALID_CATALOG_NAME,
             ObjectKind::Schema => SqlState::INVALID_SCHEMA_NAME,
             ObjectKind::Relation => SqlState::UNDEFINED_TABLE,
-            ObjectKind::Type | ObjectKind::Role | ObjectKind::Publication | ObjectKind::Cast => {
-                SqlState::UNDEFINED_OBJECT
-            }
+            ObjectKind::Type
+            | ObjectKind::Role
+            | ObjectKind::Publication
+            | ObjectKind::Cast
+            | ObjectKind::Statistics => SqlState::UNDEFINED_OBJECT,
             ObjectKind::Routine | ObjectKind::Operator => SqlState::UNDEFINED_FUNCTION,
         }
     }

@@ -312,6 +312,11 @@ impl Renumber<'_> {
                     planning,
                 }))
             }
+            Object::Statistics(s) => {
+                let s = Arc::unwrap_or_clone(s);
+                let (head, table) = (self.head(s.head), self.of_table(s.table));
+                Object::Statistics(Arc::new(crate::object::StatisticsDesc { head, table, ..s }))
+            }
             Object::Cast(c) => {
                 let CastDesc { head, from, to, context, function } = Arc::unwrap_or_clone(c);
                 let function = function.map(|function| self.callee(&function));

@@ -150,7 +150,8 @@ pub(crate) fn key_text(stmt: &Statement, table: &TableDesc, index: &IndexWriter,
     let table = index.successor().unwrap_or(table);
     // Rows of a table that is REGIONAL BY ROW are unique in all regions.
     let is_seen = |o: &usize| table.columns.get(*o).is_none_or(|column| column.name != ROW_REGION);
-    let names: Vec<String> = index.own_columns().filter(is_seen).map(|o| table.part_name(o)).collect();
+    let name = |o| meridian_catalog::readable(&table.part_name(o), &stmt.catalog);
+    let names: Vec<String> = index.own_columns().filter(is_seen).map(name).collect();
     // It was written, or found to be in the way, so that its key is known.
     let row = index.seen(row).unwrap_or_default();
     let full = index.full(&row).unwrap_or_default();

@@ -14,7 +14,7 @@ use meridian_plan::routine::syntax::{Declared, Direction, Into, Opened, Sql, Tar
 
 use super::sql::{Keys, Rows, apart};
 use super::steps::Run;
-use super::variables::{ RowValue, Slot};
+use super::variables::{RowValue, Slot};
 
 /// An open cursor.
 #[derive(Clone, Debug)]
@@ -150,6 +150,10 @@ impl<'h, 'b> Run<'h, 'b> {
         self.stand(&cursor.path.join("."), keys.as_ref(), None);
         let opened = Cursor { read: Arc::new(Read { rows, keys, bytes }), at: 0 };
         self.cursors(|cursors| cursors.open.insert(name.clone(), opened));
+        // A constant that has its name is left alone.
+        if self.held_name(place).is_some() {
+            return Ok(());
+        }
         let ty = self.frame.type_at(place).unwrap_or(DataType::Text);
         let name = self.convert(Datum::from(name), &DataType::Text, &ty).await?;
         self.frame.set(place, name)

@@ -69,7 +69,10 @@ impl Rows {
         let is_row = |ty: &DataType| ty.is_composite() || *ty == DataType::Record;
         let is_one_row = matches!(&*self.fields, [(_, ty)] if is_row(ty));
         let wanted = routine.output_types();
-        if is_one_row && routine.gives_rows() && !matches!(routine.columns.as_slice(), [(_, ty)] if is_row(ty)) {
+        if is_one_row
+            && routine.gives_rows()
+            && !matches!(routine.columns.as_slice(), [(_, ty)] if is_row(ty))
+        {
             for row in &mut self.rows {
                 *row = match row.pop() {
                     Some(Datum::Record(fields)) => fields.to_vec(),

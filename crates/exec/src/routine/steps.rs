@@ -289,10 +289,7 @@ impl<'h, 'b> Run<'h, 'b> {
             Declared::Alias(of) => {
                 let target = Target { path: vec![of.clone()], subscripts: Vec::new() };
                 let place = self.frame.place(&target)?;
-                let ty = self.frame.type_at(place);
-                let ty = ty.ok_or_else(|| SqlError::unsupported("ALIAS FOR a record"))?;
-                let value = self.frame.value_at(place);
-                self.frame.declare(Slot::value(&d.name, ty, value));
+                self.frame.alias(&d.name, place.slot);
                 Ok(())
             }
             Declared::Cursor { .. } => {

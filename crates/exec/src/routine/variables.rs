@@ -23,6 +23,8 @@ pub(super) enum Held {
     Value(Datum),
     /// `None` for a record that was never assigned.
     Row(Option<RowValue>),
+    /// `ALIAS FOR`: another name of the variable in this slot, which is no alias itself.
+    Alias(usize),
 }
 
 /// A variable.
@@ -129,9 +131,25 @@ impl<'b> Frame<'b> {
         &self.slots[at]
     }
 
-    /// The variable that is called this, the innermost one.
+    /// The slot of the variable that a name means.
     pub(super) fn find(&self, name: &str) -> Option<usize> {
+        self.innermost(name).map(|at| self.behind_alias(at))
+    }
+
+    /// The last slot that has a name.
+    fn innermost(&self, name: &str) -> Option<usize> {
         self.slots.iter().rposition(|slot| *slot.name == *name)
+    }
+
+    fn behind_alias(&self, at: usize) -> usize {
+        if let Held::Alias(of) = self.slots[at].held { of } else { at }
+    }
+
+    /// Gives the variable in a slot another name.
+    pub(super) fn alias(&mut self, name: &str, of: usize) {
+        let mut slot = Slot::new(name, self.slots[of].ty.clone());
+        slot.held = Held::Alias(of);
+        self.declare(slot);
     }
 
     /// What an assignment is to.
@@ -154,7 +172,7 @@ impl<'b> Frame<'b> {
             slot = own.iter().rposition(|s| *s.name == *path[1]).map(|at| self.levels[level].from + at);
             path = &path[1..];
         }
-        let slot = slot.ok_or_else(unknown)?;
+        let slot = self.behind_alias(slot.ok_or_else(unknown)?);
         let Some(field) = path.get(1) else { return Ok(Place { slot, field: None }) };
         match &self.slots[slot].held {
             Held::Row(Some(row)) => {
@@ -166,7 +184,7 @@ impl<'b> Frame<'b> {
                 Ok(Place { slot, field: Some(at) })
             }
             Held::Row(None) => Err(unassigned(&self.slots[slot].name)),
-            Held::Value(_) => Err(unknown()),
+            Held::Value(_) | Held::Alias(_) => Err(unknown()),
         }
     }
 
@@ -184,14 +202,14 @@ impl<'b> Frame<'b> {
             (Held::Value(value), _) => value.clone(),
             (Held::Row(Some(row)), Some(field)) => row.values[field].clone(),
             (Held::Row(Some(row)), None) => Datum::Record(row.values.clone().into()),
-            (Held::Row(None), _) => Datum::Null,
+            (Held::Row(None) | Held::Alias(_), _) => Datum::Null,
         }
     }
 
     pub(super) fn row_at(&self, slot: usize) -> Option<&RowValue> {
         match &self.slots[slot].held {
             Held::Row(row) => row.as_ref(),
-            Held::Value(_) => None,
+            Held::Value(_) | Held::Alias(_) => None,
         }
     }
 
@@ -215,7 +233,7 @@ impl<'b> Frame<'b> {
         match (&mut slot.held, place.field) {
             (Held::Value(held), _) => *held = value,
             (Held::Row(Some(row)), Some(field)) => row.values[field] = value,
-            (Held::Row(_), _) => panic!("a row takes rows"),
+            (Held::Row(_) | Held::Alias(_), _) => panic!("a row takes rows, and a place is behind its alias"),
         }
         Ok(())
     }
@@ -254,8 +272,8 @@ impl<'b> Frame<'b> {
             let mut values = Vec::with_capacity(end - level.from);
             for at in level.from..end {
                 let slot = &self.slots[at];
-                let is_bare = self.find(&slot.name) == Some(at);
-                match &slot.held {
+                let is_bare = self.innermost(&slot.name) == Some(at);
+                match &self.slots[self.behind_alias(at)].held {
                     Held::Value(_) => {
                         values.push(Variable { name: slot.name.clone(), ty: slot.data_type(), is_bare })
                     }
@@ -268,7 +286,7 @@ impl<'b> Frame<'b> {
                         let values = row.fields.iter().map(field).collect();
                         records.push(VariableRow { name: slot.name.clone(), values });
                     }
-                    Held::Row(_) => {}
+                    Held::Row(_) | Held::Alias(_) => {}
                 }
             }
             rows.push(VariableRow { name: level.label.clone(), values });
@@ -286,10 +304,10 @@ impl<'b> Frame<'b> {
         let mut values: Vec<Datum> = Vec::with_capacity(self.slots.len());
         let mut records: Vec<&RowValue> = Vec::new();
         for (at, slot) in self.slots.iter().enumerate() {
-            match &slot.held {
+            match &self.slots[self.behind_alias(at)].held {
                 Held::Value(value) => values.push(value.clone()),
-                Held::Row(Some(row)) if self.find(&slot.name) == Some(at) => records.push(row),
-                Held::Row(_) => {}
+                Held::Row(Some(row)) if self.innermost(&slot.name) == Some(at) => records.push(row),
+                Held::Row(_) | Held::Alias(_) => {}
             }
         }
         for row in records.into_iter().rev() {

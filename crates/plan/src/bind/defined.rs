@@ -22,17 +22,37 @@ impl Binder<'_> {
             DefinedSyntax::Cast { types, function, context } => {
                 (self.create_cast(types, function.as_ref(), *context)?, "CREATE CAST")
             }
+            DefinedSyntax::Statistics { name, if_not_exists, kinds, columns, table } => {
+                (self.create_statistics(name, *if_not_exists, kinds, columns, table)?, "CREATE STATISTICS")
+            }
+            DefinedSyntax::Rename { what, name } => {
+                let mut object = self.subject_object(what)?;
+                object.head_mut().name.clone_from(name);
+                (Ddl::ReplaceObject(object), "ALTER STATISTICS")
+            }
             DefinedSyntax::Move { what, schema } => {
-                let mut operator = Object::Operator(self.named_operator(what)?);
-                operator.head_mut().schema = self.place_of(&[schema.clone(), String::new()])?.0;
-                (Ddl::ReplaceObject(operator), "ALTER OPERATOR")
+                let mut object = self.subject_object(what)?;
+                object.head_mut().schema = self.place_of(&[schema.clone(), String::new()])?.0;
+                (
+                    Ddl::ReplaceObject(object),
+                    if what.kind == "OPERATOR" { "ALTER OPERATOR" } else { "ALTER STATISTICS" },
+                )
             }
             DefinedSyntax::Drop { what, if_exists, cascade } => {
-                let tag = if what[0].kind == "CAST" { "DROP CAST" } else { "DROP OPERATOR" };
+                let tag = match what[0].kind {
+                    "CAST" => "DROP CAST",
+                    "OPERATOR" => "DROP OPERATOR",
+                    _ => "DROP STATISTICS",
+                };
                 (self.drop_subjects(what, *if_exists, *cascade)?, tag)
             }
         };
         Ok(BoundCommand::Ddl(ddl, tag))
+    }
+
+    fn subject_object(&self, what: &Subject) -> Result<Object> {
+        let (id, _) = self.subject(what, "ALTER")?;
+        Ok(self.ctx.snapshot.object(id).expect("the subject was found there").clone())
     }
 
     pub(super) fn drop_subjects(&mut self, what: &[Subject], if_exists: bool, cascade: bool) -> Result<Ddl> {

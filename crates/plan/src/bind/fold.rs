@@ -128,7 +128,12 @@ impl Binder<'_> {
                     )));
                 }
                 let types = [std::slice::from_ref(&fold.state), &inputs].concat();
-                Some((fold, self.callee(&inverse.function(self.source)?, &types)?.0))
+                let (inverse, undone) = self.callee(&inverse.function(self.source)?, &types)?;
+                if undone.polymorphic().is_none() && !undone.same_type(&fold.state) {
+                    let message = format!("return type of inverse transition function is not {}", fold.state);
+                    return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+                }
+                Some((fold, inverse))
             }
             _ => return Err(invalid("aggregate mstype and minvfunc must be specified together")),
         };

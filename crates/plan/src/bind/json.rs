@@ -3,10 +3,12 @@
 //! From a value alone a text can't be told from a `json`, an object identifier from a number, nor the names of a row's fields. So
 //! arguments become JSON here, where their types are known, and the functions put JSON together.
 
-use meridian_datum::{FunctionDef, ResolvedFunction, Ty, Volatility};
 use std::sync::Arc;
 
-use meridian_datum::{CastContext, DataType,  Field, Result, SqlError, SqlState, lookup_function};
+use meridian_datum::{
+    CastContext, DataType, Field, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty, Volatility,
+    lookup_function,
+};
 use sqlparser::ast;
 
 use super::expr::{Cx, position};
@@ -151,11 +153,18 @@ impl Binder<'_> {
         } else {
             // A row that has no type tells its fields itself, or the column definitions do.
             match args.first().map(|(a, _)| a) {
-                Some(Expr::Row(items)) if alias.is_none() => {
-                    let field = |(item, n): (&Expr, usize)| Field { name: format!("f{n}"), ty: item.ty() };
-                    items.iter().zip(1..).map(field).collect()
+                Some(Expr::Row(items))
+                    if alias.is_none_or(|a| a.columns.iter().all(|c| c.data_type.is_none())) =>
+                {
+                    let ty =
+                        |item: &Expr| if item.ty() == DataType::Unknown { DataType::Text } else { item.ty() };
+                    items
+                        .iter()
+                        .zip(1..)
+                        .map(|(item, n)| Field { name: format!("f{n}"), ty: ty(item) })
+                        .collect()
                 }
-                Some(row) if row.ty() == DataType::Record => {
+                Some(Expr::Row(_) | Expr::Const(Datum::Null, DataType::Record)) => {
                     let defined = alias.iter().flat_map(|a| &a.columns);
                     let typed = defined.filter_map(|c| Some((name_of(&c.name), c.data_type.as_ref()?)));
                     typed
@@ -180,7 +189,12 @@ impl Binder<'_> {
         let (json, p) = args.pop().expect("counted");
         let ty = if name.starts_with("jsonb") { DataType::Jsonb } else { DataType::Json };
         let json = self.coerce(json, &ty, CastContext::Implicit, p)?;
-        let base = args.pop().map_or_else(|| Expr::null(DataType::Record), |(base, _)| base);
+        let base = match args.pop() {
+            Some((row @ Expr::Row(_), at)) => {
+                self.cast_row(row, &super::row::anonymous(fields.clone()), CastContext::Implicit, at)?
+            }
+            base => base.map_or_else(|| Expr::null(DataType::Record), |(base, _)| base),
+        };
         let outputs = fields.iter().map(|f| (Arc::from(&*f.name), f.ty.clone())).collect();
         let function =
             SetFunction::JsonRecords { name: name.into(), fields: fields.into(), is_set: rows.is_set };

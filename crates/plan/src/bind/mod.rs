@@ -91,6 +91,7 @@ mod sequence;
 mod set_functions;
 mod size;
 mod special;
+mod statistics;
 mod stored;
 mod subject;
 mod subquery;

@@ -46,6 +46,14 @@ pub(super) fn packed(items: Vec<Expr>, to: DataType) -> Expr {
     }
 }
 
+/// The same where the row may be missing: it is NULL if all the witnesses are.
+pub(super) fn optional(witnesses: &[Expr], items: Vec<Expr>, ty: DataType) -> Expr {
+    let is_there = |input: &Expr| Expr::IsNull { input: Box::new(input.clone()), negated: true };
+    let found = Expr::Or(vec![disjunction(witnesses.iter().map(is_there).collect())]);
+    let otherwise = Box::new(Expr::null(ty.clone()));
+    Expr::Case { branches: vec![(found, packed(items, ty.clone()))], otherwise, ty }
+}
+
 /// The values that [`packed`] has put together, also where an outer join may leave the row out: they are all NULL then.
 pub(super) fn unpacked(row: &Expr) -> Option<&[Expr]> {
     match row {
@@ -86,14 +94,9 @@ impl Binder<'_> {
         if !table.is_optional {
             return packed(items, ty);
         }
-        let is_there = |input: &Expr| Expr::IsNull { input: Box::new(input.clone()), negated: true };
-        let found = match table_oid.filter(|c| c.expr.as_const().is_none()) {
-            Some(table_oid) => is_there(&table_oid.expr),
-            // The rows of a subquery have no key: one of NULLs alone is taken for a missing one.
-            None => disjunction(items.iter().map(is_there).collect()),
-        };
-        let otherwise = Box::new(Expr::null(ty.clone()));
-        Expr::Case { branches: vec![(Expr::Or(vec![found]), packed(items, ty.clone()))], otherwise, ty }
+        // The rows of a subquery have no key: one of NULLs alone is taken for a missing one.
+        let witness = table_oid.filter(|c| c.expr.as_const().is_none()).map(|c| vec![c.expr.clone()]);
+        optional(&witness.unwrap_or_else(|| items.clone()), items, ty)
     }
 
     /// `row IS NULL` holds when all fields are NULL, and `row IS NOT NULL` when none is.

@@ -110,15 +110,16 @@ impl Binder<'_> {
         let cols = self.new_cols(outputs.len());
         let mut values: Vec<Expr> =
             cols.iter().zip(&outputs).map(|(col, (_, ty))| Expr::column(*col, ty.clone())).collect();
-        // Several columns are one row here.
+        // Several columns are one row here, which is missing where the function has ended before others of the list.
         let declared = match &function {
             SetFunction::Routine(routine) => Some(routine.result.clone()),
             _ => base,
         };
         let value = match declared.filter(DataType::is_composite) {
-            Some(ty) => row::packed(values, ty),
+            Some(ty) if matches!(function, SetFunction::JsonRecords { .. }) => row::packed(values, ty),
+            Some(ty) => row::optional(&values, values.clone(), ty),
             None if values.len() == 1 => values.remove(0),
-            None => row::packed(values, row::of_columns(&outputs)),
+            None => row::optional(&values, values.clone(), row::of_columns(&outputs)),
         };
         let functions = cx.functions.as_mut().expect("asked by the caller");
         let mut used = ColSet::new();

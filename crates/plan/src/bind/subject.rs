@@ -41,6 +41,7 @@ impl Binder<'_> {
                 None => Err(SqlError::internal("a constraint is of a domain")),
             },
             "OPERATOR" => self.named_operator(s).map(|operator| whole(operator.head.id)),
+            "STATISTICS" => self.named_statistics(&s.name).map(whole),
             "CAST" => self.named_cast(s).map(whole),
             "FUNCTION" | "PROCEDURE" | "ROUTINE" | "AGGREGATE" => {
                 let name = RoutineName { name: s.name.clone(), arguments: s.arguments.clone() };

@@ -33,9 +33,13 @@ impl Binder<'_> {
         let mut needed: Vec<String> =
             normal.map(|r| format!("{} depends on {column}", self.describe(r.from))).collect();
         needed.dedup();
+        let snapshot = self.ctx.snapshot;
+        let is_statistics = |r: &Reference| {
+            matches!(snapshot.object(r.from.0), Some(meridian_catalog::Object::Statistics(_)))
+        };
         let roots: Vec<ObjectId> = users
             .iter()
-            .filter(|r| r.bond == Bond::Normal && r.from.1 == Part::Whole)
+            .filter(|r| r.bond == Bond::Normal && r.from.1 == Part::Whole || is_statistics(r))
             .map(|r| r.from.0)
             .collect();
         if !needed.is_empty() && !cascade {

@@ -4,6 +4,7 @@
 //! bounds of its histogram, which stand for all others. So any function of one column has an estimate, not only
 //! comparisons. Without statistics the guesses are PostgreSQL's.
 
+use meridian_catalog::{ColumnId, GroupStatistics};
 use meridian_catalog::{ColumnStatistics, TableDesc};
 use meridian_datum::{Datum, EvalContext, cast};
 
@@ -124,12 +125,17 @@ impl Estimator<'_> {
                 None => product *= self.guess(c, input),
             }
         }
+        let mut equal = Vec::new();
         for (col, group) in columns {
+            let is_equal =
+                matches!(group.as_slice(), [c] if Comparison::of(c).is_some_and(|c| c.operator == "="));
             match self.tried(col, &group, input) {
+                Some(part) if is_equal => equal.push((col, part)),
                 Some(part) => parts.push(part),
                 None => product *= group.iter().map(|c| self.guess(c, input)).product::<f64>(),
             }
         }
+        parts.extend(self.together(equal, input));
         // Columns depend on each other: the most selective condition counts in full, the next one by its square root, and so
         // on.
         parts.sort_by(f64::total_cmp);
@@ -139,6 +145,49 @@ impl Estimator<'_> {
             weight /= 2.0;
         }
         product.clamp(LEAST, 1.0)
+    }
+
+    /// The parts of the rows that equalities keep, each of one column. Those of columns whose combinations ANALYZE has counted
+    /// become one: there are fewer combinations than independent columns would have, and each is as much more frequent.
+    fn together(&self, mut equal: Vec<(ColId, f64)>, input: Input<'_>) -> Vec<f64> {
+        let mut parts = Vec::new();
+        while let Some((col, part)) = equal.pop() {
+            let counted = input.origin(col).and_then(|(get, own)| {
+                let place = |id: &ColumnId| {
+                    let is_it = |other| {
+                        input.origin(other).is_some_and(|(of, at)| {
+                            std::ptr::eq(of, get) && get.table.columns.get(at).is_some_and(|c| c.id == *id)
+                        })
+                    };
+                    equal.iter().position(|(other, _)| is_it(*other))
+                };
+                let own = get.table.columns.get(own)?.id;
+                let groups = self
+                    .snapshot
+                    .statistics(get.table.id)?
+                    .groups
+                    .iter()
+                    .filter(|g| g.columns.contains(&own));
+                let others = |g: &GroupStatistics| {
+                    g.columns.iter().filter(|id| **id != own).map(place).collect::<Option<Vec<_>>>()
+                };
+                let (group, others) =
+                    groups.filter_map(|g| Some((g, others(g)?))).max_by_key(|(_, others)| others.len())?;
+                let apart = |id: &ColumnId| self.distinct_together(get, &[get.table.ordinal(*id)]);
+                Some((
+                    others,
+                    group.columns.iter().map(apart).product::<f64>()
+                        / group.distinct_of(self.table_rows(&get.table)),
+                ))
+            });
+            let (mut others, more_frequent) = counted.unwrap_or((Vec::new(), 1.0));
+            others.sort_unstable();
+            let all: Vec<f64> = others.into_iter().rev().map(|at| equal.remove(at).1).chain([part]).collect();
+            parts.push(
+                all.iter().fold(all.iter().product::<f64>() * more_frequent, |least, part| least.min(*part)),
+            );
+        }
+        parts
     }
 
     /// The only column that a condition reads, where there are statistics of it.

@@ -1,4 +1,4 @@
-//! `CREATE AGGREGATE`, `CREATE OPERATOR` and `CREATE CAST`, and how other statements name operators and casts.
+//! `CREATE AGGREGATE`, `OPERATOR`, `CAST` and `STATISTICS`, and how other statements name operators and casts.
 
 use meridian_datum::{CastContext, Result, SqlError};
 use sqlparser::ast;
@@ -30,12 +30,24 @@ pub(crate) enum DefinedSyntax {
         function: Option<RoutineName>,
         context: CastContext,
     },
-    /// `ALTER OPERATOR ... SET SCHEMA`
+    Statistics {
+        name: TableName,
+        if_not_exists: bool,
+        kinds: Vec<String>,
+        columns: Vec<(String, u32)>,
+        table: TableName,
+    },
+    /// `RENAME TO`
+    Rename {
+        what: Subject,
+        name: String,
+    },
+    /// `SET SCHEMA`
     Move {
         what: Subject,
         schema: String,
     },
-    /// `DROP OPERATOR`, `DROP CAST`
+    /// `DROP` of all but aggregates
     Drop {
         what: Vec<Subject>,
         if_exists: bool,
@@ -96,21 +108,28 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
     let or_replace = verb == "CREATE" && c.words(&["OR", "REPLACE"]);
     let is_other = c.words(&["OPERATOR", "CLASS"]) || c.words(&["OPERATOR", "FAMILY"]);
-    let kind = ["AGGREGATE", "OPERATOR", "CAST"].into_iter().find(|kind| !is_other && c.word(kind));
+    let kind =
+        ["AGGREGATE", "OPERATOR", "CAST", "STATISTICS"].into_iter().find(|kind| !is_other && c.word(kind));
     let statement = match (verb, kind) {
         ("CREATE", Some("AGGREGATE")) => aggregate(c, or_replace)?,
         ("CREATE", Some("OPERATOR")) if !or_replace => {
             DefinedSyntax::Operator { name: operator_name(c)?, options: settings(c)? }
         }
         ("CREATE", Some("CAST")) if !or_replace => cast(c)?,
-        ("ALTER", Some("OPERATOR")) => {
-            let what = subject::named("OPERATOR", c)?;
-            if !c.words(&["SET", "SCHEMA"]) {
-                return Err(SqlError::unsupported("ALTER OPERATOR ... SET (...)").with_position(c.position()));
+        ("CREATE", Some("STATISTICS")) if !or_replace => statistics(c)?,
+        ("ALTER", Some(kind @ ("OPERATOR" | "STATISTICS"))) => {
+            let what = subject::named(kind, c)?;
+            if kind == "STATISTICS" && c.words(&["RENAME", "TO"]) {
+                DefinedSyntax::Rename { what, name: c.ident()? }
+            } else if c.words(&["SET", "SCHEMA"]) {
+                DefinedSyntax::Move { what, schema: c.ident()? }
+            } else {
+                return Err(
+                    SqlError::unsupported(format!("this form of ALTER {kind}")).with_position(c.position())
+                );
             }
-            DefinedSyntax::Move { what, schema: c.ident()? }
         }
-        ("DROP", Some(kind @ ("OPERATOR" | "CAST"))) => {
+        ("DROP", Some(kind @ ("OPERATOR" | "CAST" | "STATISTICS"))) => {
             let if_exists = c.words(&["IF", "EXISTS"]);
             let mut what = vec![subject::named(kind, c)?];
             while c.token(&Token::Comma) {
@@ -141,6 +160,33 @@ fn aggregate(c: &mut Cursor<'_>, or_replace: bool) -> Result<DefinedSyntax> {
     }
     let parameters = Some(parameters(&arguments, c.source)?);
     Ok(DefinedSyntax::Aggregate { name, or_replace, parameters, options: settings(c)? })
+}
+
+fn statistics(c: &mut Cursor<'_>) -> Result<DefinedSyntax> {
+    let if_not_exists = c.words(&["IF", "NOT", "EXISTS"]);
+    let name = table_name(c)?;
+    let mut kinds = Vec::new();
+    if c.token(&Token::LParen) {
+        while kinds.is_empty() || c.token(&Token::Comma) {
+            kinds.push(c.ident()?);
+        }
+        c.expect(&Token::RParen)?;
+    }
+    c.expect_word("ON")?;
+    let mut columns = Vec::new();
+    while columns.is_empty() || c.token(&Token::Comma) {
+        let position = c.position();
+        let mut e = with_parser(c, Parser::parse_expr)?;
+        while let ast::Expr::Nested(inner) = e {
+            e = *inner;
+        }
+        let ast::Expr::Identifier(column) = e else {
+            return Err(SqlError::unsupported("statistics on expressions").with_position(position));
+        };
+        columns.push((crate::bind::name_of(&column), position));
+    }
+    c.expect_word("FROM")?;
+    Ok(DefinedSyntax::Statistics { name, if_not_exists, kinds, columns, table: table_name(c)? })
 }
 
 fn cast(c: &mut Cursor<'_>) -> Result<DefinedSyntax> {

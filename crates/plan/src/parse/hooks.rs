@@ -92,6 +92,7 @@ pub(super) fn apply(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Hoo
     let mut hooks = Hooks { at_timestamp: take_at_timestamp(tokens), ..Hooks::default() };
     expand_table(tokens);
     spellings::select_into(tokens);
+    spellings::explain_options(tokens);
     begin_options_of_extension(tokens);
     super::search_cycle::expand(tokens, source)?;
     // Nobody waits for the removal of an index anyway; sqlparser does not know the word here.

@@ -27,7 +27,6 @@ const MISSING: &[(&str, &[&str])] = &[
     ("OPERATOR FAMILY", &["CREATE", "ALTER", "DROP"]),
     ("RULE", &["CREATE", "ALTER", "DROP"]),
     ("SERVER", &["CREATE", "ALTER", "DROP"]),
-    ("STATISTICS", &["CREATE", "ALTER", "DROP"]),
     ("SYSTEM", &["ALTER"]),
     ("TABLESPACE", &["CREATE", "ALTER", "DROP"]),
     ("TEXT SEARCH", &["CREATE", "ALTER", "DROP"]),

@@ -28,6 +28,7 @@ const TAGS: &[(&str, &str)] = &[
     ("ROUTINE", "ALTER ROUTINE"),
     ("SCHEMA", "ALTER SCHEMA"),
     ("SEQUENCE", "ALTER SEQUENCE"),
+    ("STATISTICS", "ALTER STATISTICS"),
     ("TABLE", "ALTER TABLE"),
     ("TYPE", "ALTER TYPE"),
     ("VIEW", "ALTER VIEW"),

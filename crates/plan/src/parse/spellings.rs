@@ -126,3 +126,12 @@ pub(super) fn usual_table(tokens: &mut Vec<TokenWithSpan>, at: usize) -> bool {
     }
     is_found
 }
+
+/// `EXPLAIN (VERBOSE on)`: sqlparser takes no reserved word for the value of an option.
+pub(super) fn explain_options(tokens: &mut [TokenWithSpan]) {
+    if is_at(tokens, 0, "EXPLAIN") && has_at(tokens, 1, &Token::LParen) {
+        let options =
+            tokens.iter_mut().take_while(|t| t.token != Token::RParen && !is_word(&t.token, "SELECT"));
+        options.filter(|t| is_word(&t.token, "ON")).for_each(|t| t.token = Token::make_keyword("TRUE"));
+    }
+}

@@ -149,3 +149,25 @@ async fn nor_may_it_in_functions_or_to_other_sessions() {
     assert!(told.contains("ERROR 42501"), "{told}");
     assert_eq!(last(&mut root, &[COUNT]).await, ONE, "and it goes on");
 }
+
+#[tokio::test]
+async fn sessions_begin_with_the_settings_of_their_database() {
+    let (world, mut root) = world().await;
+    let changes = [
+        "alter database defaultdb set app.tenant = 'all'",
+        "alter database defaultdb set app.level = 'low'",
+        "alter role ann set app.level = 'high'",
+    ];
+    assert_eq!(last(&mut root, &changes).await, "ALTER ROLE\n");
+    let wrong = last(&mut root, &["alter database defaultdb set statement_timeout = 'soon'"]).await;
+    assert!(wrong.starts_with("ERROR 22023"), "{wrong}");
+    let both = "select current_setting('app.tenant', true) || ' ' || current_setting('app.level') as s";
+    let mut ann = open(&world, "ann").await.unwrap();
+    assert_eq!(last(&mut ann, &[both]).await, "[s]\nall high\nSELECT 1\n");
+    let refused = last(&mut ann, &["alter database defaultdb reset all"]).await;
+    assert!(refused.starts_with("ERROR 42501"), "{refused}");
+    assert_eq!(last(&mut root, &["alter database defaultdb reset app.tenant"]).await, "ALTER DATABASE\n");
+    let mut ann = open(&world, "ann").await.unwrap();
+    let is_gone = "select current_setting('app.tenant', true) is null as s";
+    assert_eq!(last(&mut ann, &[is_gone]).await, "[s]\nt\nSELECT 1\n");
+}

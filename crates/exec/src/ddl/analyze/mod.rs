@@ -121,7 +121,7 @@ impl DdlServices {
             let values = values.into_iter().map(|mut row| row.remove(0)).collect();
             found = found.with_column(column, &summary::of_column(&column.ty, values, total, target));
         }
-        for columns in groups(&table) {
+        for columns in groups(&statement.catalog, &table) {
             if sampled.is_empty() {
                 break;
             }
@@ -184,7 +184,7 @@ fn targets(table: &TableDesc, wanted: Option<&[ColumnId]>) -> Vec<(usize, usize)
 }
 
 /// The columns that indexes begin with, two and more of them, as far as they are columns of the table.
-fn groups(table: &TableDesc) -> Vec<Vec<usize>> {
+fn groups(catalog: &meridian_catalog::CatalogSnapshot, table: &TableDesc) -> Vec<Vec<usize>> {
     let mut groups: Vec<Vec<usize>> = Vec::new();
     for index in table.all_indexes().filter(|i| i.state == IndexState::Public && !i.is_inverted()) {
         let ordinals = table.index_ordinals(index);
@@ -196,6 +196,15 @@ fn groups(table: &TableDesc) -> Vec<Vec<usize>> {
             if !groups.contains(&group) {
                 groups.push(group);
             }
+        }
+    }
+    // And the columns that CREATE STATISTICS has named.
+    for user in catalog.users(table.id.into()) {
+        let Some(meridian_catalog::Object::Statistics(asked)) = catalog.object(user.from.0) else { continue };
+        for group in asked.groups() {
+            let ordinals = group.into_iter().map(|id| table.columns.iter().position(|c| c.id == id));
+            let group = ordinals.collect::<Option<Vec<usize>>>().filter(|group| !groups.contains(group));
+            groups.extend(group);
         }
     }
     groups
