@@ -2,7 +2,8 @@
 
 mod http;
 mod local;
-mod s3;
+mod providers;
+mod store;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 pub use local::LocalFolder;
-use s3::S3Folder;
+use providers::Provider;
+use store::StoreFolder;
 
 use crate::{BackupError, Result};
 
@@ -47,11 +49,11 @@ pub async fn open(url: &str) -> Result<Arc<dyn Folder>> {
         // What follows may be secret, so that the message has nothing of it.
         return Err(BackupError::Secret);
     }
-    match scheme {
-        "file" => Ok(Arc::new(LocalFolder::open(url, rest).await?)),
-        "s3" => Ok(Arc::new(S3Folder::open(url, rest, &|name: &str| std::env::var(name).ok())?)),
-        _ => Err(BackupError::Scheme { scheme: scheme.to_owned() }),
+    if scheme == "file" {
+        return Ok(Arc::new(LocalFolder::open(url, rest).await?));
     }
+    let provider = Provider::of(scheme).ok_or_else(|| BackupError::Scheme { scheme: scheme.to_owned() })?;
+    Ok(Arc::new(StoreFolder::open(provider, url, rest, &|name: &str| std::env::var(name).ok())?))
 }
 
 fn invalid(url: &str, why: &'static str) -> BackupError {

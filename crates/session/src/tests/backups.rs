@@ -278,7 +278,7 @@ async fn what_can_not_be_done_is_said() {
     for (sql, error) in [
         ("backup into '/tmp'".to_owned(), "22023"),
         ("backup into 'file:///no/such/folder'".to_owned(), "58P01"),
-        ("backup into 'gs://bucket/x'".to_owned(), "0A000"),
+        ("backup into 'ftp://host/x'".to_owned(), "0A000"),
         ("backup into 's3://key:secret@bucket/x'".to_owned(), "22023"),
         (format!("backup table none into {url}"), "42P01"),
         (format!("backup database none into {url}"), "3D000"),

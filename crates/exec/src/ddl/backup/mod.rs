@@ -60,21 +60,19 @@ fn file_error(e: BackupError) -> SqlError {
     match e {
         BackupError::Address { why, .. } => SqlError::invalid_parameter(message).with_hint(why),
         BackupError::Scheme { .. } => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-            .with_hint("Folders are written as file:///path, or as s3://bucket/path."),
-        BackupError::Secret => SqlError::invalid_parameter(message).with_hint(
-            "They would end up in logs and views. The nodes take them from their environment: AWS_ACCESS_KEY_ID and \
-             AWS_SECRET_ACCESS_KEY.",
-        ),
+            .with_hint("Folders are written as file:///path, s3://bucket/path, gs://bucket/path or azure://container/path."),
+        BackupError::Secret => SqlError::invalid_parameter(message)
+            .with_hint("They would end up in logs and views. The nodes take them from their environment."),
         BackupError::NoCredentials { missing, .. } => {
             SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
                 .with_detail(format!("The environment of the node lacks {missing}."))
                 .with_hint("Start the nodes with these variables: nothing else is asked for servers and credentials.")
         }
         BackupError::Denied { .. } => SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
-            .with_hint("The credentials are those of the nodes' environment: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."),
+            .with_hint("The credentials are those of the nodes' environment."),
         BackupError::Missing { name } => {
-            let hint = match name.starts_with("s3:") {
-                true => "Buckets are not made by themselves.",
+            let hint = match name.contains("://") {
+                true => "Buckets and containers are not made by themselves.",
                 false => "Folders are not made by themselves, and must be the same on all nodes.",
             };
             SqlError::new(SqlState::UNDEFINED_FILE, message).with_hint(hint)

@@ -1,81 +1,50 @@
-//! Folders in S3 and in stores that speak its protocol.
-//!
-//! Server and credentials come from the node's environment, and from nowhere else. `object_store` has defaults for both: it would speak
-//! to Amazon, and ask the machine's metadata service for credentials. So it always gets both, and nothing is opened without.
+//! Folders in object stores.
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryStreamExt;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential};
 use object_store::path::Path;
-use object_store::{Error, ObjectStore, ObjectStoreExt, RetryConfig, StaticCredentialProvider};
+use object_store::{Error, ObjectStore, ObjectStoreExt};
 
-use super::http::Http;
+use super::providers::{Environment, Provider};
 use super::{Folder, invalid, percent_decoded};
 use crate::{BackupError, Result};
 
-const KEY: &str = "AWS_ACCESS_KEY_ID";
-const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
-/// Only credentials that end have one.
-const TOKEN: &str = "AWS_SESSION_TOKEN";
-const ENDPOINT: &str = "AWS_ENDPOINT_URL";
-const REGION: &str = "AWS_REGION";
-/// A store that is away for longer fails the statement.
-const PATIENCE: Duration = Duration::from_secs(30);
-const RETRIES: usize = 6;
-
 /// A folder of objects with a common start of their names.
-#[derive(Debug)]
-pub(super) struct S3Folder {
-    store: AmazonS3,
+pub(super) struct StoreFolder {
+    store: Arc<dyn ObjectStore>,
     url: String,
     prefix: Path,
 }
 
-impl S3Folder {
-    /// Opens `s3://` with the rest of its address. `environment` gives the variables of the node. Nothing is sent.
+/// Leaves the client out, which holds credentials.
+impl std::fmt::Debug for StoreFolder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.url)
+    }
+}
+
+impl StoreFolder {
+    /// Opens an address, of which `rest` follows the scheme. Nothing is sent.
     ///
     /// # Errors
-    /// The node's environment lacks the server or the credentials.
+    /// The address is malformed, or the node's environment lacks the server or the credentials.
     pub(super) fn open(
+        provider: Provider,
         url: &str,
         rest: &str,
-        environment: &dyn Fn(&str) -> Option<String>,
-    ) -> Result<S3Folder> {
+        environment: Environment<'_>,
+    ) -> Result<StoreFolder> {
         let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
         let path = percent_decoded(path.trim_matches('/')).and_then(|path| Path::parse(path).ok());
-        let (false, Some(prefix)) = (bucket.is_empty(), path) else {
-            return Err(invalid(url, "A folder in S3 is written as s3://bucket/path."));
-        };
-        let variable = |name: &str| environment(name).filter(|value| !value.is_empty());
-        let (Some(endpoint), Some(key_id), Some(secret_key)) =
-            (variable(ENDPOINT), variable(KEY), variable(SECRET))
-        else {
-            let missing = [ENDPOINT, KEY, SECRET].into_iter().filter(|name| variable(name).is_none());
-            let missing = missing.collect::<Vec<_>>().join(", ");
-            return Err(BackupError::NoCredentials { scheme: "s3", missing });
-        };
-        if !endpoint.starts_with("http://") && !endpoint.starts_with("https://") {
-            let missing = format!("an {ENDPOINT} with http:// or https://");
-            return Err(BackupError::NoCredentials { scheme: "s3", missing });
-        }
-        let credentials = AwsCredential { key_id, secret_key, token: variable(TOKEN) };
-        let retry = RetryConfig { max_retries: RETRIES, retry_timeout: PATIENCE, ..RetryConfig::default() };
-        let store = AmazonS3Builder::new()
-            .with_bucket_name(bucket)
-            .with_region(variable(REGION).unwrap_or_else(|| "us-east-1".to_owned()))
-            .with_endpoint(endpoint)
-            .with_credentials(Arc::new(StaticCredentialProvider::new(credentials)))
-            .with_retry(retry)
-            // Not every store that speaks the protocol removes several files by one request.
-            .with_disable_bulk_delete(true)
-            .with_http_connector(Http::default());
-        let store = store.build().map_err(|e| read_error(url, &e))?;
-        Ok(S3Folder { store, url: url.trim_end_matches('/').to_owned(), prefix })
+        let is_name = bucket.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && bucket.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
+        let (true, Some(prefix)) = (is_name, path) else { return Err(invalid(url, provider.form())) };
+        let store = provider.client(bucket, environment)?;
+        Ok(StoreFolder { store, url: url.trim_end_matches('/').to_owned(), prefix })
     }
 
     fn path(&self, name: &str) -> Path {
@@ -85,10 +54,19 @@ impl S3Folder {
     }
 }
 
-/// Codes of S3's errors about credentials.
-const DENIED: &[&str] =
-    &["AccessDenied", "ExpiredToken", "InvalidAccessKeyId", "InvalidToken", "SignatureDoesNotMatch"];
-const NO_BUCKET: &str = "NoSuchBucket";
+/// The stores' codes for errors about credentials.
+const DENIED: &[&str] = &[
+    "AccessDenied",
+    "AuthenticationFailed",
+    "AuthenticationRequired",
+    "AuthorizationFailure",
+    "AuthorizationPermissionMismatch",
+    "ExpiredToken",
+    "InvalidAccessKeyId",
+    "InvalidToken",
+    "SignatureDoesNotMatch",
+];
+const NO_BUCKET: &[&str] = &["ContainerNotFound", "NoSuchBucket"];
 
 fn read_error(name: &str, error: &Error) -> BackupError {
     let name = name.to_owned();
@@ -96,11 +74,13 @@ fn read_error(name: &str, error: &Error) -> BackupError {
     let text = error.to_string();
     let code = element(&text, "Code").unwrap_or_default();
     let is_denied = matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. });
-    if matches!(error, Error::NotFound { .. }) || code == NO_BUCKET {
+    if matches!(error, Error::NotFound { .. }) || NO_BUCKET.contains(&code) {
         return BackupError::Missing { name };
     }
     // What is around the store's message, or around the first cause, is about requests and attempts.
-    let detail = element(&text, "Message").map_or_else(|| first_cause(error), str::to_owned);
+    // Azure adds lines with the request's number and time.
+    let message = element(&text, "Message").and_then(|message| message.lines().next());
+    let detail = message.map_or_else(|| first_cause(error), str::to_owned);
     match is_denied || DENIED.contains(&code) {
         true => BackupError::Denied { name, detail },
         false => BackupError::Read { name, detail },
@@ -129,7 +109,7 @@ fn first_cause(error: &Error) -> String {
 }
 
 #[async_trait]
-impl Folder for S3Folder {
+impl Folder for StoreFolder {
     async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
         let put = self.store.put(&self.path(name), bytes.into()).await;
         put.map(drop).map_err(|error| write_error(self.full_name(name), &error))
@@ -174,5 +154,7 @@ impl Folder for S3Folder {
     }
 }
 
+#[cfg(test)]
+mod server;
 #[cfg(test)]
 mod tests;

@@ -1,23 +1,23 @@
-//! Over a small server on loopback that speaks as much of S3's protocol as folders need.
+//! A small server on loopback for tests. It speaks as much of the three stores' protocols as folders need.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::*;
+use crate::folder::percent_decoded;
 
 /// Files that a list has at a time.
 const PAGE: usize = 2;
 
 #[derive(Default)]
-struct Store {
+pub(super) struct Store {
     /// By their names in the bucket.
-    files: Mutex<BTreeMap<String, Vec<u8>>>,
+    pub(super) files: Mutex<BTreeMap<String, Vec<u8>>>,
     /// Requests that are refused before one is answered.
-    busy: AtomicU32,
+    pub(super) busy: AtomicU32,
 }
 
 struct Request {
@@ -71,11 +71,22 @@ impl Store {
         if self.busy.fetch_update(Ordering::SeqCst, Ordering::SeqCst, is_busy).is_ok() {
             return refusal("503 Slow Down", "SlowDown", "Please reduce your request rate.");
         }
-        if !request.headers["authorization"].contains("Credential=key/") {
-            return refusal("403 Forbidden", "InvalidAccessKeyId", "The key is not known.");
+        let login = request.headers.get("authorization").map_or("", String::as_str);
+        let is_azure = login.starts_with("SharedKey ") || request.query.contains_key("sig");
+        let is_known = login.contains("Credential=key/")
+            || login.starts_with("SharedKey key:")
+            || request.query.get("sig").is_some_and(|signature| signature == "secret")
+            // A signed token: head, claims and signature.
+            || login.strip_prefix("Bearer ").is_some_and(|token| token.split('.').count() == 3);
+        if !is_known {
+            return match is_azure {
+                true => refusal("403 Forbidden", "AuthenticationFailed", "The key is not known.\nRequestId:1"),
+                false => refusal("403 Forbidden", "InvalidAccessKeyId", "The key is not known."),
+            };
         }
         let Some(name) = request.path.strip_prefix("/bucket") else {
-            return refusal("404 Not Found", "NoSuchBucket", "The bucket does not exist.");
+            let code = if is_azure { "ContainerNotFound" } else { "NoSuchBucket" };
+            return refusal("404 Not Found", code, "The bucket does not exist.");
         };
         let name = name.trim_start_matches('/').to_owned();
         let mut files = self.files.lock().unwrap();
@@ -87,6 +98,28 @@ impl Store {
             "DELETE" => {
                 files.remove(&name);
                 ("204 No Content", String::new(), Vec::new())
+            }
+            // Azure removes files by batches of requests.
+            "POST" => {
+                let body = String::from_utf8(request.body).unwrap();
+                let (_, rest) = body.split_once("DELETE /bucket/").unwrap();
+                let name = percent_decoded(rest.split([' ', '?']).next().unwrap()).unwrap();
+                let status = if files.remove(&name).is_some() { "202 Accepted" } else { "404 Not Found" };
+                let part = format!("--b\r\nContent-ID: 0\r\n\r\nHTTP/1.1 {status}\r\nDate: today\r\n\r\n\r\n--b--\r\n");
+                ("202 Accepted", "Content-Type: multipart/mixed; boundary=b\r\n".to_owned(), part.into_bytes())
+            }
+            "GET" if request.query.contains_key("comp") => {
+                let prefix = request.query.get("prefix").map_or("", String::as_str);
+                let file = |(name, bytes): (&String, &Vec<u8>)| {
+                    format!(
+                        "<Blob><Name>{name}</Name><Properties><Last-Modified>Thu, 01 Jan 2026 00:00:00 GMT</Last-Modified>\
+                         <Content-Length>{}</Content-Length><Content-Type>a/b</Content-Type></Properties></Blob>",
+                        bytes.len()
+                    )
+                };
+                let text: String = files.iter().filter(|(name, _)| name.starts_with(prefix)).map(file).collect();
+                let text = format!("<EnumerationResults><Blobs>{text}</Blobs></EnumerationResults>");
+                ("200 OK", String::new(), text.into_bytes())
             }
             "GET" if request.query.contains_key("list-type") => {
                 let after = request.query.get("continuation-token").cloned().unwrap_or_default();
@@ -125,7 +158,7 @@ impl Store {
 }
 
 /// Starts a server, and returns its address.
-async fn serve(store: &Arc<Store>) -> String {
+pub(super) async fn serve(store: &Arc<Store>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     let store = store.clone();
@@ -141,78 +174,3 @@ async fn serve(store: &Arc<Store>) -> String {
     address
 }
 
-fn open(url: &str, variables: &[(&str, &str)]) -> Result<S3Folder> {
-    let environment = |name: &str| {
-        let found = variables.iter().find(|(known, _)| *known == name);
-        found.map(|(_, value)| (*value).to_owned())
-    };
-    S3Folder::open(url, url.strip_prefix("s3://").unwrap(), &environment)
-}
-
-#[tokio::test]
-async fn files_are_written_read_listed_and_removed() {
-    let store = Arc::new(Store::default());
-    let address = serve(&store).await;
-    let variables = [(ENDPOINT, address.as_str()), (KEY, "key"), (SECRET, "secret")];
-    let folder = open("s3://bucket/all/of%20it/", &variables).unwrap();
-    let names = ["a/1/begun", "a/1/rows-1", "a/1/rows-2", "a/2/begun", "b/1/begun"];
-    for name in names {
-        folder.put(name, Bytes::from(format!("this is {name}"))).await.unwrap();
-    }
-    store.files.lock().unwrap().insert("all/other".to_owned(), Vec::new());
-    let listed = folder.list("").await.unwrap();
-    assert_eq!(listed, names.map(|name| (name.to_owned(), name.len() as u64 + 8)));
-    assert_eq!(folder.list("a/1").await.unwrap(), listed[..3]);
-    assert_eq!(folder.list("c").await.unwrap(), []);
-    assert_eq!(folder.get("a/1/rows-2").await.unwrap(), "this is a/1/rows-2");
-    assert_eq!(folder.get_range("a/1/rows-2", 8..11).await.unwrap(), "a/1");
-    assert_eq!(folder.get_range("a/1/rows-2", 8..100).await.unwrap(), "a/1/rows-2", "it ends with the file");
-    folder.delete("a/1/rows-2").await.unwrap();
-    folder.delete("a/1/rows-2").await.unwrap();
-    let name = "s3://bucket/all/of%20it/a/1/rows-2".to_owned();
-    assert_eq!(folder.get("a/1/rows-2").await, Err(BackupError::Missing { name }));
-}
-
-#[tokio::test]
-async fn a_store_that_is_busy_is_asked_again_and_one_that_refuses_is_not() {
-    let store = Arc::new(Store::default());
-    let address = serve(&store).await;
-    let variables = [(ENDPOINT, address.as_str()), (KEY, "key"), (SECRET, "secret")];
-    let folder = open("s3://bucket", &variables).unwrap();
-    store.busy.store(2, Ordering::SeqCst);
-    folder.put("a", Bytes::from_static(b"1")).await.unwrap();
-    assert_eq!(folder.get("a").await.unwrap(), "1");
-
-    let missing = open("s3://other/a", &variables).unwrap();
-    let name = || "s3://other/a/1".to_owned();
-    assert_eq!(missing.put("1", Bytes::new()).await, Err(BackupError::Missing { name: name() }));
-    assert_eq!(missing.list("").await, Err(BackupError::Missing { name: "s3://other/a".to_owned() }));
-
-    let stranger = [(ENDPOINT, address.as_str()), (KEY, "stranger"), (SECRET, "secret")];
-    let denied = |name: &str| BackupError::Denied {
-        name: name.to_owned(),
-        detail: "The key is not known.".to_owned(),
-    };
-    let stranger = open("s3://other/a", &stranger).unwrap();
-    assert_eq!(stranger.get("1").await, Err(denied("s3://other/a/1")));
-    assert_eq!(stranger.put("1", Bytes::new()).await, Err(denied("s3://other/a/1")));
-    assert_eq!(stranger.list("").await, Err(denied("s3://other/a")));
-}
-
-#[test]
-fn nothing_is_opened_without_a_server_and_credentials() {
-    let missing = |variables: &[(&str, &str)]| match open("s3://bucket/a", variables) {
-        Err(BackupError::NoCredentials { missing, .. }) => missing,
-        other => panic!("{other:?}"),
-    };
-    let all = [(ENDPOINT, "http://127.0.0.1:1"), (KEY, "key"), (SECRET, "secret")];
-    assert_eq!(missing(&[]), format!("{ENDPOINT}, {KEY}, {SECRET}"));
-    for (at, (name, _)) in all.iter().enumerate() {
-        let mut some = all;
-        some[at].1 = "";
-        assert_eq!(missing(&some), *name, "an empty variable is none");
-    }
-    assert!(missing(&[(ENDPOINT, "127.0.0.1:1"), all[1], all[2]]).contains("http://"));
-    assert!(open("s3://bucket/a", &all).is_ok());
-    assert!(matches!(open("s3:///a", &all), Err(BackupError::Address { .. })));
-}

@@ -1,0 +1,121 @@
+//! Folders of each provider, over a server on loopback.
+
+use std::sync::atomic::Ordering;
+
+use super::server::{Store, serve};
+use super::*;
+use crate::folder::providers::{
+    AZURE_ACCOUNT, AZURE_ENDPOINT, AZURE_KEY, AZURE_SIGNATURE, GOOGLE_ENDPOINT, GOOGLE_KEY_FILE, S3_ENDPOINT, S3_KEY,
+    S3_SECRET,
+};
+
+type Variables = Vec<(&'static str, String)>;
+
+fn open(url: &str, variables: &Variables) -> Result<StoreFolder> {
+    let environment = |name: &str| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| value.clone());
+    let (scheme, rest) = url.split_once("://").unwrap();
+    StoreFolder::open(Provider::of(scheme).unwrap(), url, rest, &environment)
+}
+
+/// Each scheme with the variables that open it: the server first, the secret last.
+fn logins(address: &str) -> [(&'static str, Variables); 4] {
+    // Tests run in the package's folder.
+    let key_file = "src/folder/store/test-account.json";
+    let own = |pairs: &[(&'static str, &str)]| pairs.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
+    [
+        ("s3", own(&[(S3_ENDPOINT, address), (S3_KEY, "key"), (S3_SECRET, "secret")])),
+        ("gs", own(&[(GOOGLE_ENDPOINT, address), (GOOGLE_KEY_FILE, key_file)])),
+        ("azure", own(&[(AZURE_ENDPOINT, address), (AZURE_ACCOUNT, "key"), (AZURE_KEY, "c2VjcmV0")])),
+        ("azure", own(&[(AZURE_ENDPOINT, address), (AZURE_ACCOUNT, "key"), (AZURE_SIGNATURE, "sv=1&sig=secret")])),
+    ]
+}
+
+#[tokio::test]
+async fn files_are_written_read_listed_and_removed() {
+    let store = Arc::new(Store::default());
+    for (scheme, variables) in logins(&serve(&store).await) {
+        store.files.lock().unwrap().clear();
+        let folder = open(&format!("{scheme}://bucket/all/of%20it/"), &variables).unwrap();
+        let names = ["a/1/begun", "a/1/rows-1", "a/1/rows-2", "a/2/begun", "b/1/begun"];
+        for name in names {
+            folder.put(name, Bytes::from(format!("this is {name}"))).await.unwrap();
+        }
+        store.files.lock().unwrap().insert("all/other".to_owned(), Vec::new());
+        let listed = folder.list("").await.unwrap();
+        assert_eq!(listed, names.map(|name| (name.to_owned(), name.len() as u64 + 8)), "{scheme}");
+        assert_eq!(folder.list("a/1").await.unwrap(), listed[..3]);
+        assert_eq!(folder.list("c").await.unwrap(), []);
+        assert_eq!(folder.get("a/1/rows-2").await.unwrap(), "this is a/1/rows-2");
+        assert_eq!(folder.get_range("a/1/rows-2", 8..11).await.unwrap(), "a/1");
+        assert_eq!(folder.get_range("a/1/rows-2", 8..100).await.unwrap(), "a/1/rows-2", "it ends with the file");
+        folder.delete("a/1/rows-2").await.unwrap();
+        folder.delete("a/1/rows-2").await.unwrap();
+        let name = format!("{scheme}://bucket/all/of%20it/a/1/rows-2");
+        assert_eq!(folder.get("a/1/rows-2").await, Err(BackupError::Missing { name }));
+    }
+}
+
+#[tokio::test]
+async fn a_busy_store_is_asked_again_and_a_missing_bucket_is_named() {
+    let store = Arc::new(Store::default());
+    for (scheme, variables) in logins(&serve(&store).await) {
+        let folder = open(&format!("{scheme}://bucket"), &variables).unwrap();
+        store.busy.store(2, Ordering::SeqCst);
+        folder.put("a", Bytes::from_static(b"1")).await.unwrap();
+        assert_eq!(folder.get("a").await.unwrap(), "1");
+
+        let url = format!("{scheme}://other/a");
+        let missing = open(&url, &variables).unwrap();
+        assert_eq!(missing.put("1", Bytes::new()).await, Err(BackupError::Missing { name: format!("{url}/1") }));
+        assert_eq!(missing.list("").await, Err(BackupError::Missing { name: url }));
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_has_the_message_of_the_store_and_no_secret() {
+    let [s3, _, key, signature] = logins(&serve(&Arc::default()).await);
+    for ((scheme, mut variables), at, wrong) in [(s3, 1, "stranger"), (key, 1, "stranger"), (signature, 2, "sig=wrong")] {
+        variables[at].1 = wrong.to_owned();
+        let url = format!("{scheme}://other/a");
+        let denied = |name: &str| BackupError::Denied { name: format!("{url}{name}"), detail: "The key is not known.".to_owned() };
+        let stranger = open(&url, &variables).unwrap();
+        assert_eq!(stranger.get("1").await, Err(denied("/1")));
+        assert_eq!(stranger.put("1", Bytes::new()).await, Err(denied("/1")));
+        assert_eq!(stranger.list("").await, Err(denied("")));
+    }
+}
+
+#[test]
+fn nothing_is_opened_without_a_server_and_credentials() {
+    let missing = |url: &str, variables: &Variables| match open(url, variables) {
+        Err(BackupError::NoCredentials { missing, .. }) => missing,
+        other => panic!("{other:?}"),
+    };
+    let [s3, gs, azure, _] = logins("http://127.0.0.1:1");
+    for (scheme, all) in [&s3, &gs, &azure] {
+        let url = format!("{scheme}://bucket/a");
+        let names: Vec<&str> = all.iter().map(|(name, _)| *name).collect();
+        assert_eq!(missing(&url, &Vec::new()), names.join(", "));
+        for (at, name) in names.iter().enumerate() {
+            let mut some = all.clone();
+            some[at].1.clear();
+            assert_eq!(missing(&url, &some), *name, "an empty variable is none");
+        }
+        for server in ["127.0.0.1:1", "http://a b"] {
+            let mut wrong = all.clone();
+            wrong[0].1 = server.to_owned();
+            assert!(missing(&url, &wrong).contains("http://"), "{server}");
+        }
+        assert!(open(&url, all).is_ok());
+        for rest in ["/a", "a b/c", "../c"] {
+            assert!(matches!(open(&format!("{scheme}://{rest}"), all), Err(BackupError::Address { .. })));
+        }
+    }
+    for ((scheme, mut variables), secret) in [(gs, "Cargo.toml"), (azure, "not base64")] {
+        let (name, value) = variables.last_mut().unwrap();
+        let name = *name;
+        *value = secret.to_owned();
+        let missing = missing(&format!("{scheme}://bucket"), &variables);
+        assert!(missing.ends_with(name) && !missing.contains(secret), "{missing}");
+    }
+}
