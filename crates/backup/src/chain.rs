@@ -223,14 +223,19 @@ impl File {
 /// The first file that is missing or damaged.
 pub async fn check(folder: &dyn Folder, manifest: &Manifest) -> Result<u64> {
     let mut entries = 0;
-    for file in &manifest.files {
+    for epoch in manifest.history.iter().flat_map(|history| &history.epochs) {
+        read(folder, &format!("{}/{}", manifest.folder(), epoch.file)).await?;
+    }
+    for (at, file) in manifest.all_files().enumerate() {
         let name = format!("{}/{}", manifest.folder(), file.name);
         let index = read_index(folder, &name, Some(file)).await?;
         let full_name = folder.full_name(&name);
         for block in &index.blocks {
             let stored =
                 folder.get_range(&name, block.offset..block.offset + u64::from(block.stored)).await?;
-            entries += Block::read(&full_name, block, &stored)?.count() as u64;
+            let read = Block::read(&full_name, block, &stored)?.count() as u64;
+            // The files of the history follow those of the rows.
+            entries += if at < manifest.files.len() { read } else { 0 };
         }
     }
     Ok(entries)

@@ -1,16 +1,18 @@
 //! The rows of a storage at the moment of a backup: for each key the newest entry of the chain's backups up to it.
+//!
+//! For a moment between two backups, the history of the later one is the newest layer, without its versions after that moment.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_types::KeyValues;
+use meridian_types::{KeyValues, Timestamp};
 
 use crate::chain::read_index;
 use crate::folder::Folder;
-use crate::manifest::{File, Manifest};
-use crate::rows::{Block, BlockRef};
+use crate::manifest::{File, History, Manifest};
+use crate::rows::{Block, BlockRef, version_of};
 use crate::{BackupError, Result};
 
 /// Bytes that are read at once. A request to an object store takes some 50 ms, however little it asks for.
@@ -31,11 +33,31 @@ pub struct Layers {
 }
 
 impl Layers {
-    /// The rows of a storage as the last backup of `chain` has them; `chain` begins with the first one.
+    /// The rows of a storage at a moment: that of the last backup of `chain`, or one that its history covers. `chain` begins
+    /// with the first backup.
     ///
     /// # Errors
     /// No backup of the chain has all of its rows.
-    pub fn new(folder: &Arc<dyn Folder>, chain: &[Manifest], storage: u32) -> Result<Layers> {
+    pub fn new(folder: &Arc<dyn Folder>, chain: &[Manifest], storage: u32, at: Timestamp) -> Result<Layers> {
+        let (last, before) = chain.split_last().expect("a chain has a backup");
+        let Some(history) = last.history.as_ref().filter(|_| at < last.moment()) else {
+            return Ok(Layers::of(Layers::of_backups(folder, chain, storage)?));
+        };
+        let layer = |files| Layer::new(folder, last, files, storage);
+        let mut layers = match storage == History::COUNTERS || history.new_storages.contains(&storage) {
+            true => vec![layer(&history.first_rows)],
+            false => Layers::of_backups(folder, before, storage)?,
+        };
+        layers.push(Layer { until: Some(at), ..layer(&history.versions) });
+        Ok(Layers::of(layers))
+    }
+
+    fn of(layers: Vec<Layer>) -> Layers {
+        let values = vec![None; layers.len()];
+        Layers { layers, heads: BinaryHeap::new(), values, has_begun: false }
+    }
+
+    fn of_backups(folder: &Arc<dyn Folder>, chain: &[Manifest], storage: u32) -> Result<Vec<Layer>> {
         let is_whole = |m: &Manifest| m.tables.iter().any(|t| t.storage == storage && t.is_whole);
         let Some(first) = chain.iter().rposition(is_whole) else {
             let name = chain.last().map(|m| folder.full_name(&m.folder())).unwrap_or_default();
@@ -44,9 +66,7 @@ impl Layers {
                 what: format!("nothing has all rows of storage {storage}"),
             });
         };
-        let layers: Vec<Layer> = chain[first..].iter().map(|m| Layer::new(folder, m, storage)).collect();
-        let values = vec![None; layers.len()];
-        Ok(Layers { layers, heads: BinaryHeap::new(), values, has_begun: false })
+        Ok(chain[first..].iter().map(|m| Layer::new(folder, m, &m.files, storage)).collect())
     }
 
     async fn advance(&mut self, layer: usize) -> Result<()> {
@@ -98,23 +118,49 @@ struct Layer {
     blocks: VecDeque<BlockRef>,
     /// Blocks that were read together.
     read: VecDeque<Block>,
+    /// Set where the files have versions: later ones than this do not count.
+    until: Option<Timestamp>,
+    /// The newest version that counts of the key that was read last. The next entry may replace it.
+    newest: Option<Entry>,
 }
 
+/// A key with its row, or without one where the row is gone.
+type Entry = (Bytes, Option<Bytes>);
+
 impl Layer {
-    fn new(folder: &Arc<dyn Folder>, manifest: &Manifest, storage: u32) -> Layer {
+    fn new(folder: &Arc<dyn Folder>, manifest: &Manifest, files: &[File], storage: u32) -> Layer {
         let has_rows = |file: &&File| file.storages.contains(&storage);
         Layer {
             folder: Arc::clone(folder),
             path: manifest.folder(),
             storage,
-            files: manifest.files.iter().filter(has_rows).cloned().collect(),
+            files: files.iter().filter(has_rows).cloned().collect(),
             name: String::new(),
             blocks: VecDeque::new(),
             read: VecDeque::new(),
+            until: None,
+            newest: None,
         }
     }
 
-    async fn next(&mut self) -> Result<Option<(Bytes, Option<Bytes>)>> {
+    async fn next(&mut self) -> Result<Option<Entry>> {
+        let Some(until) = self.until else { return self.next_stored().await };
+        while let Some((key, value)) = self.next_stored().await? {
+            let (at, row) = value.as_ref().and_then(version_of).ok_or_else(|| BackupError::Damaged {
+                name: self.folder.full_name(&self.name),
+                what: "an entry is no version".to_owned(),
+            })?;
+            if at <= until
+                && let Some(before) = self.newest.replace((key.clone(), row))
+                && before.0 != key
+            {
+                return Ok(Some(before));
+            }
+        }
+        Ok(self.newest.take())
+    }
+
+    async fn next_stored(&mut self) -> Result<Option<Entry>> {
         loop {
             if let Some(block) = self.read.front_mut() {
                 match block.next() {

@@ -5,7 +5,8 @@
 //!   PLACE/<chain>/<backup>/manifest       what the backup consists of (`manifest`); written last
 //! ```
 //! The first backup of a chain has all rows. Each later one has the rows that differ from the one before it, deleted ones
-//! included. The rows at a backup's moment are therefore the newest ones of all backups up to it (`layers`).
+//! included. The rows at a backup's moment are therefore the newest ones of all backups up to it (`layers`). A later backup also
+//! has a [`History`]: every version since the one before it, so that the moments in between can be restored.
 //!
 //! Invariants: a folder without a manifest is no backup, whatever else is in it. A file is complete once it has its name.
 //! Each byte that is read back is covered by a checksum.
@@ -26,7 +27,7 @@ pub use chain::{BASE_EVERY, Found, Step, backups, chain_of, check, expired, fini
 pub use error::BackupError;
 pub use folder::{Folder, LocalFolder, open};
 pub use layers::{Layers, Page};
-pub use manifest::{Counter, FORMAT, File, Manifest, Record, Scope, Table, backup_name};
+pub use manifest::{Counter, Epoch, FORMAT, File, History, Manifest, Record, Scope, Table, backup_name};
 pub use plan::{BackupPlan, PlanError, RestorePlan, SchedulePlan};
 pub use rows::{FileIndex, Position, RowsWriter};
 

@@ -101,6 +101,44 @@ pub struct File {
     pub entries: u64,
 }
 
+/// The catalog from some moment on, between two backups.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Epoch {
+    /// Its first moment. It ends where the next epoch begins.
+    #[prost(fixed64, tag = "1")]
+    pub from: u64,
+    /// The file with its catalog, in the form of a manifest without files.
+    #[prost(string, tag = "2")]
+    pub file: String,
+}
+
+/// What happened between the backup before this one and this one, so that every moment in between can be restored.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct History {
+    /// In order. The first one begins at the moment of the backup before.
+    #[prost(message, repeated, tag = "1")]
+    pub epochs: Vec<Epoch>,
+    /// Files with every version that was committed, by key and then by time.
+    #[prost(message, repeated, tag = "2")]
+    pub versions: Vec<File>,
+    /// The storages that the backup before lacks.
+    #[prost(uint32, repeated, tag = "3")]
+    pub new_storages: Vec<u32>,
+    /// Files with the rows that these had at their first moment.
+    #[prost(message, repeated, tag = "4")]
+    pub first_rows: Vec<File>,
+}
+
+impl History {
+    /// The storage that versions of sequences' counters are filed under. No table has this number.
+    pub const COUNTERS: u32 = 0;
+
+    /// The epoch that a moment lies in.
+    pub fn epoch_at(&self, at: Timestamp) -> Option<&Epoch> {
+        self.epochs.iter().rfind(|epoch| epoch.from <= at.as_nanos())
+    }
+}
+
 /// What a backup consists of.
 #[derive(Clone, PartialEq, Message)]
 pub struct Manifest {
@@ -146,6 +184,9 @@ pub struct Manifest {
     /// The rows that there were, changed or not.
     #[prost(uint64, tag = "14")]
     pub rows: u64,
+    /// Absent in the first backup of a chain, and where the versions since the backup before could not be read.
+    #[prost(message, optional, tag = "15")]
+    pub history: Option<History>,
 }
 
 impl Manifest {
@@ -161,7 +202,19 @@ impl Manifest {
 
     /// Bytes of its files.
     pub fn bytes(&self) -> u64 {
-        self.files.iter().map(|f| f.bytes).sum()
+        self.all_files().map(|f| f.bytes).sum()
+    }
+
+    /// Its files of rows, then those of its history.
+    pub fn all_files(&self) -> impl Iterator<Item = &File> {
+        let history = self.history.iter().flat_map(|h| h.first_rows.iter().chain(&h.versions));
+        self.files.iter().chain(history)
+    }
+
+    /// The first moment that it restores: that of the backup before it where it has a history, else its own.
+    pub fn reaches_back_to(&self) -> Timestamp {
+        let first = self.history.as_ref().and_then(|history| history.epochs.first());
+        Timestamp::from_nanos(first.map_or(self.until, |epoch| epoch.from))
     }
 
     /// What it is of.

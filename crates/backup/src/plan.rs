@@ -72,7 +72,7 @@ pub struct RestorePlan {
     /// The storages that rows were written to and that no table has yet.
     #[prost(uint32, repeated, tag = "9")]
     pub storages: Vec<u32>,
-    /// The moment in the cluster's own past.
+    /// The moment that is restored: the backup's own, one that its history covers, or one in the cluster's own past.
     #[prost(fixed64, tag = "10")]
     pub moment: u64,
 }

@@ -9,8 +9,12 @@
 //! ```
 //! Keys ascend within a storage, and a file begins where the one before it ends, so that a writer can go on behind the last
 //! complete file.
+//!
+//! A file of versions has the same form. A key comes once for each version, oldest first, and its value is the commit's
+//! timestamp (8 bytes, little-endian), then 1 and the row, or 0 where the row was deleted.
 
 use bytes::Bytes;
+use meridian_types::Timestamp;
 use prost::Message;
 
 use crate::{BackupError, Result};
@@ -126,6 +130,23 @@ impl RowsWriter {
     /// # Panics
     /// When the keys of a storage do not ascend: readers merge files by their order.
     pub fn push(&mut self, storage: u32, key: &[u8], value: Option<&[u8]>) {
+        self.enter(storage);
+        assert!(self.last.is_empty() || key > &self.last[..], "the rows of a backup ascend");
+        self.append(key, value);
+    }
+
+    /// Adds a version of a row. The versions of one key come oldest first.
+    ///
+    /// # Panics
+    /// When the keys of a storage descend.
+    pub fn push_version(&mut self, storage: u32, key: &[u8], at: Timestamp, value: Option<&[u8]>) {
+        self.enter(storage);
+        assert!(key >= &self.last[..], "the versions of a backup ascend by key");
+        let head = at.as_nanos().to_le_bytes();
+        self.append(key, Some(&[&head[..], &[u8::from(value.is_some())], value.unwrap_or_default()].concat()));
+    }
+
+    fn enter(&mut self, storage: u32) {
         if self.storage != storage || self.block.len() >= BLOCK_BYTES {
             self.end_block();
             if self.storage != storage {
@@ -133,7 +154,9 @@ impl RowsWriter {
             }
             self.storage = storage;
         }
-        assert!(self.last.is_empty() || key > &self.last[..], "the rows of a backup ascend");
+    }
+
+    fn append(&mut self, key: &[u8], value: Option<&[u8]>) {
         self.last.clear();
         self.last.extend_from_slice(key);
         if self.entries == 0 {
@@ -189,6 +212,13 @@ impl RowsWriter {
         self.out.extend_from_slice(MAGIC);
         (self.out.into(), self.index)
     }
+}
+
+/// Takes the value of [`RowsWriter::push_version`] apart; `None` where it is malformed.
+pub(crate) fn version_of(value: &Bytes) -> Option<(Timestamp, Option<Bytes>)> {
+    let (at, rest) = value.split_first_chunk::<8>()?;
+    let row = (*rest.first()? == 1).then(|| value.slice(9..));
+    Some((Timestamp::from_nanos(u64::from_le_bytes(*at)), row))
 }
 
 /// Where the index of a file of so many bytes begins, as its trailer says.

@@ -131,6 +131,7 @@ impl BackupStatement {
                 ("rows", Int8),
                 ("rows_written", Int8),
                 ("bytes", Int8),
+                ("covers_from", TimestampTz),
             ],
             BackupAction::Show => &[("kind", Text), ("name", Text), ("owner", Text), ("rows", Int8)],
             BackupAction::Check => &[

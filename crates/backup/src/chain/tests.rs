@@ -89,7 +89,7 @@ async fn write(
 }
 
 async fn rows_of(folder: &Arc<dyn Folder>, chain: &[Manifest]) -> Rows {
-    let mut layers = Layers::new(folder, chain, 7).unwrap();
+    let mut layers = Layers::new(folder, chain, 7, Timestamp::MAX).unwrap();
     let mut rows = Rows::new();
     while let Some(page) = layers.next_page(2, 1 << 20).await.unwrap() {
         for (key, value) in page.iter() {

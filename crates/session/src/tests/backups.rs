@@ -149,6 +149,76 @@ async fn a_database_is_restored_to_each_moment_of_its_chain() {
 }
 
 #[tokio::test]
+async fn every_moment_between_two_backups_is_restored() {
+    let (world, place) = (World::new().await, Place::new("backup-between"));
+    world.kv.set_page_rows(2);
+    let mut session = world.session().await;
+    run(&mut session, "create table t (a serial primary key, b text unique); insert into t (b) values ('x'), ('y')").await;
+    let backup = format!("backup database defaultdb into {}", place.url());
+    run(&mut session, &backup).await;
+    let looks = [
+        "select * from t order by a",
+        "select * from brief order by 1",
+        "select * from kid order by 1, 2",
+        "select indexdef from pg_indexes where schemaname = 'public' order by 1",
+        "select last_value from t_a_seq",
+    ];
+    let look = async |session: &mut Session| {
+        let mut seen = Vec::new();
+        for sql in looks {
+            seen.push(run_block(session, sql).await);
+        }
+        seen
+    };
+    let mut moments = Vec::new();
+    for change in [
+        "update t set b = 'z' where a = 1",
+        "update t set b = 'x' where a = 1; delete from t where a = 2",
+        "select setval('t_a_seq', 500); insert into t values (2, 'back')",
+        "create table brief as select g as n from generate_series(1, 5) g",
+        "delete from brief where n > 3",
+        "alter table brief alter n type text",
+        "insert into brief values ('six')",
+        "drop table brief",
+        &backup,
+        "create table kid (a int, k int, primary key (a, k)) interleave in parent t; insert into kid values (1, 1)",
+        "drop table kid",
+        "alter table t add c int default 3; create index on t (c)",
+        "truncate t restart identity",
+        "drop table t",
+    ] {
+        run(&mut session, change).await;
+        let now = world.factory.shared.kv.now().unwrap().latest();
+        moments.push((change.to_owned(), now, look(&mut session).await));
+    }
+    run(&mut session, &backup).await;
+    for (n, (change, moment, expected)) in moments.iter().enumerate() {
+        let at = format!("as of system time '{}'", moment.as_nanos());
+        let made = run(&mut session, &format!("restore database defaultdb from {} {at} into copy{n}", place.url())).await;
+        assert!(!made.contains("no backup covers"), "{made}");
+        let mut copy = in_database(&world, &format!("copy{n}")).await;
+        assert_eq!(look(&mut copy).await, *expected, "after {change}");
+    }
+    let (_, moment, _) = &moments[4];
+    let at = format!("as of system time '{}'", moment.as_nanos());
+    let shown = run(&mut session, &format!("show backup in {} {at}", place.url())).await;
+    assert!(shown.contains("table | defaultdb.public.brief"), "{shown}");
+
+    // The history is checked like the rows.
+    let second = place.files()[1].clone();
+    for name in ["versions-000001", "first-000001", "catalog-000002"] {
+        let file = second.with_file_name(name);
+        let whole = std::fs::read(&file).unwrap();
+        let mut damaged = whole.clone();
+        damaged[30] ^= 1;
+        std::fs::write(&file, damaged).unwrap();
+        let refused = run_block(&mut session, &format!("check backup in {} {at}", place.url())).await;
+        assert!(refused.contains("ERROR XX001") && refused.contains(name), "{refused}");
+        std::fs::write(&file, whole).unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_table_comes_back_under_another_name_and_damage_is_named() {
     let (world, place) = (World::new().await, Place::new("backup-table"));
     let mut session = world.session().await;

@@ -15,6 +15,7 @@ use meridian_kv_api::KvWrite;
 use meridian_types::Timestamp;
 
 use super::file_error;
+use super::history::described;
 use super::rows::{Loading, Pages};
 use super::source::Rows;
 use super::write::{counter_key, manifest, past, storage_of};
@@ -90,8 +91,8 @@ async fn abandon(services: &DdlServices, plan: &RestorePlan) -> Result<()> {
 
 /// What is restored from.
 enum Origin {
-    /// A backup, with those that it rests on.
-    Backup(Arc<dyn Folder>, Vec<Manifest>),
+    /// A backup with those that it rests on, and the catalog of the moment that is restored.
+    Backup(Arc<dyn Folder>, Vec<Manifest>, Manifest),
     /// The cluster's own past.
     Past(Manifest),
 }
@@ -105,21 +106,21 @@ impl Origin {
         let last = manifest(&*folder, &plan.backup).await?;
         let found = backups(&*folder).await.map_err(file_error)?;
         let chain = chain_of(&*folder, &found, &last).map_err(file_error)?;
-        Ok(Origin::Backup(folder, chain))
+        let then = described(&folder, &chain, Timestamp::from_nanos(plan.moment)).await?;
+        Ok(Origin::Backup(folder, chain, then))
     }
 
     fn manifest(&self) -> &Manifest {
         match self {
-            Origin::Backup(_, chain) => chain.last().expect("a chain has its last backup"),
-            Origin::Past(manifest) => manifest,
+            Origin::Backup(_, _, manifest) | Origin::Past(manifest) => manifest,
         }
     }
 
     /// The rows that are filed under a storage.
     fn pages(&self, services: &DdlServices, storage: u32) -> Result<Pages> {
         match self {
-            Origin::Backup(folder, chain) => {
-                Ok(Pages::Backup(Layers::new(folder, chain, storage).map_err(file_error)?))
+            Origin::Backup(folder, chain, then) => {
+                Ok(Pages::Backup(Layers::new(folder, chain, storage, then.moment()).map_err(file_error)?))
             }
             Origin::Past(manifest) => {
                 let table = keys::TableId::new(u64::from(storage));

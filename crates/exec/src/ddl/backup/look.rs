@@ -1,12 +1,12 @@
 //! `SHOW BACKUPS`, `SHOW BACKUP`, `CHECK BACKUP`: rows for clients.
 
-use meridian_backup::{Found, backups, chain_of, check, open};
+use meridian_backup::{Found, backups, check, open};
 use meridian_catalog::Object;
 use meridian_datum::{Datum, Result};
 use meridian_types::Timestamp;
 
 use super::names::full_name;
-use super::{contents, count, file_error, load, pick};
+use super::{contents, count, file_error, load, resolve};
 use crate::ddl::DdlServices;
 use crate::ops::timestamptz;
 
@@ -19,7 +19,7 @@ impl DdlServices {
         let bare = |folder: &str, kind| {
             let name = folder.rsplit('/').next().unwrap_or(folder);
             let mut row = vec![text(name), Datum::Null, text(kind)];
-            row.resize(7, Datum::Null);
+            row.resize(8, Datum::Null);
             row
         };
         let row = |found: &Found| match found {
@@ -31,6 +31,7 @@ impl DdlServices {
                 count(m.rows),
                 count(m.files.iter().map(|f| f.entries).sum()),
                 count(m.bytes()),
+                timestamptz(m.reaches_back_to()),
             ],
             Found::Damaged { folder, .. } => bare(folder, "damaged"),
             Found::Unfinished { folder } => bare(folder, "unfinished"),
@@ -41,8 +42,7 @@ impl DdlServices {
     /// `SHOW BACKUP`: what a backup has.
     pub async fn show_backup(&self, place: &str, at: Option<Timestamp>) -> Result<Vec<Vec<Datum>>> {
         let folder = open(place).await.map_err(file_error)?;
-        let found = backups(&*folder).await.map_err(file_error)?;
-        let manifest = pick(&*folder, &found, at)?;
+        let (_, manifest) = resolve(&folder, at).await?;
         let carried = load::carried(&manifest)?;
         let then = carried.snapshot();
         let row = |kind: &str, name: &str, owner: &str, rows| {
@@ -66,16 +66,15 @@ impl DdlServices {
     /// `CHECK BACKUP`: reads every byte of a backup, and of those that it rests on.
     pub async fn check_backup(&self, place: &str, at: Option<Timestamp>) -> Result<Vec<Vec<Datum>>> {
         let folder = open(place).await.map_err(file_error)?;
-        let found = backups(&*folder).await.map_err(file_error)?;
-        let last = pick(&*folder, &found, at)?;
+        let (chain, _) = resolve(&folder, at).await?;
         let mut rows = Vec::new();
-        for manifest in chain_of(&*folder, &found, &last).map_err(file_error)? {
+        for manifest in chain {
             let entries = self.cancel.guard(check(&*folder, &manifest)).await?.map_err(file_error)?;
             load::carried(&manifest)?;
             rows.push(vec![
                 Datum::from(manifest.name.as_str()),
                 timestamptz(manifest.moment()),
-                count(manifest.files.len() as u64),
+                count(manifest.all_files().count() as u64),
                 count(entries),
                 count(manifest.bytes()),
             ]);

@@ -2,7 +2,8 @@
 //!
 //! A backup is a read of the past: all its rows are those of one moment, whatever is written meanwhile, and nothing is locked.
 //! The first one of a chain has all rows. The next one compares the rows of its own moment with those of the one before, as
-//! long as these can be read, and has what differs.
+//! long as these can be read, and has what differs. It also has every version in between, so that any moment of a chain can
+//! be restored.
 //!
 //! A restore writes rows and index entries to storages that no table has yet, beneath any reader, as the backfill of an index
 //! does. Then one change of the catalog makes all tables, which have their rows from that moment on.
@@ -13,17 +14,21 @@
 //! | `names.rs` | what names mean, here and in a backup |
 //! | `source.rs` | the rows of a moment, and how two moments differ |
 //! | `write.rs` | the job that writes a backup |
+//! | `history.rs` | what a backup has of the time since the one before it |
+//! | `versions.rs` | the versions of that time in the order of their keys |
 //! | `load.rs` | the job that restores one |
 //! | `rows.rs` | rows of a backup on their way into storages |
 //! | `schedule.rs` | `CREATE SCHEDULE`: backups that are made again and again |
 //! | `look.rs` | `SHOW BACKUPS`, `SHOW BACKUP`, `CHECK BACKUP` |
 
+mod history;
 mod load;
 mod look;
 mod names;
 mod rows;
 mod schedule;
 mod source;
+mod versions;
 mod write;
 
 pub(super) use load::{cancelled, run as load};
@@ -121,6 +126,26 @@ fn pick(folder: &dyn Folder, found: &[Found], at: Option<Timestamp>) -> Result<M
     })
 }
 
+/// The backups that restore a moment, from the first one of their chain on, and the catalog that is restored. Where no history
+/// covers the moment, it is the newest backup before it.
+async fn resolve(folder: &Arc<dyn Folder>, at: Option<Timestamp>) -> Result<(Vec<Manifest>, Manifest)> {
+    let found = backups(&**folder).await.map_err(file_error)?;
+    let before = pick(&**folder, &found, at)?;
+    let between = at.filter(|at| at.as_nanos() / 1_000 != before.until / 1_000);
+    let covering = between.and_then(|at| {
+        found.iter().rev().find_map(|found| match found {
+            Found::Whole(m) if m.covers() == before.covers() && m.origin == before.origin => {
+                (m.reaches_back_to()..m.moment()).contains(&at).then_some((&**m, at))
+            }
+            _ => None,
+        })
+    });
+    let (last, at) = covering.unwrap_or((&before, before.moment()));
+    let chain = chain_of(&**folder, &found, last).map_err(file_error)?;
+    let then = history::described(folder, &chain, at).await?;
+    Ok((chain, then))
+}
+
 impl DdlServices {
     /// `BACKUP`: the row for the client.
     pub async fn back_up(
@@ -182,6 +207,9 @@ impl DdlServices {
         }
         let path = format!("{}/{}", recorded.chain, recorded.name);
         let manifest = write::manifest(&*folder, &path).await?;
+        if !manifest.previous.is_empty() && manifest.history.is_none() {
+            self.note("old versions can't be read any more: moments since the last backup can't be restored".to_owned());
+        }
         let kind = if recorded.previous.is_empty() { "full" } else { "incremental" };
         let written = manifest.files.iter().map(|f| f.entries).sum();
         Ok(vec![
@@ -206,11 +234,10 @@ impl DdlServices {
         let manifest = match (place, at) {
             (Some(place), _) => {
                 let folder = open(place).await.map_err(file_error)?;
-                let found = backups(&*folder).await.map_err(file_error)?;
-                let manifest = pick(&*folder, &found, at)?;
-                chain_of(&*folder, &found, &manifest).map_err(file_error)?;
+                let (_, manifest) = resolve(&folder, at).await?;
                 if at.is_some_and(|at| at.as_nanos() / 1_000 != manifest.until / 1_000) {
-                    self.note(format!("the newest backup of that time or before it is {}", manifest.name));
+                    let name = &manifest.name;
+                    self.note(format!("no backup covers that time: the newest one before it is {name}"));
                 }
                 manifest
             }

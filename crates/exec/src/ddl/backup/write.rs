@@ -1,7 +1,7 @@
 //! The job that writes a backup.
 //!
 //! Files are written one after the other, each from where the one before it ends. So a node that takes the job over reads how far
-//! the last file that is whole goes, and goes on from there. The manifest comes last.
+//! the last file that is whole goes, and goes on from there. The history follows, and the manifest comes last.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,7 @@ use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions};
 use meridian_types::{Key, Span, Timestamp};
 use tokio::task::JoinHandle;
 
+use super::history::{Historian, Written};
 use super::source::{Changes, Step};
 use super::{BEGUN, file_error};
 use crate::ddl::jobs::{Directive, Running, is_outage};
@@ -25,7 +26,7 @@ use crate::kv_error::sql_error;
 use crate::table::{IndexReader, Prefix};
 
 /// A file is written once it has so many bytes. It is made in memory.
-const FILE_BYTES: usize = 32 << 20;
+pub(super) const FILE_BYTES: usize = 32 << 20;
 /// Counters of sequences that are read at a time.
 const COUNTERS: usize = 1_000;
 
@@ -86,11 +87,11 @@ async fn remove(plan: &BackupPlan) {
 }
 
 /// Tables whose rows lie in one range of keys: a root with what is interleaved in it.
-struct Family {
-    root: TableRef,
-    tables: Vec<TableRef>,
+pub(super) struct Family {
+    pub(super) root: TableRef,
+    pub(super) tables: Vec<TableRef>,
     /// Rows of tables that are not in the backup lie there, too.
-    has_others: bool,
+    pub(super) has_others: bool,
 }
 
 fn root_of(catalog: &CatalogSnapshot, table: &TableRef) -> TableRef {
@@ -102,7 +103,7 @@ fn root_of(catalog: &CatalogSnapshot, table: &TableRef) -> TableRef {
 }
 
 /// The tables of a backup by the storages that their rows are filed under.
-fn families(catalog: &CatalogSnapshot, plan: &BackupPlan) -> BTreeMap<u32, Family> {
+pub(super) fn families(catalog: &CatalogSnapshot, plan: &BackupPlan) -> BTreeMap<u32, Family> {
     let is_in = |t: &TableRef| {
         let schema = catalog.schema_by_id(t.schema);
         let is_there = schema.is_some_and(|s| plan.databases.contains(&s.database.0));
@@ -268,12 +269,19 @@ async fn write_once(
         table.rows = is_alone.then(|| seen.get(&table.storage).copied().unwrap_or_default());
     }
     (manifest.rows, manifest.files) = (seen.values().sum(), files);
+    if let Some(previous) = &previous {
+        match (Historian { services, running, folder: &*folder, path: &path, plan, previous }).write().await? {
+            Written::Whole(history) => manifest.history = Some(history),
+            Written::Forgotten => {}
+            Written::Stopped(directive) => return Ok(Some(directive)),
+        }
+    }
     folder.put(&format!("{path}/manifest"), manifest.to_bytes()).await.map_err(file_error)?;
     Ok(Some(Directive::Go))
 }
 
 /// The catalog of a moment as a manifest has it. Which rows there are is not known here.
-async fn describe(
+pub(super) async fn describe(
     services: &DdlServices,
     catalog: &CatalogSnapshot,
     plan: &BackupPlan,
@@ -308,6 +316,7 @@ async fn describe(
         tables: tables.collect(),
         rows: 0,
         files: Vec::new(),
+        history: None,
     })
 }
 
@@ -324,6 +333,16 @@ pub(super) async fn past(services: &DdlServices, at: Timestamp) -> Result<Manife
     describe(services, &catalog, &plan, &families(&catalog, &plan)).await
 }
 
+/// The numbers of the counters of the databases' sequences.
+pub(super) fn sequences(catalog: &CatalogSnapshot, plan: &BackupPlan) -> Vec<u32> {
+    let sequences = catalog.objects().filter_map(|object| match object {
+        Object::Sequence(sequence) => Some(sequence),
+        _ => None,
+    });
+    let is_in = |schema| catalog.schema_by_id(schema).is_some_and(|s| plan.databases.contains(&s.database.0));
+    sequences.filter(|s| is_in(s.head.schema)).map(|s| s.counter_id().0).collect()
+}
+
 /// Where the sequences of the databases stood.
 async fn counters(
     services: &DdlServices,
@@ -331,12 +350,7 @@ async fn counters(
     plan: &BackupPlan,
     until: Timestamp,
 ) -> Result<Vec<Counter>> {
-    let sequences = catalog.objects().filter_map(|object| match object {
-        Object::Sequence(sequence) => Some(sequence),
-        _ => None,
-    });
-    let is_in = |schema| catalog.schema_by_id(schema).is_some_and(|s| plan.databases.contains(&s.database.0));
-    let ids: Vec<u32> = sequences.filter(|s| is_in(s.head.schema)).map(|s| s.counter_id().0).collect();
+    let ids = sequences(catalog, plan);
     let options = ReadOnlyOptions { bound: ReadBound::At(until), single_operation: false };
     let txn = services.kv.begin_read_only(options);
     let mut counters = Vec::new();
@@ -352,6 +366,14 @@ async fn counters(
 /// The key of a sequence's counter.
 pub(super) fn counter_key(id: u32) -> Key {
     SystemKey::Sequence(DescriptorId::new(u64::from(id))).encode()
+}
+
+/// The number in the key of a sequence's counter.
+pub(super) fn sequence_of(key: &Key) -> Option<u32> {
+    match SystemKey::decode(key.as_bytes()) {
+        Ok(SystemKey::Sequence(id)) => u32::try_from(id.get()).ok(),
+        _ => None,
+    }
 }
 
 /// The storage of a table's rows among those of a backup.
