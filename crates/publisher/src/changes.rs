@@ -24,6 +24,8 @@ pub struct Remote {
     pub name: String,
     /// What is sent of it.
     pub columns: Vec<Column>,
+    /// Rows are known by all their values (`REPLICA IDENTITY FULL`), so several may be alike.
+    pub is_known_by_all: bool,
 }
 
 /// A value of a row.
@@ -143,7 +145,7 @@ pub fn decode(message: Bytes) -> Result<Change> {
         }
         b'R' => {
             let (id, schema, name) = (r.u32()?, r.text()?, r.text()?);
-            r.u8()?;
+            let is_known_by_all = r.u8()? == b'f';
             let count = r.u16()?;
             let mut columns = Vec::with_capacity(usize::from(count));
             for _ in 0..count {
@@ -152,7 +154,7 @@ pub fn decode(message: Bytes) -> Result<Change> {
                 r.bytes(8)?;
             }
             let schema = if schema.is_empty() { "pg_catalog".to_owned() } else { schema };
-            Change::Table(Remote { id, schema, name, columns })
+            Change::Table(Remote { id, schema, name, columns, is_known_by_all })
         }
         b'I' => {
             let table = r.u32()?;
@@ -197,7 +199,7 @@ mod tests {
         let read = vec![Value::Text("1".into()), Value::Null];
         let column = |name: &str, is_key| Column { name: name.into(), is_key };
         let columns = vec![column("a", true), column("b", false)];
-        let table = Remote { id: 7, schema: "s".into(), name: "t".into(), columns };
+        let table = Remote { id: 7, schema: "s".into(), name: "t".into(), columns, is_known_by_all: false };
         let cases: [(Vec<u8>, Change); 6] = [
             ([b"C\0", &[0; 8][..], &[0, 0, 0, 0, 0, 0, 1, 2], &[0; 8]].concat(), Change::Commit(258)),
             (

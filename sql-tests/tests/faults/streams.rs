@@ -211,3 +211,47 @@ async fn a_subscriber_misses_nothing_and_gets_nothing_twice_whichever_node_dies(
     let accounts: BTreeMap<i64, i64> = rows.iter().map(|row| (row.get(0), row.get(1))).collect();
     assert_eq!((copy.journal.len(), copy.accounts), (transfers, accounts));
 }
+
+/// The publisher is another database of the same cluster, so that no other server is needed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subscription_copies_tables_and_follows_their_changes() {
+    let cluster = Cluster::start(ClusterKind::Demo, "subscription").await;
+    let source = connect(&cluster.url(0)).await.unwrap();
+    source.batch_execute("CREATE DATABASE copy").await.unwrap();
+    let copy = connect(&cluster.url(1).replace("defaultdb", "copy")).await.unwrap();
+    let tables = "CREATE TABLE drawn (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, note text);
+                  CREATE TABLE named (name text PRIMARY KEY, id int GENERATED ALWAYS AS IDENTITY, n int);
+                  CREATE TABLE alike (n int, note text); ALTER TABLE alike REPLICA IDENTITY FULL";
+    for client in [&source, &copy] {
+        client.batch_execute(tables).await.unwrap();
+    }
+    let rows = "INSERT INTO drawn (note) VALUES ('a'), ('b'); INSERT INTO named (name) VALUES ('a'), ('b');
+                INSERT INTO alike VALUES (1, NULL), (1, NULL), (1, NULL)";
+    source.batch_execute(rows).await.unwrap();
+    source.batch_execute("CREATE PUBLICATION everything FOR ALL TABLES").await.unwrap();
+    let target = format!("host=127.0.0.1 port={} user=root dbname=defaultdb", cluster.pg_port(2));
+    copy.batch_execute(&format!("CREATE SUBSCRIPTION moving CONNECTION '{target}' PUBLICATION everything"))
+        .await
+        .unwrap();
+    let all = "SELECT string_agg(line, ' ' ORDER BY line) FROM (SELECT t::text AS line FROM drawn t
+               UNION ALL SELECT t::text FROM named t UNION ALL SELECT t::text FROM alike t) lines";
+    for change in [
+        "SELECT 1",
+        "UPDATE drawn SET note = 'c' WHERE id = 1; DELETE FROM drawn WHERE id = 2; UPDATE named SET n = 1;
+         UPDATE named SET name = 'z' WHERE name = 'b'; INSERT INTO drawn (note) VALUES ('d');
+         DELETE FROM alike WHERE ctid = (SELECT min(ctid) FROM alike);
+         UPDATE alike SET note = 'one' WHERE ctid = (SELECT min(ctid) FROM alike)",
+    ] {
+        source.batch_execute(change).await.unwrap();
+        let expected: Option<String> = source.query_one(all, &[]).await.unwrap().get(0);
+        eventually(&format!("the copy is {expected:?}"), Duration::from_secs(60), || async {
+            copy.query_one(all, &[]).await.unwrap().get::<_, Option<String>>(0) == expected
+        })
+        .await;
+    }
+    copy.batch_execute("DROP SUBSCRIPTION moving").await.unwrap();
+    assert_eq!(
+        single_i64(&source, "SELECT count(*) FROM pg_replication_slots WHERE NOT temporary").await.unwrap(),
+        0
+    );
+}

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use meridian_catalog::{Followed, Subscription, quote_ident};
+use meridian_catalog::{Followed, Identity, Relation, Subscription, quote_ident};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_publisher::{Change, Remote, Row, Value};
@@ -23,6 +23,8 @@ struct Table {
     name: String,
     /// Changes from this place on are not in the copy; `None` for a table that is not followed.
     from: Option<u64>,
+    /// The publisher's columns that are `GENERATED ALWAYS AS IDENTITY` here.
+    drawn: Vec<usize>,
 }
 
 /// Takes in changes.
@@ -70,9 +72,10 @@ impl Applier {
         }
     }
 
-    /// Up to here everything is committed.
+    /// Up to here everything is committed. The publisher may forget what it is told of, so transactions that are applied and
+    /// wait for their commit must not count.
     pub(super) fn place(&self) -> u64 {
-        self.followed.place
+        self.kept
     }
 
     pub(super) fn followed(&self) -> &Followed {
@@ -182,14 +185,24 @@ impl Applier {
             }
             Change::Update(id, old, row) => {
                 if let Some(table) = self.wanted(id)? {
-                    let changed = row.iter().enumerate().filter(|(_, value)| **value != Value::Unchanged);
+                    let before = old.as_ref().unwrap_or(&row);
+                    // An identity column can't be set, not even to the value that it has.
+                    let stays = |at: usize| match table.remote.columns.get(at).is_some_and(|c| c.is_key) {
+                        true => before.get(at) == row.get(at),
+                        false => table.drawn.contains(&at),
+                    };
+                    let changed =
+                        row.iter().enumerate().filter(|(at, new)| **new != Value::Unchanged && !stays(*at));
                     let (columns, mut values): (Vec<usize>, Vec<Option<Bytes>>) =
                         changed.map(|(at, new)| (at, value(new))).unzip();
+                    if columns.is_empty() {
+                        return Ok(());
+                    }
                     let set =
                         columns.iter().zip(1..).map(|(at, n)| format!("{} = ${n}", name(&table.remote, *at)));
                     let set = set.collect::<Vec<_>>().join(", ");
-                    let condition = condition(&table.remote, old.as_ref().unwrap_or(&row))?;
-                    let found = found(&table.remote, &condition, values.len());
+                    let condition = condition(&table.remote, before)?;
+                    let found = found(table, &condition, values.len());
                     let sql = format!("UPDATE {} SET {set} WHERE {found}", table.name);
                     values.extend(condition.values);
                     self.run(sql, values).await?;
@@ -198,7 +211,7 @@ impl Applier {
             Change::Delete(id, row) => {
                 if let Some(table) = self.wanted(id)? {
                     let condition = condition(&table.remote, &row)?;
-                    let found = found(&table.remote, &condition, 0);
+                    let found = found(table, &condition, 0);
                     let sql = format!("DELETE FROM {} WHERE {found}", table.name);
                     self.run(sql, condition.values).await?;
                 }
@@ -223,7 +236,16 @@ impl Applier {
     fn meet(&mut self, remote: Remote) {
         let known = self.followed.tables.iter().find(|t| t.schema == remote.schema && t.name == remote.name);
         let name = format!("{}.{}", quote_ident(&remote.schema), quote_ident(&remote.name));
-        let table = Table { from: known.and_then(|table| table.copied), name, remote };
+        let (catalog, session) = (self.session.snapshot(), &self.session);
+        let own = catalog.resolve(&session.database, &[], &session.user, Some(&remote.schema), &remote.name);
+        let is_drawn = |at: &usize| {
+            let Some(Relation::Table(own)) = &own else { return false };
+            own.columns
+                .iter()
+                .any(|c| c.name == remote.columns[*at].name && c.identity == Some(Identity::Always))
+        };
+        let drawn = (0..remote.columns.len()).filter(is_drawn).collect();
+        let table = Table { from: known.and_then(|table| table.copied), name, remote, drawn };
         self.tables.insert(table.remote.id, table);
     }
 
@@ -282,7 +304,8 @@ fn condition(remote: &Remote, row: &Row) -> Result<Condition> {
 }
 
 /// The condition as text, whose first parameter comes behind `before` others. NULL is a value of a row that is known by all of it.
-fn found(remote: &Remote, condition: &Condition, before: usize) -> String {
+fn found(table: &Table, condition: &Condition, before: usize) -> String {
+    let remote = &table.remote;
     let part = |(n, at): (usize, &usize)| {
         let name = name(remote, *at);
         match condition.values[n] {
@@ -291,5 +314,10 @@ fn found(remote: &Remote, condition: &Condition, before: usize) -> String {
             None => format!("{name} IS NULL AND ${}::text IS NULL", before + n + 1),
         }
     };
-    condition.columns.iter().enumerate().map(part).collect::<Vec<_>>().join(" AND ")
+    let found = condition.columns.iter().enumerate().map(part).collect::<Vec<_>>().join(" AND ");
+    match remote.is_known_by_all {
+        // The publisher sends a change for each one of several rows that are alike.
+        true => format!("{found} AND ctid = (SELECT ctid FROM {} WHERE {found} LIMIT 1)", table.name),
+        false => found,
+    }
 }

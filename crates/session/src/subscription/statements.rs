@@ -223,7 +223,12 @@ impl Session {
             SubscriptionAction::Create { .. } => unreachable!("it was carried out"),
             SubscriptionAction::Connection(connection) => {
                 let _target: Target = connection.parse().map_err(publisher_error)?;
-                store.alter(database, name, |s| Ok(s.connection.clone_from(connection))).await
+                store
+                    .alter(database, name, |s| {
+                        s.connection.clone_from(connection);
+                        Ok(())
+                    })
+                    .await
             }
             SubscriptionAction::Publications { change, names, options } => {
                 let options = Options::read(options, &["refresh", "copy_data"])?;
@@ -245,7 +250,12 @@ impl Session {
                     let known = Subscription { publications: publications.clone(), ..known };
                     self.refresh_tables(&store, &known, options.copies != Some(false)).await?;
                 }
-                store.alter(database, name, |s| Ok(s.publications.clone_from(&publications))).await
+                store
+                    .alter(database, name, |s| {
+                        s.publications.clone_from(&publications);
+                        Ok(())
+                    })
+                    .await
             }
             SubscriptionAction::Refresh(options) => {
                 let options = Options::read(options, &["copy_data"])?;
@@ -261,7 +271,12 @@ impl Session {
                 if *is_enabled && known.slot.is_none() {
                     return Err(state("cannot enable subscription that does not have a slot name"));
                 }
-                store.alter(database, name, |s| Ok(s.is_enabled = *is_enabled)).await
+                store
+                    .alter(database, name, |s| {
+                        s.is_enabled = *is_enabled;
+                        Ok(())
+                    })
+                    .await
             }
             SubscriptionAction::Options(options) => {
                 let options = Options::read(options, FOR_OLD)?;
@@ -291,7 +306,14 @@ impl Session {
                         Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
                             .with_hint("The owner of a subscription must be a superuser."))
                     }
-                    Some(true) => store.alter(database, name, |s| Ok(s.owner.clone_from(&owner))).await,
+                    Some(true) => {
+                        store
+                            .alter(database, name, |s| {
+                                s.owner.clone_from(&owner);
+                                Ok(())
+                            })
+                            .await
+                    }
                 }
             }
             SubscriptionAction::Drop { .. } => self.unsubscribe(&store, &known, sink).await,
@@ -389,7 +411,12 @@ impl Session {
         if let Some(slot) = &known.slot {
             self.refuse_in_block("DROP SUBSCRIPTION")?;
             // Nobody reads for the slot then.
-            store.alter(known.database, &known.name, |s| Ok(s.is_enabled = false)).await?;
+            store
+                .alter(known.database, &known.name, |s| {
+                    s.is_enabled = false;
+                    Ok(())
+                })
+                .await?;
             let dropped = match self.publisher(&known.connection).await {
                 Ok(mut publisher) => {
                     let command = format!("DROP_REPLICATION_SLOT \"{slot}\" WAIT");
