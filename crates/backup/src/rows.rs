@@ -143,7 +143,10 @@ impl RowsWriter {
         self.enter(storage);
         assert!(key >= &self.last[..], "the versions of a backup ascend by key");
         let head = at.as_nanos().to_le_bytes();
-        self.append(key, Some(&[&head[..], &[u8::from(value.is_some())], value.unwrap_or_default()].concat()));
+        self.append(
+            key,
+            Some(&[&head[..], &[u8::from(value.is_some())], value.unwrap_or_default()].concat()),
+        );
     }
 
     fn enter(&mut self, storage: u32) {

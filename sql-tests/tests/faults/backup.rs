@@ -86,6 +86,15 @@ async fn backups_have_the_rows_of_their_moment() {
         client.query(&format!("SELECT meridian.check_table('copy{n}')"), &[]).await.unwrap();
     }
 
+    // A moment between two backups is restored from the later one's history.
+    let (from, to) = (&moments[2][7], &moments[2][1]);
+    assert_eq!(*from, moments[1][1]);
+    let middle = format!("SELECT '{from}'::timestamptz + ('{to}'::timestamptz - '{from}') / 2");
+    let middle = format!("AS OF SYSTEM TIME '{}'", rows(&client, &middle).await[0][0]);
+    client.batch_execute(&format!("RESTORE TABLE accounts FROM {url} {middle} INTO halfway")).await.unwrap();
+    let expected = rows(&client, &format!("SELECT {sums} FROM accounts {middle}")).await;
+    assert_eq!(rows(&client, &format!("SELECT {sums} FROM halfway")).await, expected);
+
     stop.store(true, Ordering::Relaxed);
     for writer in writers {
         assert!(writer.await.unwrap() > 10, "money has moved");

@@ -153,7 +153,11 @@ async fn every_moment_between_two_backups_is_restored() {
     let (world, place) = (World::new().await, Place::new("backup-between"));
     world.kv.set_page_rows(2);
     let mut session = world.session().await;
-    run(&mut session, "create table t (a serial primary key, b text unique); insert into t (b) values ('x'), ('y')").await;
+    run(
+        &mut session,
+        "create table t (a serial primary key, b text unique); insert into t (b) values ('x'), ('y')",
+    )
+    .await;
     let backup = format!("backup database defaultdb into {}", place.url());
     run(&mut session, &backup).await;
     let looks = [
@@ -194,7 +198,9 @@ async fn every_moment_between_two_backups_is_restored() {
     run(&mut session, &backup).await;
     for (n, (change, moment, expected)) in moments.iter().enumerate() {
         let at = format!("as of system time '{}'", moment.as_nanos());
-        let made = run(&mut session, &format!("restore database defaultdb from {} {at} into copy{n}", place.url())).await;
+        let made =
+            run(&mut session, &format!("restore database defaultdb from {} {at} into copy{n}", place.url()))
+                .await;
         assert!(!made.contains("no backup covers"), "{made}");
         let mut copy = in_database(&world, &format!("copy{n}")).await;
         assert_eq!(look(&mut copy).await, *expected, "after {change}");

@@ -80,7 +80,9 @@ impl Store {
             || login.strip_prefix("Bearer ").is_some_and(|token| token.split('.').count() == 3);
         if !is_known {
             return match is_azure {
-                true => refusal("403 Forbidden", "AuthenticationFailed", "The key is not known.\nRequestId:1"),
+                true => {
+                    refusal("403 Forbidden", "AuthenticationFailed", "The key is not known.\nRequestId:1")
+                }
                 false => refusal("403 Forbidden", "InvalidAccessKeyId", "The key is not known."),
             };
         }
@@ -105,8 +107,14 @@ impl Store {
                 let (_, rest) = body.split_once("DELETE /bucket/").unwrap();
                 let name = percent_decoded(rest.split([' ', '?']).next().unwrap()).unwrap();
                 let status = if files.remove(&name).is_some() { "202 Accepted" } else { "404 Not Found" };
-                let part = format!("--b\r\nContent-ID: 0\r\n\r\nHTTP/1.1 {status}\r\nDate: today\r\n\r\n\r\n--b--\r\n");
-                ("202 Accepted", "Content-Type: multipart/mixed; boundary=b\r\n".to_owned(), part.into_bytes())
+                let part = format!(
+                    "--b\r\nContent-ID: 0\r\n\r\nHTTP/1.1 {status}\r\nDate: today\r\n\r\n\r\n--b--\r\n"
+                );
+                (
+                    "202 Accepted",
+                    "Content-Type: multipart/mixed; boundary=b\r\n".to_owned(),
+                    part.into_bytes(),
+                )
             }
             "GET" if request.query.contains_key("comp") => {
                 let prefix = request.query.get("prefix").map_or("", String::as_str);
@@ -117,7 +125,8 @@ impl Store {
                         bytes.len()
                     )
                 };
-                let text: String = files.iter().filter(|(name, _)| name.starts_with(prefix)).map(file).collect();
+                let text: String =
+                    files.iter().filter(|(name, _)| name.starts_with(prefix)).map(file).collect();
                 let text = format!("<EnumerationResults><Blobs>{text}</Blobs></EnumerationResults>");
                 ("200 OK", String::new(), text.into_bytes())
             }
@@ -173,4 +182,3 @@ pub(super) async fn serve(store: &Arc<Store>) -> String {
     });
     address
 }
-

@@ -5,14 +5,15 @@ use std::sync::atomic::Ordering;
 use super::server::{Store, serve};
 use super::*;
 use crate::folder::providers::{
-    AZURE_ACCOUNT, AZURE_ENDPOINT, AZURE_KEY, AZURE_SIGNATURE, GOOGLE_ENDPOINT, GOOGLE_KEY_FILE, S3_ENDPOINT, S3_KEY,
-    S3_SECRET,
+    AZURE_ACCOUNT, AZURE_ENDPOINT, AZURE_KEY, AZURE_SIGNATURE, GOOGLE_ENDPOINT, GOOGLE_KEY_FILE, S3_ENDPOINT,
+    S3_KEY, S3_SECRET,
 };
 
 type Variables = Vec<(&'static str, String)>;
 
 fn open(url: &str, variables: &Variables) -> Result<StoreFolder> {
-    let environment = |name: &str| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| value.clone());
+    let environment =
+        |name: &str| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| value.clone());
     let (scheme, rest) = url.split_once("://").unwrap();
     StoreFolder::open(Provider::of(scheme).unwrap(), url, rest, &environment)
 }
@@ -21,12 +22,17 @@ fn open(url: &str, variables: &Variables) -> Result<StoreFolder> {
 fn logins(address: &str) -> [(&'static str, Variables); 4] {
     // Tests run in the package's folder.
     let key_file = "src/folder/store/test-account.json";
-    let own = |pairs: &[(&'static str, &str)]| pairs.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
+    let own = |pairs: &[(&'static str, &str)]| {
+        pairs.iter().map(|(name, value)| (*name, (*value).to_owned())).collect()
+    };
     [
         ("s3", own(&[(S3_ENDPOINT, address), (S3_KEY, "key"), (S3_SECRET, "secret")])),
         ("gs", own(&[(GOOGLE_ENDPOINT, address), (GOOGLE_KEY_FILE, key_file)])),
         ("azure", own(&[(AZURE_ENDPOINT, address), (AZURE_ACCOUNT, "key"), (AZURE_KEY, "c2VjcmV0")])),
-        ("azure", own(&[(AZURE_ENDPOINT, address), (AZURE_ACCOUNT, "key"), (AZURE_SIGNATURE, "sv=1&sig=secret")])),
+        (
+            "azure",
+            own(&[(AZURE_ENDPOINT, address), (AZURE_ACCOUNT, "key"), (AZURE_SIGNATURE, "sv=1&sig=secret")]),
+        ),
     ]
 }
 
@@ -47,7 +53,11 @@ async fn files_are_written_read_listed_and_removed() {
         assert_eq!(folder.list("c").await.unwrap(), []);
         assert_eq!(folder.get("a/1/rows-2").await.unwrap(), "this is a/1/rows-2");
         assert_eq!(folder.get_range("a/1/rows-2", 8..11).await.unwrap(), "a/1");
-        assert_eq!(folder.get_range("a/1/rows-2", 8..100).await.unwrap(), "a/1/rows-2", "it ends with the file");
+        assert_eq!(
+            folder.get_range("a/1/rows-2", 8..100).await.unwrap(),
+            "a/1/rows-2",
+            "it ends with the file"
+        );
         folder.delete("a/1/rows-2").await.unwrap();
         folder.delete("a/1/rows-2").await.unwrap();
         let name = format!("{scheme}://bucket/all/of%20it/a/1/rows-2");
@@ -66,7 +76,10 @@ async fn a_busy_store_is_asked_again_and_a_missing_bucket_is_named() {
 
         let url = format!("{scheme}://other/a");
         let missing = open(&url, &variables).unwrap();
-        assert_eq!(missing.put("1", Bytes::new()).await, Err(BackupError::Missing { name: format!("{url}/1") }));
+        assert_eq!(
+            missing.put("1", Bytes::new()).await,
+            Err(BackupError::Missing { name: format!("{url}/1") })
+        );
         assert_eq!(missing.list("").await, Err(BackupError::Missing { name: url }));
     }
 }
@@ -74,10 +87,15 @@ async fn a_busy_store_is_asked_again_and_a_missing_bucket_is_named() {
 #[tokio::test]
 async fn a_refusal_has_the_message_of_the_store_and_no_secret() {
     let [s3, _, key, signature] = logins(&serve(&Arc::default()).await);
-    for ((scheme, mut variables), at, wrong) in [(s3, 1, "stranger"), (key, 1, "stranger"), (signature, 2, "sig=wrong")] {
+    for ((scheme, mut variables), at, wrong) in
+        [(s3, 1, "stranger"), (key, 1, "stranger"), (signature, 2, "sig=wrong")]
+    {
         variables[at].1 = wrong.to_owned();
         let url = format!("{scheme}://other/a");
-        let denied = |name: &str| BackupError::Denied { name: format!("{url}{name}"), detail: "The key is not known.".to_owned() };
+        let denied = |name: &str| BackupError::Denied {
+            name: format!("{url}{name}"),
+            detail: "The key is not known.".to_owned(),
+        };
         let stranger = open(&url, &variables).unwrap();
         assert_eq!(stranger.get("1").await, Err(denied("/1")));
         assert_eq!(stranger.put("1", Bytes::new()).await, Err(denied("/1")));

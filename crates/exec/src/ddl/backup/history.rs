@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_backup::{BackupPlan, Counter, Epoch, File, Folder, History, Layers, Manifest, RowsWriter, Scope};
+use meridian_backup::{
+    BackupPlan, Counter, Epoch, File, Folder, History, Layers, Manifest, RowsWriter, Scope,
+};
 use meridian_catalog::{CatalogSnapshot, CatalogStore, TableId};
 use meridian_datum::{Result, SqlState};
 use meridian_types::{Key, Span, Timestamp};
@@ -105,7 +107,12 @@ impl Historian<'_> {
         let mut changed = Versions::new(kv, counters, between, PIECE_BYTES);
         while let Some(changes) = changed.next().await? {
             for change in changes.iter().filter(|change| counted.contains(&change.key)) {
-                versions.open.push_version(History::COUNTERS, change.key.as_bytes(), change.at, change.value.as_deref());
+                versions.open.push_version(
+                    History::COUNTERS,
+                    change.key.as_bytes(),
+                    change.at,
+                    change.value.as_deref(),
+                );
             }
             versions.write_from(FILE_BYTES).await?;
         }
@@ -131,7 +138,12 @@ impl Historian<'_> {
                 } else if let Some(changes) = changed.next().await? {
                     for change in &changes {
                         if life.wants(change.key.as_bytes())? {
-                            versions.open.push_version(storage, change.key.as_bytes(), change.at, change.value.as_deref());
+                            versions.open.push_version(
+                                storage,
+                                change.key.as_bytes(),
+                                change.at,
+                                change.value.as_deref(),
+                            );
                         }
                     }
                     versions.write_from(FILE_BYTES).await?;
@@ -144,12 +156,22 @@ impl Historian<'_> {
         }
         first_rows.write_from(1).await?;
         versions.write_from(1).await?;
-        let new_storages = lives.iter().filter(|(_, life)| life.is_new).map(|(storage, _)| *storage).collect();
-        Ok(Written::Whole(History { epochs, versions: versions.done, new_storages, first_rows: first_rows.done }))
+        let new_storages =
+            lives.iter().filter(|(_, life)| life.is_new).map(|(storage, _)| *storage).collect();
+        Ok(Written::Whole(History {
+            epochs,
+            versions: versions.done,
+            new_storages,
+            first_rows: first_rows.done,
+        }))
     }
 
     /// Writes the catalogs, and notes the storages of their tables and the keys of their sequences' counters.
-    async fn write_epochs(&self, lives: &mut BTreeMap<u32, Life>, counted: &mut BTreeSet<Key>) -> Result<Vec<Epoch>> {
+    async fn write_epochs(
+        &self,
+        lives: &mut BTreeMap<u32, Life>,
+        counted: &mut BTreeSet<Key>,
+    ) -> Result<Vec<Epoch>> {
         let (since, until) = (self.previous.moment(), Timestamp::from_nanos(self.plan.until));
         let moments = CatalogStore::moments(&*self.services.kv, since, until).await.map_err(catalog_error)?;
         // A version of the catalog takes effect at its commit or just after it.
@@ -166,7 +188,8 @@ impl Historian<'_> {
             let manifest = describe(self.services, &catalog, &plan, &families).await?;
             // Statistics and the schemas of other databases make versions, too.
             let is_same = |last: &Manifest| {
-                (&last.descriptors, &last.roles, &last.tables) == (&manifest.descriptors, &manifest.roles, &manifest.tables)
+                (&last.descriptors, &last.roles, &last.tables)
+                    == (&manifest.descriptors, &manifest.roles, &manifest.tables)
             };
             if last.as_ref().is_some_and(is_same) {
                 continue;
@@ -175,20 +198,25 @@ impl Historian<'_> {
                 life.last = life.last.min(from.prev());
             }
             for (&storage, family) in &families {
-                let span = Span::prefix(&Prefix::of(&catalog, &family.root, &family.root.primary)?.start().finish());
+                let span =
+                    Span::prefix(&Prefix::of(&catalog, &family.root, &family.root.primary)?.start().finish());
                 let readers = BTreeMap::new();
                 let life = Life { span, first: from, last: until, is_new: false, readers, has_others: false };
                 let life = lives.entry(storage).or_insert(life);
                 life.last = until;
                 life.has_others |= family.has_others;
                 for table in &family.tables {
-                    life.is_new |= !self.previous.tables.iter().any(|t| t.storage == storage && t.id == table.id.0);
+                    life.is_new |=
+                        !self.previous.tables.iter().any(|t| t.storage == storage && t.id == table.id.0);
                     life.readers.insert(table.id, IndexReader::new(&catalog, table, &table.primary, &[])?);
                 }
             }
             counted.extend(sequences(&catalog, &plan).into_iter().map(counter_key));
             let file = format!("catalog-{:06}", epochs.len() + 1);
-            self.folder.put(&format!("{}/{file}", self.path), manifest.to_bytes()).await.map_err(file_error)?;
+            self.folder
+                .put(&format!("{}/{file}", self.path), manifest.to_bytes())
+                .await
+                .map_err(file_error)?;
             epochs.push(Epoch { from: from.as_nanos(), file });
             last = Some(manifest);
         }
@@ -205,7 +233,8 @@ impl Historian<'_> {
             let partitions: Vec<u32> = partitions.map(|table| table.id.0).collect();
             plan.tables.extend(partitions);
         } else {
-            let is_in = |name: &str| scope.kind == Scope::CLUSTER || scope.names.iter().any(|own| own == name);
+            let is_in =
+                |name: &str| scope.kind == Scope::CLUSTER || scope.names.iter().any(|own| own == name);
             plan.databases.extend(catalog.databases().filter(|d| is_in(&d.name)).map(|d| d.id.0));
         }
         plan
@@ -213,7 +242,11 @@ impl Historian<'_> {
 }
 
 /// The catalog at a moment that the last backup of a chain covers, as a manifest. Its sequences stand where they stood then.
-pub(super) async fn described(folder: &Arc<dyn Folder>, chain: &[Manifest], at: Timestamp) -> Result<Manifest> {
+pub(super) async fn described(
+    folder: &Arc<dyn Folder>,
+    chain: &[Manifest],
+    at: Timestamp,
+) -> Result<Manifest> {
     let last = chain.last().expect("a chain has a backup");
     let history = last.history.as_ref().filter(|_| at < last.moment());
     let Some(epoch) = history.and_then(|history| history.epoch_at(at)) else { return Ok(last.clone()) };

@@ -208,7 +208,10 @@ impl DdlServices {
         let path = format!("{}/{}", recorded.chain, recorded.name);
         let manifest = write::manifest(&*folder, &path).await?;
         if !manifest.previous.is_empty() && manifest.history.is_none() {
-            self.note("old versions can't be read any more: moments since the last backup can't be restored".to_owned());
+            self.note(
+                "old versions can't be read any more: moments since the last backup can't be restored"
+                    .to_owned(),
+            );
         }
         let kind = if recorded.previous.is_empty() { "full" } else { "incremental" };
         let written = manifest.files.iter().map(|f| f.entries).sum();

@@ -4,7 +4,9 @@
 //! A larger one is cut into pieces that do: first where pages of its rows end, then at the middle one of a piece's changes.
 
 use meridian_datum::Result;
-use meridian_kv_api::{Change, ChangePosition, ChangesRequest, Kv, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_kv_api::{
+    Change, ChangePosition, ChangesRequest, Kv, Locking, ReadBound, ReadOnlyOptions, ScanRequest,
+};
 use meridian_types::{Key, Span, Timestamp};
 
 use crate::kv_error::sql_error;
@@ -57,7 +59,11 @@ impl<'a> Versions<'a> {
         }
         if std::mem::replace(&mut self.is_cut, true) {
             let middle = &page.changes[page.changes.len() / 2].key;
-            let parts = [Span::new(middle.next(), span.end), Span::point(middle), Span::new(span.start, Some(middle.clone()))];
+            let parts = [
+                Span::new(middle.next(), span.end),
+                Span::point(middle),
+                Span::new(span.start, Some(middle.clone())),
+            ];
             let parts = parts.into_iter().filter(|part| !part.is_empty());
             self.pieces.extend(parts.map(|part| (part, ChangePosition::end_of(since))));
         } else {
@@ -70,7 +76,9 @@ impl<'a> Versions<'a> {
     async fn cut(&mut self, rest: Span) -> Result<Span> {
         let mut end: Option<Key> = None;
         for at in [self.between.0, self.between.1] {
-            let txn = self.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false });
+            let txn = self
+                .kv
+                .begin_read_only(ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false });
             let span = Span::new(rest.start.clone(), end.clone().or(rest.end.clone()));
             let request = ScanRequest { span, reverse: false, limit: PIECE_ROWS, locking: Locking::PLAIN };
             let resume = txn.scan(request).await.map_err(sql_error)?.resume;

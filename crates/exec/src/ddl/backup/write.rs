@@ -270,7 +270,8 @@ async fn write_once(
     }
     (manifest.rows, manifest.files) = (seen.values().sum(), files);
     if let Some(previous) = &previous {
-        match (Historian { services, running, folder: &*folder, path: &path, plan, previous }).write().await? {
+        match (Historian { services, running, folder: &*folder, path: &path, plan, previous }).write().await?
+        {
             Written::Whole(history) => manifest.history = Some(history),
             Written::Forgotten => {}
             Written::Stopped(directive) => return Ok(Some(directive)),
