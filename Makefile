@@ -2,7 +2,7 @@
 CARGO  ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
 
-.PHONY: setup install deb demo test chaos failover migrations differential release check fmt bench
+.PHONY: setup install deb demo test chaos failover drills migrations differential release check fmt bench
 
 setup:
 	@./deploy/setup
@@ -33,16 +33,22 @@ test: release
 	$(TARGET)/release/meridian sim --seed 1 --count 250 --quiet
 	$(TARGET)/release/meridian sim --for 60s
 
-# On demand: every workload under every fault on real processes and on the network between them, and the time without
-# writes after SIGKILL of a leader.
+# On demand: every workload under every fault on real processes and on the network between them, the drill of
+# backups, and the time without writes after SIGKILL of a leader.
 chaos: release
 	$(CARGO) build --release --locked --workspace --bin chaos
 	$(TARGET)/release/chaos run
 	$(TARGET)/release/chaos network
+	$(TARGET)/release/chaos backup
 
 failover: release
 	$(CARGO) build --release --locked --workspace --bin chaos
 	$(TARGET)/release/chaos failover
+
+# On demand: the operator's pages of docs, followed in a fresh folder, and moves between Meridian and PostgreSQL under load.
+drills: release
+	./deploy/drills/manual
+	./deploy/drills/postgres
 
 # On demand: migration tools as they come, on a cluster and on PostgreSQL. Needs python3 with pip, and npm, and fetches the tools.
 migrations: release

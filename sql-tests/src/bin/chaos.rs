@@ -4,6 +4,7 @@
 //! chaos run [SEED]        every workload under every fault, with the next seed again until five minutes are over;
 //!                         status 1 when anything was seen that must not be
 //! chaos network [SEED]    the same under faults of the network, where the nodes can be in namespaces of their own
+//! chaos backup [BACKUPS] [SECONDS]  a chain of backups under load and kills, a dropped table, a restore to the second before
 //! chaos failover [ROUNDS] time without writes after SIGKILL of the leader; status 1 beyond two lease lengths
 //! chaos drain [ROUNDS]    the longest gap between writes while their leader is drained
 //! chaos moves [ROUNDS] [SEED]    replicas move while nodes die and restart; panics when a living node can't write
@@ -19,7 +20,7 @@ use std::time::{Duration, Instant};
 use meridian_sql_tests::chaos::{
     FAILOVER_BOUND, FAULTS, Fault, NETWORK_FAULTS, drains, failover, isolation, moves, run,
 };
-use meridian_sql_tests::{Cluster, ClusterKind, objects, soak};
+use meridian_sql_tests::{Cluster, ClusterKind, backup_drill, objects, soak};
 
 /// At least as long are the workloads run under faults.
 const CHAOS: Duration = Duration::from_secs(300);
@@ -51,6 +52,13 @@ async fn main() -> ExitCode {
             }
             None => ExitCode::SUCCESS,
         },
+        Some("backup") => {
+            let every = Duration::from_secs(numbers.get(1).copied().unwrap_or(60));
+            let wrong = backup_drill::run(number.unwrap_or(3).max(1) as usize, every).await;
+            assert!(wrong.is_empty(), "something is WRONG: {wrong:#?}");
+            println!("the restored cluster is the old one a second before the mistake");
+            ExitCode::SUCCESS
+        }
         Some("failover") => {
             let worst = summary("time without writes", &failover(number.unwrap_or(20) as usize).await);
             ExitCode::from(u8::from(worst > FAILOVER_BOUND))
@@ -79,7 +87,7 @@ async fn main() -> ExitCode {
         _ => {
             eprintln!(
                 "usage: chaos run [SEED] | chaos network [SEED] | chaos failover [ROUNDS] | chaos drain [ROUNDS] | \
-                 chaos moves [ROUNDS] [SEED] | chaos schema [CHANGES] [SEED] | chaos objects [CHANGES] [SEED]"
+                 chaos backup [BACKUPS] [SECONDS] | chaos moves [ROUNDS] [SEED] | chaos schema [CHANGES] [SEED] | chaos objects [CHANGES] [SEED]"
             );
             ExitCode::from(2)
         }

@@ -168,6 +168,50 @@ async fn certificates_and_passwords_keep_strangers_out() {
     refused(psql(1, "ann", verified, "pencil", "SELECT 1"), "password authentication failed");
     // Peers find each other again.
     cluster.kill(2);
-    cluster.restart(2);
+    cluster.restart_with(2, &["--http-login"]);
     cluster.wait_ready(2).await;
+    the_console_asks_who_it_is(&cluster);
+}
+
+/// Node 3 has `--http-login`, and the others have not. Root's password is `geheim`.
+fn the_console_asks_who_it_is(cluster: &Cluster) {
+    if Command::new("curl").arg("--version").output().is_err() {
+        println!("skipped: curl is not installed");
+        return;
+    }
+    let certs = cluster.certs().display();
+    let status = |node: usize, path: &str, more: &[&str]| {
+        let out = Command::new("curl")
+            .args([
+                "-s",
+                "--noproxy",
+                "*",
+                "-o",
+                "/dev/null",
+                "-w",
+                "%{http_code}",
+                "--cacert",
+                &format!("{certs}/ca.crt"),
+            ])
+            .args(more)
+            .arg(format!("https://127.0.0.1:{}{path}", cluster.http_port(node)))
+            .output()
+            .unwrap();
+        String::from_utf8(out.stdout).unwrap()
+    };
+    let (certificate, key) = (format!("{certs}/client.root.crt"), format!("{certs}/client.root.key"));
+    for (node, path, more, expected) in [
+        (2, "/", &[][..], "200"),
+        (2, "/metrics", &[], "200"),
+        (0, "/api/v1/cluster", &[], "200"),
+        (0, "/api/v1/settings", &[], "401"),
+        (2, "/api/v1/cluster", &[], "401"),
+        (2, "/api/v1/node", &[], "401"),
+        (2, "/api/v1/cluster", &["-u", "root:guess"], "401"),
+        (2, "/api/v1/cluster", &["-u", "ann:pencil"], "401"),
+        (0, "/api/v1/settings", &["-u", "root:geheim"], "200"),
+        (2, "/api/v1/cluster", &["--cert", &certificate, "--key", &key], "200"),
+    ] {
+        assert_eq!(status(node, path, more), expected, "{path} at node {} with {more:?}", node + 1);
+    }
 }
