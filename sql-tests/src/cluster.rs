@@ -102,6 +102,16 @@ impl Cluster {
         cluster
     }
 
+    /// A cluster of processes whose nodes have further flags.
+    pub async fn start_with(name: &str, flags: &[&str]) -> Cluster {
+        let mut cluster = Self::processes(new_folder(name), None, None);
+        for command in &mut cluster.commands[..NODES] {
+            command.extend(flags.iter().map(|flag| (*flag).to_owned()));
+        }
+        cluster.begin(true).await;
+        cluster
+    }
+
     /// A cluster of processes that may have so many files and connections open.
     pub async fn start_limited(name: &str, open_files: u32) -> Cluster {
         let mut cluster = Self::processes(new_folder(name), None, None);

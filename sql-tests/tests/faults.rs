@@ -26,5 +26,7 @@ mod schema;
 mod streams;
 #[path = "faults/time.rs"]
 mod time;
+#[path = "faults/watching.rs"]
+mod watching;
 #[path = "faults/workloads.rs"]
 mod workloads;

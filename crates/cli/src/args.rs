@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use meridian_history::Isolation;
 use meridian_server::{
-    ClockSource, DEFAULT_CHRONYD, DemoOptions, Latency, MachineClock, MasterOptions, MasterReference,
-    ServerError, StartOptions, Target,
+    ClockSource, Collector, DEFAULT_CHRONYD, DemoOptions, Latency, MachineClock, MasterOptions,
+    MasterReference, ServerError, StartOptions, Target,
 };
 use meridian_sim::cluster::Faults;
 
@@ -98,6 +98,9 @@ pub(crate) struct DemoArgs {
     /// Into how many shards a new table is split.
     #[arg(long, env = "MERIDIAN_SHARDS_PER_TABLE", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     shards_per_table: u16,
+    /// An OpenTelemetry collector, as in http://localhost:4318, for the spans of statements with a `traceparent` comment.
+    #[arg(long, env = "MERIDIAN_OTLP")]
+    otlp: Option<Collector>,
 }
 
 impl From<DemoArgs> for DemoOptions {
@@ -110,6 +113,7 @@ impl From<DemoArgs> for DemoOptions {
             pg_port: args.pg_port,
             http_port: args.http_port,
             shards_per_table: u32::from(args.shards_per_table),
+            otlp: args.otlp,
         }
     }
 }
@@ -169,6 +173,9 @@ pub(crate) struct StartArgs {
     /// Into how many shards a new table is split.
     #[arg(long, env = "MERIDIAN_SHARDS_PER_TABLE", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     shards_per_table: u16,
+    /// An OpenTelemetry collector, as in http://localhost:4318, for the spans of statements with a `traceparent` comment.
+    #[arg(long, env = "MERIDIAN_OTLP")]
+    otlp: Option<Collector>,
     /// A TOML file with any of these flags as keys. Flags and variables win over it.
     #[arg(long, env = "MERIDIAN_CONFIG")]
     config: Option<PathBuf>,
@@ -215,6 +222,7 @@ impl TryFrom<StartArgs> for StartOptions {
             hba: args.hba,
             http_login: args.http_login,
             shards_per_table: u32::from(args.shards_per_table),
+            otlp: args.otlp,
         })
     }
 }

@@ -43,6 +43,19 @@ pub struct SqlErrorFields {
     pub routine: Option<&'static str>,
     /// What the server was doing: the line of a COPY.
     pub context: Option<String>,
+    /// Set in conflicts that wound-wait has decided.
+    pub wounder: Option<Wounder>,
+}
+
+/// The older transaction that took a lock from this one, for the session to put into words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Wounder {
+    /// Its id, as `meridian.locks` shows it.
+    pub txn: String,
+    /// The node that its client is connected to.
+    pub node: u32,
+    /// The key that it needed, where that is known.
+    pub key: Option<Vec<u8>>,
 }
 
 impl std::ops::Deref for SqlError {
@@ -88,7 +101,14 @@ impl SqlError {
             constraint: None,
             routine: None,
             context: None,
+            wounder: None,
         }))
+    }
+
+    /// Names the transaction that has won a conflict.
+    pub fn with_wounder(mut self, wounder: Option<Wounder>) -> Self {
+        self.0.wounder = wounder;
+        self
     }
 
     /// Adds a detail.

@@ -1,17 +1,23 @@
 //! The one table from errors of the store to SQLSTATEs.
 
-use meridian_datum::{SqlError, SqlState};
+use meridian_datum::{SqlError, SqlState, Wounder};
 use meridian_kv_api::{KvError, RetryReason};
 
-fn reason(r: RetryReason) -> &'static str {
+fn reason(r: &RetryReason) -> &'static str {
     match r {
-        RetryReason::Wounded => "The transaction yielded a lock to an older one.",
+        RetryReason::Wounded(_) => "The transaction yielded a lock to an older one.",
         RetryReason::LocksLost => "The transaction's locks were lost with the leader that held them.",
         RetryReason::WouldDeadlock => "The transaction could not prepare without waiting for an older one.",
         RetryReason::NoTimestamp => "No commit timestamp was possible within the schema or leader lease.",
         RetryReason::Recovered => "Recovery aborted the transaction.",
         RetryReason::Changed => "Rows that the transaction has read were changed meanwhile.",
     }
+}
+
+fn wounder(r: &RetryReason) -> Option<Wounder> {
+    let RetryReason::Wounded(wound) = r else { return None };
+    let key = wound.key.as_ref().map(|key| key.as_bytes().to_vec());
+    Some(Wounder { txn: wound.by.to_string(), node: wound.by.node.get(), key })
 }
 
 /// What the client is told.
@@ -22,7 +28,8 @@ pub fn sql_error(e: KvError) -> SqlError {
             SqlState::SERIALIZATION_FAILURE,
             "could not serialize access due to concurrent transactions",
         )
-        .with_detail(reason(r))
+        .with_detail(reason(&r))
+        .with_wounder(wounder(&r))
         .with_hint("The transaction might succeed if retried."),
         KvError::Ambiguous => {
             SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, "the outcome of the commit is unknown")

@@ -56,6 +56,7 @@ mod slots;
 mod spill;
 mod subscriptions;
 mod table;
+mod usage;
 
 pub use cancel::{CancelHandle, session_terminated};
 pub use changes::{ChangeStream, StreamMessage};

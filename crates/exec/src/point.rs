@@ -111,6 +111,7 @@ impl CompiledPoint {
         } else {
             stmt.wait(stmt.txn.get(key.clone(), p.locking)).await?
         };
+        stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(value.is_some()));
         let Some(value) = value else { return Ok(None) };
         let mut batch = self.reader().batch(1);
         self.reader().read(key.as_bytes(), &value, &mut batch)?;
@@ -147,7 +148,9 @@ impl CompiledPoint {
     async fn update(&self, ctx: Ctx<'_>, p: &PointUpdate) -> Result<(Option<Batch>, u64)> {
         ctx.stmt.catalog.check_replica_identity(&p.table, false)?;
         let Some(key) = self.key(ctx, &p.key).await? else { return Ok((None, 0)) };
-        let Some(old) = self.old_row(ctx, &key, p.filter.as_ref()).await? else { return Ok((None, 0)) };
+        let old = self.old_row(ctx, &key, p.filter.as_ref()).await?;
+        ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(old.is_some()));
+        let Some(old) = old else { return Ok((None, 0)) };
         let row = Row::Values(&old);
         let resolved = ctx.resolve_row(p.assignments.iter().map(|(_, e)| e), row).await?;
         let mut new = dml::assign(ctx.scope_with(&resolved), &old, &p.assignments, row)?;
@@ -160,6 +163,7 @@ impl CompiledPoint {
         }
         let mut writes = Vec::with_capacity(1 + 2 * self.writer.secondary.len());
         self.writer.update(&old, &new[0], &self.changed, &mut writes)?;
+        stmt.note_rows(&p.table, meridian_kv_api::Use::Updated, 1);
         stmt.write(writes).await?;
         for exclusion in self.writer.exclusions.iter().filter(|e| e.is_constrained_by(&self.changed)) {
             Box::pin(exclusion.check(stmt, &p.table, &new)).await?;
@@ -190,10 +194,13 @@ impl CompiledPoint {
     async fn delete(&self, ctx: Ctx<'_>, p: &PointDelete) -> Result<(Option<Batch>, u64)> {
         ctx.stmt.catalog.check_replica_identity(&p.table, true)?;
         let Some(key) = self.key(ctx, &p.key).await? else { return Ok((None, 0)) };
-        let Some(old) = self.old_row(ctx, &key, p.filter.as_ref()).await? else { return Ok((None, 0)) };
+        let old = self.old_row(ctx, &key, p.filter.as_ref()).await?;
+        ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(old.is_some()));
+        let Some(old) = old else { return Ok((None, 0)) };
         let stmt = ctx.stmt;
         let mut writes: Vec<KvWrite> = Vec::with_capacity(1 + self.writer.secondary.len());
         self.writer.delete(key, &old, &mut writes)?;
+        stmt.note_rows(&p.table, meridian_kv_api::Use::Deleted, 1);
         stmt.write(writes).await?;
         stmt.session.note_written(p.table.id, 1);
         let rows = match &p.returning {

@@ -76,10 +76,10 @@ impl Execution {
             Turn::IsLong => {
                 let threads = threads.expect("a statement leaves only where there are threads for it");
                 let mut steps = self.steps.take().expect("it has just run");
-                let step = threads.spawn(async move {
+                let step = threads.spawn(meridian_trace::scope(meridian_trace::current(), async move {
                     let Turn::Rows(rows) = steps.turn(false).await else { unreachable!("it may not leave") };
                     (steps, rows)
-                });
+                }));
                 let (steps, rows) = Away(step).await;
                 self.steps = Some(steps);
                 rows

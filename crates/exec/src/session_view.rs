@@ -10,7 +10,7 @@ use meridian_catalog::{
 };
 use meridian_datum::{Datum, Result, SqlError};
 use meridian_keys::AdvisoryKey;
-use meridian_kv_api::{SessionStatus, Signal};
+use meridian_kv_api::{SessionStatus, Signal, Usage, Use};
 use meridian_plan::routine::syntax::Level;
 use meridian_types::Duration;
 use tokio::runtime::Handle;
@@ -70,6 +70,14 @@ pub trait SessionView: SessionInfo + Send + Sync {
 
     /// Rows of a table were written, whatever becomes of the transaction.
     fn note_written(&self, _: TableId, _rows: u64) {}
+
+    /// Counts reads of an index, or reads and writes of a [whole](Usage::WHOLE) table.
+    fn note_use(&self, _: TableId, _index: u32, _: &[(Use, u64)]) {}
+
+    /// What this node has counted so.
+    fn usage(&self) -> Vec<Usage> {
+        Vec::new()
+    }
 
     /// A relation by name, as the session's search path finds it.
     fn resolve(&self, catalog: &CatalogSnapshot, schema: Option<&str>, name: &str) -> Option<Relation>;

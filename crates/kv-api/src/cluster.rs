@@ -241,6 +241,11 @@ pub trait Cluster: Send + Sync {
     /// The SQL sessions of all other nodes, as far as these can be reached.
     async fn other_sessions(&self) -> Result<Vec<SessionStatus>, KvError>;
 
+    /// What all other nodes have counted of tables, as far as these can be reached.
+    async fn other_usage(&self) -> Result<Vec<crate::Usage>, KvError> {
+        Ok(Vec::new())
+    }
+
     /// Interrupts a session of another node: whether there is one with this number.
     async fn signal_session(&self, node: NodeId, session: u64, signal: Signal) -> Result<bool, KvError>;
 

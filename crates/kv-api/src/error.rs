@@ -1,12 +1,23 @@
 //! What can go wrong below SQL.
 
-use meridian_types::Timestamp;
+use std::sync::Arc;
+
+use meridian_types::{Key, Timestamp, TxnId};
+
+/// Which transaction took a lock from a younger one.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Wound {
+    /// The older transaction.
+    pub by: TxnId,
+    /// The key that it needed, or the first one of the span, where that is known.
+    pub key: Option<Key>,
+}
 
 /// Why a transaction must be tried again.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RetryReason {
     /// An older transaction needed a lock that this one held.
-    Wounded,
+    Wounded(Arc<Wound>),
     /// Locks were lost with their leader, by a split, or after silence.
     LocksLost,
     /// Preparing would have waited for an older transaction.
@@ -17,6 +28,13 @@ pub enum RetryReason {
     Recovered,
     /// What it has read has changed since.
     Changed,
+}
+
+impl RetryReason {
+    /// See [`Wound`].
+    pub fn wounded(by: TxnId, key: Option<Key>) -> Self {
+        RetryReason::Wounded(Arc::new(Wound { by, key }))
+    }
 }
 
 /// An error of the store. A variant exists where SQL reacts differently.

@@ -20,6 +20,7 @@ mod error;
 mod memory;
 mod session;
 mod spans;
+mod usage;
 mod view;
 
 pub use buffer::{TXN_BYTES_MAX, WriteBuffer, write_bytes};
@@ -27,10 +28,11 @@ pub use cluster::{
     ClockInfo, ClockSourceInfo, Cluster, EpsilonInfo, HotRange, LeaseInfo, LoadShape, LockInfo, MoveInfo,
     NodeInfo, ReplicaChange, ShardInfo, TransactionInfo,
 };
-pub use error::{KvError, RetryReason};
+pub use error::{KvError, RetryReason, Wound};
 pub use memory::{MemoryClock, MemoryKv};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
 pub use spans::SpanSet;
+pub use usage::{Usage, Use};
 pub use view::{Met, View};
 
 use std::time::Duration;

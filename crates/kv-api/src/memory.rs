@@ -72,7 +72,7 @@ struct Inner {
 #[derive(Debug, Default)]
 struct Open {
     locks: LockSet,
-    is_wounded: bool,
+    wound: Option<RetryReason>,
     buffered_bytes: u64,
 }
 
@@ -170,7 +170,11 @@ impl MemoryKv {
 
     /// Wounds an open transaction, as an older one would do. False when it is not open.
     pub fn wound(&self, id: TxnId) -> bool {
-        let is_open = self.inner.state.lock().wound(id);
+        let is_open = self
+            .inner
+            .state
+            .lock()
+            .wound(id, RetryReason::wounded(TxnId { first_start: Timestamp::ZERO, ..id }, None));
         self.inner.released.notify_waiters();
         is_open
     }
@@ -200,9 +204,9 @@ impl State {
         next
     }
 
-    fn wound(&mut self, id: TxnId) -> bool {
+    fn wound(&mut self, id: TxnId, reason: RetryReason) -> bool {
         let Some(open) = self.open.get_mut(&id) else { return false };
-        open.is_wounded = true;
+        open.wound = Some(reason);
         open.locks = LockSet::default();
         true
     }

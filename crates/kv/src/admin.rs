@@ -75,6 +75,11 @@ pub trait NodeAdmin: Send + Sync {
     /// The SQL sessions of a node.
     async fn sessions(&self, node: NodeId) -> Result<Vec<SessionStatus>, KvError>;
 
+    /// What a node has counted of tables. Simulated nodes tell nothing.
+    async fn usage(&self, _node: NodeId) -> Result<Vec<meridian_kv_api::Usage>, KvError> {
+        Ok(Vec::new())
+    }
+
     /// Interrupts a session of a node: whether there is one with this number.
     async fn signal_session(&self, node: NodeId, session: u64, signal: Signal) -> Result<bool, KvError>;
 
@@ -361,6 +366,17 @@ impl Cluster for ClusterAdmin {
         let asked = others.map(|info| self.nodes.sessions(info.node));
         // A node that has just gone has no sessions.
         Ok(join_all(asked).await.into_iter().flatten().flatten().collect())
+    }
+
+    async fn other_usage(&self) -> Result<Vec<meridian_kv_api::Usage>, KvError> {
+        let here = self.gateway.core.node;
+        let others = self.nodes.nodes().await?.into_iter().filter(|info| info.is_live && info.node != here);
+        Ok(join_all(others.map(|info| self.nodes.usage(info.node)))
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect())
     }
 
     async fn signal_session(&self, node: NodeId, session: u64, signal: Signal) -> Result<bool, KvError> {

@@ -127,7 +127,7 @@ pub(crate) fn is_final(error: &ShardError) -> bool {
 
 fn reason_of(reason: AbortReason) -> RetryReason {
     match reason {
-        AbortReason::Wounded { .. } => RetryReason::Wounded,
+        AbortReason::Wounded { by, key } => RetryReason::wounded(by, key),
         AbortReason::LocksLost => RetryReason::LocksLost,
         AbortReason::WouldDeadlock => RetryReason::WouldDeadlock,
         AbortReason::NoTimestamp => RetryReason::NoTimestamp,

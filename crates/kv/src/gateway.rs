@@ -145,7 +145,11 @@ impl Core {
         &self,
         task: impl Future<Output = Result<T, KvError>> + Send + 'static,
     ) -> Result<T, KvError> {
-        match self.runtime.spawn(task).await {
+        let running = match meridian_trace::current() {
+            None => self.runtime.spawn(task),
+            traced => self.runtime.spawn(meridian_trace::scope(traced, task)),
+        };
+        match running.await {
             Ok(result) => result,
             Err(join) => match join.try_into_panic() {
                 Ok(panic) => std::panic::resume_unwind(panic),

@@ -103,6 +103,8 @@ pub enum Event {
         txn: TxnId,
         /// Who needed its locks.
         by: TxnId,
+        /// The key that was needed, or the first one of the span.
+        key: Key,
         /// Its requests that waited.
         tickets: Vec<Ticket>,
     },
@@ -568,7 +570,9 @@ impl LockTable {
                 Obstacle::Wound(victims) => {
                     for victim in victims {
                         let tickets = self.drop_owner(victim, work);
-                        events.push(Event::Wounded { txn: victim, by: txn, tickets });
+                        let (Target::Point(key) | Target::Span(Span { start: key, .. })) =
+                            &waiter.need().target;
+                        events.push(Event::Wounded { txn: victim, by: txn, key: key.clone(), tickets });
                     }
                 }
                 Obstacle::Wait => {

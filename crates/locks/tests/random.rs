@@ -50,7 +50,7 @@ impl World {
                     let entry = self.waiting.iter().copied().find(|(_, ticket)| *ticket == t);
                     self.waiting.remove(&entry.expect("only waiters are outlived"));
                 }
-                Event::Wounded { txn, by, tickets } => {
+                Event::Wounded { txn, by, tickets, .. } => {
                     assert!(by.is_older_than(&txn), "{by} wounded the older {txn}");
                     assert!(!self.pinned.contains(&txn), "pinned {txn} was wounded");
                     for ticket in tickets {

@@ -39,7 +39,7 @@ fn show(events: &mut Vec<Event>, out: &mut String) {
             Event::Granted(ticket) => writeln!(out, "  {} granted", ticket.0),
             Event::WouldDeadlock(ticket) => writeln!(out, "  {} would deadlock", ticket.0),
             Event::Outlived(ticket) => writeln!(out, "  {} outlived", ticket.0),
-            Event::Wounded { txn, by, tickets } => {
+            Event::Wounded { txn, by, tickets, .. } => {
                 let tickets: Vec<u64> = tickets.iter().map(|t| t.0).collect();
                 writeln!(out, "  {} wounded by {}, tickets {tickets:?}", name(txn), name(by))
             }

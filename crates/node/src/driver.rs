@@ -432,6 +432,7 @@ impl Inner {
 
     /// As [`Inner::send`]; false where the message went nowhere.
     pub(crate) fn try_send(&self, to: NodeId, message: PeerMessage) -> bool {
+        self.traces.sends(to, &message);
         let sent = self.transport.send(to, message).is_ok();
         let counter = if sent { &self.counters.messages_sent } else { &self.counters.messages_dropped };
         counter.add(1);

@@ -60,6 +60,7 @@ mod system_clock;
 #[cfg(test)]
 mod tests;
 mod timer;
+mod traces;
 
 pub use chronyd::DEFAULT_CHRONYD;
 pub use clock::{NodeClock, SimulatedMaster, TimeMaster, machine_time};

@@ -374,7 +374,9 @@ impl ShardClient for Node {
     }
 
     fn call(&self, node: NodeId, group: GroupId, request: Request) -> Call {
-        if node == self.inner.node {
+        if let Some(parent) = meridian_trace::current() {
+            self.inner.call_traced(parent, node, group, request)
+        } else if node == self.inner.node {
             self.inner.call_local(group, request)
         } else {
             self.inner.call_remote(node, group, request)

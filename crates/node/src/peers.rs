@@ -43,7 +43,8 @@ impl Inner {
         let (sender, answer) = oneshot::channel();
         // Before the send: the answer may come before it returns.
         self.outgoing.lock().insert(id, Outgoing { node, then: Then::Tell(sender) });
-        let error = match self.transport.send(node, PeerMessage::Call { id, group, request }) {
+        let trace = meridian_trace::current();
+        let error = match self.transport.send(node, PeerMessage::Call { id, group, request, trace }) {
             Ok(()) => return Call::Pending { node, answer },
             Err(SendError::Full) => ShardError::Overloaded.into(),
             Err(SendError::Disconnected) => CallError::Unreachable { node },
@@ -56,7 +57,7 @@ impl Inner {
     pub(crate) fn ask_to_close(&self, leader: NodeId, group: GroupId, at: Timestamp) {
         let id = self.next_call.fetch_add(1, Ordering::Relaxed);
         self.outgoing.lock().insert(id, Outgoing { node: leader, then: Then::Close(group) });
-        let message = PeerMessage::Call { id, group, request: Request::CloseTimestamp { at } };
+        let message = PeerMessage::Call { id, group, request: Request::CloseTimestamp { at }, trace: None };
         if self.transport.send(leader, message).is_err() {
             self.outgoing.lock().remove(&id);
         }
@@ -72,7 +73,7 @@ impl Inner {
     }
 
     /// A call that came from another node.
-    fn serve_call(self: &Arc<Self>, peer: NodeId, call: u64, group: GroupId, request: Request) {
+    pub(crate) fn serve_call(self: &Arc<Self>, peer: NodeId, call: u64, group: GroupId, request: Request) {
         let Some(cell) = self.cell(group) else {
             let result = Err(ShardError::UnknownGroup { group });
             return self.send(peer, PeerMessage::Answer { id: call, result });
@@ -102,6 +103,7 @@ impl Inner {
     }
 
     fn receive_one(self: &Arc<Self>, from: NodeId, message: PeerMessage, last: &mut Option<Arc<Cell>>) {
+        self.traces.receives(from, &message);
         match message {
             PeerMessage::Paxos(mut envelope) => {
                 if envelope.to != self.node || envelope.from != from {
@@ -127,7 +129,12 @@ impl Inner {
                     None => self.report_unknown(from, envelope.group),
                 }
             }
-            PeerMessage::Call { id, group, request } => self.serve_call(from, id, group, request),
+            PeerMessage::Call { id, group, request, trace: None } => {
+                self.serve_call(from, id, group, request)
+            }
+            PeerMessage::Call { id, group, request, trace: Some(parent) } => {
+                self.serve_traced(parent, (from, id), group, request)
+            }
             PeerMessage::Answer { id, result } => {
                 let waiting = self.outgoing.lock().remove(&id);
                 match waiting.map(|w| w.then) {

@@ -423,9 +423,12 @@ impl Shared {
         if sink.flush().await.is_ok() {
             let shutdown = self.shutdown.clone().cancelled_owned();
             let mut exchange = Exchange::new(sink, &mut session, follow);
-            let serving = serve(&mut input, &mut exchange, shutdown);
             // A bug in one statement ends one session, with an answer; the panic hook has reported the place.
-            ending = match AssertUnwindSafe(serving).catch_unwind().await {
+            let served = {
+                let serving = std::pin::pin!(serve(&mut input, &mut exchange, shutdown));
+                AssertUnwindSafe(meridian_trace::scope(None, serving)).catch_unwind().await
+            };
+            ending = match served {
                 Ok(ending) => ending,
                 Err(_) => {
                     exchange.abandon().await;

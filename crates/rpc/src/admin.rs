@@ -6,7 +6,7 @@
 //! ```
 
 use async_trait::async_trait;
-pub use meridian_kv_api::{SessionStatus, Signal};
+pub use meridian_kv_api::{SessionStatus, Signal, Usage};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus, ShardDescriptor};
 use meridian_types::{ClusterId, FolderId, GroupId, NodeId, Spoken, Timestamp, TxnId, Version};
@@ -263,6 +263,11 @@ pub trait AdminHandler: Send + Sync + 'static {
 
     /// The SQL sessions of this node.
     async fn sessions(&self) -> Result<Vec<SessionStatus>, AdminError>;
+
+    /// What this node has counted of tables: nothing, where it serves no SQL.
+    fn usage(&self) -> Vec<Usage> {
+        Vec::new()
+    }
 
     /// Interrupts a session of this node: whether there is one with this number.
     async fn signal_session(&self, session: u64, signal: Signal) -> Result<bool, AdminError>;

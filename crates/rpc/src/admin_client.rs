@@ -158,6 +158,16 @@ impl AdminClient {
         reply.sessions.into_iter().map(TryInto::try_into).collect::<Result<_, _>>().map_err(malformed)
     }
 
+    /// What the node has counted of tables.
+    pub async fn usage(&self) -> Result<Vec<crate::admin::Usage>, AdminError> {
+        let reply = self.ask(self.client.clone().usage(proto::UsageRequest {})).await?;
+        let usage = |entry: proto::usage_reply::Entry| {
+            let counts = std::array::from_fn(|at| entry.counts.get(at).copied().unwrap_or_default());
+            crate::admin::Usage { table: entry.table, index: entry.index, counts }
+        };
+        Ok(reply.entries.into_iter().map(usage).collect())
+    }
+
     /// Interrupts a session there: whether there is one with this number.
     pub async fn signal_session(&self, session: u64, signal: Signal) -> Result<bool, AdminError> {
         let (terminate, notified) = (signal == Signal::Terminate, signal == Signal::Notified);

@@ -120,6 +120,8 @@ pub enum PeerMessage {
         group: GroupId,
         /// What.
         request: Request,
+        /// The caller's span, where the client traces the statement.
+        trace: Option<meridian_trace::Context>,
     },
     /// The answer to a call.
     Answer {

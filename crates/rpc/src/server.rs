@@ -228,6 +228,15 @@ impl Admin for AdminService {
         Ok(Response::new(proto::SessionsReply { sessions: sessions.into_iter().map(Into::into).collect() }))
     }
 
+    async fn usage(&self, _: Request<proto::UsageRequest>) -> Answer<proto::UsageReply> {
+        let entry = |u: crate::admin::Usage| proto::usage_reply::Entry {
+            table: u.table,
+            index: u.index,
+            counts: u.counts.to_vec(),
+        };
+        Ok(Response::new(proto::UsageReply { entries: self.0.usage().into_iter().map(entry).collect() }))
+    }
+
     async fn signal_session(
         &self,
         request: Request<proto::SignalSessionRequest>,

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use meridian_rpc::admin::{
     AdminError, AdminHandler, BootstrapRequest, Departure, InitReply, JoinReply, JoinRequest, NodeAddress,
-    NodeStatus, SessionStatus, Signal, TransactionStatus,
+    NodeStatus, SessionStatus, Signal, TransactionStatus, Usage,
 };
 use meridian_shard::LockStatus;
 use meridian_types::{ClusterId, FolderId, NodeId};
@@ -44,6 +44,7 @@ pub(crate) trait Running: Send + Sync {
     async fn drain(&self) -> Result<u64, AdminError>;
     fn cancel(&self, pid: i32, secret: i32);
     fn sessions(&self) -> Vec<SessionStatus>;
+    fn usage(&self) -> Vec<Usage>;
     fn signal_session(&self, session: u64, signal: Signal) -> bool;
     async fn decommission(&self, node: NodeId) -> Result<Departure, AdminError>;
     /// Creates replicas that are not here yet.
@@ -465,6 +466,10 @@ impl AdminHandler for Admin {
         Ok(self.running()?.sessions())
     }
 
+    fn usage(&self) -> Vec<Usage> {
+        self.running().map(|running| running.usage()).unwrap_or_default()
+    }
+
     async fn signal_session(&self, session: u64, signal: Signal) -> Result<bool, AdminError> {
         Ok(self.running()?.signal_session(session, signal))
     }
@@ -539,6 +544,10 @@ mod tests {
         fn cancel(&self, _pid: i32, _secret: i32) {}
 
         fn sessions(&self) -> Vec<SessionStatus> {
+            Vec::new()
+        }
+
+        fn usage(&self) -> Vec<Usage> {
             Vec::new()
         }
 

@@ -10,7 +10,7 @@ use meridian_node::{NodeClock, NodeOptions};
 use meridian_pgwire_server::{CancelElsewhere, CancelRegistry, PgServer, may_be_at};
 use meridian_rpc::admin::{
     AdminError, BootstrapRequest, Departure, DiskStatus, NodeAddress, NodeStatus, SessionStatus, Signal,
-    TransactionStatus,
+    TransactionStatus, Usage,
 };
 use meridian_rpc::peer::Transport;
 use meridian_session::SessionFactory;
@@ -309,6 +309,10 @@ impl Running for RunningMember {
 
     fn sessions(&self) -> Vec<SessionStatus> {
         self.sessions.get().map(SessionFactory::sessions).unwrap_or_default()
+    }
+
+    fn usage(&self) -> Vec<Usage> {
+        self.sessions.get().map(SessionFactory::usage).unwrap_or_default()
     }
 
     fn signal_session(&self, session: u64, signal: Signal) -> bool {

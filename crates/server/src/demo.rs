@@ -75,6 +75,7 @@ async fn run(
     let _ended = shutdown.clone().drop_guard();
     let replication = &runtimes.replication;
     open_files::shared_by(options.nodes);
+    crate::otlp::start(options.otlp.as_ref());
     let data = data.expect("either given or a scratch folder");
     let (latency, table_regions) = options.latency.load()?;
     let regions = if options.regions.is_empty() { table_regions } else { options.regions.clone() };

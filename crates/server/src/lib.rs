@@ -22,6 +22,7 @@ mod identity;
 mod latency;
 mod nodes;
 mod open_files;
+mod otlp;
 mod peers;
 mod private;
 mod shutdown;
@@ -41,6 +42,7 @@ pub use latency::Latency;
 pub use meridian_node::DEFAULT_CHRONYD;
 pub use meridian_node::give_way;
 pub use meridian_session::AUDIT;
+pub use otlp::Collector;
 pub use start::start;
 pub use upgrade::upgrade_check;
 
@@ -74,6 +76,8 @@ pub struct DemoOptions {
     pub http_port: u16,
     /// Into how many shards a new table is split.
     pub shards_per_table: u32,
+    /// Where spans of traced statements go; without it nothing is traced.
+    pub otlp: Option<Collector>,
 }
 
 /// Options of `meridian start`.
@@ -105,6 +109,8 @@ pub struct StartOptions {
     pub http_login: bool,
     /// Into how many shards a new table is split.
     pub shards_per_table: u32,
+    /// Where spans of traced statements go; without it nothing is traced.
+    pub otlp: Option<Collector>,
 }
 
 /// Where a node's time comes from.

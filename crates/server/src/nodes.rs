@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use meridian_kv::{NodeAdmin, NodeLoad, NodeReport};
-use meridian_kv_api::{ClockInfo, ClockSourceInfo, EpsilonInfo, KvError, NodeInfo, SessionStatus, Signal};
+use meridian_kv_api::{
+    ClockInfo, ClockSourceInfo, EpsilonInfo, KvError, NodeInfo, SessionStatus, Signal, Usage,
+};
 use meridian_rpc::admin::{AdminError, NodeStatus};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus};
@@ -82,6 +84,10 @@ impl NodeAdmin for PeerNodes {
 
     async fn sessions(&self, node: NodeId) -> Result<Vec<SessionStatus>, KvError> {
         self.peer(node)?.sessions().await.map_err(unavailable)
+    }
+
+    async fn usage(&self, node: NodeId) -> Result<Vec<Usage>, KvError> {
+        self.peer(node)?.usage().await.map_err(unavailable)
     }
 
     async fn signal_session(&self, node: NodeId, session: u64, signal: Signal) -> Result<bool, KvError> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
-use meridian_rpc::admin::{AdminError, AdminHandler, NodeAddress, NodeStatus, SessionStatus, Signal};
+use meridian_rpc::admin::{AdminError, AdminHandler, NodeAddress, NodeStatus, SessionStatus, Signal, Usage};
 use meridian_rpc::{AdminClient, Security};
 use meridian_types::NodeId;
 use parking_lot::RwLock;
@@ -171,6 +171,13 @@ impl Peer {
         match self {
             Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.sessions().await,
             Peer::Remote(client) => client.sessions().await,
+        }
+    }
+
+    pub(crate) async fn usage(&self) -> Result<Vec<Usage>, AdminError> {
+        match self {
+            Peer::Local(handler) => Ok(handler.upgrade().ok_or_else(gone)?.usage()),
+            Peer::Remote(client) => client.usage().await,
         }
     }
 

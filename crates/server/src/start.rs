@@ -88,6 +88,7 @@ async fn run(
     let replication = &runtimes.replication;
     let shutdown = CancellationToken::new();
     let _ended = shutdown.clone().drop_guard();
+    crate::otlp::start(options.otlp.as_ref());
     let rules = Arc::new(AccessRules::default());
     read_rules(&rules, &options)?;
     let pg = bind_pg(options.pg, security.clients.clone(), rules.clone())?;

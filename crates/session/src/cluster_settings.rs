@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use meridian_datum::{SqlError, SqlState};
@@ -63,6 +63,8 @@ enum Value {
 
 const AUDIT_LOG: &str = "audit.log";
 
+const SLOW_AFTER: &str = "log.slow_after";
+
 const GC_TTL: &str = "gc.ttl";
 
 const DROPPED_TTL: &str = "gc.dropped_ttl";
@@ -104,6 +106,12 @@ const KNOWN: &[Known] = &[
         default: "",
         range: Range::Classes,
         description: "Which statements are written to the log of their node: a list of ddl, role, write and read.",
+    },
+    Known {
+        name: SLOW_AFTER,
+        default: "0s",
+        range: Range::Durations(Duration::ZERO, Duration::from_secs(86_400)),
+        description: "Statements that take so long are written to the log of their node, with the reason. 0s writes none.",
     },
     Known {
         name: GC_TTL,
@@ -256,6 +264,8 @@ pub struct ClusterSettings {
     weakest: AtomicUsize,
     /// Classes of statements, as bits.
     audited: AtomicU8,
+    /// In nanoseconds.
+    slow_after: AtomicU64,
     version: Arc<ClusterVersion>,
 }
 
@@ -281,6 +291,7 @@ impl ClusterSettings {
             transaction_bytes_max: AtomicUsize::new(TXN_BYTES_MAX),
             weakest: AtomicUsize::new(0),
             audited: AtomicU8::new(0),
+            slow_after: AtomicU64::new(0),
             version,
         }
     }
@@ -308,6 +319,13 @@ impl ClusterSettings {
     /// The weakest isolation level that transactions get.
     pub(crate) fn weakest_isolation(&self) -> Isolation {
         LEVELS[self.weakest.load(Ordering::Relaxed)]
+    }
+
+    /// Statements that take so long are written to the log.
+    pub(crate) fn slow_after(&self) -> Option<std::time::Duration> {
+        Some(self.slow_after.load(Ordering::Relaxed))
+            .filter(|nanos| *nanos > 0)
+            .map(std::time::Duration::from_nanos)
     }
 
     /// The classes of statements that are written to the log, as bits.
@@ -382,6 +400,7 @@ impl ClusterSettings {
             let bytes = usize::try_from(n).unwrap_or(usize::MAX).saturating_mul(1024);
             self.transaction_bytes_max.store(bytes, Ordering::Relaxed);
         }
+        self.slow_after.store(self.duration(SLOW_AFTER).as_nanos(), Ordering::Relaxed);
         if let Value::Classes(classes) = self.parsed(AUDIT_LOG) {
             self.audited.store(classes, Ordering::Relaxed);
         }

@@ -82,7 +82,7 @@ impl Session {
     /// # Errors
     /// What parsing and planning find; 42P05 for a name in use.
     pub async fn parse(&mut self, name: &str, sql: &str, param_oids: &[u32]) -> Result<(), SqlError> {
-        let text: Arc<str> = sql.into();
+        let text = self.watch_parse(sql);
         self.begin_statement(text.clone());
         let result = match self.fresh_catalog().await {
             Ok(()) => self.parse_inner(name, text, param_oids).await,
@@ -320,6 +320,7 @@ impl Session {
             // The failed block may have had it.
             return Err(if self.is_failed() { in_failed_transaction() } else { unknown_portal(name) });
         };
+        self.watch_execute(&portal.prepared.text);
         self.begin_statement(portal.prepared.text.clone());
         if !matches!(portal.state, PortalState::New) && self.is_failed() && !portal.outlives() {
             self.portals.insert(name, portal);
@@ -493,6 +494,7 @@ impl Session {
     /// # Errors
     /// A commit that failed; its statement has been run again as often as it made sense.
     pub async fn sync(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
+        self.resume_watch();
         let replay = self.replay.take().filter(|r| sink.position() == r.end);
         // The time that the client took to send Sync is not the commit's.
         self.start_timeout();
@@ -509,7 +511,7 @@ impl Session {
         }
         self.tell_settings(sink);
         self.note_idle();
-        result
+        result.map_err(|e| self.with_wound(e))
     }
 
     /// The edge refused a message that it could not make sense of (a text that is not UTF-8): fails the transaction as a
@@ -537,6 +539,7 @@ impl Session {
             self.replay = None;
             self.fail().await;
         }
-        result
+        self.rest_watch();
+        result.map_err(|e| self.with_wound(e))
     }
 }

@@ -68,6 +68,7 @@ pub(crate) struct Shared {
     pub(crate) copied: CopyBudget,
     pub(crate) statistics: Statistics,
     pub(crate) written: Written,
+    pub(crate) usage: crate::usage::Counts,
     pub(crate) clock: Arc<WallClock>,
     next_session: AtomicU64,
     /// Seeds of sessions.
@@ -234,6 +235,7 @@ impl SessionFactory {
                 copied: CopyBudget::default(),
                 statistics: Statistics::default(),
                 written: Written::default(),
+                usage: Default::default(),
                 next_session: AtomicU64::new(1),
                 rng,
                 started: clock.now(),

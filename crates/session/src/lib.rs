@@ -77,8 +77,10 @@ mod subscription;
 mod system_rows;
 mod temporary;
 mod transaction;
+mod usage;
 mod view;
 mod wall_clock;
+mod watch;
 mod written;
 
 pub use api::{

@@ -25,7 +25,9 @@ impl Session {
         let transaction = self.transaction.as_ref();
         let waits = transaction.and_then(|t| t.kv.as_ref()).map(|kv| kv.take_waits()).unwrap_or_default();
         self.last_shape = Some(shape.clone());
-        Took { whole: begun.elapsed(), locks: waits.locks, send: self.sending }
+        let took = Took { whole: begun.elapsed(), locks: waits.locks, send: self.sending };
+        self.watch_run(took);
+        took
     }
 
     /// Commits the store's transaction.
@@ -36,6 +38,7 @@ impl Session {
         let committed = self.commit_planned(kv).await;
         self.info.lock().awaits = Awaited::Nothing;
         let (took, waits) = (begun.elapsed(), kv.take_waits());
+        self.watch_commit(took, waits);
         if is_block {
             self.shared.statistics.commit().note_block(&committed, took, waits);
         } else if let Some(shape) = self.last_shape.take()

@@ -72,6 +72,7 @@ impl Session {
             }
             self.shared.retries.note_statement();
             plan.note_retry();
+            self.watch_retry(&error);
             let id = self.attempt_id();
             let has_more = self.transaction.as_ref().is_some_and(|t| t.has_more);
             self.roll_back().await;

@@ -359,6 +359,7 @@ impl Session {
                     return Err(conflict);
                 }
                 count(&self.shared.retries.blocks);
+                self.watch_retry(&conflict);
                 match self.attempt_again(attempts, sink).await {
                     Ok(true) => return Ok(()),
                     Ok(false) => {

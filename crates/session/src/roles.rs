@@ -67,6 +67,14 @@ pub(crate) fn check_role_setting(
     let is_session = match &*name.to_ascii_lowercase() {
         "role" => false,
         "session_authorization" => true,
+        "log_min_duration_statement" => {
+            let role = &settings.effective().role;
+            if Authority::of(catalog, role, "", is_unlisted && **role == *login).is_superuser() {
+                return Ok(());
+            }
+            let message = "permission denied to set parameter \"log_min_duration_statement\"";
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
         _ => return Ok(()),
     };
     let Some(wanted) = value.filter(|wanted| *wanted != "none" && *wanted != login) else { return Ok(()) };

@@ -76,6 +76,10 @@ pub struct Session {
     pub(crate) sending: Duration,
     /// That whose commit is yet to come.
     pub(crate) last_shape: Option<Arc<Shape>>,
+    /// The statement at hand, where it is traced or may be logged as slow.
+    pub(crate) watch: Mutex<Option<Box<crate::watch::Watch>>>,
+    /// The last statement that was parsed with a trace's context, until it is executed.
+    pub(crate) parsed_trace: Option<(Arc<str>, meridian_trace::Context)>,
     /// Where in the sink the last command tag is.
     pub(crate) last_tag: Option<(u64, u64)>,
     /// Rows that the statement under way has sent or written.
@@ -187,6 +191,8 @@ impl Session {
             parsing: AtomicU64::new(0),
             sending: Duration::ZERO,
             last_shape: None,
+            watch: Mutex::new(None),
+            parsed_trace: None,
             last_tag: None,
             row_count: 0,
             replay: None,
@@ -240,7 +246,7 @@ impl Session {
     /// # Errors
     /// The first error of a statement; what came before it in the same implicit transaction is undone.
     pub async fn simple_query(&mut self, sql: &str, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
-        let text: Arc<str> = sql.into();
+        let text = self.watch_query(sql);
         self.begin_statement(text.clone());
         let result = self.run_simple(text, sink).await;
         self.end_request(result, sink).await
@@ -389,8 +395,9 @@ impl Session {
             return Ok(plan);
         }
         let plan = plan.counted(&self.shared.statistics);
+        let parsing = Duration::from_nanos(self.parsing.swap(0, Ordering::Relaxed));
+        self.watch_plan(parsing + begun.elapsed());
         if let Some(shape) = &plan.shape {
-            let parsing = Duration::from_nanos(self.parsing.swap(0, Ordering::Relaxed));
             shape.note_plan(parsing, begun.elapsed());
         }
         Ok(plan)
@@ -491,10 +498,12 @@ impl Session {
             self.fail().await;
         }
         self.tell_settings(sink);
-        if !matches!(result, Ok(Flow::CopyBoth)) {
-            self.note_idle();
+        match result {
+            // A stream lasts for as long as its subscriber likes.
+            Ok(Flow::CopyBoth) => self.end_watch(),
+            _ => self.note_idle(),
         }
-        result
+        result.map_err(|e| self.with_wound(e))
     }
 
     /// Shows the prepared statements in `pg_prepared_statements`.
@@ -511,6 +520,9 @@ impl Session {
     }
 
     pub(crate) fn note_idle(&self) {
+        if self.copy.is_none() {
+            self.end_watch();
+        }
         let state = match self.status() {
             TransactionStatus::Idle => "idle",
             TransactionStatus::InBlock => "idle in transaction",

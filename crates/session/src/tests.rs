@@ -24,8 +24,10 @@ mod replay;
 mod schema_time;
 mod sequences;
 mod several;
+mod slow;
 mod streams;
 mod tokens;
+mod usage;
 mod watching;
 
 use std::collections::BTreeMap;

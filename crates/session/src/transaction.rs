@@ -171,6 +171,7 @@ impl Session {
             }
             self.shared.retries.note_statement();
             statement.plan.note_retry();
+            self.watch_retry(&e);
             retry_of = self.attempt_id().or(retry_of);
             self.roll_back().await;
             self.locks.run_again();
@@ -290,6 +291,7 @@ impl Session {
 
     /// An error goes to the client.
     pub(crate) fn note_error(&self, e: &SqlError) {
+        self.watch_error(e);
         if is_retry(e) {
             self.shared.retries.note_shown();
         }

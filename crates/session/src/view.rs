@@ -13,7 +13,7 @@ use meridian_catalog::{
 use meridian_datum::{ArrayValue, DataType, Datum, SqlError};
 use meridian_exec::{CancelHandle, Rows, SequenceCall, SessionView, sql_error};
 use meridian_keys::{AdvisoryKey, DescriptorId};
-use meridian_kv_api::{SessionStatus, Signal};
+use meridian_kv_api::{SessionStatus, Signal, Usage, Use};
 use meridian_plan::routine::syntax::Level;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -155,6 +155,14 @@ impl SessionView for View {
 
     fn note_written(&self, table: TableId, rows: u64) {
         self.shared.written.note(table, rows);
+    }
+
+    fn note_use(&self, table: TableId, index: u32, uses: &[(Use, u64)]) {
+        self.shared.usage.note(table, index, uses);
+    }
+
+    fn usage(&self) -> Vec<Usage> {
+        self.shared.usage.all()
     }
 
     async fn advisory(

@@ -89,6 +89,7 @@ impl SessionFactory {
                 () = tokio::time::sleep(LOOK) => {}
             }
             let snapshot = self.shared.catalog.latest();
+            self.shared.usage.keep_those_of(&snapshot);
             let few = |table| {
                 let rows = snapshot.statistics(table).map_or(0.0, |known| known.rows);
                 FEW.max((rows * PART) as u64)

@@ -149,7 +149,7 @@ impl Replica {
             };
         }
         if (txn.registration.is_some() && !forgets) || leader.txns.contains_key(&txn.id) {
-            cx.abort(id, AbortReason::LocksLost);
+            cx.abort(id, leader.wounds.reason(txn.id));
             return Admission::Done;
         }
         let state = leader.register(txn.id, Phase::Active, cx.now.mono);
@@ -414,11 +414,11 @@ impl Replica {
     /// belong to a transaction that was wounded later, so the wounds are carried out before any grant.
     pub(crate) fn on_lock_events(&mut self, events: Vec<Event>, cx: &mut Step<'_>) {
         for event in &events {
-            if let Event::Wounded { txn, by, tickets } = event {
-                let reason = AbortReason::Wounded { by: *by };
+            if let Event::Wounded { txn, by, key, tickets } = event {
+                let reason = AbortReason::Wounded { by: *by, key: Some(key.clone()) };
                 for ticket in tickets {
                     self.leader_mut().lock_waits.remove(ticket);
-                    cx.abort(RequestId(ticket.0), reason);
+                    cx.abort(RequestId(ticket.0), reason.clone());
                 }
                 self.unregister(*txn, reason, cx);
             }
@@ -451,7 +451,7 @@ impl Replica {
         let txn = work.txn();
         let leader = self.leader_mut();
         if !leader.stands(&txn) {
-            return cx.abort(id, AbortReason::LocksLost);
+            return cx.abort(id, leader.wounds.reason(txn.id));
         }
         if leader.txns.get(&txn.id).is_some_and(|t| t.phase == Phase::Active) {
             self.note_locks(&txn.id, cx);
@@ -470,6 +470,7 @@ impl Replica {
         let deadline = cx.now.mono + self.config.stall_patience;
         let leader = self.leader_mut();
         let Some(state) = leader.txns.remove(&txn) else { return };
+        leader.wounds.note(txn, &reason);
         for (load, id, work) in leader.behind_loads.extract_if(.., |(l, _, w)| *l == txn || w.txn().id == txn)
         {
             if load == txn {
@@ -479,19 +480,19 @@ impl Replica {
                 }
                 leader.retry.push((id, work, deadline));
             } else {
-                cx.abort(id, reason);
+                cx.abort(id, reason.clone());
             }
         }
         leader.retry.retain(|(id, work, _)| {
             let keep = work.txn().id != txn;
             if !keep {
-                cx.out.replies.push((*id, Err(ShardError::Aborted { reason })));
+                cx.out.replies.push((*id, Err(ShardError::Aborted { reason: reason.clone() })));
             }
             keep
         });
         if state.may_have_staged && state.phase == Phase::Active {
             for id in leader.take_awaits(&txn, |what| matches!(what, Await::Stage(_))) {
-                cx.abort(id, reason);
+                cx.abort(id, reason.clone());
             }
             leader.orphans.push(txn);
         }
@@ -570,7 +571,7 @@ impl Replica {
             self.drop_txn(txn.id, cx);
             cx.reply(id, Ok(Response::Done));
         } else {
-            cx.abort(id, AbortReason::LocksLost);
+            cx.abort(id, leader.wounds.reason(txn.id));
         }
     }
 

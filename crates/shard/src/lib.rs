@@ -65,6 +65,7 @@ mod split;
 mod state;
 mod status;
 mod timestamp;
+mod wounds;
 
 pub use codec::CodecError;
 pub use config::Config;

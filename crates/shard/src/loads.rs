@@ -209,7 +209,7 @@ impl Replica {
         let is_pinned =
             leader.txns.get(&load).is_some_and(|t| t.phase != Phase::Active) || leader.locks.is_pinned(&load);
         if !is_pinned && me.is_older_than(&load) {
-            self.drop_txn_for(load, AbortReason::Wounded { by: me }, cx);
+            self.drop_txn_for(load, AbortReason::Wounded { by: me, key: None }, cx);
             return self.restart(id, work, deadline, cx);
         }
         // Who may be prepared elsewhere waits for nobody but those who are as far.
@@ -265,7 +265,7 @@ impl Replica {
         let leader = self.leader_mut();
         for ticket in leader.locks.release(txn, &mut events) {
             leader.lock_waits.remove(&ticket);
-            cx.abort(RequestId(ticket.0), reason);
+            cx.abort(RequestId(ticket.0), reason.clone());
         }
         self.unregister(txn, reason, cx);
         self.on_lock_events(events, cx);

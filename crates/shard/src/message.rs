@@ -594,12 +594,14 @@ pub enum ShardError {
 }
 
 /// Why a transaction was aborted.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AbortReason {
     /// An older transaction needed a lock.
     Wounded {
         /// Which.
         by: TxnId,
+        /// The key that it needed, or the first one of the span. Not known where it met the writes of a load.
+        key: Option<Key>,
     },
     /// The locks are gone: the leader changed, the shard split, or the gateway was silent for too long.
     LocksLost,

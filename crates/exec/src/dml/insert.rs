@@ -243,6 +243,7 @@ async fn new_entries(
         }
         target.writer.insert(primary_key, row, &mut writes).map_err(other)?;
     }
+    stmt.note_rows(table, meridian_kv_api::Use::Inserted, rows.len());
     if let [_] = keys.as_slice() {
         let key = keys.pop().expect("there is one key");
         if stmt.written_at(key, Locking::EXCLUSIVE).await.map_err(other)?.is_some() {

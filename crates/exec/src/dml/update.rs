@@ -252,6 +252,7 @@ pub(crate) async fn write(
         super::delete::refuse_children(target, old, new).await?;
     }
     let stmt = target.ctx.stmt;
+    stmt.note_rows(&target.plan.table, meridian_kv_api::Use::Updated, old.len());
     let mut additions: Vec<KvWrite> = Vec::new();
     for (old, new) in old.chunks(WRITE_ROWS).zip(new.chunks(WRITE_ROWS)) {
         stmt.checkpoint().await?;

@@ -13,12 +13,13 @@ use crate::table::IndexWriter;
 
 /// The rows of a virtual table, all columns in order.
 pub(crate) async fn virtual_rows(stmt: &Statement, table: &VirtualTable) -> Result<Vec<Vec<Datum>>> {
-    let rows = match table.source {
+    let mut rows = match table.source {
         VirtualSource::Catalog => meridian_catalog::virtual_rows(table, &stmt.catalog, &*stmt.session)?,
         VirtualSource::Session(SessionTable::Settings) => stmt.session.settings_rows(table),
         VirtualSource::Session(t) => stmt.session.session_rows(t, table),
         VirtualSource::Cluster(t) => cluster_rows(stmt, t).await?,
     };
+    crate::usage::fill(stmt, table, &mut rows).await?;
     // A source may know fewer columns than the table has; what it does not know is NULL.
     let width = table.columns.len();
     Ok(rows

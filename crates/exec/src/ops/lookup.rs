@@ -260,6 +260,7 @@ impl<'a> LookupJoinOp<'a> {
         }
         let (right, rows) =
             self.inner.fetch(self.ctx.stmt, keys, self.plan.is_point, self.plan.locking).await?;
+        self.ctx.stmt.note_lookups(&self.plan.table, self.plan.index, rows.len(), right.len());
         let mut pairs = Pairs::default();
         for (row, number) in of_row.iter().enumerate() {
             if let Some(n) = number {

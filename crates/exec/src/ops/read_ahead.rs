@@ -8,6 +8,7 @@
 //! A scan begins on its statement's own thread. Only one that goes on past its first pages is worth the others.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use meridian_datum::{Batch, Result};
 use meridian_kv_api::{Locking, ReadLock, ScanRequest};
@@ -26,12 +27,15 @@ pub(super) const OWN_PAGES: usize = 2;
 
 /// What reads the rest of a scan. Its threads end with it.
 pub(super) struct ReadAhead {
+    rows: Arc<Rows>,
     batches: mpsc::Receiver<Away<Result<Batch>>>,
     reader: Away<Result<()>>,
 }
 
 /// How pages become rows.
 struct Rows {
+    /// Rows that were read and are not in the statistics yet.
+    read: AtomicUsize,
     statement: Arc<Statement>,
     columns: IndexReader,
     filter: Option<Expr>,
@@ -59,10 +63,21 @@ impl ReadAhead {
             return None;
         }
         let statement = ctx.stmt.shared()?;
-        let rows = Arc::new(Rows { statement, columns: columns.clone(), filter: scan.filter.clone() });
+        let rows = Arc::new(Rows {
+            statement,
+            columns: columns.clone(),
+            filter: scan.filter.clone(),
+            read: AtomicUsize::new(0),
+        });
         let (sender, batches) = mpsc::channel(workers);
-        let pages = read(rows, std::mem::take(spans), scan.reverse, locking, sender);
-        Some(ReadAhead { batches, reader: Away(threads.spawn(pages)) })
+        let pages = read(rows.clone(), std::mem::take(spans), scan.reverse, locking, sender);
+        let pages = meridian_trace::scope(meridian_trace::current(), pages);
+        Some(ReadAhead { rows, batches, reader: Away(threads.spawn(pages)) })
+    }
+
+    /// How many rows were read since the last call, before the filter.
+    pub(super) fn take_rows_read(&self) -> usize {
+        self.rows.read.swap(0, Ordering::Relaxed)
     }
 
     /// The next rows, which may be none of a page; `None` at the end.
@@ -88,6 +103,7 @@ async fn read(
         let request = ScanRequest { span, reverse, limit: limits::SCAN_PAGE_ROWS, locking };
         let page = statement.wait(statement.txn.scan(request)).await?;
         spans.extend(page.resume);
+        rows.read.fetch_add(page.rows.len(), Ordering::Relaxed);
         let rows = Arc::clone(&rows);
         place.send(Away(tokio::spawn(async move { rows.of(&page.rows).await })));
     }

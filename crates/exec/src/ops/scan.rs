@@ -93,6 +93,7 @@ impl<'a> ScanOp<'a> {
     }
 
     async fn start(&mut self) -> Result<()> {
+        self.ctx.stmt.note_scan(self.scan, 1, 0);
         self.wanted = limit_value(self.ctx, self.scan.limit.as_ref()).await?.unwrap_or(u64::MAX);
         let index = index_of(&self.scan.table, self.scan.index)?;
         let spans =
@@ -129,6 +130,16 @@ impl<'a> ScanOp<'a> {
 
     /// The next rows as they are stored; `None` at the end.
     async fn page(&mut self) -> Result<Option<Stored>> {
+        let page = self.read_page().await?;
+        match &page {
+            Some(Stored::Found(rows)) => self.ctx.stmt.note_scan(self.scan, 0, rows.len()),
+            Some(Stored::Page(rows)) => self.ctx.stmt.note_scan(self.scan, 0, rows.len()),
+            None => {}
+        }
+        Ok(page)
+    }
+
+    async fn read_page(&mut self) -> Result<Option<Stored>> {
         let stmt = self.ctx.stmt;
         stmt.read_nearby(&self.scan.table, self.scan.index);
         match &mut self.state {
@@ -289,7 +300,9 @@ impl Operator for ScanOp<'_> {
             self.ctx.stmt.checkpoint().await?;
             self.read_ahead();
             if let State::Ahead(ahead) = &mut self.state {
-                match ahead.next(self.ctx.stmt).await? {
+                let next = ahead.next(self.ctx.stmt).await?;
+                self.ctx.stmt.note_scan(self.scan, 0, ahead.take_rows_read());
+                match next {
                     Some(batch) if batch.is_empty() => continue,
                     Some(batch) => return Ok(Some(batch)),
                     None => break,

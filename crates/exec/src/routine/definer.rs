@@ -101,6 +101,14 @@ impl SessionView for AsOwner {
         self.session.note_written(table, rows);
     }
 
+    fn note_use(&self, table: TableId, index: u32, uses: &[(meridian_kv_api::Use, u64)]) {
+        self.session.note_use(table, index, uses);
+    }
+
+    fn usage(&self) -> Vec<meridian_kv_api::Usage> {
+        self.session.usage()
+    }
+
     fn resolve(&self, catalog: &CatalogSnapshot, schema: Option<&str>, name: &str) -> Option<Relation> {
         self.session.resolve(catalog, schema, name)
     }

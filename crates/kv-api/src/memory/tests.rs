@@ -131,7 +131,7 @@ async fn an_older_transaction_wounds_a_younger_one() {
     let young = kv.begin(ReadWriteOptions::default());
     young.get(k("a"), Locking::EXCLUSIVE).await.unwrap();
     old.get(k("a"), Locking::SHARED).await.unwrap();
-    let wounded = Err(KvError::Retry { reason: RetryReason::Wounded });
+    let wounded = Err(KvError::Retry { reason: RetryReason::wounded(old.id().unwrap(), Some(k("a"))) });
     assert_eq!(young.get(k("b"), Locking::SHARED).await, wounded);
     assert_eq!(young.commit().await.map(|_| None), wounded);
     old.write(put("a", "1")).await.unwrap();
@@ -205,7 +205,7 @@ async fn commit_bounds_and_injected_failures() {
     let refused = t.write(vec![KvWrite { key: too_long, value: None }]).await;
     assert!(matches!(refused, Err(KvError::TooLarge { what: "key", .. })));
     assert!(kv.wound(t.id().unwrap()));
-    assert_eq!(t.commit().await, Err(KvError::Retry { reason: RetryReason::Wounded }));
+    assert!(matches!(t.commit().await, Err(KvError::Retry { reason: RetryReason::Wounded(_) })));
 }
 
 #[tokio::test]
@@ -222,7 +222,7 @@ async fn write_skew_is_impossible() {
     old.write(put("x", "1")).await.unwrap();
     young.write(put("y", "1")).await.unwrap();
     assert!(old.commit().await.is_ok());
-    assert_eq!(young.commit().await, Err(KvError::Retry { reason: RetryReason::Wounded }));
+    assert!(matches!(young.commit().await, Err(KvError::Retry { reason: RetryReason::Wounded(_) })));
 }
 
 #[tokio::test]

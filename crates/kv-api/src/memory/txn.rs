@@ -132,7 +132,7 @@ impl MemoryTxn {
         match met {
             Met::Fits => return Ok(()),
             Met::Statement => {}
-            Met::Compare | Met::Transaction => drop(state.wound(self.id)),
+            Met::Compare | Met::Transaction => drop(state.wound(self.id, RetryReason::Changed)),
         }
         Err(KvError::Retry { reason: RetryReason::Changed })
     }
@@ -229,8 +229,7 @@ impl State {
 
     fn check_open(&self, id: TxnId) -> Result<(), KvError> {
         match self.open.get(&id) {
-            Some(open) if open.is_wounded => Err(KvError::Retry { reason: RetryReason::Wounded }),
-            Some(_) => Ok(()),
+            Some(open) => open.wound.clone().map_or(Ok(()), |reason| Err(KvError::Retry { reason })),
             None => Err(KvError::Internal { detail: format!("transaction {id} was used after its end") }),
         }
     }
@@ -246,7 +245,9 @@ impl State {
             return (Attempt::Refused, false);
         }
         let younger = holders.iter().filter(|other| id.is_older_than(other));
-        let wounded = younger.map(|other| self.wound(*other)).count();
+        let wounded = younger
+            .map(|other| self.wound(*other, RetryReason::wounded(id, Some(span.start.clone()))))
+            .count();
         if wounded < holders.len() {
             return (Attempt::MustWait, wounded > 0);
         }

@@ -336,7 +336,7 @@ async fn the_older_of_two_crossing_transactions_wins() {
     let (_, committed) = crossing.await.unwrap();
     assert!(matches!(
         committed,
-        Err(KvError::Retry { reason: RetryReason::LocksLost | RetryReason::Wounded })
+        Err(KvError::Retry { reason: RetryReason::LocksLost | RetryReason::Wounded(_) })
     ));
 }
 

@@ -3,6 +3,7 @@
 use meridian_paxos::Envelope;
 use meridian_shard::ClosedTimestamp;
 use meridian_shard::beats::{Beat, BeatAnswer, Join, Room};
+use meridian_trace::Context;
 use meridian_types::{GroupId, Slot, Timestamp};
 
 use super::proto::peer_message as p;
@@ -218,8 +219,13 @@ impl From<PeerMessage> for proto::PeerMessage {
         use p::Kind as K;
         let kind = match message {
             PeerMessage::Paxos(envelope) => K::Paxos(envelope.into()),
-            PeerMessage::Call { id, group, request } => {
-                K::Call(p::Call { id, group: group.get(), request: Some(request.into()) })
+            PeerMessage::Call { id, group, request, trace } => {
+                let trace = trace.map(|t| p::Trace {
+                    high: (t.trace >> 64) as u64,
+                    low: t.trace as u64,
+                    span: t.span,
+                });
+                K::Call(p::Call { id, group: group.get(), request: Some(request.into()), trace })
             }
             PeerMessage::Answer { id, result } => {
                 let result = match result {
@@ -273,6 +279,9 @@ impl TryFrom<proto::PeerMessage> for PeerMessage {
                 id: c.id,
                 group: GroupId::new(c.group),
                 request: need(c.request, "call.request")?.try_into()?,
+                trace: c
+                    .trace
+                    .map(|t| Context { trace: u128::from(t.high) << 64 | u128::from(t.low), span: t.span }),
             },
             K::Answer(a) => PeerMessage::Answer {
                 id: a.id,

@@ -546,15 +546,19 @@ impl TryFrom<proto::Response> for Response {
 impl From<AbortReason> for e::AbortReason {
     fn from(reason: AbortReason) -> Self {
         use e::abort_reason::Kind as K;
+        let mut wounded_over = None;
         let kind = match reason {
-            AbortReason::Wounded { by } => K::WoundedBy(by.into()),
+            AbortReason::Wounded { by, key } => {
+                wounded_over = key.map(Key::into_bytes);
+                K::WoundedBy(by.into())
+            }
             AbortReason::LocksLost => K::LocksLost(proto::Empty {}),
             AbortReason::WouldDeadlock => K::WouldDeadlock(proto::Empty {}),
             AbortReason::NoTimestamp => K::NoTimestamp(proto::Empty {}),
             AbortReason::ByRecovery => K::ByRecovery(proto::Empty {}),
             AbortReason::Changed => K::Changed(proto::Empty {}),
         };
-        e::AbortReason { kind: Some(kind) }
+        e::AbortReason { kind: Some(kind), wounded_over }
     }
 }
 
@@ -563,7 +567,9 @@ impl TryFrom<e::AbortReason> for AbortReason {
     fn try_from(reason: e::AbortReason) -> Result<Self, WireError> {
         use e::abort_reason::Kind as K;
         Ok(match need(reason.kind, "abort_reason.kind")? {
-            K::WoundedBy(by) => AbortReason::Wounded { by: by.into() },
+            K::WoundedBy(by) => {
+                AbortReason::Wounded { by: by.into(), key: reason.wounded_over.map(Key::new) }
+            }
             K::LocksLost(_) => AbortReason::LocksLost,
             K::WouldDeadlock(_) => AbortReason::WouldDeadlock,
             K::NoTimestamp(_) => AbortReason::NoTimestamp,

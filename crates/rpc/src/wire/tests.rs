@@ -215,7 +215,8 @@ fn errors() -> Vec<ShardError> {
         ShardError::WrongShard { descriptor: descriptor() },
         ShardError::Outdated { descriptor: descriptor() },
         ShardError::UnknownGroup { group },
-        aborted(AbortReason::Wounded { by: txn_id() }),
+        aborted(AbortReason::Wounded { by: txn_id(), key: None }),
+        aborted(AbortReason::Wounded { by: txn_id(), key: Some(Key::new(vec![7])) }),
         aborted(AbortReason::LocksLost),
         aborted(AbortReason::WouldDeadlock),
         aborted(AbortReason::NoTimestamp),
@@ -295,7 +296,9 @@ fn peer_messages() -> Vec<PeerMessage> {
         reply(SnapshotVerdict::Narrows(Span::point(&key("z")))),
     ];
     all.extend(paxos_messages().into_iter().map(|m| PeerMessage::Paxos(envelope(m))));
-    all.extend(requests().into_iter().map(|request| PeerMessage::Call { id: 5, group, request }));
+    for trace in [None, Some(meridian_trace::Context { trace: 3 << 64 | 4, span: 5 })] {
+        all.extend(requests().into_iter().map(|request| PeerMessage::Call { id: 5, group, request, trace }));
+    }
     all.extend(responses().into_iter().map(|r| PeerMessage::Answer { id: 5, result: Ok(r) }));
     all.extend(errors().into_iter().map(|e| PeerMessage::Answer { id: 5, result: Err(e) }));
     all

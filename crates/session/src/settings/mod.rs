@@ -77,6 +77,8 @@ pub(crate) struct Effective {
     pub(crate) statement_timeout: Option<std::time::Duration>,
     /// `lock_timeout`; `None` when 0.
     pub(crate) lock_timeout: Option<std::time::Duration>,
+    /// `log_min_duration_statement`; `None` when -1.
+    pub(crate) slow_after: Option<std::time::Duration>,
     /// `idle_in_transaction_session_timeout`; `None` when 0.
     pub(crate) idle_in_transaction_timeout: Option<std::time::Duration>,
     /// `idle_session_timeout`; `None` when 0.
@@ -424,6 +426,9 @@ impl Settings {
             search_path: list::split(&self.value("search_path")).unwrap_or_default(),
             statement_timeout: timeout("statement_timeout"),
             lock_timeout: timeout("lock_timeout"),
+            slow_after: value::parse_int(&self.value("log_min_duration_statement"), Unit::Milliseconds)
+                .and_then(|ms| u64::try_from(ms).ok())
+                .map(std::time::Duration::from_millis),
             idle_in_transaction_timeout: timeout("idle_in_transaction_session_timeout"),
             idle_session_timeout: timeout("idle_session_timeout"),
             network: NetworkSettings::read(|name| self.value(name)),
@@ -469,6 +474,7 @@ impl Effective {
             search_path: Vec::new(),
             statement_timeout: None,
             lock_timeout: None,
+            slow_after: None,
             idle_in_transaction_timeout: None,
             idle_session_timeout: None,
             network: NetworkSettings::default(),

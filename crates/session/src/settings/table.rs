@@ -203,7 +203,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     fixed("log_duration", "off", B),
     fixed("log_error_verbosity", "default", Kind::Enum(&["terse", "default", "verbose"])),
     fixed("log_lock_waits", "off", B),
-    fixed("log_min_duration_statement", "-1", milliseconds(-1)),
+    user("log_min_duration_statement", "-1", milliseconds(-1)),
     fixed("log_min_error_statement", "error", LEVELS),
     fixed("log_min_messages", "warning", LEVELS),
     fixed("log_statement", "none", Kind::Enum(&["none", "ddl", "mod", "all"])),

@@ -123,7 +123,7 @@ fn a_wounded_dependant_that_waits_is_told() {
     shard.pass_commit_wait();
     shard.let_go();
     shard.committed(write);
-    assert_eq!(shard.answer(ended), Err(aborted(AbortReason::LocksLost)));
+    assert_eq!(shard.answer(ended), Err(aborted(AbortReason::Wounded { by: txn(10), key: Some(key("a")) })));
 }
 
 #[test]

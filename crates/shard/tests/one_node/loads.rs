@@ -79,7 +79,7 @@ fn a_hidden_version_is_a_lock() {
     shard.call(Request::Rollback { id: txn(21) }).unwrap();
     let second = load(&mut shard, 40, vec![put("a", "lost")]);
     shard.commit(blind(30), vec![put("a", "older")]).unwrap();
-    assert_eq!(shard.commit(second, vec![]), Err(aborted(AbortReason::LocksLost)));
+    assert_eq!(shard.commit(second, vec![]), Err(aborted(AbortReason::Wounded { by: txn(30), key: None })));
     assert_eq!(value(&shard.strong("a").0), Some("older"));
 }
 

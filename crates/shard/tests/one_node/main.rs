@@ -301,7 +301,8 @@ fn an_older_transaction_wounds_and_the_victim_learns_of_it() {
     let old = shard.lock(blind(10), LockMode::Shared, get("a"));
     shard.locked(old);
     let victim = TxnRef { id: txn(20), registration: Some(registration) };
-    assert_eq!(shard.commit(victim, vec![put("a", "1")]), Err(aborted(AbortReason::LocksLost)));
+    let wounded = AbortReason::Wounded { by: txn(10), key: Some(key("a")) };
+    assert_eq!(shard.commit(victim, vec![put("a", "1")]), Err(aborted(wounded)));
     let end = Request::EndReads { txn: blind(10) };
     assert_eq!(shard.call(end), Ok(Response::Done));
 }

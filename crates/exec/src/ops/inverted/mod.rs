@@ -74,6 +74,7 @@ impl<'a> InvertedScanOp<'a> {
     async fn start(&mut self) -> Result<State<'a>> {
         let (ctx, whole) = (self.ctx, &self.scan.whole);
         let index = index_of(&whole.table, self.scan.index)?;
+        ctx.stmt.note_lookups(&whole.table, index.id, 1, 0);
         if let (Sought::Nearest { query, wanted }, Some(near)) = (&self.scan.sought, &index.near) {
             let prefix = Prefix::of(&ctx.stmt.catalog, &whole.table, index)?;
             return match Nearest::new(ctx, &near.lists, (query, wanted)).await? {
@@ -162,6 +163,7 @@ impl<'a> InvertedScanOp<'a> {
             }
         });
         failure?;
+        self.ctx.stmt.note_lookups(&self.scan.whole.table, self.scan.index, 0, batch.len());
         Ok(goes_on.then_some(batch))
     }
 }

@@ -1,0 +1,32 @@
+//! What `pg_stat_user_tables` and `pg_stat_user_indexes` count.
+
+use super::{World, run_block};
+
+#[tokio::test]
+async fn reads_and_writes_are_counted_by_table_and_index() {
+    let world = World::new().await;
+    let mut root = world.session().await;
+    run_block(&mut root, "create table t (a int primary key, b int, c int); create index t_b on t (b)").await;
+    let tables = "select seq_scan, seq_tup_read, idx_scan, idx_tup_fetch, n_tup_ins, n_tup_upd, n_tup_del \
+                  from pg_stat_user_tables where relname = 't'";
+    let mut counted = async |sql: &str, look: &str| {
+        let out = run_block(&mut root, sql).await;
+        assert!(!out.contains("ERROR"), "{sql}: {out}");
+        run_block(&mut root, look).await.lines().nth(1).unwrap().replace(" |", "")
+    };
+    for (sql, counts) in [
+        ("select 1", "0 0 0 0 0 0 0"),
+        ("insert into t select g, g, g from generate_series(1, 10) g", "0 0 0 0 10 0 0"),
+        ("select c from t where c = 3", "1 10 0 0 10 0 0"),
+        ("select c from t where a = 3", "1 10 1 1 10 0 0"),
+        ("select c from t where a = 99", "1 10 2 1 10 0 0"),
+        ("select c from t where b = 3", "1 10 3 2 10 0 0"),
+        ("update t set c = 0 where a = 1", "1 10 4 3 10 1 0"),
+        ("delete from t where a > 8", "1 10 5 5 10 1 2"),
+        ("insert into t values (1), (20) on conflict (a) do update set c = 7", "1 10 5 5 11 2 2"),
+    ] {
+        assert_eq!(counted(sql, tables).await, counts, "{sql}");
+    }
+    let index = "select idx_scan, idx_tup_read from pg_stat_user_indexes where indexrelname = 't_b'";
+    assert_eq!(counted("select 1", index).await, "1 1");
+}
