@@ -33,6 +33,7 @@ pub(super) const VIEWS: &[(&str, &str)] = &[
     ("settings", "SELECT * FROM meridian.settings ORDER BY name"),
     ("shards", "SELECT * FROM meridian.shards ORDER BY bytes DESC, shard LIMIT 500"),
     ("statements", "SELECT * FROM meridian.statements ORDER BY total_seconds DESC LIMIT 100"),
+    ("subscriptions", "SELECT * FROM meridian.subscriptions ORDER BY name"),
     ("transactions", "SELECT * FROM meridian.transactions ORDER BY started LIMIT 500"),
 ];
 
