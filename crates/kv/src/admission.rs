@@ -11,6 +11,7 @@ use meridian_types::{FolderId, NodeId};
 use parking_lot::Mutex;
 
 use crate::admin::{ClusterAdmin, decode_counter};
+use crate::nodes;
 
 fn malformed(what: &str) -> KvError {
     KvError::Internal { detail: format!("malformed {what}") }
@@ -26,6 +27,8 @@ impl ClusterAdmin {
     /// The id of the node that has `folder`: the one that it was given before, or a new one above every earlier one and
     /// above `above`.
     pub async fn admit(&self, folder: FolderId, above: NodeId) -> Result<NodeId, KvError> {
+        // The first nodes were numbered without the counter, and the caller has forgotten those of them that are gone.
+        let above = nodes::gone(&self.gateway).await?.into_iter().fold(above, NodeId::max);
         let record = SystemKey::Folder(folder).encode();
         let counter = SystemKey::Counter(Counter::Node).encode();
         let admitted = Mutex::new(NodeId::default());
