@@ -16,6 +16,8 @@ mod disks;
 mod input;
 #[path = "faults/members.rs"]
 mod members;
+#[path = "faults/mending.rs"]
+mod mending;
 #[path = "faults/operators.rs"]
 mod operators;
 #[path = "faults/roads.rs"]

@@ -255,6 +255,20 @@ pub(crate) enum NodeCommand {
     Drain(HostArgs),
     /// Move every replica away from a node, which may be dead, and take it out of the cluster for good.
     Decommission(DecommissionArgs),
+    /// Bring back the shards that have lost a majority of their voters for good. Says what may be lost, and asks.
+    Recover(RecoverArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RecoverArgs {
+    #[command(flatten)]
+    pub(crate) target: HostArgs,
+    /// The nodes that will never come back.
+    #[arg(long, required = true, value_delimiter = ',')]
+    pub(crate) lost: Vec<u32>,
+    /// Do not ask.
+    #[arg(long)]
+    pub(crate) yes: bool,
 }
 
 #[derive(Args, Debug)]

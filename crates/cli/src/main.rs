@@ -121,6 +121,9 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         Command::Node(NodeCommand::Decommission(args)) => {
             meridian_server::node_decommission(&args.target.into(), args.node).await
         }
+        Command::Node(NodeCommand::Recover(args)) => {
+            meridian_server::node_recover(&args.target.into(), &args.lost, args.yes).await
+        }
         Command::Status(args) => meridian_server::status(&args.target.into(), args.json).await,
         Command::Sim(_) | Command::Completion(_) | Command::Man(_) => {
             unreachable!("they need no runtime, and were run without")

@@ -15,7 +15,7 @@
 //! | `08 06 job` | [`SystemKey::Job`] | job record | the job's runner |
 //! | `08 07 name` | [`SystemKey::Setting`] | text | SET CLUSTER SETTING |
 //! | `08 08 counter` | [`SystemKey::Counter`]: an id allocator | next free id | allocators |
-//! | `08 09 name` | [`SystemKey::Placement`]: a placement policy | policy | operators |
+//! | `08 09 name` | [`SystemKey::Placement`]: a note about a shard | JSON | nodes |
 //! | `08 0a name` | [`SystemKey::Role`]: a SQL role | role record | CREATE ROLE |
 //! | `08 0b table column` | [`SystemKey::Statistics`] | histogram | ANALYZE |
 //! | `08 0c sequence` | [`SystemKey::Sequence`]: state of a SQL sequence | next value | nextval |

@@ -18,6 +18,8 @@
 //! | State | `group 07` | [`snapshot_state`]: a snapshot is being received | when it starts and ends |
 //! | State | `group 08 table` | [`schema_barrier`]: a table's schema version change | when applied |
 //! | State | `group 09` | [`dataless`]: the replica applies no data: a witness | when it is created |
+//! | State | `group 0a` | [`seal`]: the shard waits to be merged into its left neighbour | when applied |
+//! | State | `group 0b` | [`border`]: since which generation a shard that came of a merge ends where it does | when applied |
 //! | State | `group 10 txn` | [`prepared`]: a prepare record | when applied |
 //! | State | `group 11 txn` | [`outcome`]: how a transaction ended | when applied |
 //! | State | `group 12 at span` | [`abandoned`]: keys that nobody reaches at or above a timestamp | when applied |
@@ -57,6 +59,8 @@ const STATE_STATISTICS: u8 = 0x06;
 const STATE_SNAPSHOT: u8 = 0x07;
 const STATE_SCHEMA_BARRIER: u8 = 0x08;
 const STATE_DATALESS: u8 = 0x09;
+const STATE_SEAL: u8 = 0x0a;
+const STATE_BORDER: u8 = 0x0b;
 const STATE_PREPARED: u8 = 0x10;
 const STATE_OUTCOME: u8 = 0x11;
 const STATE_ABANDONED: u8 = 0x12;
@@ -211,6 +215,16 @@ pub fn snapshot_state(group: GroupId) -> Bytes {
 /// State: the mark of a replica without data.
 pub fn dataless(group: GroupId) -> Bytes {
     group_kind(group, STATE_DATALESS, 0).into()
+}
+
+/// State: the seal of a shard that waits to be merged.
+pub fn seal(group: GroupId) -> Bytes {
+    group_kind(group, STATE_SEAL, 0).into()
+}
+
+/// State: the generation at which a shard got its end.
+pub fn border(group: GroupId) -> Bytes {
+    group_kind(group, STATE_BORDER, 0).into()
 }
 
 /// State: a table's schema barrier.

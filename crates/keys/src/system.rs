@@ -103,7 +103,7 @@ pub enum SystemKey {
     Setting(String),
     /// An id allocator.
     Counter(Counter),
-    /// A placement policy.
+    /// A note about a shard: who has split it off, when it was scrubbed.
     Placement(String),
     /// A SQL role.
     Role(String),
@@ -359,6 +359,11 @@ impl SystemKey {
     /// The span of all cluster settings.
     pub fn all_settings() -> Span {
         kind_span(SETTING)
+    }
+
+    /// The span of all notes about shards.
+    pub fn all_placements() -> Span {
+        kind_span(PLACEMENT)
     }
 
     /// The span of all roles.

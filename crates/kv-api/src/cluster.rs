@@ -1,7 +1,7 @@
 //! What operators see and do, as SQL's `meridian` schema needs it.
 
 use async_trait::async_trait;
-use meridian_types::{Key, NodeId, Timestamp};
+use meridian_types::{Key, NodeId, Span, Timestamp};
 
 use crate::{KvError, SessionStatus, Signal};
 
@@ -94,6 +94,25 @@ pub struct MoveInfo {
     pub ended: Option<Timestamp>,
     /// What went wrong.
     pub error: Option<String>,
+}
+
+/// What comparing the replicas of a shard has shown.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ScrubInfo {
+    /// The shard's Paxos group.
+    pub group: u64,
+    /// The timestamp at which all replicas were last proved equal.
+    pub proved: Option<Timestamp>,
+    /// The rows of that proof.
+    pub rows: u64,
+    /// The size of their keys and values.
+    pub bytes: u64,
+    /// When a difference was last found.
+    pub found: Option<Timestamp>,
+    /// Where that difference began.
+    pub keys: Option<Span>,
+    /// The nodes whose replicas differed from the majority; none where there was no majority.
+    pub odd: Vec<NodeId>,
 }
 
 /// A leader lease.
@@ -247,8 +266,17 @@ pub trait Cluster: Send + Sync {
     /// The clocks of all nodes.
     async fn clocks(&self) -> Result<Vec<ClockInfo>, KvError>;
 
-    /// Makes `key` the first key of a shard. No error where it is already.
+    /// Makes `key` the first key of a shard. No error where it is already. The border stays until [`Cluster::merge_at`].
     async fn split_at(&self, key: Key) -> Result<(), KvError>;
+
+    /// Merges the shard that begins at `key` into the one before it. No error where none begins there.
+    async fn merge_at(&self, key: Key) -> Result<(), KvError>;
+
+    /// What scrubs have shown, for each shard.
+    async fn scrubs(&self) -> Result<Vec<ScrubInfo>, KvError>;
+
+    /// Compares the replicas of a group, or of all groups, and rebuilds those that differ. True when none did.
+    async fn scrub(&self, group: Option<u64>) -> Result<bool, KvError>;
 
     /// Hands the leadership of a group to a node that holds a voter of it.
     async fn transfer_leader(&self, group: u64, node: NodeId) -> Result<(), KvError>;

@@ -25,7 +25,7 @@ mod view;
 pub use buffer::{TXN_BYTES_MAX, WriteBuffer, write_bytes};
 pub use cluster::{
     ClockInfo, ClockSourceInfo, Cluster, EpsilonInfo, HotRange, LeaseInfo, LoadShape, LockInfo, MoveInfo,
-    NodeInfo, ReplicaChange, ShardInfo, TransactionInfo,
+    NodeInfo, ReplicaChange, ScrubInfo, ShardInfo, TransactionInfo,
 };
 pub use error::{KvError, RetryReason};
 pub use memory::{MemoryClock, MemoryKv};

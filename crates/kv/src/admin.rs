@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,15 +11,15 @@ use futures::future::join_all;
 use meridian_keys::{Counter, SystemKey, meta_span};
 use meridian_kv_api::{
     ClockInfo, Cluster, HotRange, Kv, KvError, KvWrite, LeaseInfo, LoadShape, LockInfo, Locking, MoveInfo,
-    NodeInfo, ReadBound, ReadOnlyOptions, ReplicaChange, ScanRequest, SessionStatus, ShardInfo, Signal,
-    TransactionInfo,
+    NodeInfo, ReadBound, ReadOnlyOptions, ReplicaChange, ScanRequest, ScrubInfo, SessionStatus, ShardInfo,
+    Signal, TransactionInfo,
 };
 use meridian_shard::{LockMode, LockStatus, ReplicaStatus, Request, ShardDescriptor};
 use meridian_types::{GroupId, Key, NodeId, TxnId};
 
 use crate::call::{Failure, Resend, Tries};
 use crate::gateway::Gateway;
-use crate::limits::{ID_BLOCK, META_PAGE_ROWS, PAUSE_MAX, STATUS_ROWS};
+use crate::limits::{ID_BLOCK, META_PAGE_ROWS, PAUSE_MAX, SCRUB_RATE, STATUS_ROWS};
 use crate::meta::{Wanted, decode_descriptor};
 use crate::{moves, nodes};
 
@@ -96,6 +97,8 @@ pub struct ClusterAdmin {
     schema_lease: Duration,
     /// Ids taken from a counter and not given out yet. Held while a block is fetched, so that one block is fetched.
     blocks: tokio::sync::Mutex<BTreeMap<Counter, std::ops::Range<u64>>>,
+    /// In bytes a second.
+    scrub_rate: AtomicU64,
 }
 
 /// The first id that a counter gives out; those below belong to what exists from the start of a cluster.
@@ -128,7 +131,8 @@ impl ClusterAdmin {
     /// The view through a gateway. Also gives the gateway the means to repair the shard map.
     pub fn new(gateway: Gateway, nodes: Arc<dyn NodeAdmin>, schema_lease: Duration) -> Self {
         gateway.set_node_admin(Arc::clone(&nodes));
-        ClusterAdmin { gateway, nodes, schema_lease, blocks: tokio::sync::Mutex::default() }
+        let scrub_rate = AtomicU64::new(SCRUB_RATE);
+        ClusterAdmin { gateway, nodes, schema_lease, blocks: tokio::sync::Mutex::default(), scrub_rate }
     }
 
     async fn allocate(&self, counter: Counter) -> Result<u64, KvError> {
@@ -149,6 +153,19 @@ impl ClusterAdmin {
         let first = *taken.lock();
         *block = first..first + ID_BLOCK;
         block.next().ok_or_else(|| KvError::Internal { detail: "a block of ids is empty".into() })
+    }
+
+    pub(crate) async fn new_group(&self) -> Result<GroupId, KvError> {
+        self.allocate(Counter::Group).await.map(GroupId::new)
+    }
+
+    /// Sets how many bytes a second a scrub reads that somebody asks for.
+    pub fn set_scrub_rate(&self, rate: u64) {
+        self.scrub_rate.store(rate, Ordering::Relaxed);
+    }
+
+    pub(crate) fn scrub_rate(&self) -> u64 {
+        self.scrub_rate.load(Ordering::Relaxed)
     }
 
     /// Every shard in the map, in order of keys.
@@ -386,8 +403,19 @@ impl Cluster for ClusterAdmin {
     }
 
     async fn split_at(&self, key: Key) -> Result<(), KvError> {
-        let group = async { self.allocate(Counter::Group).await.map(GroupId::new) };
-        self.gateway.split_at(key, group).await
+        self.split_for_good(key).await
+    }
+
+    async fn merge_at(&self, key: Key) -> Result<(), KvError> {
+        self.merge(&key).await
+    }
+
+    async fn scrubs(&self) -> Result<Vec<ScrubInfo>, KvError> {
+        self.scrub_infos().await
+    }
+
+    async fn scrub(&self, group: Option<u64>) -> Result<bool, KvError> {
+        self.scrub_now(group).await
     }
 
     async fn transfer_leader(&self, group: u64, node: NodeId) -> Result<(), KvError> {

@@ -54,6 +54,8 @@ enum Found {
     Leader(NodeId),
     /// None of them has a replica.
     NoReplica,
+    /// Some have none, and no other one leads.
+    Fewer,
     Nothing,
 }
 
@@ -379,7 +381,8 @@ impl Core {
         let _only_one = search.map_err(Failure::GaveUp)?;
         let mut read_map_at = Instant::now();
         while shard.leader().is_none() {
-            match self.ask_members(shard).await {
+            let found = self.ask_members(shard).await;
+            match found {
                 Found::Leader(leader) => {
                     shard.set_leader(leader);
                     self.refresh_if_unknown(shard, leader);
@@ -396,13 +399,18 @@ impl Core {
                     tries.pause(self, detail).await.map_err(Failure::GaveUp)?;
                     return Err(Failure::Moved);
                 }
-                Found::Nothing => {}
+                Found::Fewer | Found::Nothing => {}
             }
             let may_have_moved = shard.group() != ROOT_GROUP && !self.has(Planted::AskOldMembers);
             if may_have_moved && read_map_at <= Instant::now() {
                 // On the heap, since reading the map may take a search itself: that of its own shard.
                 let outdated = Box::pin(self.is_outdated(&shard.descriptor, tries)).await;
                 if outdated.map_err(Failure::GaveUp)? {
+                    return Err(Failure::Moved);
+                }
+                // A merge may not have got to the map, and the member that does not answer hides that the group is gone.
+                let wanted = Wanted::Key(&shard.descriptor.span.start);
+                if matches!(found, Found::Fewer) && self.repair(wanted, &shard.descriptor).await {
                     return Err(Failure::Moved);
                 }
                 read_map_at = Instant::now() + limits::READ_MAP_EVERY;
@@ -429,7 +437,11 @@ impl Core {
                 Err(_) => {}
             }
         }
-        if unknown == asked.len() { Found::NoReplica } else { Found::Nothing }
+        match unknown {
+            _ if unknown == asked.len() => Found::NoReplica,
+            0 => Found::Nothing,
+            _ => Found::Fewer,
+        }
     }
 
     /// A leader that the cache does not name as a member shows that the cache is old: reads that any replica can serve

@@ -15,7 +15,7 @@ use meridian_types::NodeId;
 use crate::admin::ClusterAdmin;
 
 /// Where a replica that leaves `node` goes; `None` where every live node has one of the shard.
-fn destination(
+pub(crate) fn destination(
     shard: &ShardDescriptor,
     node: NodeId,
     nodes: &[NodeInfo],

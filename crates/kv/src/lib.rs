@@ -47,10 +47,12 @@ mod ids;
 mod limits;
 mod load;
 mod membership;
+mod merge;
 mod meta;
 pub mod moves;
 mod news;
 pub mod nodes;
+mod notes;
 mod one_round;
 mod patience;
 mod plain;
@@ -58,7 +60,9 @@ mod planted;
 mod read;
 mod recovery;
 mod repair;
+mod rescue;
 mod router;
+mod scrub;
 mod snapshot;
 mod split;
 #[cfg(test)]
@@ -73,3 +77,4 @@ pub use meta::{ROOT_GROUP, decode_descriptor, encode_descriptor};
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
 pub use recovery::Recoverer;
+pub use rescue::VOTERS;

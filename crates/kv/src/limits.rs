@@ -57,6 +57,9 @@ pub(crate) const DATED_AHEAD_MAX: meridian_types::Duration = meridian_types::Dur
 /// Descriptors in one page of the shard map: a miss also learns of the neighbours, whose turn is likely next.
 pub(crate) const META_PAGE_ROWS: usize = 64;
 
+/// Bytes a second that a scrub reads of each replica, until the cluster's setting is known.
+pub(crate) const SCRUB_RATE: u64 = 8 << 20;
+
 /// Cached pieces of the shard map, about 300 bytes each. Beyond it the cache starts again from nothing.
 pub(crate) const CACHED_PIECES_MAX: usize = 1 << 20;
 

@@ -28,7 +28,7 @@ impl News {
     /// What an answer tells of the shard, or of both halves of one.
     pub(crate) fn of_response(response: Response) -> Vec<News> {
         match response {
-            Response::Changed { descriptor } => vec![News(descriptor)],
+            Response::Changed { descriptor } | Response::Merge { descriptor, .. } => vec![News(descriptor)],
             Response::Split { left, right } => vec![News(left), News(right)],
             _ => Vec::new(),
         }

@@ -44,7 +44,14 @@ impl TwoPhase {
     /// away, for others to be left without a decision meanwhile.
     pub(crate) fn fits_one_round(&self) -> bool {
         let is_small = |part: &Part| !part.is_big() && part.staged == 0;
+        // A load whose shard was absorbed may have hidden the same keys at the merged shard, which would vote for both parts.
+        let is_absorbed = |part: &Part| {
+            let key = part.key.as_ref().filter(|_| part.writes.is_empty());
+            key.and_then(|key| self.core.router.shard(key))
+                .is_some_and(|now| now.group() != part.shard.group())
+        };
         self.bounds.min == Timestamp::ZERO
+            && !self.others.iter().chain([&self.coordinator]).any(is_absorbed)
             && self.others.iter().any(|part| part.key.is_some())
             && is_small(&self.coordinator)
             && self.others.iter().all(is_small)

@@ -30,6 +30,11 @@ impl Recoverer for Gateway {
             Recovery::CollectVotes { id, own, participants, here } => {
                 self.core.collect_votes(id, own, participants, here).await;
             }
+            Recovery::Merge { right, left_generation, gives_up } => {
+                if let Err(error) = self.decide_merge(&right, left_generation, gives_up).await {
+                    tracing::warn!(group = right.group.get(), %error, "a merge is not decided yet");
+                }
+            }
             Recovery::TellParticipants { id, outcome, participants, here } => {
                 self.core.tell_participants(id, outcome, participants, here).await;
             }

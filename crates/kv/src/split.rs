@@ -20,25 +20,27 @@ use crate::news::News;
 use crate::router::Shard;
 
 impl Gateway {
-    /// Makes `key` the first key of a shard; no error where it is already. `new_group` is called once, if at all.
+    /// Makes `key` the first key of a shard. Where it was so already, returns that shard's group. `new_group` is called once,
+    /// if at all.
     pub(crate) async fn split_at(
         &self,
         key: Key,
         new_group: impl Future<Output = Result<GroupId, KvError>>,
-    ) -> Result<(), KvError> {
+    ) -> Result<Option<GroupId>, KvError> {
         if meta_span().end.is_none_or(|end| key < end) {
             // Lookups start at the root shard, which must hold all of the map.
             return Err(KvError::Unavailable { detail: "the shard map itself can't be split".into() });
         }
         let mut tries = Tries::new();
-        if self.mapped_shard(&key, &mut tries).await?.descriptor.span.start == key {
-            return Ok(());
+        let shard = self.mapped_shard(&key, &mut tries).await?;
+        if shard.descriptor.span.start == key {
+            return Ok(Some(shard.group()));
         }
         let new_group = new_group.await?;
         loop {
             let shard = self.mapped_shard(&key, &mut tries).await?;
             if shard.descriptor.span.start == key {
-                return Ok(());
+                return Ok(Some(shard.group()).filter(|group| *group != new_group));
             }
             let generation = Some(shard.descriptor.generation);
             let make = || Request::Split { at: key.clone(), new_group, generation };
@@ -46,7 +48,7 @@ impl Gateway {
                 Ok(response @ Response::Split { .. }) => {
                     let halves = News::of_response(response);
                     self.core.router.learn_all(&halves);
-                    return self.publish(&halves).await;
+                    return self.publish(&halves).await.map(|()| None);
                 }
                 Ok(other) => return Err(unexpected("Split", &other)),
                 Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
@@ -65,7 +67,7 @@ impl Gateway {
     }
 
     /// The shard of a key, once the map has it as it is cached.
-    async fn mapped_shard(&self, key: &Key, tries: &mut Tries) -> Result<Arc<Shard>, KvError> {
+    pub(crate) async fn mapped_shard(&self, key: &Key, tries: &mut Tries) -> Result<Arc<Shard>, KvError> {
         loop {
             let shard = self.core.route(key, tries).await?.shard;
             match self.core.mapped(key, tries).await? {

@@ -43,7 +43,7 @@ impl Leading {
             let overloaded = self.node.overloaded(self.settings.shard_requests_max());
             if !overloaded.is_empty() && self.has_another_machine().await.unwrap_or(false) {
                 for (group, key) in overloaded {
-                    match self.cluster.split_at(key).await {
+                    match self.cluster.split_by_itself(key).await {
                         Ok(()) => tracing::info!(
                             group = group.get(),
                             "a shard was asked for too much and was split"

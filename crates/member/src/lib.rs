@@ -15,9 +15,11 @@ mod bootstrap;
 mod global;
 mod leaders;
 mod member;
+mod merges;
 mod placement;
 mod policy;
 mod records;
+mod scrubs;
 mod succession;
 mod versions;
 

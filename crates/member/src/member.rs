@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use crate::leaders::Leading;
 use crate::placement::Placing;
 use crate::versions::Versions;
-use crate::{Refused, placement, records, succession};
+use crate::{Refused, placement, records, scrubs, succession};
 
 /// How long a node plans on a catalog without having verified it; see decision 6.
 const SCHEMA_LEASE: Duration = Duration::from_secs(3);
@@ -215,6 +215,8 @@ impl Member {
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(leading.run()));
         let splitting = placement::split_large(self.node.clone(), cluster.clone(), settings.clone());
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(splitting));
+        let scrubbing = scrubs::run(self.node.clone(), cluster.clone(), settings.clone());
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(scrubbing));
         let placing = Placing {
             node: self.node.clone(),
             gateway: gateway.clone(),

@@ -1,10 +1,11 @@
 //! Shards that grow are split by their leaders, and the node that leads the shard map's group places replicas.
 //!
 //! ```text
-//!   every node     its large shards ──> split_at
-//!   one of them    catalog ──> policies ──> split_at, where they change
+//!   every node     its large shards ──> a split
+//!   one of them    catalog ──> policies ──> a split, where they change
 //!                  reports, shard map, policies ──> meridian_placement::Cluster ──> moves, some at a time ──> meridian.moves
 //!                                                                               ──> leaders that go home
+//!                  reports, shard map, policies ──> neighbours that stay small ──> merge_at
 //! ```
 //! The lease of that group is the placer's lease. A change of members names the generation that the map has, so a placer that
 //! was followed by another one without noticing can't undo its moves. A move is recorded before it begins, and the next
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_catalog::CatalogCache;
-use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, NodeReport, ROOT_GROUP, moves};
+use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, NodeReport, ROOT_GROUP, VOTERS, moves};
 use meridian_kv_api::{Cluster as _, Kv, KvError, MoveInfo, ReplicaChange};
 use meridian_node::Node;
 use meridian_placement::{Away, Cluster, Move, NodeState, NodeView, Place, ShardView};
@@ -25,6 +26,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::merges::{self, Limits, Measured, Small};
 use crate::policy::{Found, Policies};
 
 /// How often leaders look at the sizes of their shards.
@@ -46,12 +48,15 @@ const STEADY_AFTER: meridian_types::Duration = meridian_types::Duration::from_se
 /// Shards that are split for their policies at each look.
 const SPLITS_MAX: usize = 16;
 
+/// Borders that are looked at for a merge at each look.
+const MERGES_MAX: usize = 64;
+
 /// Splits what has grown too large, for as long as the node runs.
 pub(crate) async fn split_large(node: Arc<Node>, cluster: Arc<ClusterAdmin>, settings: Arc<ClusterSettings>) {
     loop {
         tokio::time::sleep(SPLIT_EVERY).await;
         for (group, key) in node.oversized(settings.shard_bytes_max()) {
-            match cluster.split_at(key).await {
+            match cluster.split_by_itself(key).await {
                 Ok(()) => tracing::info!(group = group.get(), "a shard has grown too large and was split"),
                 Err(error) => tracing::info!(group = group.get(), %error, "a large shard is not split yet"),
             }
@@ -80,6 +85,9 @@ struct Placer {
     has_resumed: bool,
     /// The generation of each shard, and since when it has had it.
     generations: BTreeMap<GroupId, (u64, Timestamp)>,
+    small: Small,
+    /// The merges of one look, or the adding of voters, while they go on.
+    chores: JoinSet<()>,
 }
 
 impl Placing {
@@ -178,7 +186,7 @@ impl Placing {
     }
 
     async fn note_shards(
-        &self,
+        self: &Arc<Self>,
         placer: &mut Placer,
         reports: &[NodeReport],
         now: Timestamp,
@@ -210,6 +218,8 @@ impl Placing {
         placer.generations.retain(|group, _| newest.contains_key(group));
         let policies = Policies::new(&self.catalog.latest());
         let mut borders = Vec::new();
+        let mut measured = Vec::new();
+        let mut lacks_voters = false;
         for (group, (generation, members, span)) in newest {
             let since = placer.generations.entry(group).or_insert((generation, now));
             if since.0 != generation {
@@ -222,7 +232,13 @@ impl Placing {
                     Arc::default()
                 }
             };
+            let voters = members.iter().filter(|(_, kind)| kind.votes()).count();
+            lacks_voters |= voters < VOTERS && voters < reports.len();
             let led = leaders.get(&group).copied();
+            let bytes = sizes.get(&group).copied().unwrap_or_default();
+            if !placer.stops.contains_key(&group) {
+                measured.push(Measured { group, span, bytes, work: led.map(|(_, work, _)| work) });
+            }
             placer.known.note_shard(ShardView {
                 group,
                 members,
@@ -231,16 +247,67 @@ impl Placing {
                 work: led.map_or(0, |(_, work, _)| work),
                 is_shared: led.is_some_and(|(.., is_shared)| is_shared),
                 is_steady: now.since(since.1) >= STEADY_AFTER,
-                bytes: sizes.get(&group).copied().unwrap_or_default(),
+                bytes,
                 rests_until: Timestamp::ZERO,
             });
         }
         for border in borders.into_iter().take(SPLITS_MAX) {
-            if let Err(error) = self.cluster.split_at(border).await {
+            if let Err(error) = self.cluster.split_by_itself(border).await {
                 tracing::info!(%error, "tables with other localities are not parted yet");
             }
         }
+        while let Some(ended) = placer.chores.try_join_next() {
+            ended.expect("chores end without a panic");
+        }
+        measured.sort_by(|a, b| a.span.start.cmp(&b.span.start));
+        self.merge_small(placer, &measured, &policies, now);
+        if lacks_voters && placer.chores.is_empty() {
+            let cluster = self.cluster.clone();
+            // Ends with the last shard, or with the placer.
+            placer.chores.spawn(async move {
+                if let Err(error) = cluster.restore_voters().await {
+                    tracing::info!(%error, "recovered shards do not have all their voters yet");
+                }
+            });
+        }
         Ok(())
+    }
+
+    /// Merges neighbours that have stayed small, one pair after the other, beside the next looks.
+    fn merge_small(
+        self: &Arc<Self>,
+        placer: &mut Placer,
+        shards: &[Measured],
+        policies: &Policies,
+        now: Timestamp,
+    ) {
+        let settings = &self.settings;
+        let limits = Limits {
+            bytes: settings.shard_bytes_max(),
+            work: settings.shard_requests_max(),
+            after: settings.merge_after(),
+        };
+        let most = if placer.chores.is_empty() { MERGES_MAX } else { 0 };
+        let due = placer.small.look(shards, (limits, policies), now, most);
+        if due.is_empty() {
+            return;
+        }
+        let (this, tables) = (self.clone(), merges::tables(&self.catalog.latest()));
+        // Ends with the last merge, or with the placer.
+        placer.chores.spawn(async move {
+            for right in due {
+                match merges::merge(&this.cluster, &right, &tables).await {
+                    Ok(true) => tracing::info!(
+                        group = right.group.get(),
+                        "a small shard was merged into its neighbour"
+                    ),
+                    Ok(false) => {}
+                    Err(error) => {
+                        tracing::info!(group = right.group.get(), %error, "a small shard is not merged yet")
+                    }
+                }
+            }
+        });
     }
 
     /// Goes on with what an earlier placer has begun, where that is still possible.

@@ -58,6 +58,8 @@ pub(crate) struct Core {
     pub(crate) durable: Slot,
     /// Batches at the apply thread: while there are any, every later batch goes there too, to keep the order.
     pub(crate) applies_queued: usize,
+    /// The group that the batch of the present step absorbs.
+    pub(crate) absorbed: Option<GroupId>,
     /// Whether beats stand in for what the replica would do by itself.
     pub(crate) rest: Rest,
     /// The last slot when it was looked at last, and since when (by the oscillator) it is that.
@@ -111,6 +113,7 @@ impl Cell {
                 applied,
                 durable: Slot::ZERO,
                 applies_queued: 0,
+                absorbed: None,
                 rest: Rest::Awake,
                 idle_at: NEVER_IDLE,
                 idle_since: Timestamp::ZERO,

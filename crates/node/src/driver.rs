@@ -17,7 +17,7 @@ use meridian_shard::{
     CreateReplica, Input, ReadMode, Recovery, Request, RequestId, Response, Serve, ShardError, UnfitReason,
 };
 use meridian_storage::{Durability, StorageError, WriteBatch};
-use meridian_types::{NodeId, Slot, Timestamp};
+use meridian_types::{GroupId, NodeId, Slot, Timestamp};
 use parking_lot::{MutexGuard, RwLockReadGuard};
 use smallvec::SmallVec;
 
@@ -43,6 +43,15 @@ pub(crate) struct ApplyJob {
     pub(crate) slot: Slot,
     batch: WriteBatch,
     create: Vec<CreateReplica>,
+    absorbed: Option<GroupId>,
+}
+
+impl ApplyJob {
+    /// A new replica counts in quorums of its group, and the log of an absorbed one goes: neither bears a crash that loses
+    /// the batch.
+    fn is_synced(&self) -> bool {
+        !self.create.is_empty() || self.absorbed.is_some()
+    }
 }
 
 /// What a step leaves to be done without the lock.
@@ -227,6 +236,7 @@ impl Inner {
             }
             next = self.apply(cell, core);
             self.collect(cell, core, own, effects);
+            next = next.or_else(|| self.stop_neighbour(core, &mut effects.replies));
         }
         if core.rest == Rest::Joining && !core.is_leading {
             self.wake(cell, core, self.clock.now());
@@ -254,10 +264,9 @@ impl Inner {
             slot = more.slot;
             batch.append(more.batch);
         }
-        let job = ApplyJob { cell: cell.clone(), slot, batch, create };
-        // What creates a replica or settles files waits for the disk, which is not for a thread that holds the lock.
-        let is_big =
-            job.batch.bytes() > INLINE_APPLY_BYTES || !job.create.is_empty() || job.batch.moves_files();
+        let job = ApplyJob { cell: cell.clone(), slot, batch, create, absorbed: core.absorbed.take() };
+        // What creates or absorbs a replica, or settles files, waits for the disk, which is not for a thread that holds the lock.
+        let is_big = job.batch.bytes() > INLINE_APPLY_BYTES || job.is_synced() || job.batch.moves_files();
         if core.applies_queued > 0 || is_big {
             core.applies_queued += 1;
             self.apply_later(job);
@@ -297,8 +306,10 @@ impl Inner {
     pub(crate) fn apply_big(self: &Arc<Self>, job: ApplyJob) {
         let cell = job.cell.clone();
         let written = self.rooms.wait(|| self.is_stopped(), || self.write_data(&job.batch));
-        // A new replica counts in quorums of its group; what it begins with must not be lost in a crash.
-        let written = written.and_then(|()| if job.create.is_empty() { Ok(()) } else { self.data.sync() });
+        let written = written.and_then(|()| if job.is_synced() { self.data.sync() } else { Ok(()) });
+        if let (Ok(()), Some(group)) = (&written, job.absorbed) {
+            self.forget_absorbed(group);
+        }
         self.backlog.remove(job.batch.bytes());
         let mut effects = Effects::default();
         let mut core = cell.core.lock();

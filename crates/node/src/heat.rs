@@ -48,9 +48,10 @@ fn rows(request: &Request, any: u64) -> Option<(u64, bool, &Key)> {
     match request {
         Request::Read { ops, .. } => match ops.get(one(ops.len()))? {
             ReadOp::Get(key) => Some((ops.len() as u64, false, key)),
-            ReadOp::Scan { span, .. } | ReadOp::Changed { span, .. } | ReadOp::Changes { span, .. } => {
-                Some((ops.len() as u64, false, &span.start))
-            }
+            ReadOp::Scan { span, .. }
+            | ReadOp::Changed { span, .. }
+            | ReadOp::Changes { span, .. }
+            | ReadOp::Digest { span, .. } => Some((ops.len() as u64, false, &span.start)),
         },
         Request::Commit { writes, .. } | Request::Prepare { writes, .. } | Request::Decide { writes, .. } => {
             let write = writes.get(one(writes.len()))?;

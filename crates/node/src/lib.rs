@@ -42,6 +42,7 @@ mod local;
 mod log_store;
 mod log_writer;
 mod marks;
+mod merges;
 mod node;
 mod oscillator;
 mod peers;

@@ -30,6 +30,7 @@ use crate::background::Hurry;
 use crate::cell::{Cell, Phase};
 use crate::inner::Inner;
 use crate::log_store;
+use crate::merges::ABSORBED;
 
 impl Inner {
     /// True for what a replica sends that does not know that it was removed; it is taught or told.
@@ -48,7 +49,7 @@ impl Inner {
     }
 
     pub(crate) fn on_not_member(self: &Arc<Self>, group: GroupId, generation: u64) {
-        if let Some(cell) = self.cell(group) {
+        if let Some(cell) = self.cell(group).filter(|cell| generation != ABSORBED || !self.is_awaited(cell)) {
             self.remove_replica(&cell, generation);
         }
     }

@@ -23,6 +23,8 @@
 //!     offer(left half) ----------------------------->  narrows(span)
 //!     offer(left half, beside: right half) --------->  received(0), and on as above
 //! ```
+//! A snapshot may pass a merge, too: the replica of the absorbed group goes when the last chunk has come (`merges`).
+//!
 //! A witness has no data: its snapshot is where the log stands and who the members are. It drops no entry for it that a
 //! voter may lack, so the sender waits until what the snapshot covers is settled.
 //!
@@ -40,7 +42,7 @@ use std::time::Duration;
 use meridian_keys::version;
 use meridian_paxos::MemberKind;
 use meridian_rpc::peer::{PeerMessage, SnapshotBeside, SnapshotPart, SnapshotRow, SnapshotVerdict};
-use meridian_shard::Input;
+use meridian_shard::{Input, Replica};
 use meridian_storage::{Durability, Engine, Family, Reader, Room, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Slot, Span, Timestamp};
 use parking_lot::Mutex;
@@ -49,6 +51,7 @@ use tokio::sync::mpsc;
 use crate::background::Hurry;
 use crate::cell::{Cell, Core, Phase};
 use crate::inner::Inner;
+use crate::merges::ABSORBED;
 use crate::node::groups;
 use crate::snapshot_rows::{Chunks, Contents, Place};
 use crate::{log_store, snapshot_rows};
@@ -190,7 +193,10 @@ impl Inner {
         }
         reported.insert(group, now);
         drop(reported);
-        self.send(to, PeerMessage::UnknownGroup { group });
+        match log_store::removed_at(&*self.log, group) {
+            Ok(ABSORBED) => self.send(to, PeerMessage::NotMember { group, generation: ABSORBED }),
+            _ => self.send(to, PeerMessage::UnknownGroup { group }),
+        }
     }
 
     pub(crate) fn on_unknown_group(self: &Arc<Self>, from: NodeId, group: GroupId) {
@@ -207,7 +213,8 @@ impl Inner {
 
     /// Streams a snapshot of `group` to `to`, unless one is under way.
     pub(crate) fn start_snapshot(self: &Arc<Self>, group: GroupId, to: NodeId) {
-        if self.is_stopped() {
+        if self.is_stopped() || self.cell(group).is_some_and(|cell| cell.core.lock().replica.is_distrusted())
+        {
             return;
         }
         let id = self.next_call.fetch_add(1, Ordering::Relaxed);
@@ -431,7 +438,7 @@ impl Inner {
         !is_installing
             && !self.is_disk_failed()
             && self.covers_log(main)
-            && self.is_free(main, group)
+            && self.is_free_but(main, group, |replica| replica.is_outlived_by(&main.descriptor))
             && match self.cell(group) {
                 Some(cell) => is_behind(&cell.core.lock()),
                 None => self.may_come(main),
@@ -451,9 +458,17 @@ impl Inner {
 
     /// True when this node is a member, and no replica here but `group`'s has any of the span, or is about to.
     fn is_free(&self, part: &SnapshotPart, group: GroupId) -> bool {
+        self.is_free_but(part, group, |_| false)
+    }
+
+    /// As [`Inner::is_free`], where some replicas will make room.
+    fn is_free_but(&self, part: &SnapshotPart, group: GroupId, goes: impl Fn(&Replica) -> bool) -> bool {
         let span = &part.descriptor.span;
         let is_member = part.descriptor.replicas.iter().any(|(node, _)| *node == self.node);
-        let has_some = |cell: &Cell| cell.core.lock().replica.descriptor().span.overlaps(span);
+        let has_some = |cell: &Cell| {
+            let core = cell.core.lock();
+            core.replica.descriptor().span.overlaps(span) && !goes(&core.replica)
+        };
         let is_had = || self.cells().iter().any(|cell| cell.group != group && has_some(cell));
         let is_coming = || self.coming.lock().values().any(|coming| coming.overlaps(span));
         // Whoever was seen to have given it up in a split has noted before who gets it; that one is listed before the note goes.
@@ -547,12 +562,17 @@ impl Inner {
     /// Puts a complete snapshot in place. False when it is not wanted any more.
     async fn install(self: &Arc<Self>, snapshot: &Receiving) -> Result<bool, StorageError> {
         let (group, applied) = (snapshot.main.descriptor.group, snapshot.main.applied);
+        // Only now that all rows are here: until then an absorbed group's replica may be one of the last copies.
+        self.remove_outlived(&snapshot.main.descriptor).await;
         // A split may have been about to create this replica, and have done so meanwhile: the list is looked at last.
         let is_free = self.is_free(&snapshot.main, group);
         let existing = self.cell(group);
         let mut erase = snapshot.groups();
         if let Some(cell) = &existing {
-            let Some(span) = self.close_for(cell, snapshot) else {
+            // Past a merge the span is wider than the replica's own.
+            let span = &snapshot.main.descriptor.span;
+            let is_free = is_free && !self.erasing.lock().values().any(|erasing| erasing.overlaps(span));
+            let Some(span) = is_free.then(|| self.close_for(cell, snapshot)).flatten() else {
                 snapshot_rows::discard(&*self.data, group)?;
                 return Ok(false);
             };

@@ -196,11 +196,14 @@ impl Candidate {
         if !has_learned || !self.promises.contains_key(&node) {
             return Verdict::Wait;
         }
-        if !self.memberships(core).all(|m| m.has_quorum(|n| self.promises.contains_key(&n))) {
+        if !self
+            .memberships(core)
+            .all(|m| m.has_quorum_without(&core.lost, |n| self.promises.contains_key(&n)))
+        {
             return Verdict::Wait;
         }
         let end_of = |n: NodeId| if n == node { self.own_lease_end } else { self.lease_end_of(n) };
-        let lease_end = self.memberships(core).map(|m| m.reached_by_quorum(end_of)).min();
+        let lease_end = self.memberships(core).map(|m| m.reached_without(&core.lost, end_of)).min();
         match lease_end {
             Some(lease_end) if tt.before(lease_end) => Verdict::Won { lease_end },
             Some(_) | None => Verdict::Wait,

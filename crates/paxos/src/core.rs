@@ -48,6 +48,8 @@ pub(crate) struct Core {
     pub(crate) settled: Slot,
     /// Data is applied here.
     pub(crate) holds_data: bool,
+    /// Nodes that an operator has declared lost for good. Empty but during a recovery.
+    pub(crate) lost: Vec<NodeId>,
     /// The end of the latest lease of this replica, by whichever ballot.
     pub(crate) own_lease_end: Timestamp,
     token: PersistToken,
@@ -90,6 +92,7 @@ impl Core {
             handed_over: None,
             settled: Slot::ZERO,
             holds_data: true,
+            lost: Vec::new(),
             own_lease_end: Timestamp::ZERO,
             token: PersistToken::default(),
             durable: PersistToken::default(),

@@ -73,7 +73,9 @@ impl Follower {
     }
 
     pub(crate) fn is_canvass_won(&self, core: &Core) -> bool {
-        self.canvass.as_ref().is_some_and(|c| core.membership.has_quorum(|n| c.yes.contains(&n)))
+        self.canvass
+            .as_ref()
+            .is_some_and(|c| core.membership.has_quorum_without(&core.lost, |n| c.yes.contains(&n)))
     }
 }
 

@@ -178,7 +178,7 @@ impl Leader {
     /// True when a quorum of the members knows durably that their membership is chosen (see
     /// [`crate::Replica::is_membership_known`]). What a member reports as learned it reports once that is written.
     pub(crate) fn is_membership_known(&self, core: &Core) -> bool {
-        let known = core.membership.reached_by_quorum(|node| match self.peers.get(&node) {
+        let known = core.membership.reached_without(&core.lost, |node| match self.peers.get(&node) {
             _ if node == core.node() => core.known,
             Some(peer) => peer.chosen,
             None => Slot::ZERO,
@@ -308,7 +308,7 @@ impl Leader {
                 Some(peer) => peer.matched,
                 None => Slot::ZERO,
             };
-            let reached = core.membership.reached_by_quorum(matched);
+            let reached = core.membership.reached_without(&core.lost, matched);
             let mut is_reconfigured = false;
             while core.log.chosen() < reached && !is_reconfigured {
                 is_reconfigured = core.choose_next();
@@ -437,7 +437,7 @@ impl Leader {
             Some(peer) => peer.lease_end,
             None => Timestamp::ZERO,
         };
-        self.quorum_lease_end = core.membership.reached_by_quorum(end_of);
+        self.quorum_lease_end = core.membership.reached_without(&core.lost, end_of);
         self.lease_end = self.lease_end.max(self.quorum_lease_end);
         core.own_lease_end = core.own_lease_end.max(self.lease_end);
         self.lease_end_mono = now.mono + self.lease_end.since(tt.earliest()) + Duration::from_nanos(1);

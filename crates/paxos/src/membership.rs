@@ -111,6 +111,21 @@ impl Membership {
         values[values.len() - self.quorum()]
     }
 
+    /// As [`Membership::has_quorum`], where `lost` nodes are gone for good.
+    pub(crate) fn has_quorum_without(&self, lost: &[NodeId], has: impl Fn(NodeId) -> bool) -> bool {
+        if lost.is_empty() { self.has_quorum(has) } else { self.reached_without(lost, has) }
+    }
+
+    /// As [`Membership::reached_by_quorum`], where `lost` nodes are gone for good. If too few are left for a majority, the
+    /// quorum is all of them, which meets every other quorum that can still form.
+    pub(crate) fn reached_without<T: Ord + Copy>(&self, lost: &[NodeId], reached: impl Fn(NodeId) -> T) -> T {
+        let left = || self.voting().filter(|node| !lost.contains(node));
+        if lost.is_empty() || left().count() >= self.quorum() {
+            return self.reached_by_quorum(reached);
+        }
+        left().map(&reached).min().unwrap_or_else(|| self.reached_by_quorum(&reached))
+    }
+
     /// True when some member keeps the log and nothing else.
     pub fn has_witness(&self) -> bool {
         self.members.iter().any(|(_, kind)| *kind == MemberKind::Witness)

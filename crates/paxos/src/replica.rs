@@ -324,6 +324,12 @@ impl Replica {
         self.core.holds_data = holds_data;
     }
 
+    /// Declares nodes lost for good. Where the others are no majority, this replica takes all of them for a quorum. That
+    /// gives up what only the lost ones had accepted, and I-2 and I-4 hold only as long as those never come back.
+    pub fn do_without(&mut self, lost: &[NodeId]) {
+        self.core.lost = lost.to_vec();
+    }
+
     /// Whoever has learned this slot knows that it is a member, and as what.
     pub fn membership_since(&self) -> Slot {
         self.core.membership_since

@@ -694,6 +694,8 @@ pub enum ClusterFunction {
     CheckTable,
     /// `merge_at(table text, key...)`
     MergeAt,
+    /// `scrub([shard bigint])`
+    Scrub,
     /// `move_replica(shard bigint, from_node bigint, to_node bigint)`
     MoveReplica,
     /// `transfer_leader(shard bigint, node bigint)`

@@ -165,6 +165,13 @@ impl AdminClient {
         Ok(self.ask(self.client.clone().signal_session(request)).await?.found)
     }
 
+    /// What it costs to go on without the `lost` nodes; with `is_confirmed` the node also does so.
+    pub async fn recover(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, AdminError> {
+        let request =
+            proto::RecoverRequest { lost: lost.iter().map(|node| node.get()).collect(), is_confirmed };
+        Ok(self.ask(self.client.clone().recover(request)).await?.losses)
+    }
+
     /// Asks the node to empty another one, or itself, for a while.
     pub async fn decommission(&self, node: Option<NodeId>) -> Result<Departure, AdminError> {
         let request = proto::DecommissionRequest { node: node.map_or(0, NodeId::get) };

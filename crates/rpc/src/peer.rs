@@ -265,6 +265,7 @@ fn result_weight(result: &ReadResult) -> usize {
         ReadResult::Value(value) => 8 + value.as_ref().map_or(0, Bytes::len),
         ReadResult::Rows { rows, .. } => 16 * rows.len() + rows.bytes(),
         ReadResult::Changed(_) => 8,
+        ReadResult::Digest(digest) => 32 + digest.rest.as_ref().map_or(0, |key| key.as_bytes().len()),
         ReadResult::Changes { page, .. } => 16 + page.changes.iter().map(Change::bytes).sum::<usize>(),
     }
 }

@@ -242,6 +242,12 @@ impl Admin for AdminService {
         Ok(Response::new(proto::SignalSessionReply { found }))
     }
 
+    async fn recover(&self, request: Request<proto::RecoverRequest>) -> Answer<proto::RecoverReply> {
+        let proto::RecoverRequest { lost, is_confirmed } = request.into_inner();
+        let losses = self.0.recover(lost.into_iter().map(NodeId::new).collect(), is_confirmed).await;
+        Ok(Response::new(proto::RecoverReply { losses: losses.map_err(status_of)? }))
+    }
+
     async fn decommission(
         &self,
         request: Request<proto::DecommissionRequest>,

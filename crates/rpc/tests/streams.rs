@@ -36,6 +36,9 @@ struct NoAdmin;
 
 #[async_trait]
 impl AdminHandler for NoAdmin {
+    async fn recover(&self, _: Vec<NodeId>, _: bool) -> Result<Vec<String>, AdminError> {
+        Err(AdminError::NotInitialised)
+    }
     async fn init(&self) -> Result<InitReply, AdminError> {
         Err(AdminError::AlreadyInitialised)
     }

@@ -46,6 +46,7 @@ pub(crate) trait Running: Send + Sync {
     fn sessions(&self) -> Vec<SessionStatus>;
     fn signal_session(&self, session: u64, signal: Signal) -> bool;
     async fn decommission(&self, node: NodeId) -> Result<Departure, AdminError>;
+    async fn recover(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, AdminError>;
     /// Creates replicas that are not here yet.
     fn create(&self, request: &BootstrapRequest) -> Result<(), AdminError>;
     fn peers_changed(&self);
@@ -469,6 +470,14 @@ impl AdminHandler for Admin {
         Ok(self.running()?.signal_session(session, signal))
     }
 
+    async fn recover(&self, lost: Vec<NodeId>, is_confirmed: bool) -> Result<Vec<String>, AdminError> {
+        let losses = self.running()?.recover(&lost, is_confirmed).await?;
+        if is_confirmed {
+            self.forget(lost.into_iter().collect());
+        }
+        Ok(losses)
+    }
+
     async fn decommission(&self, node: Option<NodeId>) -> Result<Departure, AdminError> {
         let node = node.unwrap_or_else(|| self.me().node);
         let is_known = self.peers.addresses().iter().any(|known| known.node == node);
@@ -523,6 +532,10 @@ mod tests {
 
         async fn decommission(&self, node: NodeId) -> Result<Departure, AdminError> {
             Ok(Departure { node, replicas_left: 0, is_out: true })
+        }
+
+        async fn recover(&self, _: &[NodeId], _: bool) -> Result<Vec<String>, AdminError> {
+            Ok(Vec::new())
         }
 
         async fn drain(&self) -> Result<u64, AdminError> {

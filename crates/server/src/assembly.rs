@@ -291,6 +291,11 @@ impl Running for RunningMember {
         Ok(self.store.drain().await)
     }
 
+    async fn recover(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, AdminError> {
+        let losses = self.store.cluster.recover_from(lost, is_confirmed).await;
+        losses.map_err(|e| AdminError::Failed { detail: e.to_string() })
+    }
+
     async fn decommission(&self, node: NodeId) -> Result<Departure, AdminError> {
         let until = Instant::now() + DEPARTURE_ROUND;
         loop {

@@ -46,7 +46,7 @@ pub struct Target {
 }
 
 impl Target {
-    fn client(&self, timeout: Duration) -> Result<AdminClient, ServerError> {
+    pub(crate) fn client(&self, timeout: Duration) -> Result<AdminClient, ServerError> {
         let security = certificates::of_operator(self.certs.as_deref())?;
         Ok(AdminClient::new(&self.host, &security, timeout)?)
     }

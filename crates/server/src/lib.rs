@@ -24,6 +24,7 @@ mod nodes;
 mod open_files;
 mod peers;
 mod private;
+mod recover;
 mod shutdown;
 mod start;
 mod upgrade;
@@ -41,6 +42,7 @@ pub use latency::Latency;
 pub use meridian_node::DEFAULT_CHRONYD;
 pub use meridian_node::give_way;
 pub use meridian_session::AUDIT;
+pub use recover::node_recover;
 pub use start::start;
 pub use upgrade::upgrade_check;
 

@@ -90,6 +90,12 @@ const SHARD_BYTES_MAX: &str = "shards.bytes_max";
 
 const SHARD_REQUESTS_MAX: &str = "shards.requests_max";
 
+const MERGE_AFTER: &str = "shards.merge_after";
+
+const SCRUB_EVERY: &str = "scrubs.every";
+
+const SCRUB_RATE: &str = "scrubs.bytes_per_second";
+
 const PLACEMENT: &str = "placement.automatic";
 
 const LOST_AFTER: &str = "placement.dead_after";
@@ -144,6 +150,24 @@ const KNOWN: &[Known] = &[
         default: "5000",
         range: Range::Counts(1, 1_000_000_000),
         description: "A shard that is asked for more rows a second than this is split in two, if there is another machine.",
+    },
+    Known {
+        name: MERGE_AFTER,
+        default: "30m",
+        range: Range::Durations(Duration::from_secs(1), Duration::from_secs(10 * 366 * 86_400)),
+        description: "Neighbours that together stay below a quarter of what splits a shard for so long are merged.",
+    },
+    Known {
+        name: SCRUB_EVERY,
+        default: "7d",
+        range: Range::Durations(Duration::from_secs(1), Duration::from_secs(10 * 366 * 86_400)),
+        description: "How often the replicas of each shard are compared.",
+    },
+    Known {
+        name: SCRUB_RATE,
+        default: "8MB",
+        range: Range::Sizes(64, 16 << 20),
+        description: "How much of each replica a scrub reads in a second.",
     },
     Known {
         name: PLACEMENT,
@@ -333,6 +357,24 @@ impl ClusterSettings {
         match self.parsed(SHARD_REQUESTS_MAX) {
             Value::Count(n) => n.unsigned_abs(),
             _ => panic!("{SHARD_REQUESTS_MAX} is no number"),
+        }
+    }
+
+    /// How long neighbours stay small and cool before they are merged.
+    pub fn merge_after(&self) -> Duration {
+        self.duration(MERGE_AFTER)
+    }
+
+    /// How often the replicas of a shard are compared.
+    pub fn scrub_every(&self) -> Duration {
+        self.duration(SCRUB_EVERY)
+    }
+
+    /// How many bytes of each replica a scrub reads in a second.
+    pub fn scrub_rate(&self) -> u64 {
+        match self.parsed(SCRUB_RATE) {
+            Value::Kilobytes(n) => n.unsigned_abs() << 10,
+            _ => panic!("{SCRUB_RATE} is no size"),
         }
     }
 

@@ -17,6 +17,8 @@
 //! Invariants: versions go by an entry of the log, on all replicas alike (I-6), and only those that no read may see; every
 //! record lies within its shard.
 
+use std::collections::BTreeSet;
+
 use meridian_keys::local;
 use meridian_mvcc::erase_span;
 use meridian_storage::{Family, WriteBatch};
@@ -98,6 +100,14 @@ impl State {
     /// True when a horizon would let abandoned versions go.
     pub(crate) fn has_abandoned(&self, horizon: Timestamp) -> bool {
         self.abandoned.first().is_some_and(|(at, _)| *at <= horizon)
+    }
+
+    /// What the right shard of a merge has abandoned comes along with its keys.
+    pub(crate) fn absorb_abandoned(&mut self, right: BTreeSet<(Timestamp, Span)>, batch: &mut WriteBatch) {
+        for (at, span) in right {
+            remember(self.group, at, &span, batch);
+            self.abandoned.insert((at, span));
+        }
     }
 
     /// What is abandoned goes to where its keys go in a split. `self` is the left half already.

@@ -45,17 +45,42 @@ pub(crate) enum Content {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Effect {
     None,
-    Committed { txn: TxnId, s: Timestamp },
-    Staged { txn: TxnId, chunk: u32 },
-    Hidden { txn: TxnId, chunk: u32 },
+    Committed {
+        txn: TxnId,
+        s: Timestamp,
+    },
+    Staged {
+        txn: TxnId,
+        chunk: u32,
+    },
+    Hidden {
+        txn: TxnId,
+        chunk: u32,
+    },
     Erased,
-    Prepared { txn: TxnId },
-    Resolved { txn: TxnId, outcome: Outcome },
-    AbortRecorded { txn: TxnId },
-    Forgotten { txn: TxnId },
-    RolledBack { txn: TxnId },
+    Prepared {
+        txn: TxnId,
+    },
+    Resolved {
+        txn: TxnId,
+        outcome: Outcome,
+    },
+    AbortRecorded {
+        txn: TxnId,
+    },
+    Forgotten {
+        txn: TxnId,
+    },
+    RolledBack {
+        txn: TxnId,
+    },
     Filled,
-    Split { left: ShardDescriptor, right: ShardDescriptor },
+    Split {
+        left: ShardDescriptor,
+        right: ShardDescriptor,
+    },
+    /// A step of a merge, or a new generation.
+    Reshaped,
     Membership,
 }
 
@@ -75,6 +100,7 @@ impl Effect {
             | Effect::Erased
             | Effect::Filled
             | Effect::Split { .. }
+            | Effect::Reshaped
             | Effect::Membership => false,
         }
     }
@@ -155,6 +181,13 @@ impl State {
                 && self.needs_data_for(membership)
             {
                 self.lacks_data = true;
+                return;
+            }
+            if let Content::Command { origin, command: Command::Absorb { right } } = &front.content
+                && self.epoch.counts(*origin)
+                && !std::mem::take(&mut self.is_neighbour_stopped)
+            {
+                self.awaits = (self.confirmed == self.emitted).then_some(*right);
                 return;
             }
             if let Content::Command { origin, command } = &front.content
@@ -242,7 +275,9 @@ impl State {
 
     fn apply_membership(&mut self, membership: paxos::Membership, batch: &mut WriteBatch) -> Effect {
         self.descriptor.replicas = membership.members;
-        self.descriptor.generation += 1;
+        // An earlier leader's proposal may be chosen behind a seal. The merged shard's generation follows from this one, so
+        // it rises only when the seal is lifted.
+        self.descriptor.generation += u64::from(self.seal.is_none());
         batch.put(Family::State, local::descriptor(self.group), self.descriptor.encode());
         Effect::Membership
     }
@@ -254,7 +289,24 @@ impl State {
         batch: &mut WriteBatch,
         out: &mut Emitted,
     ) -> Effect {
+        assert!(self.seal.is_none() || command == Command::Unseal, "{command:?} comes behind a seal");
         match command {
+            Command::Seal { left_generation, floor } => {
+                self.apply_seal(left_generation, floor, batch);
+                Effect::Reshaped
+            }
+            Command::Unseal => {
+                self.apply_unseal(batch);
+                Effect::Reshaped
+            }
+            Command::Absorb { right } => {
+                self.apply_absorb(right, reader, batch);
+                Effect::Reshaped
+            }
+            Command::Outrank { generation } => {
+                self.apply_outrank(generation, batch);
+                Effect::Reshaped
+            }
             Command::Commit { txn, s, writes, staged_chunks } => {
                 self.write_versions(&txn, s, &writes, staged_chunks, reader, batch);
                 self.record_outcome(
@@ -470,6 +522,7 @@ impl State {
         self.write_horizon(new_group, batch);
         self.split_abandoned(&right, batch);
         self.split_marks(&right, batch);
+        self.split_border(&right, batch);
         let outcomes =
             state::for_each(reader, Family::State, &local::all_outcomes(self.group), |key, value| {
                 let (_, txn) = local::decode_outcome(key).expect("only outcomes are in the span of outcomes");
@@ -481,7 +534,7 @@ impl State {
         Effect::Split { left, right }
     }
 
-    fn write_horizon(&self, group: GroupId, batch: &mut WriteBatch) {
+    pub(crate) fn write_horizon(&self, group: GroupId, batch: &mut WriteBatch) {
         let horizon = self.gc_horizon.as_nanos().to_be_bytes();
         batch.put(Family::State, local::gc_horizon(group), bytes::Bytes::copy_from_slice(&horizon));
     }
@@ -495,7 +548,11 @@ impl State {
             Command::Resolve { txn, .. } => {
                 self.prepared.get(txn).is_some_and(|p| p.record.staged_chunks > 0)
             }
-            Command::Split { .. } | Command::Settle | Command::Abandon { .. } => true,
+            Command::Split { .. }
+            | Command::Seal { .. }
+            | Command::Absorb { .. }
+            | Command::Settle
+            | Command::Abandon { .. } => true,
             // It may settle files; and what erased the last hidden version must be there before reads take those of its mark for
             // committed ones.
             Command::Collect { .. } => {
@@ -510,6 +567,8 @@ impl State {
             | Command::Forget { .. }
             | Command::Rollback { .. }
             | Command::Lead
+            | Command::Unseal
+            | Command::Outrank { .. }
             | Command::Fill { .. }
             | Command::FillFile { .. } => false,
         }

@@ -55,6 +55,14 @@ pub(crate) enum Command {
     Withdraw { txn: TxnId, layers: Range<u32> },
     /// Versions of a mark that was dropped go. Others are left from `rest` on.
     Erase { mark: Timestamp, versions: Vec<(Key, Timestamp)>, rest: Option<Key> },
+    /// Nothing changes until the left neighbour of this generation has decided about a merge.
+    Seal { left_generation: u64, floor: Timestamp },
+    /// The left neighbour has refused.
+    Unseal,
+    /// The keys of the sealed right neighbour become this shard's.
+    Absorb { right: GroupId },
+    /// The descriptor gets this generation, which ends whatever names an earlier one.
+    Outrank { generation: u64 },
 }
 
 const COMMIT: u8 = 1;
@@ -77,6 +85,10 @@ const ABANDON: u8 = 16;
 const HIDE: u8 = 17;
 const WITHDRAW: u8 = 18;
 const ERASE: u8 = 19;
+const SEAL: u8 = 20;
+const UNSEAL: u8 = 21;
+const ABSORB: u8 = 22;
+const OUTRANK: u8 = 23;
 
 /// A chunk of staged writes with the span that its transaction has locked for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -181,6 +193,18 @@ impl Command {
             Command::Withdraw { txn, layers } => {
                 e.u8(WITHDRAW).txn(txn).varint(u64::from(layers.start)).varint(u64::from(layers.end));
             }
+            Command::Seal { left_generation, floor } => {
+                e.u8(SEAL).varint(*left_generation).timestamp(*floor);
+            }
+            Command::Unseal => {
+                e.u8(UNSEAL);
+            }
+            Command::Absorb { right } => {
+                e.u8(ABSORB).varint(right.get());
+            }
+            Command::Outrank { generation } => {
+                e.u8(OUTRANK).varint(*generation);
+            }
             Command::Erase { mark, versions, rest } => {
                 e.u8(ERASE).timestamp(*mark).keys(rest.as_slice()).varint(versions.len() as u64);
                 for (key, at) in versions {
@@ -238,6 +262,10 @@ impl Command {
                 let versions = (0..d.varint()?).map(|_| Ok((d.key()?, d.timestamp()?)));
                 Command::Erase { mark, versions: versions.collect::<Result<_, CodecError>>()?, rest }
             }
+            SEAL => Command::Seal { left_generation: d.varint()?, floor: d.timestamp()? },
+            UNSEAL => Command::Unseal,
+            ABSORB => Command::Absorb { right: GroupId::new(d.varint()?) },
+            OUTRANK => Command::Outrank { generation: d.varint()? },
             other => return Err(CodecError::Tag(other)),
         };
         d.finish((origin, command))
@@ -261,7 +289,13 @@ impl Command {
             | Command::AbortRecord { .. }
             | Command::Forget { .. }
             | Command::Rollback { .. } => true,
-            Command::Split { .. } | Command::Lead | Command::Collect { .. } => false,
+            Command::Split { .. }
+            | Command::Lead
+            | Command::Seal { .. }
+            | Command::Unseal
+            | Command::Absorb { .. }
+            | Command::Outrank { .. }
+            | Command::Collect { .. } => false,
         }
     }
 
@@ -286,6 +320,10 @@ impl Command {
             | Command::Lead
             | Command::Settle
             | Command::Abandon { .. }
+            | Command::Seal { .. }
+            | Command::Unseal
+            | Command::Absorb { .. }
+            | Command::Outrank { .. }
             | Command::Collect { .. } => false,
         }
     }
@@ -311,6 +349,10 @@ impl Command {
             | Command::Lead
             | Command::Settle
             | Command::Abandon { .. }
+            | Command::Seal { .. }
+            | Command::Unseal
+            | Command::Absorb { .. }
+            | Command::Outrank { .. }
             | Command::Collect { .. } => None,
         }
     }

@@ -223,7 +223,9 @@ impl Replica {
                             let (target, mode) = (Target::Span(span.clone()), Mode::Proof);
                             needs.lacking.push(Need { target, mode });
                         }
-                        ReadOp::Scan { span, .. } | ReadOp::Changes { span, .. } => {
+                        ReadOp::Scan { span, .. }
+                        | ReadOp::Changes { span, .. }
+                        | ReadOp::Digest { span, .. } => {
                             needs.lacking.push(Need { target: Target::Span(span.clone()), mode });
                         }
                     }

@@ -25,7 +25,7 @@ use crate::leader::{Await, InFlight, Phase, Work};
 use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::timestamp::Unassignable;
-use crate::{AbortReason, Outcome, RequestId, Response, ShardError};
+use crate::{AbortReason, Outcome, Request, RequestId, Response, ShardError};
 
 impl Replica {
     pub(crate) fn decide(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
@@ -73,6 +73,14 @@ impl Replica {
         if !self.state.descriptor.span.contains(key.as_bytes()) {
             let descriptor = self.state.descriptor.clone();
             return cx.reply(id, Err(ShardError::WrongShard { descriptor }));
+        }
+        if let Some(slot) = self.preparing_beside(&txn, key) {
+            let request = Request::QueryOutcome { id: txn, key: key.clone(), abort_unknown };
+            return self.wait_for_slot(slot, id, request, cx);
+        }
+        if self.is_of_another_part(&txn, key) {
+            let outcome = self.state.known_outcome(cx.reader, &txn).unwrap_or(Outcome::Aborted);
+            return cx.reply(id, Ok(Response::Outcome(Some(outcome))));
         }
         let leader = self.leader_mut();
         let phase = leader.txns.get(&txn).map(|t| t.phase);

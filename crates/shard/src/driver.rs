@@ -62,6 +62,9 @@ pub enum Input {
     Campaign,
     /// Versions that only reads below this timestamp can see are not kept any longer. Heeded by a leader alone.
     Collect(Timestamp),
+    /// The replica of [`crate::Replica::awaited_neighbour`] on this node is stopped, and its rows are left in place. The
+    /// batch of this step takes them over; once it is durable, the driver drops that group's log.
+    NeighbourStopped,
     /// Stop leading at once, without a successor: what this leader has begun can't be applied here.
     Resign,
     /// A log write failed: no votes and no leading any more.
@@ -132,7 +135,7 @@ impl Serve {
         let compared = self.ops.iter().filter_map(|op| match op {
             ReadOp::Changed { since, .. } => Some(*since),
             ReadOp::Changes { after, .. } => Some(after.snapshot()),
-            ReadOp::Get(_) | ReadOp::Scan { .. } => None,
+            ReadOp::Get(_) | ReadOp::Scan { .. } | ReadOp::Digest { .. } => None,
         });
         compared.fold(self.at, Timestamp::min)
     }
@@ -175,6 +178,16 @@ pub enum Recovery {
         participants: Vec<Key>,
         /// A key of this shard, to which the outcome goes.
         here: Key,
+    },
+    /// This shard is sealed: send `Absorb` to the shard that holds the keys just before it. Where that one answers that it
+    /// has not absorbed, send `Unseal` to this group.
+    Merge {
+        /// This shard.
+        right: ShardDescriptor,
+        /// What the seal names.
+        left_generation: u64,
+        /// A member lacks the seal.
+        gives_up: bool,
     },
     /// A decided transaction was not forgotten: send `Resolve` to each participant, then `Forget` to this group.
     TellParticipants {
@@ -256,6 +269,10 @@ pub struct Recovered {
     pub abandoned: Vec<(Timestamp, Span)>,
     /// From the data engine: encoded marks of hidden versions.
     pub marks: Vec<(Timestamp, bytes::Bytes)>,
+    /// From the data engine: the shard waits to be merged.
+    pub seal: Option<crate::Seal>,
+    /// From the data engine: the generation at which a shard that came of a merge got its end.
+    pub border_since: Option<u64>,
 }
 
 /// What an operator sees of a replica (`meridian.shards`, `meridian.leases`, `meridian.locks`).

@@ -26,7 +26,7 @@ impl Replica {
         if !self.wants_horizon(horizon) || !self.can_propose() {
             return;
         }
-        let is_serving = self.leader.as_ref().is_some_and(|leader| leader.serving);
+        let is_serving = self.leader.as_ref().is_some_and(|leader| leader.serving) && !self.leads_sealed();
         // Strong reads are done at or above the horizon, so no commit may come at or below it.
         if !is_serving || !self.raise_floor(horizon, cx.now) {
             return;

@@ -20,6 +20,7 @@ use meridian_types::{Ballot, Key, NodeId, Slot, Span, Timestamp, TxnId};
 use smallvec::SmallVec;
 
 use crate::loads::{Hiding, Load};
+use crate::merge::Merging;
 use crate::overlay::{Dependant, Overlay};
 use crate::recent::Recent;
 use crate::{Outcome, ReadOp, ReadSet, Registration, Request, RequestId, TxnRef, Vote, WaitPolicy, Write};
@@ -54,6 +55,8 @@ pub(crate) struct Txn {
     pub(crate) may_have_staged: bool,
     /// It has read what this slot writes, which may not be applied yet.
     pub(crate) after: Slot,
+    /// The slot of its prepare record, where this leader has proposed one.
+    pub(crate) prepared_in: Slot,
     /// What it has hidden here.
     pub(crate) load: Option<Load>,
 }
@@ -183,7 +186,10 @@ impl InFlight {
                 self.writes.binary_search_by(|w| w.key.cmp(key)).is_ok()
                     || self.spans.iter().any(|s| s.contains(key.as_bytes()))
             }
-            ReadOp::Scan { span, .. } | ReadOp::Changed { span, .. } | ReadOp::Changes { span, .. } => {
+            ReadOp::Scan { span, .. }
+            | ReadOp::Changed { span, .. }
+            | ReadOp::Changes { span, .. }
+            | ReadOp::Digest { span, .. } => {
                 let first = self.writes.partition_point(|w| w.key < span.start);
                 self.writes.get(first).is_some_and(|w| span.contains(w.key.as_bytes()))
                     || self.spans.iter().any(|s| s.overlaps(span))
@@ -274,6 +280,7 @@ pub(crate) struct Leader {
     pub(crate) orphans: Vec<TxnId>,
     pub(crate) recovery: BTreeMap<TxnId, Timer>,
     pub(crate) splitting: Option<Splitting>,
+    pub(crate) merging: Option<Merging>,
     pub(crate) handing_over: Option<HandingOver>,
     pub(crate) changing: Option<Changing>,
     /// Fills in flight, and who waits for them.
@@ -318,6 +325,7 @@ impl Leader {
             orphans: Vec::new(),
             recovery: BTreeMap::new(),
             splitting: None,
+            merging: None,
             handing_over: None,
             changing: None,
             fills: BTreeMap::new(),
@@ -328,9 +336,9 @@ impl Leader {
         }
     }
 
-    /// True while nothing may be proposed that holds up a split or a hand-over.
+    /// True while nothing may be proposed that holds up a split, a merge or a hand-over.
     pub(crate) fn is_draining(&self) -> bool {
-        self.splitting.is_some() || self.handing_over.is_some()
+        self.splitting.is_some() || self.merging.is_some() || self.handing_over.is_some()
     }
 
     /// True when nothing is locked, under way or waited for.
@@ -376,6 +384,7 @@ impl Leader {
             staged: 0,
             may_have_staged: false,
             after: Slot::ZERO,
+            prepared_in: Slot::ZERO,
             load: None,
         };
         let previous = self.txns.insert(txn, fresh);

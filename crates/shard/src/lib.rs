@@ -23,6 +23,8 @@
 //! | `apply.rs`, `state.rs` | the replicated state machine |
 //! | `command.rs`, `codec.rs` | what is persisted |
 //! | `split.rs`, `hand_over.rs`, `membership.rs` | splits, change of leader, change of members |
+//! | `merge.rs`, `absorb.rs` | merges: the leaders' steps, and what their entries do |
+//! | `scrub.rs`, `survival.rs` | replicas that differ, and a majority that is lost |
 //! | `fill.rs` | versions beneath newer ones: backfills |
 //! | `abandon.rs` | keys that nobody reaches any more |
 //! | `garbage.rs` | the horizon below which versions are not kept |
@@ -37,6 +39,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod abandon;
+mod absorb;
 mod apply;
 pub mod beats;
 mod codec;
@@ -53,6 +56,7 @@ mod leader;
 mod loads;
 mod marks;
 mod membership;
+mod merge;
 mod message;
 mod overlay;
 mod participant;
@@ -61,11 +65,14 @@ mod reads;
 mod recent;
 mod replica;
 mod resting;
+mod scrub;
 mod split;
 mod state;
 mod status;
+mod survival;
 mod timestamp;
 
+pub use absorb::Seal;
 pub use codec::CodecError;
 pub use config::Config;
 pub use driver::*;

@@ -181,6 +181,7 @@ impl Replica {
                 ReadOp::Get(key) => point(key),
                 ReadOp::Scan { span: scanned, .. }
                 | ReadOp::Changed { span: scanned, .. }
+                | ReadOp::Digest { span: scanned, .. }
                 | ReadOp::Changes { span: scanned, .. } => span(scanned),
             }),
             Work::Stage { lock, .. } => span(lock),

@@ -214,6 +214,13 @@ impl MarkTable {
         below.find(|mark| covered(mark) && mark.span.overlaps(span)).map(|mark| mark.fate)
     }
 
+    /// True when the marks of two shards can be one table under this horizon. A split gives a mark to both halves.
+    pub(crate) fn fits(&self, other: &MarkTable, horizon: Timestamp) -> bool {
+        let is_same = |a: &Mark, b: &Mark| (a.txn, a.fate) == (b.txn, b.fate);
+        let agrees = |(at, mark): (&Timestamp, &Mark)| self.all.get(at).is_none_or(|own| is_same(own, mark));
+        self.bound(horizon) == horizon && other.bound(horizon) == horizon && other.all.iter().all(agrees)
+    }
+
     /// How far the horizon may rise at most.
     pub(crate) fn bound(&self, mut horizon: Timestamp) -> Timestamp {
         let stands = |mark: &Mark, horizon| !matches!(mark.fate, Fate::Shown(s) if s <= horizon);
@@ -359,6 +366,18 @@ impl State {
             stays
         });
         self.marks.refresh(horizon);
+    }
+
+    /// The marks of the right shard of a merge come along with its keys. The horizon is the merged one already.
+    pub(crate) fn absorb_marks(&mut self, right: MarkTable, batch: &mut WriteBatch) {
+        for (at, mut mark) in right.all {
+            if let Some(own) = self.marks.all.get(&at) {
+                mark.span = hull(&own.span, &mark.span);
+            }
+            put(self.group, at, &mark, batch);
+            self.marks.all.insert(at, mark);
+        }
+        self.settle_marks(batch);
     }
 
     /// Marks go to where their keys go in a split. `self` is the left half already.

@@ -37,7 +37,7 @@ use crate::replica::{Replica, Step};
 use crate::{RequestId, Response, ShardDescriptor, ShardError};
 
 /// How often a member without data asks for it.
-const DATA_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const DATA_PAUSE: Duration = Duration::from_secs(1);
 
 /// How a replica hears that it is no member any more.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -191,16 +191,31 @@ impl Replica {
         }
         let me = self.config.paxos.node;
         let brings_data = descriptor.replicas.iter().any(|(node, kind)| *node == me && kind.holds_data());
-        applied > self.paxos.commit() && (brings_data || self.paxos.may_skip_to(applied))
+        let may_skip = brings_data || self.paxos.may_skip_to(applied);
+        if self.needs_snapshot() {
+            // Other rows help a distrusted replica even where they are no newer.
+            let least = if self.is_distrusted { self.state.emitted } else { self.state.emitted.next() };
+            return self.leader.is_none() && applied >= least && (may_skip || applied <= self.paxos.commit());
+        }
+        applied > self.paxos.commit() && may_skip
+    }
+
+    /// True while the log can't bring this replica forward: it lacks its data or the neighbour that it is to absorb, or its rows
+    /// are wrong.
+    pub(crate) fn needs_snapshot(&self) -> bool {
+        self.state.lacks_data || self.state.awaits.is_some() || self.is_distrusted
     }
 
     /// A member that should have data and has none asks for a snapshot: nothing of the log would help.
     pub(crate) fn ask_for_data(&mut self, cx: &mut Step<'_>) {
         let me = self.config.paxos.node;
-        if !self.state.lacks_data || cx.now.mono < self.ask_data_at {
+        if !self.needs_snapshot() || cx.now.mono < self.ask_data_at {
             return;
         }
         self.ask_data_at = cx.now.mono + DATA_PAUSE;
+        if self.leader.is_some() {
+            self.paxos(paxos::Input::Resign, cx);
+        }
         let membership = self.paxos.membership();
         let voters = membership.members.iter().filter(|(n, kind)| *kind == MemberKind::Voter && *n != me);
         for (to, _) in voters {

@@ -154,6 +154,26 @@ pub enum ReadOp {
         /// The answer has no more than this, or a single change.
         max_bytes: usize,
     },
+    /// A checksum of the first rows of a span, for comparing replicas.
+    Digest {
+        /// The keys.
+        span: Span,
+        /// It ends behind the row with which it has so many bytes.
+        limit_bytes: usize,
+    },
+}
+
+/// What a replica has in a part of a span. Equal replicas give equal digests.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Digest {
+    /// CRC-32C of keys and values, each behind its length.
+    pub checksum: u32,
+    /// How many rows it covers.
+    pub rows: u64,
+    /// The size of their keys and values.
+    pub bytes: u64,
+    /// The first row that it does not cover.
+    pub rest: Option<Key>,
 }
 
 impl ReadOp {
@@ -161,9 +181,10 @@ impl ReadOp {
     pub(crate) fn span(&self) -> Option<&Span> {
         match self {
             ReadOp::Get(_) => None,
-            ReadOp::Scan { span, .. } | ReadOp::Changed { span, .. } | ReadOp::Changes { span, .. } => {
-                Some(span)
-            }
+            ReadOp::Scan { span, .. }
+            | ReadOp::Changed { span, .. }
+            | ReadOp::Changes { span, .. }
+            | ReadOp::Digest { span, .. } => Some(span),
         }
     }
 }
@@ -182,6 +203,8 @@ pub enum ReadResult {
     },
     /// For [`ReadOp::Changed`].
     Changed(bool),
+    /// For [`ReadOp::Digest`].
+    Digest(Digest),
     /// For [`ReadOp::Changes`]: the first changes of the keys before `rest`.
     Changes {
         /// In the order of changes.
@@ -450,6 +473,38 @@ pub enum Request {
         /// As of `Split`.
         generation: Option<u64>,
     },
+    /// Begins a merge at the right shard, whose transactions end. Answered with [`Response::Done`] when it is sealed; its
+    /// leader sees to the rest (see `merge.rs`).
+    Seal {
+        /// The left neighbour, as the shard map has it. Both must have the same members, all of them with data.
+        left: ShardDescriptor,
+        /// The generation that the shard map has of the right shard.
+        generation: u64,
+    },
+    /// Asks the shard that holds the keys just before a sealed one to decide the merge. Idempotent.
+    Absorb {
+        /// The sealed shard.
+        right: ShardDescriptor,
+        /// What its seal names.
+        left_generation: u64,
+        /// Refuse, unless it is decided already.
+        gives_up: bool,
+    },
+    /// Lifts a seal, after the left neighbour has answered that it does not absorb. Idempotent.
+    Unseal {
+        /// What the seal names.
+        left_generation: u64,
+    },
+    /// Tells any replica that its rows differ from the others'. It serves no more until a snapshot has replaced them.
+    Rebuild,
+    /// Tells a voter that members are lost for good, so that it leads with those that are left (see `survival.rs`). Answered
+    /// with [`Response::Done`] once it leads and has the generation.
+    Survive {
+        /// The nodes that are lost.
+        lost: Vec<NodeId>,
+        /// Above any generation that they may have given the shard's keys.
+        generation: u64,
+    },
     /// Hands leadership to a voter.
     TransferLeader {
         /// To whom.
@@ -500,6 +555,13 @@ pub enum Response {
         left: ShardDescriptor,
         /// What is split off.
         right: ShardDescriptor,
+    },
+    /// To `Absorb` and `Unseal`.
+    Merge {
+        /// The shard that answers.
+        descriptor: ShardDescriptor,
+        /// True when the sealed shard is gone; false when this attempt will never merge it.
+        is_absorbed: bool,
     },
     /// To `ChangeReplica`.
     Changed {

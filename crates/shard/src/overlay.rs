@@ -158,7 +158,10 @@ impl Replica {
         for op in ops.iter().filter(|_| !overlay.is_empty()) {
             match op {
                 ReadOp::Get(key) => keys.extend(overlay.newest.contains_key(key).then(|| key.clone())),
-                ReadOp::Scan { span, .. } | ReadOp::Changed { span, .. } | ReadOp::Changes { span, .. } => {
+                ReadOp::Scan { span, .. }
+                | ReadOp::Changed { span, .. }
+                | ReadOp::Changes { span, .. }
+                | ReadOp::Digest { span, .. } => {
                     keys.extend(overlay.keys_in(span).map(|(key, _)| key.clone()));
                 }
             }

@@ -22,7 +22,7 @@ use crate::leader::{Await, InFlight, Phase, Timer, Work};
 use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::timestamp::Unassignable;
-use crate::{AbortReason, Outcome, Recovery, RequestId, Response, ShardError, Vote};
+use crate::{AbortReason, Outcome, Recovery, Request, RequestId, Response, ShardError, Vote};
 
 /// Takes the locks of a prepare record after a change of leader, when the table holds nothing but such locks.
 pub(crate) fn lock_again(locks: &mut LockTable, record: &PrepareRecord, spans: Vec<Span>) {
@@ -67,7 +67,8 @@ impl Replica {
                     staged_chunks,
                     participants,
                 };
-                self.propose(Command::Prepare(record), flight, cx);
+                let slot = self.propose(Command::Prepare(record), flight, cx);
+                self.leader_mut().txns.get_mut(&txn).expect("it was admitted").prepared_in = slot;
                 self.leader_mut().wait_for(txn, id, Await::Vote);
                 self.on_lock_events(events, cx);
             }
@@ -155,6 +156,15 @@ impl Replica {
         key: Option<Key>,
         cx: &mut Step<'_>,
     ) {
+        if let Some(key) = key.as_ref().filter(|key| self.state.descriptor.span.contains(key.as_bytes())) {
+            if let Some(slot) = self.preparing_beside(&txn, key) {
+                let request = Request::Resolve { id: txn, outcome, key: Some(key.clone()) };
+                return self.wait_for_slot(slot, id, request, cx);
+            }
+            if self.is_of_another_part(&txn, key) {
+                return cx.reply(id, Ok(Response::Done));
+            }
+        }
         let is_prepared = self.state.unresolved(&txn).is_some();
         let leader = self.leader_mut();
         if leader.resolving.contains_key(&txn) {

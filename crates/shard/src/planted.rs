@@ -68,6 +68,8 @@ pub enum Planted {
     CompareUnlocked,
     /// Commits overwrite what others are proving (breaks two-phase locking).
     PassOverProofs,
+    /// A merged shard gives the vote of one part of a transaction for the part of the absorbed shard, too (breaks atomicity).
+    VoteForAbsorbed,
 }
 
 impl crate::Config {

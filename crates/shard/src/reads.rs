@@ -80,6 +80,7 @@ pub(crate) fn ops_inside(ops: &[ReadOp], span: &Span) -> bool {
         ReadOp::Get(key) => span.contains(key.as_bytes()),
         ReadOp::Scan { span: scanned, .. }
         | ReadOp::Changed { span: scanned, .. }
+        | ReadOp::Digest { span: scanned, .. }
         | ReadOp::Changes { span: scanned, .. } => span.contains_span(scanned),
     })
 }
@@ -102,7 +103,8 @@ impl Replica {
         let Some(leader) = self.leader.as_ref().filter(|_| leads) else {
             return Verdict::Refuse(self.not_leader());
         };
-        if !leader.serving {
+        // The left neighbour of a sealed shard may have absorbed it, and have committed since.
+        if !leader.serving || self.leads_sealed() {
             return Verdict::Poll;
         }
         // Nothing was committed between the newest commit and a horizon above it, and below that one nothing can be read.
@@ -180,6 +182,7 @@ impl Replica {
             return None;
         }
         let verdict = match read.at {
+            _ if self.is_unsteady_for(&read.ops, cx.reader) => Verdict::Refuse(ShardError::Overloaded),
             At::Present(came) => self.judge_strong(&read.ops, came, cx.now),
             At::Exactly(at) if at < self.state.gc_horizon => {
                 Verdict::Refuse(ShardError::BelowHorizon { at, horizon: self.state.gc_horizon })
@@ -365,7 +368,7 @@ impl Replica {
                     }
                 }
                 // Whoever skips rows does not ask for those that stay.
-                ReadOp::Changed { .. } | ReadOp::Changes { .. } => {}
+                ReadOp::Changed { .. } | ReadOp::Changes { .. } | ReadOp::Digest { .. } => {}
             }
         }
         self.note_locks(&txn.id, cx);
@@ -440,6 +443,10 @@ fn serve_op(
             };
             *newest = found.as_ref().map_or(*newest, |seen| seen.since.max(*newest));
             Ok(ReadResult::Value(found.and_then(|seen| seen.value)))
+        }
+        ReadOp::Digest { span, limit_bytes } => {
+            let seen = (serve.at, serve.marks.as_deref());
+            crate::scrub::digest(reader, span, *limit_bytes, seen).map(ReadResult::Digest)
         }
         ReadOp::Changed { span, since } => {
             let marks = serve.marks.as_deref();

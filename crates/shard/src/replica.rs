@@ -7,7 +7,7 @@
 //!       role changes of Paxos     leader state is made or dropped
 //!       emit chosen entries       through the apply gate
 //!       readiness                 prepared transactions are locked again
-//!       retries, split, hand-over
+//!       retries, split, merge, hand-over
 //!       reads that waited
 //! ```
 
@@ -18,6 +18,8 @@ use meridian_types::{Duration, NodeId, Slot, Span, Timestamp};
 use crate::apply::{Bugs, Effect, Emitted};
 use crate::command::Command;
 use crate::leader::{InFlight, Leader, Phase, Timer};
+use crate::membership::DATA_PAUSE;
+use crate::merge::Merging;
 use crate::planted::Planted;
 use crate::reads::{Asked, WaitingRead};
 use crate::recent::Recent;
@@ -76,6 +78,8 @@ pub struct Replica {
     data_durable: Slot,
     /// When a replica that lacks its data asks for it again.
     pub(crate) ask_data_at: Timestamp,
+    /// A scrub has found that its rows differ from the others'.
+    pub(crate) is_distrusted: bool,
     /// For a bug that the simulation must find.
     #[cfg(feature = "planted-bugs")]
     pub(crate) kept_overlay: crate::overlay::Overlay,
@@ -106,6 +110,7 @@ impl Replica {
             ahead: Duration::ZERO,
             data_durable: applied,
             ask_data_at: Timestamp::ZERO,
+            is_distrusted: false,
             #[cfg(feature = "planted-bugs")]
             kept_overlay: crate::overlay::Overlay::default(),
             last_now: now,
@@ -136,6 +141,10 @@ impl Replica {
             Input::SnapshotInstalled { applied } => self.snapshot_installed(applied, &mut cx),
             Input::Campaign => self.paxos(paxos::Input::Campaign, &mut cx),
             Input::Collect(horizon) => self.raise_horizon(horizon, &mut cx),
+            Input::NeighbourStopped => {
+                assert!(self.state.awaits.take().is_some(), "a neighbour was stopped that nobody waits for");
+                self.state.is_neighbour_stopped = true;
+            }
             Input::Resign => self.paxos(paxos::Input::Resign, &mut cx),
             Input::StorageFailed => {
                 self.failed = true;
@@ -206,6 +215,7 @@ impl Replica {
             self.retry(cx);
             self.erase_dropped(cx);
             self.advance_split(cx);
+            self.advance_merge(cx);
             self.advance_hand_over(cx);
             self.answer_change(cx);
             // Each may give the other something to do.
@@ -218,15 +228,20 @@ impl Replica {
     }
 
     fn emit(&mut self, cx: &mut Step<'_>) {
-        if self.state.queue.is_empty() {
+        if self.state.queue.is_empty() || self.is_distrusted {
             return;
         }
+        let awaited = self.state.awaits;
         let mut emitted = Emitted::default();
         let bugs = Bugs {
             skips_gate: self.config.has(Planted::SkipCommitWait),
             counts_behind_holes: self.config.has(Planted::CountBehindHoles),
         };
         self.state.emit(cx.now.tt, bugs, cx.reader, &mut emitted);
+        if self.state.awaits.is_some() && awaited.is_none() {
+            // Mostly the neighbour is ready, or will be in a moment.
+            self.ask_data_at = cx.now.mono + DATA_PAUSE;
+        }
         cx.out.apply.append(&mut emitted.apply);
         for mut create in emitted.create {
             create.campaign = self.leader.is_some();
@@ -271,6 +286,9 @@ impl Replica {
             cx.reply(changing.id, Err(ShardError::OutcomeUnknown));
         }
         for id in leader.fills.into_values().chain(leader.behind_loads.into_iter().map(|(_, id, _)| id)) {
+            cx.reply(id, Err(refused.clone()));
+        }
+        if let Some(id) = leader.merging.as_ref().and_then(Merging::request) {
             cx.reply(id, Err(refused.clone()));
         }
         let split = leader.splitting.iter().map(|s| (s.id, s.proposed));
@@ -321,6 +339,7 @@ impl Replica {
         let known = if self.config.has(Planted::TrustPredecessor) { Timestamp::ZERO } else { leader.floor };
         leader.recent = Recent::new(known);
         let stalled = std::mem::take(&mut leader.stalled);
+        self.take_up_seal(cx);
         if !hidden.is_empty() {
             // What loads write from now on comes later in the log, and stays.
             self.roll_back_orphans(cx);
@@ -364,6 +383,7 @@ impl Replica {
             | Effect::Filled
             | Effect::Hidden { .. }
             | Effect::Erased
+            | Effect::Reshaped
             | Effect::Membership => {}
             Effect::Committed { txn, s } => self.on_committed(txn, s, cx),
             Effect::Staged { txn, chunk } => self.on_staged(txn, chunk, cx),
@@ -396,6 +416,12 @@ impl Replica {
         if self.failed {
             return cx.reply(id, Err(ShardError::Unfit { reason: UnfitReason::Disk }));
         }
+        match request {
+            Request::Rebuild => return self.distrust(id, cx),
+            _ if self.is_distrusted => return cx.reply(id, Err(self.not_leader())),
+            Request::Survive { ref lost, .. } => self.paxos.do_without(lost),
+            _ => {}
+        }
         if let Request::Read { mode: crate::ReadMode::At(at), ops } = request {
             if !self.state.holds_data {
                 let leader = self.paxos.leader_hint();
@@ -416,7 +442,7 @@ impl Replica {
             let leader = Some(handing_over.to);
             return cx.reply(id, Err(ShardError::NotLeader { group: self.state.group, leader }));
         }
-        if !leader.serving {
+        if !leader.serving || matches!(leader.merging, Some(Merging::Deciding { .. })) {
             if leader.stalled.len() >= self.config.waiters_max {
                 return cx.reply(id, Err(ShardError::Overloaded));
             }
@@ -430,6 +456,17 @@ impl Replica {
     fn dispatch(&mut self, id: RequestId, request: Request, cx: &mut Step<'_>) {
         use crate::ReadMode;
         use crate::leader::Work;
+        let is_for_sealed = matches!(
+            request,
+            Request::Unseal { .. }
+                | Request::Survive { .. }
+                | Request::Heartbeat { .. }
+                | Request::CloseTimestamp { .. }
+                | Request::Read { mode: ReadMode::Strong, .. }
+        );
+        if self.leads_sealed() && !is_for_sealed {
+            return cx.reply(id, Err(ShardError::Overloaded));
+        }
         if let Some(after) = self.depends_on(&request) {
             return self.wait_for_slot(after, id, request, cx);
         }
@@ -483,6 +520,13 @@ impl Replica {
             Request::ChangeReplica { node, kind, generation } => {
                 self.change_replica(id, (node, kind), generation, cx);
             }
+            Request::Seal { left, generation } => self.seal(id, &left, generation, cx),
+            Request::Absorb { right, left_generation, gives_up } => {
+                self.absorb(id, &right, (left_generation, gives_up), cx);
+            }
+            Request::Unseal { left_generation } => self.unseal(id, left_generation, cx),
+            Request::Rebuild => unreachable!("any replica deals with it, leader or not"),
+            Request::Survive { generation, .. } => self.outrank(id, generation, cx),
             Request::TransferLeader { to } => self.transfer_leader(id, to, cx),
         }
     }
@@ -535,6 +579,7 @@ impl Replica {
         let membership = paxos::Membership { members: recovered.descriptor.replicas.clone() };
         self.state = State::new(recovered, self.config.paxos.node);
         self.state.marks.bugs = self.config.mark_bugs();
+        self.is_distrusted = false;
         self.paxos.set_holds_data(self.state.holds_data);
         self.paxos(paxos::Input::SnapshotInstalled { applied, membership }, cx);
         self.ripen_closings();
@@ -543,7 +588,7 @@ impl Replica {
     /// The moment of the oscillator at which an [`Input::Tick`] is due; earlier ones do no harm.
     pub fn next_wake(&self) -> Option<Timestamp> {
         let mono = self.last_now.mono;
-        let gate = self.state.gated().and_then(|s| match self.last_now.tt {
+        let gate = self.state.gated().filter(|_| !self.is_distrusted).and_then(|s| match self.last_now.tt {
             // TrueTime's lower bound grows with the oscillator, up to its drift; being a little late beats being early.
             Some(tt) if !tt.after(s) => Some(mono + s.next().since(tt.earliest()) + Duration::from_micros(5)),
             // What is still there after a step waits for the data engine, whose answer is a step.
@@ -564,8 +609,9 @@ impl Replica {
             let scan = (leader.serving && watches).then_some(leader.next_scan);
             [stalled, retry, scan].into_iter().flatten().min()
         });
-        let data = self.state.lacks_data.then_some(self.ask_data_at);
-        [self.paxos.next_wake(), gate, reads, poll, leader, data].into_iter().flatten().min()
+        let data = self.needs_snapshot().then_some(self.ask_data_at);
+        let neighbour = self.state.awaits.map(|_| mono + RETRY_PAUSE);
+        [self.paxos.next_wake(), gate, reads, poll, leader, data, neighbour].into_iter().flatten().min()
     }
 
     /// The shard as of the emitted entries.

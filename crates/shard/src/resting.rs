@@ -26,6 +26,7 @@ impl Input {
             Input::Paxos { .. }
             | Input::SnapshotInstalled { .. }
             | Input::Campaign
+            | Input::NeighbourStopped
             | Input::Collect(_)
             | Input::Resign
             | Input::StorageFailed => false,
@@ -48,7 +49,10 @@ impl Replica {
 
     /// True when this follower may rest where its leader says.
     pub fn stands_at(&self, ballot: Ballot, through: Slot, now: Now) -> bool {
-        !self.failed && self.leader.is_none() && self.paxos.stands_at(ballot, through, now)
+        !self.failed
+            && !self.needs_snapshot()
+            && self.leader.is_none()
+            && self.paxos.stands_at(ballot, through, now)
     }
 
     /// Rests from here on.

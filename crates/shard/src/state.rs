@@ -10,6 +10,7 @@
 //!                                      its first start, see [`outcome_key`]
 //!                  abandoned(group, t, span)  keys that nobody reaches at or above t, until they are gone
 //!                  mark(group, t)      what hides versions of a load, see `marks`
+//!                  seal(group), border(group)  of merges, see `absorb`
 //!   family Staged  staged(group, t, n) chunk n of an undecided transaction
 //!   family Data    versions
 //! ```
@@ -28,6 +29,7 @@ use meridian_storage::{Family, Reader, StorageError, WriteBatch};
 use meridian_types::{Ballot, Duration, GroupId, Key, NodeId, Slot, Span, Timestamp, TxnId};
 use smallvec::SmallVec;
 
+use crate::absorb::{self, Seal};
 use crate::apply::{Effect, QueuedEntry};
 use crate::codec::CodecError;
 use crate::command::{OutcomeRecord, PrepareRecord, StagedChunk};
@@ -82,6 +84,15 @@ pub(crate) struct State {
     pub(crate) abandoned: BTreeSet<(Timestamp, Span)>,
     /// What hides versions.
     pub(crate) marks: MarkTable,
+    /// There while the shard waits to be merged into its left neighbour.
+    pub(crate) seal: Option<Seal>,
+    /// The generation at which the shard got its end; zero for a border that is older than all merges here. `None` where
+    /// neither this shard nor one that it was split from has absorbed another.
+    pub(crate) border_since: Option<u64>,
+    /// The next entry absorbs this group, whose replica here the driver has not stopped yet.
+    pub(crate) awaits: Option<GroupId>,
+    /// The driver has stopped it in this step.
+    pub(crate) is_neighbour_stopped: bool,
     pub(crate) queue: VecDeque<QueuedEntry>,
     pub(crate) unconfirmed: VecDeque<(Slot, Effect)>,
     /// Those of them that the gate has held up, and for how long. For statistics alone.
@@ -133,7 +144,7 @@ impl Position {
     }
 }
 
-fn corrupt(what: &str, error: CodecError) -> StorageError {
+pub(crate) fn corrupt(what: &str, error: CodecError) -> StorageError {
     StorageError::Corruption { detail: format!("{what}: {error}") }
 }
 
@@ -155,7 +166,7 @@ pub(crate) fn class_of(s: Timestamp) -> Timestamp {
 }
 
 /// The classes in which a settled outcome can still be, given the greatest decision.
-fn live_classes(decided: Timestamp) -> [Timestamp; 2] {
+pub(crate) fn live_classes(decided: Timestamp) -> [Timestamp; 2] {
     let current = epoch_start(decided);
     [current, current.saturating_sub(OUTCOME_EPOCH)]
 }
@@ -241,6 +252,8 @@ pub fn recover(reader: &dyn Reader, group: GroupId) -> Result<Option<Recovered>,
         staged: Vec::new(),
         abandoned: Vec::new(),
         marks: Vec::new(),
+        seal: Seal::read(reader, group)?,
+        border_since: absorb::read_border(reader, group)?,
     };
     for_each(reader, Family::State, &local::all_prepared(group), |key, value| {
         let (_, txn) = local::decode_prepared(key).map_err(|e| bad_key(&e.to_string()))?;
@@ -332,6 +345,10 @@ impl State {
             staged: BTreeMap::new(),
             abandoned: recovered.abandoned.into_iter().collect(),
             marks: MarkTable::new(marks, recovered.gc_horizon),
+            seal: recovered.seal,
+            border_since: recovered.border_since,
+            awaits: None,
+            is_neighbour_stopped: false,
             queue: VecDeque::new(),
             unconfirmed: VecDeque::new(),
             gated: VecDeque::new(),
@@ -395,7 +412,10 @@ impl State {
                 self.prepared_keys.get(key).is_some_and(|owners| owners.iter().any(early))
                     || self.prepared_spans.iter().any(|(s, txn)| s.contains(key.as_bytes()) && early(txn))
             }
-            ReadOp::Scan { span, .. } | ReadOp::Changed { span, .. } | ReadOp::Changes { span, .. } => {
+            ReadOp::Scan { span, .. }
+            | ReadOp::Changed { span, .. }
+            | ReadOp::Changes { span, .. }
+            | ReadOp::Digest { span, .. } => {
                 if span.is_empty() {
                     return false;
                 }

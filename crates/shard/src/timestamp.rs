@@ -75,6 +75,10 @@ impl Replica {
     /// Promises that no later commit is at or below `t`. False when the lease or a freeze does not allow that (yet).
     pub(crate) fn raise_floor(&mut self, t: Timestamp, now: Now) -> bool {
         let Some(leadership) = self.paxos.leadership(now) else { return false };
+        // A later leader of a sealed shard begins with a floor that the left neighbour knows nothing of.
+        if self.state.seal.is_some_and(|seal| t > seal.floor) {
+            return false;
+        }
         let Some(leader) = self.leader.as_mut() else { return false };
         if t <= leader.floor {
             return true;

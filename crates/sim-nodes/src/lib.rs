@@ -17,7 +17,7 @@
 //!
 //! *Faults*, from a seed: crashes with loss of unsynced writes, of one node or of all; nodes that stand still and go on
 //! later without knowing; links that carry nothing in one direction or in both; messages that take long; clocks that are
-//! off and drift; a time master that lies, drifts or stops; and operators who split shards, hand over leadership, move
+//! off and drift; a time master that lies, drifts or stops; and operators who split and merge shards, hand over leadership, move
 //! replicas and change the schema meanwhile.
 //!
 //! *What is checked.* The rules of the workload ([`meridian_workload`]), strict serializability of its history
@@ -26,7 +26,7 @@
 //!
 //! *Moves* ([`moves`]) is a run of its own: replicas move at random while nodes die and restart, and each living node
 //! must reach each shard that has a quorum. So is *setting back* ([`set_back`]): a node starts on an older copy of its
-//! folder.
+//! folder. And [`scrubs`]: the rows of one replica change behind its back.
 //!
 //! *Upgrades.* In all runs a node starts with a build that is drawn by lot, this one or the next; [`upgrades`] is a run that looks
 //! whether they understand each other.
@@ -47,6 +47,7 @@ mod operator;
 mod place;
 mod planted;
 mod run;
+mod scrubs;
 mod set_back;
 mod time;
 mod upgrades;
@@ -55,5 +56,6 @@ mod world;
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;
 pub use run::{Options, Report, Violation, run};
+pub use scrubs::scrubs;
 pub use set_back::set_back;
 pub use upgrades::upgrades;

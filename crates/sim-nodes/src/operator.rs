@@ -1,4 +1,4 @@
-//! An operator who is busy while things go wrong: splits, hand-overs, moves of replicas, schema changes.
+//! An operator who is busy while things go wrong: splits, merges, hand-overs, moves of replicas, schema changes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -30,7 +30,7 @@ async fn cell(client: &Client, sql: &str) -> Option<String> {
 }
 
 /// What the operator thinks of next. Whatever can't be done now is left.
-async fn idea(client: &Client, rng: &mut SmallRng, n: u64) -> Option<String> {
+async fn idea(client: &Client, rng: &mut SmallRng, n: u64, borders: &mut Vec<u32>) -> Option<String> {
     let tables = "SELECT relname FROM pg_class WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace ORDER BY 1";
     let table = cell(client, tables).await?;
     let group = |sql: &str| {
@@ -39,8 +39,16 @@ async fn idea(client: &Client, rng: &mut SmallRng, n: u64) -> Option<String> {
     };
     let nodes: u32 = cell(client, "SELECT count(*) FROM meridian.nodes").await?.parse().ok()?;
     let node = rng.random_range(1..=nodes);
-    Some(match rng.random_range(0..12) {
-        0 | 1 => format!("SELECT meridian.split_at('{table}', {})", rng.random_range(1..60)),
+    Some(match rng.random_range(0..14) {
+        12 | 13 if !borders.is_empty() => {
+            let key = borders.swap_remove(rng.random_range(0..borders.len()));
+            format!("SELECT meridian.merge_at('{table}', {key})")
+        }
+        0 | 1 | 12 | 13 => {
+            let key = rng.random_range(1..60);
+            borders.push(key);
+            format!("SELECT meridian.split_at('{table}', {key})")
+        }
         2..5 => {
             let offset = rng.random_range(0..6);
             let group =
@@ -86,7 +94,7 @@ async fn idea(client: &Client, rng: &mut SmallRng, n: u64) -> Option<String> {
 /// Works until told to stop.
 pub(crate) async fn operate(places: Vec<Arc<dyn Place>>, mut rng: SmallRng, done: Arc<Done>) {
     let mut client = None;
-    let mut n = 0;
+    let (mut n, mut borders) = (0, Vec::new());
     while !done.stop.load(Ordering::Relaxed) {
         tokio::time::sleep(Duration::from_millis(rng.random_range(50..1_500))).await;
         if client.as_ref().is_none_or(Client::is_closed) {
@@ -96,7 +104,7 @@ pub(crate) async fn operate(places: Vec<Arc<dyn Place>>, mut rng: SmallRng, done
         let Some(connected) = &client else { continue };
         n += 1;
         let work = async {
-            let Some(statement) = idea(connected, &mut rng, n).await else { return false };
+            let Some(statement) = idea(connected, &mut rng, n, &mut borders).await else { return false };
             connected.batch_execute(&statement).await.is_ok()
         };
         match tokio::time::timeout(PATIENCE, work).await {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use meridian_sim_nodes::{Moves, Options, Planted, moves, run, set_back, upgrades};
+use meridian_sim_nodes::{Moves, Options, Planted, moves, run, scrubs, set_back, upgrades};
 use meridian_types::{GroupId, NodeId};
 
 /// How long fresh seeds are run.
@@ -97,6 +97,15 @@ fn a_node_that_went_back_in_time_loses_nothing() {
     for seed in 1..=5 {
         let rows = set_back(seed, Planted::default()).unwrap_or_else(|violation| panic!("{violation}"));
         assert!(rows > 0, "nothing was written");
+    }
+}
+
+/// A changed, a missing and a made-up row, on each of the nodes.
+#[test]
+fn a_replica_that_differs_is_named_and_rebuilt() {
+    listen();
+    for seed in 0..6 {
+        scrubs(seed).unwrap_or_else(|violation| panic!("{violation}"));
     }
 }
 

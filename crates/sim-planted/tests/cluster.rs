@@ -21,6 +21,7 @@ fn hunt(bug: Planted, load: Option<Load>, seeds: u64) -> Box<Violation> {
         Fault::Machines,
         Fault::Load,
         Fault::Levels,
+        Fault::Merge,
     ];
     let faults = late.into_iter().fold(Faults::all(), Faults::without);
     hunt_under(faults, bug, load, seeds)
@@ -276,7 +277,11 @@ fn a_closed_timestamp_without_its_slot_is_found_within_20_seeds() {
 
 #[test]
 fn a_sweep_above_the_horizon_is_found_within_20_seeds() {
-    let faults = Faults::all().without(Fault::Witness).without(Fault::Schema).without(Fault::Reset);
+    let faults = Faults::all()
+        .without(Fault::Merge)
+        .without(Fault::Witness)
+        .without(Fault::Schema)
+        .without(Fault::Reset);
     let found = hunt_under(faults, Planted::Driver(DriverBug::SweepTooMuch), None, 20);
     assert!(is_anomaly(&found) || breaks_replicas(&found), "{found}");
 }
@@ -287,6 +292,15 @@ fn a_read_that_the_horizon_has_passed_is_found_within_20_seeds() {
     let collect = Faults::NONE.with(Fault::Collect);
     let found = hunt_under(collect, Planted::Driver(DriverBug::ReadPassedByHorizon), Some(busy), 20);
     assert!(is_anomaly(&found), "{found}");
+}
+
+/// Shards split and merge all the time, under many gateways that vanish between the parts of a commit.
+#[test]
+fn a_vote_for_the_absorbed_part_is_found_within_60_seeds() {
+    let faults = Faults::NONE.with(Fault::Merge).with(Fault::Split).with(Fault::Vanish);
+    let busy = Load { clients: 12, keys: 9, pause: Duration::from_millis(4) };
+    let found = hunt_under(faults, Planted::Shard(Shard::VoteForAbsorbed), Some(busy), 60);
+    assert!(is_anomaly(&found) || matches!(found.broken, Broken::Undecided { .. }), "{found}");
 }
 
 /// Members and splits above all, and runs that are short of anything else.

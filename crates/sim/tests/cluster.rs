@@ -11,7 +11,7 @@ fn runs(seeds: std::ops::Range<u64>, options: &Options) -> Vec<Stats> {
 }
 
 /// What seeds were recorded with before members changed, garbage was collected, members were witnesses,
-/// schemas changed, and writes went ahead of their commits.
+/// schemas changed, writes went ahead of their commits, and shards merged.
 fn without_late_faults() -> Options {
     let late = [
         Fault::Members,
@@ -22,14 +22,15 @@ fn without_late_faults() -> Options {
         Fault::Machines,
         Fault::Load,
         Fault::Levels,
+        Fault::Merge,
     ];
     let faults = late.into_iter().fold(Faults::all(), Faults::without);
     Options { faults, ..Options::default() }
 }
 
-/// What seeds were recorded with before machines slept and moved.
+/// What seeds were recorded with before machines slept and moved, and shards merged.
 fn without_machines() -> Options {
-    Options { faults: Faults::all().without(Fault::Machines), ..Options::default() }
+    Options { faults: Faults::all().without(Fault::Machines).without(Fault::Merge), ..Options::default() }
 }
 
 fn busy() -> Load {
@@ -164,6 +165,25 @@ fn schemas_change_and_witnesses_vote_under_load() {
     let stats = runs(0..70, &Options { faults: with(&faults), ..Options::default() });
     let sum = |f: fn(&Stats) -> u64| stats.iter().map(f).sum::<u64>();
     assert!(sum(|s| s.witnesses_cut) > 500 && sum(|s| s.witnesses_added) > 2, "{stats:?}");
+}
+
+/// Shards split and merge again while nodes crash, miss the merge, and need snapshots.
+#[test]
+fn shards_merge_under_faults() {
+    let kinds = [
+        Fault::Merge,
+        Fault::Split,
+        Fault::Crash,
+        Fault::Partition,
+        Fault::Snapshot,
+        Fault::Vanish,
+        Fault::Load,
+    ];
+    let faults = kinds.into_iter().fold(Faults::NONE, Faults::with);
+    let stats = runs(0..30, &Options { faults, time: Duration::from_secs(15), ..Options::default() });
+    let sum = |f: fn(&Stats) -> u64| stats.iter().map(f).sum::<u64>();
+    assert!(sum(|s| s.merges) > 20, "{stats:?}");
+    assert!(sum(|s| s.merges_refused) > 0 && sum(|s| s.merges_by_snapshot) > 0, "{stats:?}");
 }
 
 /// What voters and leaders had told about the log once was lost, and a witness that was behind never got its snapshot.

@@ -9,7 +9,7 @@ use super::bank::{Load, check_bank, create_bank, single_i64};
 use super::members::await_replacement;
 
 /// Flips a bit of every occurrence of `needle` in the files of a folder with one of these extensions; how many there were.
-fn damage(folder: &std::path::Path, extension: &str, needle: &[u8]) -> usize {
+pub(super) fn damage(folder: &std::path::Path, extension: &str, needle: &[u8]) -> usize {
     let mut found = 0;
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -29,7 +29,7 @@ fn damage(folder: &std::path::Path, extension: &str, needle: &[u8]) -> usize {
 }
 
 /// Bytes that no compression shortens.
-const NEEDLE: &str = "qZ7kV0xPw3LbT9eJ";
+pub(super) const NEEDLE: &str = "qZ7kV0xPw3LbT9eJ";
 
 /// A record in the middle of a stopped node's files goes bad: in the log, where it means that the node does not know its
 /// promises, and in the data, which is noticed when it is read. Each is reported and rebuilt, and nothing wrong is served.

@@ -43,6 +43,8 @@ pub enum ClusterTable {
     HotRanges,
     /// `meridian.moves`
     Moves,
+    /// `meridian.scrubs`
+    Scrubs,
     /// `meridian.regions`
     Regions,
     /// `meridian.database_regions`
@@ -236,6 +238,7 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("meridian", "replicas") => Cluster(C::Replicas),
         ("meridian", "hot_ranges") => Cluster(C::HotRanges),
         ("meridian", "moves") => Cluster(C::Moves),
+        ("meridian", "scrubs") => Cluster(C::Scrubs),
         ("meridian", "regions") => Cluster(C::Regions),
         ("meridian", "database_regions") => Cluster(C::DatabaseRegions),
         ("meridian", "localities") => Cluster(C::Localities),

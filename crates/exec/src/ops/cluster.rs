@@ -170,6 +170,7 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         ClusterTable::DatabaseRegions => super::regions::database_rows(stmt).await?,
         ClusterTable::Localities => super::regions::locality_rows(stmt),
         ClusterTable::HotRanges => super::hot::rows(stmt).await?,
+        ClusterTable::Scrubs => super::scrubs::rows(stmt).await?,
         ClusterTable::Moves => stmt.wait(cluster.moves()).await?.into_iter().map(move_row).collect(),
         ClusterTable::Leases => stmt
             .wait(cluster.leases())
@@ -261,13 +262,15 @@ pub(super) async fn cluster_function(
     types: &[DataType],
 ) -> Result<Datum> {
     match function {
-        ClusterFunction::SplitAt => {
+        ClusterFunction::SplitAt | ClusterFunction::MergeAt => {
+            let splits = function == ClusterFunction::SplitAt;
             let table = find_table(stmt, args.first().unwrap_or(&Datum::Null))?;
             let writer = IndexWriter::new(&stmt.catalog, &table, &table.primary)?;
             let columns = table.key_ordinals();
             if args.len() < 2 || args.len() - 1 > columns.len() {
+                let name = if splits { "split_at" } else { "merge_at" };
                 let message =
-                    format!("split_at needs 1 to {} key values of table \"{}\"", columns.len(), table.name);
+                    format!("{name} needs 1 to {} key values of table \"{}\"", columns.len(), table.name);
                 return Err(SqlError::invalid_parameter(message));
             }
             let mut values = Vec::with_capacity(args.len() - 1);
@@ -276,7 +279,7 @@ pub(super) async fn cluster_function(
                 values.push(cast(&stmt.eval, value.clone(), from, to, CastContext::Explicit)?);
             }
             let at = writer.key_of_values(&values)?;
-            stmt.wait(stmt.cluster.split_at(at)).await?;
+            stmt.wait(if splits { stmt.cluster.split_at(at) } else { stmt.cluster.merge_at(at) }).await?;
         }
         ClusterFunction::CheckTable => {
             let table = find_table(stmt, args.first().unwrap_or(&Datum::Null))?;
@@ -289,7 +292,10 @@ pub(super) async fn cluster_function(
             let group = integer(&args[0], "the shard")?;
             stmt.wait(stmt.cluster.transfer_leader(group, node(&args[1])?)).await?;
         }
-        ClusterFunction::MergeAt => return Err(SqlError::unsupported("merging shards by hand")),
+        ClusterFunction::Scrub => {
+            let group = args.first().map(|shard| integer(shard, "the shard")).transpose()?;
+            return stmt.wait(stmt.cluster.scrub(group)).await.map(Datum::Bool);
+        }
         ClusterFunction::MoveReplica => {
             let group = integer(&args[0], "the shard")?;
             let (from, to) = (node(&args[1])?, node(&args[2])?);

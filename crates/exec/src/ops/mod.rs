@@ -25,6 +25,7 @@ mod read_ahead;
 mod recursive;
 mod regions;
 mod scan;
+mod scrubs;
 mod sequences;
 pub(crate) mod sessions;
 mod set_op;

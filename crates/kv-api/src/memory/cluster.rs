@@ -120,6 +120,20 @@ impl Cluster for MemoryKv {
         Ok(())
     }
 
+    async fn merge_at(&self, key: Key) -> Result<(), KvError> {
+        self.inner.lock().splits.remove(&key);
+        Ok(())
+    }
+
+    async fn scrubs(&self) -> Result<Vec<crate::ScrubInfo>, KvError> {
+        Ok(Vec::new())
+    }
+
+    async fn scrub(&self, _group: Option<u64>) -> Result<bool, KvError> {
+        // There is one copy of each row.
+        Ok(true)
+    }
+
     async fn transfer_leader(&self, group: u64, node: NodeId) -> Result<(), KvError> {
         if node == NODE {
             return Ok(());

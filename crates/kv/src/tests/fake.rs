@@ -445,6 +445,11 @@ impl State {
                 Ok(Response::Closed { closed: Timestamp::ZERO, through: meridian_types::Slot::ZERO })
             }
             Request::ChangeReplica { node, kind, .. } => self.change_replica(g, node, kind),
+            Request::Seal { .. }
+            | Request::Absorb { .. }
+            | Request::Unseal { .. }
+            | Request::Rebuild
+            | Request::Survive { .. } => panic!("whole nodes are tested with these, not the fake"),
             Request::TransferLeader { to } => {
                 self.leaders.insert(g, to);
                 Ok(Response::Done)
@@ -495,6 +500,7 @@ impl State {
                 let changed = inside.into_iter().any(|(_, versions)| versions.keys().any(|t| *t > since));
                 return ReadResult::Changed(changed);
             }
+            ReadOp::Digest { .. } => panic!("the fake has one copy of each row"),
             ReadOp::Changes { span, after, end, max_bytes } => {
                 // One key at a time, so that somebody has to ask on.
                 let mut inside = self.data.iter().filter(|(key, _)| span.contains(key.as_bytes()));
@@ -623,6 +629,11 @@ impl State {
                 format!("Abandon {} unread={unread}", render_span(span))
             }
             Request::ChangeReplica { node, kind, .. } => format!("ChangeReplica {node:?} to {kind:?}"),
+            Request::Seal { .. }
+            | Request::Absorb { .. }
+            | Request::Unseal { .. }
+            | Request::Rebuild
+            | Request::Survive { .. } => format!("{request:?}"),
             Request::TransferLeader { to } => format!("TransferLeader to {to:?}"),
         }
     }
@@ -631,9 +642,10 @@ impl State {
 fn span_of(op: &ReadOp) -> Span {
     match op {
         ReadOp::Get(key) => Span::point(key),
-        ReadOp::Scan { span, .. } | ReadOp::Changed { span, .. } | ReadOp::Changes { span, .. } => {
-            span.clone()
-        }
+        ReadOp::Scan { span, .. }
+        | ReadOp::Changed { span, .. }
+        | ReadOp::Changes { span, .. }
+        | ReadOp::Digest { span, .. } => span.clone(),
     }
 }
 
@@ -662,6 +674,11 @@ fn keys_of(request: &Request) -> Vec<Span> {
         | Request::Heartbeat { .. }
         | Request::CloseTimestamp { .. }
         | Request::ChangeReplica { .. }
+        | Request::Seal { .. }
+        | Request::Absorb { .. }
+        | Request::Unseal { .. }
+        | Request::Rebuild
+        | Request::Survive { .. }
         | Request::TransferLeader { .. } => Vec::new(),
     }
 }
@@ -678,6 +695,7 @@ fn render_op(op: &ReadOp) -> String {
     match op {
         ReadOp::Get(key) => text(key),
         ReadOp::Changed { span, .. } => format!("changed {}", render_span(span)),
+        ReadOp::Digest { span, .. } => format!("digest {}", render_span(span)),
         ReadOp::Changes { span, .. } => format!("changes {}", render_span(span)),
         ReadOp::Scan { span, reverse, limit_rows, .. } => {
             format!("{}{}x{limit_rows}", if *reverse { "reverse " } else { "" }, render_span(span))

@@ -26,6 +26,9 @@ fn nobody<T>() -> Result<T, AdminError> {
 
 #[async_trait]
 impl AdminHandler for NoAdmin {
+    async fn recover(&self, _: Vec<NodeId>, _: bool) -> Result<Vec<String>, AdminError> {
+        nobody()
+    }
     async fn init(&self) -> Result<InitReply, AdminError> {
         nobody()
     }

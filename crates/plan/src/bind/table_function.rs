@@ -41,6 +41,7 @@ pub(super) fn is_set_returning(name: &str) -> bool {
             | "meridian.split_at"
             | "meridian.check_table"
             | "meridian.merge_at"
+            | "meridian.scrub"
             | "meridian.move_replica"
             | "meridian.transfer_leader"
             | "meridian.add_replica"
@@ -429,6 +430,7 @@ impl Binder<'_> {
             "split_at" => (ClusterFunction::SplitAt, None),
             "check_table" => (ClusterFunction::CheckTable, None),
             "merge_at" => (ClusterFunction::MergeAt, None),
+            "scrub" => (ClusterFunction::Scrub, Some(args.len().min(1))),
             "move_replica" => (ClusterFunction::MoveReplica, Some(3)),
             "add_replica" => (ClusterFunction::ChangeReplica(ReplicaChange::Add), Some(2)),
             "add_witness" => (ClusterFunction::ChangeReplica(ReplicaChange::AddWitness), Some(2)),

@@ -1,8 +1,8 @@
 //! Requests to shards and their answers.
 
 use meridian_shard::{
-    AbortReason, LockMode, Outcome, ReadMode, ReadOp, ReadResult, ReadSet, Registration, Request, Response,
-    ShardError, TxnRef, UnfitReason, Vote, WaitPolicy, Write,
+    AbortReason, Digest, LockMode, Outcome, ReadMode, ReadOp, ReadResult, ReadSet, Registration, Request,
+    Response, ShardError, TxnRef, UnfitReason, Vote, WaitPolicy, Write,
 };
 use meridian_types::{
     Change, ChangePosition, ChangesPage, Duration, GroupId, Key, KeyValues, NodeId, Slot, Timestamp,
@@ -138,6 +138,9 @@ impl From<ReadOp> for proto::ReadOp {
         use proto::read_op::{Changed, Changes, Kind as K, Scan};
         let kind = match op {
             ReadOp::Get(key) => K::Get(key.into_bytes()),
+            ReadOp::Digest { span, limit_bytes } => {
+                K::Digest(proto::read_op::Digest { span: Some(span.into()), limit_bytes: limit_bytes as u64 })
+            }
             ReadOp::Scan { span, reverse, limit_rows, limit_bytes } => K::Scan(Scan {
                 span: Some(span.into()),
                 reverse,
@@ -164,6 +167,10 @@ impl TryFrom<proto::ReadOp> for ReadOp {
         use proto::read_op::Kind as K;
         Ok(match need(op.kind, "read_op.kind")? {
             K::Get(key) => ReadOp::Get(Key::new(key)),
+            K::Digest(d) => ReadOp::Digest {
+                span: need(d.span, "digest.span")?.into(),
+                limit_bytes: size(d.limit_bytes, "digest.limit_bytes")?,
+            },
             K::Scan(s) => ReadOp::Scan {
                 span: need(s.span, "scan.span")?.into(),
                 reverse: s.reverse,
@@ -219,6 +226,14 @@ impl From<ReadResult> for proto::ReadResult {
                 K::Rows(Rows { keys, values, lengths, resume: resume.map(Into::into) })
             }
             ReadResult::Changed(changed) => K::Changed(changed),
+            ReadResult::Digest(Digest { checksum, rows, bytes, rest }) => {
+                K::Digest(proto::read_result::Digest {
+                    checksum,
+                    rows,
+                    bytes,
+                    rest: rest.map(Key::into_bytes),
+                })
+            }
             ReadResult::Changes { page, rest } => K::Changes(Changes {
                 changes: page.changes.into_iter().map(Into::into).collect(),
                 seen: Some(page.seen.into()),
@@ -236,6 +251,9 @@ impl TryFrom<proto::ReadResult> for ReadResult {
         Ok(match need(r.kind, "read_result.kind")? {
             K::Value(v) => ReadResult::Value(v.value),
             K::Changed(changed) => ReadResult::Changed(changed),
+            K::Digest(proto::read_result::Digest { checksum, rows, bytes, rest }) => {
+                ReadResult::Digest(Digest { checksum, rows, bytes, rest: rest.map(Key::new) })
+            }
             K::Changes(c) => ReadResult::Changes {
                 page: ChangesPage {
                     changes: c.changes.into_iter().map(Into::into).collect(),
@@ -385,6 +403,15 @@ impl From<Request> for proto::Request {
                 let member = kind.map(|kind| (node, kind).into());
                 K::ChangeReplica(q::ChangeReplica { node: node.get(), member, generation })
             }
+            Request::Seal { left, generation } => K::Seal(q::Seal { left: Some(left.into()), generation }),
+            Request::Absorb { right, left_generation, gives_up } => {
+                K::Absorb(q::Absorb { right: Some(right.into()), left_generation, gives_up })
+            }
+            Request::Unseal { left_generation } => K::Unseal(left_generation),
+            Request::Rebuild => K::Rebuild(proto::Empty {}),
+            Request::Survive { lost, generation } => {
+                K::Survive(q::Survive { lost: lost.into_iter().map(NodeId::get).collect(), generation })
+            }
             Request::TransferLeader { to } => K::TransferLeader(q::TransferLeader { to: to.get() }),
         };
         proto::Request { kind: Some(kind) }
@@ -478,6 +505,20 @@ impl TryFrom<proto::Request> for Request {
                 at: ts(m.at),
                 unread: m.unread,
             },
+            K::Seal(m) => {
+                Request::Seal { left: need(m.left, "seal.left")?.try_into()?, generation: m.generation }
+            }
+            K::Absorb(m) => Request::Absorb {
+                right: need(m.right, "absorb.right")?.try_into()?,
+                left_generation: m.left_generation,
+                gives_up: m.gives_up,
+            },
+            K::Unseal(left_generation) => Request::Unseal { left_generation },
+            K::Rebuild(_) => Request::Rebuild,
+            K::Survive(m) => Request::Survive {
+                lost: m.lost.into_iter().map(NodeId::new).collect(),
+                generation: m.generation,
+            },
             K::TransferLeader(m) => Request::TransferLeader { to: NodeId::new(m.to) },
         })
     }
@@ -509,6 +550,9 @@ impl From<Response> for proto::Response {
             Response::Changed { descriptor } => {
                 K::Changed(r::Changed { descriptor: Some(descriptor.into()) })
             }
+            Response::Merge { descriptor, is_absorbed } => {
+                K::Merge(r::Merge { descriptor: Some(descriptor.into()), is_absorbed })
+            }
             Response::Done => K::Done(proto::Empty {}),
         };
         proto::Response { kind: Some(kind), waited_ns }
@@ -538,6 +582,10 @@ impl TryFrom<proto::Response> for Response {
             K::Changed(m) => {
                 Response::Changed { descriptor: need(m.descriptor, "changed.descriptor")?.try_into()? }
             }
+            K::Merge(m) => Response::Merge {
+                descriptor: need(m.descriptor, "merge.descriptor")?.try_into()?,
+                is_absorbed: m.is_absorbed,
+            },
             K::Done(_) => Response::Done,
         })
     }

@@ -163,6 +163,15 @@ fn requests() -> Vec<Request> {
         Request::ChangeReplica { node: NodeId::new(3), kind: None, generation: None },
         Request::ChangeReplica { node: NodeId::new(3), kind: Some(MemberKind::ReadOnly), generation: None },
         Request::TransferLeader { to: NodeId::new(3) },
+        Request::Seal { left: descriptor(), generation: 4 },
+        Request::Absorb { right: descriptor(), left_generation: 4, gives_up: true },
+        Request::Unseal { left_generation: 4 },
+        Request::Rebuild,
+        Request::Survive { lost: vec![NodeId::new(2), NodeId::new(3)], generation: 9 },
+        Request::Read {
+            mode: ReadMode::At(ts(77)),
+            ops: vec![ReadOp::Digest { span: Span::ALL, limit_bytes: 5 }],
+        },
         Request::FillFile {
             at: Timestamp::from_nanos(5),
             until: Timestamp::from_nanos(9),

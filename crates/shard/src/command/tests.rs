@@ -52,6 +52,10 @@ fn commands() -> Vec<(Command, Vec<u8>)> {
             Command::Stage { txn: txn(), chunk: 1, staged: StagedChunk { lock: span, writes: writes() } },
             [b"\x01\x07\x02\x02", TXN, b"\x01\x01a\x01\x01c", WRITES].concat(),
         ),
+        (Command::Seal { left_generation: 5, floor: at(7) }, [&b"\x01\x07\x02\x14\x05"[..], &t(7)].concat()),
+        (Command::Unseal, b"\x01\x07\x02\x15".to_vec()),
+        (Command::Absorb { right: GroupId::new(9) }, b"\x01\x07\x02\x16\x09".to_vec()),
+        (Command::Outrank { generation: 6 }, b"\x01\x07\x02\x17\x06".to_vec()),
         (Command::Prepare(record), [b"\x01\x07\x02\x03", TXN, &t(7), &t(9), b"\x01k\x02", WRITES].concat()),
         (
             Command::Prepare(decision),

@@ -17,6 +17,7 @@ pub(super) enum NodeCall {
     Vote { txn: TxnId },
     Tell { txn: TxnId, here: Key },
     Close { group: GroupId },
+    Absorb { right: GroupId, left_generation: u64 },
     Ignore,
 }
 
@@ -45,6 +46,9 @@ impl Cluster {
                     open.insert(self.node_call(id, group, request, NodeCall::Vote { txn }));
                 }
                 self.votes.insert((id, txn), Votes { common: own, open, here });
+            }
+            Recovery::Merge { right, left_generation, gives_up } => {
+                self.ask_to_absorb(id, right, left_generation, gives_up);
             }
             Recovery::TellParticipants { id: txn, outcome, participants, here } => {
                 self.tells.remove(&(id, txn));
@@ -94,6 +98,10 @@ impl Cluster {
             (NodeCall::Close { group }, Ok(Response::Closed { closed, through })) => {
                 let closed = ClosedTimestamp { ballot: Ballot::ZERO, closed, through };
                 self.step(node, group, Input::Closed(closed));
+            }
+            (NodeCall::Absorb { right, left_generation }, Ok(Response::Merge { is_absorbed: false, .. })) => {
+                self.stats.merges_refused += 1;
+                self.node_call(node, right, Request::Unseal { left_generation }, NodeCall::Ignore);
             }
             // Recovery tries again by its own timers.
             _ => {}

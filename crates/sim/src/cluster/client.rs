@@ -52,6 +52,8 @@ pub(super) struct World<'a> {
     pub(super) tt: Option<TtInterval>,
     pub(super) rng: &'a mut SeededRng,
     pub(super) shards: &'a BTreeMap<Key, GroupId>,
+    /// Some shard has absorbed another.
+    pub(super) has_merged: bool,
     pub(super) history: &'a mut Vec<Op>,
     pub(super) stats: &'a mut Stats,
     pub(super) next_call: &'a mut u64,
@@ -153,7 +155,10 @@ impl Call {
 
     /// The shard to send it to again.
     fn group_now(&self, w: &World<'_>) -> GroupId {
-        if self.is_bound() { self.group } else { w.group_of(&self.key) }
+        // A merged shard must not get two parts of one transaction. The gateway of the product never sends a part elsewhere.
+        let is_part =
+            w.has_merged && matches!(self.request, Request::Prepare { .. } | Request::Decide { .. });
+        if self.is_bound() || is_part { self.group } else { w.group_of(&self.key) }
     }
 }
 

@@ -15,7 +15,7 @@ use crate::clock::{NodeClock, POLL_INTERVAL, Standstill};
 const SHARDS_MAX: usize = 8;
 
 impl Cluster {
-    fn any_node(&mut self) -> NodeId {
+    pub(super) fn any_node(&mut self) -> NodeId {
         let nodes = u64::from(self.weather().nodes);
         NodeId::new(self.rng.below(nodes) as u32 + 1)
     }
@@ -33,7 +33,7 @@ impl Cluster {
         let pause = 50 + self.rng.below(self.weather().fault_pause_ms);
         self.scheduler.after(Duration::from_millis(pause), Event::Fault);
         // How often each kind happens, relative to the others.
-        const KINDS: [(Fault, u64); 13] = [
+        const KINDS: [(Fault, u64); 14] = [
             (Fault::Pause, 3),
             (Fault::Crash, 6),
             (Fault::Partition, 2),
@@ -47,6 +47,7 @@ impl Cluster {
             (Fault::Collect, 4),
             (Fault::Reset, 4),
             (Fault::Machines, 4),
+            (Fault::Merge, 4),
         ];
         let kinds: Vec<(Fault, u64)> = KINDS.into_iter().filter(|(fault, _)| self.has(*fault)).collect();
         let total: u64 = kinds.iter().map(|(_, weight)| weight).sum();
@@ -101,6 +102,7 @@ impl Cluster {
                 self.node_call(from, group, Request::TransferLeader { to: victim }, NodeCall::Ignore);
             }
             Fault::Split => self.split(victim),
+            Fault::Merge => self.merge(victim),
             Fault::Members => self.change_members(victim),
             Fault::Collect => self.node_ids().for_each(|node| self.collect(node)),
             Fault::Clocks => self.disturb_within_bounds(victim),
@@ -147,7 +149,7 @@ impl Cluster {
         self.node_call(from, group, Request::Split { at, new_group, generation: None }, NodeCall::Ignore);
     }
 
-    fn crash(&mut self, id: NodeId) {
+    pub(super) fn crash(&mut self, id: NodeId) {
         if !self.nodes[&id].is_up {
             return;
         }

@@ -15,6 +15,7 @@ use super::calls::NodeCall;
 use super::checker::Broken;
 use super::client::key;
 use super::delivery::{Address, Packet};
+use super::merges::ABSORBED;
 use super::options::{Fault, Weather};
 use super::planted::DriverBug;
 use super::snapshots::places;
@@ -123,7 +124,11 @@ impl Cluster {
 
     pub(super) fn on_not_member(&mut self, id: NodeId, group: GroupId, generation: u64) {
         let hosted = self.nodes[&id].replicas.get(&group);
-        if hosted.is_some_and(|h| h.replica.descriptor().generation < generation) {
+        let stays = |own: &ShardDescriptor| generation == ABSORBED && self.is_awaited(id, own);
+        if hosted
+            .map(|h| h.replica.descriptor())
+            .is_some_and(|own| own.generation < generation && !stays(own))
+        {
             self.remove_replica(id, group, generation);
         }
     }

@@ -6,7 +6,7 @@
 //!   read-write, 2PC,   --->   meridian_shard::Replica  ------------> checker   I-7, I-8, I-9 over the history
 //!   strong, snapshot,         MemoryEngine, log, DisciplinedClock    verdict   progress, equal replicas, nothing left
 //!   follower reads            ^
-//!   vanish midway             +-- faults: crash, partition, hand-over, split, snapshot, clocks
+//!   vanish midway             +-- faults: crash, partition, hand-over, split, merge, snapshot, clocks
 //! ```
 //!
 //! The driver here is a small copy of the server's: it persists, sends, applies, confirms late, serves reads from the
@@ -23,6 +23,7 @@ mod delivery;
 mod faults;
 mod garbage;
 mod members;
+mod merges;
 mod monitor;
 mod network;
 mod node;
@@ -83,6 +84,12 @@ pub struct Stats {
     pub crashes: u64,
     /// Splits asked for.
     pub splits: u64,
+    /// Shards that were absorbed by their neighbours.
+    pub merges: u64,
+    /// Merges that the left shard refused, so that the right one was told to serve again.
+    pub merges_refused: u64,
+    /// Replicas of absorbed shards that made room for a snapshot.
+    pub merges_by_snapshot: u64,
     /// Snapshots installed.
     pub snapshots: u64,
     /// Replicas that came with a snapshot of the group from which they were split off.

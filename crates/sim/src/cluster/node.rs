@@ -86,6 +86,11 @@ impl Log {
         self.under_way.clear();
     }
 
+    /// True when the group is known here to be gone.
+    pub(super) fn is_absorbed(&self) -> bool {
+        self.removed_at == super::merges::ABSORBED
+    }
+
     /// True when a replica that is not here yet may begin with this descriptor.
     pub(super) fn may_begin(&self, descriptor: &ShardDescriptor) -> bool {
         descriptor.generation > self.removed_at

@@ -56,11 +56,13 @@ pub enum Fault {
     Load,
     /// Half of the transactions ask for a weaker isolation level.
     Levels,
+    /// Neighbours with the same members merge.
+    Merge,
 }
 
 impl Fault {
     /// All of them, with the names that the command line knows.
-    pub const ALL: [(Fault, &'static str); 22] = [
+    pub const ALL: [(Fault, &'static str); 23] = [
         (Fault::Loss, "loss"),
         (Fault::Duplication, "duplication"),
         (Fault::Reordering, "reordering"),
@@ -83,6 +85,7 @@ impl Fault {
         (Fault::Machines, "machines"),
         (Fault::Load, "load"),
         (Fault::Levels, "levels"),
+        (Fault::Merge, "merge"),
     ];
 }
 
@@ -285,6 +288,7 @@ impl Weather {
                     | Fault::Reset
                     | Fault::Machines
                     | Fault::Load
+                    | Fault::Merge
             );
             if is_late && !options.faults.has(fault) {
                 continue;

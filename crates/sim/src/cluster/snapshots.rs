@@ -11,7 +11,8 @@ use meridian_storage::{Durability, Engine, Family, Reader, WriteBatch};
 use meridian_types::{Duration, GroupId, NodeId, Slot, Span};
 
 use super::delivery::{Address, Packet};
-use super::node::Hosted;
+use super::merges::ABSORBED;
+use super::node::{Hosted, Log};
 use super::planted::DriverBug;
 use super::world::{Cluster, Event};
 
@@ -107,7 +108,11 @@ impl Cluster {
             return;
         }
         node.reported.insert(group, at);
-        self.send(Address::Node(id), Address::Node(to), Packet::Unknown { group, from: id }, false);
+        let packet = match node.logs.get(&group).is_some_and(Log::is_absorbed) {
+            true => Packet::NotMember { group, generation: ABSORBED },
+            false => Packet::Unknown { group, from: id },
+        };
+        self.send(Address::Node(id), Address::Node(to), packet, false);
     }
 
     pub(super) fn on_unknown(&mut self, id: NodeId, group: GroupId, stranger: NodeId) {
@@ -120,6 +125,10 @@ impl Cluster {
     pub(super) fn install_snapshot(&mut self, id: NodeId, snapshot: Snapshot) {
         let Snapshot { from, main, heirs } = snapshot;
         let group = main.descriptor.group;
+        let existing = self.nodes[&id].replicas.get(&group);
+        if existing.is_none_or(|h| h.replica.wants_snapshot(&main.descriptor, main.applied)) {
+            self.remove_outlived(id, &main.descriptor);
+        }
         let replicas = &self.nodes[&id].replicas;
         let is_free = |part: &Part| {
             let others = replicas.iter().filter(|(other, _)| **other != group);
@@ -133,6 +142,12 @@ impl Cluster {
             return;
         }
         if !is_free(&main) || existing.is_some_and(|r| !r.wants_snapshot(&main.descriptor, main.applied)) {
+            return;
+        }
+        // Past a merge the span is wider than the replica's own.
+        let is_erased = |(span, _): &(Span, u64)| span.overlaps(&main.descriptor.span);
+        if existing.is_some() && !self.absorbed.is_empty() && self.nodes[&id].erasing.values().any(is_erased)
+        {
             return;
         }
         let old_span = existing.map(|r| r.descriptor().span.clone());

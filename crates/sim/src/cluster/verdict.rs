@@ -47,7 +47,7 @@ impl Cluster {
         if let Some((node, start)) = self.left_entry().filter(|_| !self.monitor.clocks_are_void) {
             return Some(Broken::LeftOver { node, start });
         }
-        self.shards.values().find_map(|group| self.group_unsettled(*group))
+        self.shards.values().find_map(|group| self.group_unsettled(*group)).or_else(|| self.merge_unsettled())
     }
 
     fn group_unsettled(&self, group: GroupId) -> Option<Broken> {

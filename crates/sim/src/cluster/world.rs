@@ -73,6 +73,8 @@ pub(super) struct Cluster {
     pub(super) clients: Vec<Client>,
     /// Start of each shard, as of the first replica that applied a split.
     pub(super) shards: BTreeMap<Key, GroupId>,
+    /// Groups that some replica has absorbed.
+    pub(super) absorbed: BTreeSet<GroupId>,
     /// The newest descriptor of each group that any replica has made known.
     pub(super) members: BTreeMap<GroupId, ShardDescriptor>,
     /// Versions that some node has dropped as garbage, raw.
@@ -125,6 +127,7 @@ impl Cluster {
             clients: (0..weather.load.clients).map(|i| Client::new(i as u32)).collect(),
             shards: descriptors.iter().map(|d| (d.span.start.clone(), d.group)).collect(),
             members: descriptors.into_iter().map(|d| (d.group, d)).collect(),
+            absorbed: BTreeSet::new(),
             swept: BTreeMap::new(),
             shown: BTreeMap::new(),
             next_group: 10,
@@ -446,6 +449,7 @@ impl Cluster {
         self.carry_out(id, group, &mut out);
         self.node(id).out = out;
         self.schedule_wake(id, group);
+        self.stop_neighbour(id, group);
     }
 
     fn schedule_wake(&mut self, id: NodeId, group: GroupId) {
@@ -513,7 +517,10 @@ impl Cluster {
         }
         for create in std::mem::take(&mut out.create) {
             let (right, descriptor) = (create.descriptor.group, create.descriptor);
-            self.shards.insert(descriptor.span.start.clone(), right);
+            // A replica that is behind goes through splits whose right halves are gone.
+            if !self.absorbed.contains(&right) {
+                self.shards.insert(descriptor.span.start.clone(), right);
+            }
             self.members.entry(right).or_insert(descriptor);
             // Before it takes part in anything: what counts as a member of a quorum must not be lost in a crash.
             self.node(id).engine.sync().expect("memory can be synced");
@@ -575,6 +582,7 @@ impl Cluster {
             tt: node.clock.tt(now),
             rng: &mut self.rng,
             shards: &self.shards,
+            has_merged: !self.absorbed.is_empty(),
             history: &mut self.history,
             stats: &mut self.stats,
             next_call: &mut self.next_call,

@@ -1,0 +1,201 @@
+//! Merging two neighbours, and the notes that say which borders may go (docs/decisions/0055).
+//!
+//! ```text
+//!   the right shard's replicas move to the left one's nodes
+//!   Seal at the right shard's leader                     from here on that leader asks for the rest, by `recovery`
+//!   Absorb at the left shard's leader                    the truth changes here
+//!   the merged shard into the shard map, or Unseal       a crash before this is made good by `repair`
+//! ```
+//! A border that the cluster has made by itself has a note under the group that begins there. All others were asked for,
+//! and stay until somebody asks for the merge.
+
+use std::time::Duration;
+
+use meridian_kv_api::{KvError, ReplicaChange};
+use meridian_paxos::MemberKind;
+use meridian_shard::{Request, Response, ShardDescriptor, ShardError};
+use meridian_types::{GroupId, Key, NodeId};
+
+use crate::admin::ClusterAdmin;
+use crate::call::{Failure, Resend, Tries, unexpected};
+use crate::gateway::Gateway;
+use crate::meta::ROOT_GROUP;
+use crate::news::News;
+use crate::notes::{self, Note};
+use crate::router::Shard;
+
+/// A merge that was refused so often is given up. Each attempt holds up the right shard's clients.
+const ATTEMPTS_MAX: u32 = 3;
+
+/// How often the caller looks whether the left shard has decided.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+fn refuse<T>(detail: String) -> Result<T, KvError> {
+    Err(KvError::Unavailable { detail })
+}
+
+impl Gateway {
+    /// Has the left neighbour of a sealed shard decide, and tells the shard map and the sealed shard.
+    pub(crate) async fn decide_merge(
+        &self,
+        right: &ShardDescriptor,
+        left_generation: u64,
+        gives_up: bool,
+    ) -> Result<(), KvError> {
+        let (core, mut tries) = (&self.core, Tries::new());
+        let make = || Request::Absorb { right: right.clone(), left_generation, gives_up };
+        let answer = loop {
+            let left = core.route_before(Some(&right.span.start), &mut tries).await?.shard;
+            match core.ask(&left, &mut tries, Resend::Always, &make).await {
+                Err(Failure::Moved) => {
+                    tries.pause(core, "the neighbour of a sealed shard keeps moving").await?
+                }
+                answer => break answer?,
+            }
+        };
+        let Response::Merge { is_absorbed, .. } = answer else { return Err(unexpected("Absorb", &answer)) };
+        let mut news = News::of_response(answer);
+        if !is_absorbed {
+            let (shard, make) = (Shard::new(right.clone(), None), || Request::Unseal { left_generation });
+            news.extend(News::of_response(core.ask(&shard, &mut tries, Resend::Always, &make).await?));
+        }
+        core.router.learn_all(&news);
+        self.publish(&news).await
+    }
+}
+
+impl ClusterAdmin {
+    /// Merges the shard that begins at `key` into the one before it. No error where none begins there.
+    pub(crate) async fn merge(&self, key: &Key) -> Result<(), KvError> {
+        let (core, mut tries) = (&self.gateway.core, Tries::new());
+        let (mut attempts, mut sealed) = (0, None);
+        loop {
+            let right = self.gateway.mapped_shard(key, &mut tries).await?;
+            if let Some(group) = sealed.filter(|group| *group != right.group()) {
+                return notes::remove(&self.gateway, Note::Automatic, group).await;
+            }
+            if right.descriptor.span.start != *key {
+                return Ok(());
+            }
+            let before = core.route_before(Some(key), &mut tries).await?;
+            let left = self.gateway.mapped_shard(&before.span.start, &mut tries).await?.descriptor.clone();
+            if left.span.end.as_ref() != Some(key) {
+                tries.pause(core, "the shard before a key keeps moving").await?;
+                continue;
+            }
+            self.check_mergeable(&left, &right.descriptor)?;
+            if left.replicas != right.descriptor.replicas {
+                self.align(&right.descriptor, &left).await?;
+                tries.pause(core, "the members of two shards keep changing").await?;
+                continue;
+            }
+            if attempts == ATTEMPTS_MAX {
+                let (left, right) = (left.group, right.group());
+                return refuse(format!(
+                    "shards {left} and {right} can't be merged now: a replica lags, or a load is recent"
+                ));
+            }
+            let generation = right.descriptor.generation;
+            let make = || Request::Seal { left: left.clone(), generation };
+            match core.ask(&right, &mut tries, Resend::Always, &make).await {
+                Ok(_) => {
+                    (attempts, sealed) = (attempts + 1, Some(right.group()));
+                    self.await_decision(&right.descriptor).await?;
+                }
+                Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
+                    core.router.learn_all(News::of_refusal(&error).as_slice());
+                    tries.pause(core, "two shards can't be merged").await?;
+                }
+                Err(Failure::Moved) => tries.pause(core, "two shards can't be merged").await?,
+                Err(failure) => return Err(failure.into()),
+            }
+        }
+    }
+
+    fn check_mergeable(&self, left: &ShardDescriptor, right: &ShardDescriptor) -> Result<(), KvError> {
+        if left.group == ROOT_GROUP {
+            return refuse("the shard of the shard map takes in no other".into());
+        }
+        let core = &self.gateway.core;
+        for shard in [left, right] {
+            for (node, kind) in &shard.replicas {
+                if !kind.holds_data() {
+                    return refuse(format!("shard {} has a {}: remove it first", shard.group, kind.name()));
+                }
+                if *node != core.node && !core.client.is_live(*node) {
+                    return refuse(format!(
+                        "node {node}, which has a replica of shard {}, is away",
+                        shard.group
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a shard the members of another. Voters come before others go, so that it never has fewer than either.
+    async fn align(&self, shard: &ShardDescriptor, like: &ShardDescriptor) -> Result<(), KvError> {
+        let group = shard.group.get();
+        let kind_in =
+            |d: &ShardDescriptor, node: NodeId| d.replicas.iter().find(|m| m.0 == node).map(|m| m.1);
+        for (node, kind) in &like.replicas {
+            if kind_in(shard, *node).is_none() {
+                self.change_replica_of(group, *node, ReplicaChange::Add).await?;
+            }
+            if *kind == MemberKind::Voter && kind_in(shard, *node) != Some(MemberKind::Voter) {
+                self.change_replica_of(group, *node, ReplicaChange::Promote).await?;
+            }
+        }
+        for (node, kind) in &shard.replicas {
+            match kind_in(like, *node) {
+                None => self.change_replica_of(group, *node, ReplicaChange::Remove).await?,
+                Some(MemberKind::ReadOnly) if *kind == MemberKind::Voter => {
+                    self.change_replica_of(group, *node, ReplicaChange::Demote).await?;
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the map has something newer for the keys of a sealed shard: the merged shard, or the unsealed one.
+    async fn await_decision(&self, right: &ShardDescriptor) -> Result<(), KvError> {
+        let (core, mut tries) = (&self.gateway.core, Tries::new());
+        while !core.is_outdated(right, &mut tries).await? {
+            tokio::time::sleep(LOOK_EVERY).await;
+            // Whoever has heard the decision may have died before it wrote the map.
+            core.repair(crate::meta::Wanted::Key(&right.span.start), right).await;
+            tries.pause(core, "a merge is not decided yet; it goes on by itself").await?;
+        }
+        Ok(())
+    }
+
+    /// Splits a shard, and notes that nobody has asked for the border.
+    ///
+    /// # Errors
+    /// [`KvError::Unavailable`] where the shard or the shard map does not answer in time.
+    pub async fn split_by_itself(&self, key: Key) -> Result<(), KvError> {
+        let group = async {
+            let group = self.new_group().await?;
+            notes::put(&self.gateway, Note::Automatic, group, &true.into()).await?;
+            Ok(group)
+        };
+        self.gateway.split_at(key, group).await.map(drop)
+    }
+
+    /// Splits a shard for a user. The border stays, also where the cluster had made it before.
+    pub(crate) async fn split_for_good(&self, key: Key) -> Result<(), KvError> {
+        match self.gateway.split_at(key, self.new_group()).await? {
+            Some(existing) => notes::remove(&self.gateway, Note::Automatic, existing).await,
+            None => Ok(()),
+        }
+    }
+
+    /// True when the cluster has made the border at which a group begins by itself, and no user has asked for it since.
+    ///
+    /// # Errors
+    /// The system shard can't be read.
+    pub async fn is_automatic(&self, group: GroupId) -> Result<bool, KvError> {
+        Ok(notes::get(&self.gateway, Note::Automatic, group).await?.is_some())
+    }
+}

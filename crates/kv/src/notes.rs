@@ -1,0 +1,75 @@
+//! Notes about shards: rows of the system keyspace with a JSON value, one of each kind for a group.
+
+use bytes::Bytes;
+use meridian_keys::SystemKey;
+use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_types::{GroupId, Key};
+use serde_json::Value;
+
+use crate::gateway::Gateway;
+
+/// Rows that are read at a time.
+const PAGE_ROWS: usize = 1_024;
+
+const STRONG: ReadOnlyOptions = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
+
+/// What a note says.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Note {
+    /// The cluster has split this group off by itself.
+    Automatic,
+    /// How its last scrub ended.
+    Scrub,
+    /// Under the root group: a recovery has left shards with too few voters.
+    Recovered,
+}
+
+impl Note {
+    /// Persisted.
+    fn name(self) -> &'static str {
+        match self {
+            Note::Automatic => "automatic",
+            Note::Scrub => "scrub",
+            Note::Recovered => "recovered",
+        }
+    }
+
+    fn key(self, group: GroupId) -> Key {
+        SystemKey::Placement(format!("{}/{}", self.name(), group.get())).encode()
+    }
+}
+
+pub(crate) async fn get(gateway: &Gateway, note: Note, group: GroupId) -> Result<Option<Value>, KvError> {
+    let stored = gateway.begin_read_only(STRONG).get(note.key(group), Locking::SHARED).await?;
+    Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+}
+
+pub(crate) async fn put(gateway: &Gateway, note: Note, group: GroupId, value: &Value) -> Result<(), KvError> {
+    let write = KvWrite { key: note.key(group), value: Some(Bytes::from(value.to_string())) };
+    gateway.update(vec![note.key(group)], |_| Ok(vec![write.clone()])).await
+}
+
+pub(crate) async fn remove(gateway: &Gateway, note: Note, group: GroupId) -> Result<(), KvError> {
+    let key = note.key(group);
+    let change = |stored: Vec<Option<Bytes>>| {
+        Ok(stored.iter().flatten().map(|_| KvWrite { key: key.clone(), value: None }).collect())
+    };
+    gateway.update(vec![key.clone()], change).await
+}
+
+/// All notes of a kind.
+pub(crate) async fn all(gateway: &Gateway, note: Note) -> Result<Vec<(GroupId, Value)>, KvError> {
+    let read = |(key, value): (Key, Bytes)| {
+        let Ok(SystemKey::Placement(name)) = SystemKey::decode(key.as_bytes()) else { return None };
+        let group = name.strip_prefix(note.name())?.strip_prefix('/')?.parse().ok()?;
+        Some((GroupId::new(group), serde_json::from_slice(&value).ok()?))
+    };
+    let (mut found, mut rest) = (Vec::new(), Some(SystemKey::all_placements()));
+    while let Some(span) = rest {
+        let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS, locking: Locking::SHARED };
+        let page = gateway.begin_read_only(STRONG).scan(request).await?;
+        found.extend(page.rows.into_iter().filter_map(read));
+        rest = page.resume;
+    }
+    Ok(found)
+}

@@ -1,0 +1,305 @@
+//! Scrubbing: the replicas of a shard are compared while they serve (docs/decisions/0056).
+//!
+//! ```text
+//!   one timestamp --> every replica with data: checksum of the next 256 KB --> equal: a pause, and on
+//!                                                                          \-> the same in sixteenths, down to one row
+//!   a row differs --> again at later timestamps --> it stays: noted, the odd replica is rebuilt, and all is compared anew
+//! ```
+//! The checksums are a tree over the shard's rows, whose lower levels are computed only beneath a node that differs.
+//! Backfills and erasures change the past, each replica in its own time, so a difference counts only when it stays.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use meridian_kv_api::{KvError, ScrubInfo};
+use meridian_paxos::MemberKind;
+use meridian_rpc::CallError;
+use meridian_shard::{Digest, ReadMode, ReadOp, ReadResult, Request, Response, ShardDescriptor, ShardError};
+use meridian_types::{GroupId, Key, NodeId, Span, Timestamp};
+use serde_json::{Value, json};
+
+use crate::admin::ClusterAdmin;
+use crate::call::{Tries, error_of, unexpected};
+use crate::notes::{self, Note};
+
+/// Rows of so many bytes are one request: about a page of a scan, so that no replica's thread is held for long.
+const STEP_BYTES: usize = 256 << 10;
+
+/// Children of a node of the tree.
+const FAN_OUT: usize = 16;
+
+/// A difference is looked at again so often, and so long after the last look.
+const CONFIRMATIONS: usize = 3;
+const CONFIRM_AFTER: Duration = Duration::from_millis(200);
+
+/// How long a replica may take to be rebuilt. One that takes longer is found again by the next scrub.
+const REBUILT_WITHIN: Duration = Duration::from_secs(600);
+
+/// What each replica has answered.
+type Digests = Vec<(NodeId, Digest)>;
+
+/// Keys in which replicas differ.
+struct Difference {
+    keys: Span,
+    digests: Digests,
+}
+
+/// One pass over a shard.
+struct Pass<'a> {
+    admin: &'a ClusterAdmin,
+    shard: &'a ShardDescriptor,
+    /// How long a replica may refuse to answer.
+    patience: Duration,
+    at: Timestamp,
+    rows: u64,
+    bytes: u64,
+}
+
+fn are_equal(digests: &Digests) -> bool {
+    digests.windows(2).all(|pair| pair[0].1 == pair[1].1)
+}
+
+/// The replicas that differ from a majority of all; none where there is no majority.
+fn odd_ones(digests: &Digests) -> Vec<NodeId> {
+    let is_common =
+        |digest: &Digest| 2 * digests.iter().filter(|(_, other)| other == digest).count() > digests.len();
+    if !digests.iter().any(|(_, digest)| is_common(digest)) {
+        return Vec::new();
+    }
+    digests.iter().filter(|(_, digest)| !is_common(digest)).map(|(node, _)| *node).collect()
+}
+
+impl Pass<'_> {
+    async fn digest(&self, node: NodeId, op: &ReadOp) -> Result<(NodeId, Digest), KvError> {
+        let (core, mut tries) = (&self.admin.gateway.core, Tries::within(self.patience));
+        loop {
+            let request = Request::Read { mode: ReadMode::At(self.at), ops: vec![op.clone()] };
+            match core.call_patiently(node, self.shard.group, request).await {
+                Ok(Response::Read { mut results, .. }) => {
+                    return match results.pop() {
+                        Some(ReadResult::Digest(digest)) => Ok((node, digest)),
+                        other => Err(unexpected("Digest", &other)),
+                    };
+                }
+                Ok(other) => return Err(unexpected("Digest", &other)),
+                Err(CallError::Shard(ShardError::NotLeader { .. } | ShardError::Overloaded)) => {
+                    tries.pause(core, "a replica is behind, or takes in an index").await?;
+                }
+                Err(CallError::Shard(error @ ShardError::BelowHorizon { .. })) => {
+                    return Err(error_of(error));
+                }
+                Err(error) => return Err(KvError::Unavailable { detail: format!("node {node}: {error}") }),
+            }
+        }
+    }
+
+    async fn digests(&mut self, span: &Span, limit_bytes: usize) -> Result<Digests, KvError> {
+        let op = ReadOp::Digest { span: span.clone(), limit_bytes };
+        loop {
+            let nodes = self.shard.replicas.iter().filter(|(_, kind)| kind.holds_data());
+            match try_join_all(nodes.map(|(node, _)| self.digest(*node, &op))).await {
+                // The pass has taken longer than versions are kept.
+                Err(KvError::SnapshotTooOld { .. }) => self.renew()?,
+                answers => return answers,
+            }
+        }
+    }
+
+    fn renew(&mut self) -> Result<(), KvError> {
+        self.at = self.admin.gateway.core.now()?.latest();
+        Ok(())
+    }
+
+    /// The first difference that stays, at so many bytes a second.
+    async fn compare(&mut self, rate: u64) -> Result<Option<Difference>, KvError> {
+        let (mut span, mut step) = (self.shard.span.clone(), STEP_BYTES);
+        // How many small steps are left before the large ones go on: the difference may have passed.
+        let mut small_steps = 0;
+        loop {
+            let digests = self.digests(&span, step).await?;
+            if !are_equal(&digests) {
+                if step > 1 {
+                    (step, small_steps) = ((step / FAN_OUT).max(1), 4 * FAN_OUT);
+                } else if let Some(difference) = self.confirm(&span, digests).await? {
+                    return Ok(Some(difference));
+                }
+                continue;
+            }
+            let Some((_, Digest { rows, bytes, rest, .. })) = digests.into_iter().next() else {
+                return Ok(None);
+            };
+            (self.rows, self.bytes) = (self.rows + rows, self.bytes + bytes);
+            let Some(rest) = rest else { return Ok(None) };
+            span.start = rest;
+            small_steps = small_steps.saturating_sub(1);
+            if small_steps == 0 {
+                step = STEP_BYTES;
+            }
+            tokio::time::sleep(Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64)).await;
+        }
+    }
+
+    /// Looks at the first row of a span again. `None` where the replicas agree by now, or others are odd.
+    async fn confirm(&mut self, span: &Span, mut digests: Digests) -> Result<Option<Difference>, KvError> {
+        let odd = odd_ones(&digests);
+        for _ in 0..CONFIRMATIONS {
+            tokio::time::sleep(CONFIRM_AFTER).await;
+            self.renew()?;
+            digests = self.digests(span, 1).await?;
+            if are_equal(&digests) || odd_ones(&digests) != odd {
+                return Ok(None);
+            }
+        }
+        // A replica that lacks the next row goes on at a later key than the others.
+        let ends: Option<Vec<Key>> = digests.iter().map(|(_, digest)| digest.rest.clone()).collect();
+        let end = ends.and_then(|ends| ends.into_iter().max()).or_else(|| span.end.clone());
+        Ok(Some(Difference { keys: Span::new(span.start.clone(), end), digests }))
+    }
+}
+
+fn encode(info: &ScrubInfo) -> Value {
+    let bytes = |key: &Key| key.as_bytes().to_vec();
+    json!({
+        "proved": info.proved.map(Timestamp::as_nanos), "rows": info.rows, "bytes": info.bytes,
+        "found": info.found.map(Timestamp::as_nanos),
+        "start": info.keys.as_ref().map(|keys| bytes(&keys.start)),
+        "end": info.keys.as_ref().and_then(|keys| keys.end.as_ref().map(bytes)),
+        "odd": info.odd.iter().map(|node| node.get()).collect::<Vec<_>>(),
+    })
+}
+
+fn decode(group: GroupId, note: &Value) -> ScrubInfo {
+    let time = |name: &str| note[name].as_u64().map(Timestamp::from_nanos);
+    let key = |name: &str| serde_json::from_value::<Vec<u8>>(note[name].clone()).ok().map(Key::new);
+    let odd: Vec<u32> = serde_json::from_value(note["odd"].clone()).unwrap_or_default();
+    ScrubInfo {
+        group: group.get(),
+        proved: time("proved"),
+        rows: note["rows"].as_u64().unwrap_or_default(),
+        bytes: note["bytes"].as_u64().unwrap_or_default(),
+        found: time("found"),
+        keys: key("start").map(|start| Span::new(start, key("end"))),
+        odd: odd.into_iter().map(NodeId::new).collect(),
+    }
+}
+
+impl ClusterAdmin {
+    /// Compares the replicas of a shard at so many bytes a second, and has odd ones rebuilt. True when all were equal.
+    ///
+    /// # Errors
+    /// [`KvError::Unavailable`] where a replica does not answer, or the shard changes meanwhile.
+    pub async fn scrub_shard(&self, shard: &ShardDescriptor, rate: u64) -> Result<bool, KvError> {
+        let (gateway, group) = (&self.gateway, shard.group);
+        let mut info = decode(group, &notes::get(gateway, Note::Scrub, group).await?.unwrap_or_default());
+        let mut rebuilt = 0;
+        loop {
+            let patience = if rebuilt == 0 { crate::limits::GIVE_UP_AFTER } else { REBUILT_WITHIN };
+            let begun = gateway.core.now()?.latest();
+            let mut pass = Pass { admin: self, shard, patience, at: begun, rows: 0, bytes: 0 };
+            let Some(Difference { keys, digests }) = pass.compare(rate).await? else {
+                (info.proved, info.rows, info.bytes) = (Some(begun), pass.rows, pass.bytes);
+                notes::put(gateway, Note::Scrub, group, &encode(&info)).await?;
+                return Ok(rebuilt == 0);
+            };
+            let odd = odd_ones(&digests);
+            let start = meridian_keys::Pretty(keys.start.as_bytes()).to_string();
+            tracing::error!(group = group.get(), start, ?odd, "the replicas of a shard differ");
+            (info.found, info.keys, info.odd) = (Some(pass.at), Some(keys), odd.clone());
+            // More rounds than replicas would copy rows from one that is wrong itself.
+            let is_mendable = !odd.is_empty() && rebuilt < shard.replicas.len();
+            if is_mendable {
+                self.rebuild(shard, &odd).await?;
+                rebuilt += 1;
+            }
+            notes::put(gateway, Note::Scrub, group, &encode(&info)).await?;
+            if !is_mendable {
+                return Ok(false);
+            }
+        }
+    }
+
+    async fn rebuild(&self, shard: &ShardDescriptor, odd: &[NodeId]) -> Result<(), KvError> {
+        let core = &self.gateway.core;
+        let sound =
+            shard.replicas.iter().find(|(node, kind)| *kind == MemberKind::Voter && !odd.contains(node));
+        for node in odd {
+            let leads = core.call_patiently(*node, shard.group, Request::Heartbeat { ids: Vec::new() }).await;
+            if let (Ok(_), Some((to, _))) = (leads, sound) {
+                // Without a hand-over the shard waits for the end of the lease, which is no reason to go on serving.
+                let handed =
+                    core.call_patiently(*node, shard.group, Request::TransferLeader { to: *to }).await;
+                handed
+                    .inspect_err(|error| tracing::warn!(%error, "an odd replica resigns without a successor"))
+                    .ok();
+            }
+            let told = core.call_patiently(*node, shard.group, Request::Rebuild).await;
+            told.map_err(|error| KvError::Unavailable { detail: format!("node {node}: {error}") })?;
+        }
+        Ok(())
+    }
+
+    /// What the scrubs have found so far, by group. Notes of groups that are gone are among it.
+    ///
+    /// # Errors
+    /// The system shard can't be read.
+    pub async fn scrub_notes(&self) -> Result<BTreeMap<GroupId, ScrubInfo>, KvError> {
+        let all = notes::all(&self.gateway, Note::Scrub).await?;
+        Ok(all.into_iter().map(|(group, note)| (group, decode(group, &note))).collect())
+    }
+
+    /// One entry for each shard in the map.
+    pub(crate) async fn scrub_infos(&self) -> Result<Vec<ScrubInfo>, KvError> {
+        let mut notes = self.scrub_notes().await?;
+        let info = |shard: ShardDescriptor| {
+            notes.remove(&shard.group).unwrap_or_else(|| decode(shard.group, &Value::Null))
+        };
+        Ok(self.whole_map().await?.into_iter().map(info).collect())
+    }
+
+    /// Scrubs one shard, or all of them, at the rate of [`ClusterAdmin::set_scrub_rate`].
+    pub(crate) async fn scrub_now(&self, group: Option<u64>) -> Result<bool, KvError> {
+        let shards = match group {
+            Some(group) => vec![self.shard_of(group).await?.descriptor],
+            None => self.whole_map().await?,
+        };
+        let mut are_equal = true;
+        for shard in &shards {
+            are_equal &= self.scrub_shard(shard, self.scrub_rate()).await?;
+        }
+        Ok(are_equal)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_majority_makes_a_replica_odd() {
+        let odd = |checksums: &[u32]| {
+            let digest =
+                |(checksum, node)| (NodeId::new(node), Digest { checksum, rows: 1, bytes: 9, rest: None });
+            let digests: Digests = checksums.iter().copied().zip(1..).map(digest).collect();
+            odd_ones(&digests).into_iter().map(NodeId::get).collect::<Vec<_>>()
+        };
+        assert_eq!(odd(&[7, 8, 7]), [2]);
+        assert_eq!(odd(&[5, 7, 7, 6, 7]), [1, 4]);
+        for undecided in [&[7, 8][..], &[7, 8, 9], &[7, 7, 8, 8], &[7, 7, 7]] {
+            assert!(odd(undecided).is_empty(), "{undecided:?}");
+        }
+    }
+
+    #[test]
+    fn a_note_is_read_as_it_was_written() {
+        let group = GroupId::new(7);
+        let never = decode(group, &Value::Null);
+        assert_eq!((never.proved, never.found, &never.keys), (None, None, &None));
+        let keys = Some(Span::new(Key::copy_from(b"a\xff"), Some(Key::copy_from(b"b"))));
+        let found = Some(Timestamp::from_nanos(1 << 60));
+        let info = ScrubInfo { found, keys, odd: vec![NodeId::new(3)], rows: 5, ..never.clone() };
+        for info in [never, info] {
+            assert_eq!(decode(group, &encode(&info)), info);
+        }
+    }
+}

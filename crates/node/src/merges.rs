@@ -1,0 +1,71 @@
+//! Replicas of groups that were merged into their left neighbours.
+//!
+//! ```text
+//!   the left replica comes to Absorb --> right replica unlisted --> one batch, synced --> right log forgotten, for ever
+//!   a snapshot covers the first key of a replica of another group --+
+//!   a peer says that the group is gone -----------------------------+--> removed with its rows (`removal`)
+//! ```
+//! The first way keeps the rows, and is the usual one. The others are for a node that was away: its left replica gets both
+//! spans by a snapshot.
+//!
+//! Invariant: a replica is unlisted once, so its rows are either absorbed or erased, never both. A left replica's lock is
+//! taken before its right neighbour's.
+
+use std::sync::Arc;
+
+use meridian_shard::{Input, ShardDescriptor, ShardError};
+use meridian_types::GroupId;
+
+use crate::cell::{Cell, Core, Phase, Reply};
+use crate::inner::Inner;
+use crate::log_store;
+
+/// In the place of the generation by which a node has left a group: the group itself is gone.
+pub(crate) const ABSORBED: u64 = u64::MAX;
+
+impl Inner {
+    /// Stops the neighbour that a replica waits for, if it is ready. Returns what the replica is to be told, and adds the
+    /// answers to the neighbour's waiters.
+    pub(crate) fn stop_neighbour(&self, left: &mut Core, replies: &mut impl Extend<Reply>) -> Option<Input> {
+        let cell = self.cell(left.replica.awaited_neighbour()?)?;
+        let mut right = cell.core.lock();
+        let is_ready = right.phase == Phase::Serving && right.applies_queued == 0;
+        if !is_ready || !right.replica.is_sealed_for(&left.replica) || !self.take_cell(&cell) {
+            return None;
+        }
+        self.wake(&cell, &mut right, self.clock.now());
+        right.phase = Phase::Stopped;
+        // A sealed shard has proposed nothing whose outcome a caller could miss.
+        let gone = ShardError::UnknownGroup { group: cell.group };
+        replies.extend(
+            std::mem::take(&mut right.waiters).into_values().map(|waiter| (waiter, Err(gone.clone()))),
+        );
+        self.note_leading(&cell, false);
+        left.absorbed = Some(cell.group);
+        Some(Input::NeighbourStopped)
+    }
+
+    /// Drops the log of a group whose rows are durably its neighbour's.
+    pub(crate) fn forget_absorbed(self: &Arc<Self>, group: GroupId) {
+        let forget = || log_store::forget(&*self.log, group, ABSORBED);
+        if let Err(error) = self.rooms.wait(|| self.is_stopped(), forget) {
+            self.disk_failed(&error);
+        }
+    }
+
+    /// Removes the replicas that a snapshot proves to be of absorbed groups, and waits until their rows are erased.
+    pub(crate) async fn remove_outlived(self: &Arc<Self>, by: &ShardDescriptor) {
+        for cell in self.cells() {
+            if cell.core.lock().replica.is_outlived_by(by) {
+                self.remove_replica(&cell, ABSORBED);
+                self.until(|| !self.erasing.lock().contains_key(&cell.group) || self.is_disk_failed()).await;
+            }
+        }
+    }
+
+    /// True while the left neighbour of a replica here has not come to the merge yet, and may still absorb it.
+    pub(crate) fn is_awaited(&self, right: &Cell) -> bool {
+        let right = right.core.lock().replica.descriptor().clone();
+        self.cells().iter().any(|left| left.core.lock().replica.borders_on(&right))
+    }
+}
