@@ -40,4 +40,8 @@ pub use planted::Planted;
 pub use view::{Away, Move, NodeState, NodeView, Place, Policy, ShardView, Why};
 
 #[cfg(test)]
+mod lookups;
+#[cfg(test)]
+mod scale;
+#[cfg(test)]
 mod tests;
