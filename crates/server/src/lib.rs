@@ -25,6 +25,7 @@ mod open_files;
 mod otlp;
 mod peers;
 mod private;
+mod recover;
 mod shutdown;
 mod start;
 mod upgrade;
@@ -43,6 +44,7 @@ pub use meridian_node::DEFAULT_CHRONYD;
 pub use meridian_node::give_way;
 pub use meridian_session::AUDIT;
 pub use otlp::Collector;
+pub use recover::node_recover;
 pub use start::start;
 pub use upgrade::upgrade_check;
 
