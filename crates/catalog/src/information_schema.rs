@@ -88,6 +88,8 @@ struct Shape {
     radix: Datum,
     scale: Datum,
     fraction: Datum,
+    /// The fields of an interval.
+    fields: Datum,
 }
 
 fn shape(ty: &DataType) -> Shape {
@@ -111,7 +113,7 @@ fn shape(ty: &DataType) -> Shape {
     };
     let fraction = match ty {
         DataType::Date => int(0),
-        DataType::Rounded(_, digits) => int(*digits),
+        DataType::Rounded(_, digits) => int((*digits).min(6)),
         DataType::Time | DataType::Timestamp | DataType::TimestampTz | DataType::Interval => int(6),
         _ => null(),
     };
@@ -122,7 +124,13 @@ fn shape(ty: &DataType) -> Shape {
     } else {
         text(ty.without_modifier().to_string())
     };
-    Shape { name, length, octets, precision, radix, scale, fraction }
+    let fields = match ty {
+        DataType::Rounded(meridian_datum::TimeType::IntervalOf(_), _) => {
+            text(ty.to_string()["interval ".len()..].to_uppercase())
+        }
+        _ => null(),
+    };
+    Shape { name, length, octets, precision, radix, scale, fraction, fields }
 }
 
 /// Where a type lies.
@@ -153,7 +161,7 @@ fn all_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         table,
         "table_catalog table_schema table_name column_name ordinal_position column_default is_nullable data_type \
          character_maximum_length character_octet_length numeric_precision numeric_precision_radix numeric_scale \
-         datetime_precision collation_catalog collation_schema collation_name udt_catalog udt_schema udt_name domain_catalog \
+         datetime_precision interval_type collation_catalog collation_schema collation_name udt_catalog udt_schema udt_name domain_catalog \
          domain_schema domain_name \
          dtd_identifier is_self_referencing is_identity identity_generation identity_start identity_increment \
          identity_maximum identity_minimum identity_cycle is_generated generation_expression is_updatable",
@@ -245,6 +253,7 @@ fn push_column(rows: &mut Maker, ctx: Context<'_>, c: &Column<'_>) {
         shape.radix,
         shape.scale,
         shape.fraction,
+        shape.fields,
         if_collated(catalog(ctx)),
         if_collated(text("pg_catalog")),
         if_collated(text("C")),

@@ -72,8 +72,8 @@ pub use extensions::{
 };
 pub use foreign_key::{ForeignKeyDesc, KeyAction, Matching, Timing};
 pub use functions::{
-    CatalogFunction, CursorPlace, SessionInfo, evaluate, lookup_catalog_function, parse_reg, quote_ident,
-    reg_input, reg_output, reg_text,
+    CatalogFunction, CursorPlace, SEQUENCE_PARAMETERS, SessionInfo, evaluate, lookup_catalog_function,
+    parse_reg, quote_ident, reg_input, reg_output, reg_text,
 };
 pub use hint::Hint;
 pub use ids::{ColumnId, DatabaseId, FIRST_USER_OID, IndexId, ObjectId, SchemaId, TableId};

@@ -56,6 +56,7 @@ pub(crate) fn all() -> &'static [Proc] {
         }));
         all.extend(all_functions().map(scalar));
         all.extend(aggregates());
+        all.extend(statistics());
         all.sort_by(|a, b| (a.name, &a.args).cmp(&(b.name, &b.args)));
         all.dedup_by(|a, b| a.name == b.name && a.args == b.args);
         all
@@ -140,6 +141,17 @@ fn aggregates() -> impl Iterator<Item = Proc> {
                 };
                 Some(derived(Proc { result, kind: "a", strict: false, ..proc }))
             })
+    })
+}
+
+/// The aggregates of two variables.
+fn statistics() -> impl Iterator<Item = Proc> {
+    const NAMES: &str = "corr covar_pop covar_samp regr_avgx regr_avgy regr_count regr_intercept regr_r2 regr_slope \
+        regr_sxx regr_sxy regr_syy";
+    NAMES.split(' ').filter_map(|name| {
+        let found = lookup_aggregate(name, &[DataType::Float8, DataType::Float8]).ok()?;
+        let proc = plain(name, found.arg_types.iter().map(DataType::oid).collect());
+        Some(derived(Proc { result: found.result_type.oid(), kind: "a", strict: false, ..proc }))
     })
 }
 

@@ -55,6 +55,6 @@ pub use row::{RowDecoder, decode_values, encode_row, encode_row_with_nulls, enco
 pub use state::SqlState;
 pub use timezone::{Abbreviations, TimeZone, zone_release};
 pub use types::{
-    DataType, EnumLabel, EnumValue, Field, NumericMod, Polymorphic, TimeType, TypeCategory, TypeInfo,
-    UserKind, UserType, first_places, place_between,
+    DataType, EnumLabel, EnumValue, Field, IntervalField, IntervalFields, NumericMod, Polymorphic, TimeType,
+    TypeCategory, TypeInfo, UserKind, UserType, first_places, place_between,
 };

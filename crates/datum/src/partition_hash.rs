@@ -39,7 +39,7 @@ pub fn has_partition_hash(ty: &DataType) -> bool {
 /// When a value is of a type without one.
 pub fn partition_hash<'d>(key: impl IntoIterator<Item = &'d Datum>) -> u64 {
     let values = key.into_iter().filter(|value| !value.is_null());
-    values.fold(0, |hash, value| combine(hash, hash_of(value)))
+    values.fold(0, |hash, value| combine(hash, seeded_hash(value, SEED)))
 }
 
 fn combine(a: u64, b: u64) -> u64 {
@@ -47,7 +47,11 @@ fn combine(a: u64, b: u64) -> u64 {
     a ^ mixed
 }
 
-fn hash_of(value: &Datum) -> u64 {
+/// The hash of a value of a type that [`has_partition_hash`].
+pub(crate) fn seeded_hash(value: &Datum, seed: u64) -> u64 {
+    let integer = |value| integer(value, seed);
+    let float = |value| float(value, seed);
+    let hash_bytes = |data: &[u8]| seeded_bytes(data, seed);
     match value {
         Datum::Bool(b) => integer(i64::from(*b)),
         Datum::Int(i) | Datum::Time(i) | Datum::Timestamp(i) | Datum::TimestampTz(i) => integer(*i),
@@ -57,7 +61,7 @@ fn hash_of(value: &Datum) -> u64 {
         Datum::Numeric(n) => {
             let mut wire = Vec::new();
             n.write_binary(&mut wire);
-            numeric(&wire, n.is_finite())
+            numeric(&wire, n.is_finite(), seed)
         }
         Datum::Text(s) => hash_bytes(s.as_bytes()),
         Datum::Char(s) => hash_bytes(s.trim_end_matches(' ').as_bytes()),
@@ -73,38 +77,42 @@ fn hash_of(value: &Datum) -> u64 {
 }
 
 /// The halves are mixed so that equal integers of all lengths have one hash.
-fn integer(value: i64) -> u64 {
+fn integer(value: i64, seed: u64) -> u64 {
     let (low, high) = (value as u32, (value >> 32) as u32);
-    let mut state = State::new(4);
+    let mut state = State::new(4, seed);
     state.0[0] = state.0[0].wrapping_add(low ^ if value >= 0 { high } else { !high });
     state.finish()
 }
 
-fn float(value: f64) -> u64 {
+fn float(value: f64, seed: u64) -> u64 {
     if value == 0.0 {
-        return SEED;
+        return seed;
     }
     let value = if value.is_nan() { f64::NAN } else { value };
-    hash_bytes(&value.to_le_bytes())
+    seeded_bytes(&value.to_le_bytes(), seed)
 }
 
 /// Of a value in the binary format, whose digits are neither preceded nor followed by zeros.
-fn numeric(mut wire: &[u8], is_finite: bool) -> u64 {
+fn numeric(mut wire: &[u8], is_finite: bool, seed: u64) -> u64 {
     if !is_finite {
-        return SEED;
+        return seed;
     }
     let (count, weight) = (wire.get_u16(), wire.get_i16());
     if count == 0 {
-        return SEED.wrapping_sub(1);
+        return seed.wrapping_sub(1);
     }
     wire.advance(4);
     let digits: Vec<u8> = wire.chunks_exact(2).flat_map(|digit| [digit[1], digit[0]]).collect();
-    hash_bytes(&digits) ^ i64::from(weight) as u64
+    seeded_bytes(&digits, seed) ^ i64::from(weight) as u64
 }
 
 /// The hash of some bytes, the same for ever.
 pub(crate) fn hash_bytes(data: &[u8]) -> u64 {
-    let mut state = State::new(data.len() as u32);
+    seeded_bytes(data, SEED)
+}
+
+pub(crate) fn seeded_bytes(data: &[u8], seed: u64) -> u64 {
+    let mut state = State::new(data.len() as u32, seed);
     let mut chunks = data.chunks_exact(12);
     for chunk in &mut chunks {
         state.add(chunk);
@@ -123,11 +131,13 @@ pub(crate) fn hash_bytes(data: &[u8]) -> u64 {
 struct State([u32; 3]);
 
 impl State {
-    fn new(length: u32) -> Self {
+    fn new(length: u32, seed: u64) -> Self {
         let mut state = State([0x9e37_79b9_u32.wrapping_add(length).wrapping_add(3_923_095); 3]);
-        state.0[0] = state.0[0].wrapping_add((SEED >> 32) as u32);
-        state.0[1] = state.0[1].wrapping_add(SEED as u32);
-        state.mix();
+        if seed != 0 {
+            state.0[0] = state.0[0].wrapping_add((seed >> 32) as u32);
+            state.0[1] = state.0[1].wrapping_add(seed as u32);
+            state.mix();
+        }
         state
     }
 
@@ -182,7 +192,7 @@ mod tests {
             (Datum::Uuid(uuid), -8_699_738_442_285_490_013),
         ];
         for (value, hash) in known {
-            assert_eq!(hash_of(&value) as i64, hash, "{value:?}");
+            assert_eq!(seeded_hash(&value, SEED) as i64, hash, "{value:?}");
         }
     }
 }

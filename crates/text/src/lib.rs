@@ -24,6 +24,7 @@ mod query;
 mod query_stored;
 mod query_text;
 mod rank;
+mod rewrite;
 #[cfg(test)]
 mod tests;
 

@@ -124,3 +124,32 @@ fn property_of(index: &IndexDesc, at: usize, property: &str) -> Option<bool> {
         _ => None,
     }
 }
+
+/// The columns of `pg_sequence_parameters`.
+pub const SEQUENCE_PARAMETERS: [(&str, DataType); 7] = [
+    ("start_value", DataType::Int8),
+    ("minimum_value", DataType::Int8),
+    ("maximum_value", DataType::Int8),
+    ("increment", DataType::Int8),
+    ("cycle_option", DataType::Bool),
+    ("cache_size", DataType::Int8),
+    ("data_type", DataType::Oid),
+];
+
+pub(super) fn sequence_parameters(oid: &Datum, scope: Scope<'_>) -> Result<Datum> {
+    let oid = oid.as_int().unwrap_or_default() as u32;
+    let Some(s) = scope.snapshot.sequence(crate::ids::ObjectId(oid)) else {
+        return Err(meridian_datum::SqlError::internal(format!("cache lookup failed for sequence {oid}")));
+    };
+    let numbers = [s.start, s.min, s.max, s.increment].map(Datum::Int);
+    let others = [Datum::Bool(s.cycle), Datum::Int(s.cache), Datum::Int(s.ty.oid().into())];
+    Ok(Datum::Record(numbers.into_iter().chain(others).collect()))
+}
+
+/// `oidvectortypes`
+pub(super) fn type_names(oids: &Datum, scope: Scope<'_>) -> Datum {
+    let oids = oids.as_array().into_iter().flat_map(|a| a.elements()).filter_map(Datum::as_int);
+    let names =
+        oids.map(|oid| super::reg::type_text_in(oid as u32, scope).unwrap_or_else(|| "???".to_owned()));
+    Datum::from(names.collect::<Vec<_>>().join(", "))
+}

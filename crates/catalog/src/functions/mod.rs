@@ -14,6 +14,7 @@ mod publication;
 mod reg;
 pub(crate) mod routine;
 mod session;
+mod signed;
 mod size;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use meridian_datum::{DataType, Datum, Result, SqlError};
 
 pub(crate) use define::index_def;
 pub use define::quote_ident;
+pub use describe::SEQUENCE_PARAMETERS;
 pub(crate) use reg::stored_text;
 pub use reg::{parse_reg, reg_input, reg_output, reg_text};
 pub(crate) use session::UTF8;
@@ -51,6 +53,7 @@ enum A {
     Text,
     Name,
     Lsn,
+    OidVector,
     Class,
     /// An object by name or by oid, whichever the caller has.
     Object,
@@ -72,6 +75,7 @@ impl A {
             A::Text => DataType::Text,
             A::Name => DataType::Name,
             A::Lsn => lsn_type(),
+            A::OidVector => DataType::OidVector,
             A::Class => DataType::RegClass,
             A::Object if actual.is_string() => DataType::Text,
             A::Object => DataType::Oid,
@@ -90,7 +94,7 @@ impl A {
             A::Lsn => *actual == lsn_type(),
             A::Text | A::Name => actual.is_string(),
             A::Oid | A::Class => actual.is_oid_like(),
-            A::Object => true,
+            A::Object | A::OidVector => true,
         }
     }
 }
@@ -121,6 +125,12 @@ enum R {
     RegProc,
     RegNamespace,
     RegRole,
+    RegProcedure,
+    RegOper,
+    RegOperator,
+    RegCollation,
+    Inet,
+    Xid8,
 }
 
 impl R {
@@ -149,12 +159,22 @@ impl R {
             R::RegProc => DataType::RegProc,
             R::RegNamespace => DataType::RegNamespace,
             R::RegRole => DataType::RegRole,
+            R::RegProcedure => DataType::RegProcedure,
+            R::RegOper => DataType::RegOper,
+            R::RegOperator => DataType::RegOperator,
+            R::RegCollation => DataType::RegCollation,
+            R::Inet => built_in("inet"),
+            R::Xid8 => built_in("xid8"),
         }
     }
 }
 
 fn lsn_type() -> DataType {
-    DataType::from_name("pg_lsn").expect("a built-in type")
+    built_in("pg_lsn")
+}
+
+fn built_in(name: &str) -> DataType {
+    DataType::from_name(name).expect("a built-in type")
 }
 
 struct Signature {
@@ -199,23 +219,27 @@ catalog_functions! {
     /// The search path, as far as it exists.
     CurrentSchemas -> NameArray: "current_schemas"(Bool);
     /// The role whose privileges count.
-    CurrentUser -> Name: "current_user"(), "current_role"(), "user"();
+    CurrentUser -> Name: "current_user"(), "current_role"(), "user"(), "getpgusername"();
     /// The role that logged in.
     SessionUser -> Name: "session_user"();
     /// The number that cancel requests name.
     BackendPid -> Int4: "pg_backend_pid"();
     /// The node's address.
-    ServerAddress -> Text: "inet_server_addr"();
+    ServerAddress -> Inet: "inet_server_addr"();
     /// The node's port.
     ServerPort -> Int4: "inet_server_port"();
     /// The client's address.
-    ClientAddress -> Text: "inet_client_addr"();
+    ClientAddress -> Inet: "inet_client_addr"();
     /// The client's port.
     ClientPort -> Int4: "inet_client_port"();
     /// A number of the transaction.
-    TransactionId -> Int8: "txid_current"(), "pg_current_xact_id"();
+    TransactionId -> Int8: "txid_current"();
+    /// The same as an `xid8`.
+    FullTransactionId -> Xid8: "pg_current_xact_id"();
     /// The same, where the transaction has written or been asked for it.
-    AssignedTransactionId -> Int8: "txid_current_if_assigned"(), "pg_current_xact_id_if_assigned"();
+    AssignedTransactionId -> Int8: "txid_current_if_assigned"();
+    /// The same as an `xid8`.
+    AssignedFullTransactionId -> Xid8: "pg_current_xact_id_if_assigned"();
     /// When the node started.
     ServerStart -> TimestampTz: "pg_postmaster_start_time"(), "pg_conf_load_time"();
     /// Reads a setting of the session.
@@ -346,6 +370,10 @@ catalog_functions! {
     SetValue -> Int8: "setval"(Class, Int8), "setval"(Class, Int8, Bool);
     /// The last value that anybody took of a sequence.
     SequenceLastValue -> Int8: "pg_sequence_last_value"(Class);
+    /// What a sequence was made with.
+    SequenceParameters -> Record: "pg_sequence_parameters"(Oid);
+    /// The names of the types in a list of oids.
+    TypeNames -> Text: "oidvectortypes"(OidVector);
     /// The result type of a function.
     GetFunctionResult -> Text: "pg_get_function_result"(Oid);
     /// The argument types of a function.
@@ -457,6 +485,30 @@ catalog_functions! {
     RegnamespaceOut -> Text: "regnamespaceout"(Oid);
     /// The cast of `regrole` to a text.
     RegroleOut -> Text: "regroleout"(Oid);
+    /// A `regprocedure` by name, or NULL.
+    ToRegprocedure -> RegProcedure: "to_regprocedure"(Text);
+    /// The cast of a text to `regprocedure`.
+    RegprocedureIn -> RegProcedure: "regprocedurein"(Text);
+    /// The cast of `regprocedure` to a text.
+    RegprocedureOut -> Text: "regprocedureout"(Oid);
+    /// A `regoper` by name, or NULL.
+    ToRegoper -> RegOper: "to_regoper"(Text);
+    /// The cast of a text to `regoper`.
+    RegoperIn -> RegOper: "regoperin"(Text);
+    /// The cast of `regoper` to a text.
+    RegoperOut -> Text: "regoperout"(Oid);
+    /// A `regoperator` by name, or NULL.
+    ToRegoperator -> RegOperator: "to_regoperator"(Text);
+    /// The cast of a text to `regoperator`.
+    RegoperatorIn -> RegOperator: "regoperatorin"(Text);
+    /// The cast of `regoperator` to a text.
+    RegoperatorOut -> Text: "regoperatorout"(Oid);
+    /// A `regcollation` by name, or NULL.
+    ToRegcollation -> RegCollation: "to_regcollation"(Text);
+    /// The cast of a text to `regcollation`.
+    RegcollationIn -> RegCollation: "regcollationin"(Text);
+    /// The cast of `regcollation` to a text.
+    RegcollationOut -> Text: "regcollationout"(Oid);
 }
 
 impl CatalogFunction {
@@ -602,6 +654,8 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::ClientPort
         | F::TransactionId
         | F::AssignedTransactionId
+        | F::FullTransactionId
+        | F::AssignedFullTransactionId
         | F::ServerStart
         | F::CurrentSetting
         | F::SetConfig
@@ -644,6 +698,8 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::PartitionLeaves
         | F::PartitionLevels => partition::evaluate(function, args, scope),
         F::GetViewdef | F::GetRuledef => view::evaluate(function, args, scope),
+        F::SequenceParameters => describe::sequence_parameters(&args[0], scope),
+        F::TypeNames => Ok(describe::type_names(&args[0], scope)),
         F::GetUserbyid
         | F::FormatType
         | F::RelationFilenode
@@ -683,6 +739,18 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::RegnamespaceIn
         | F::RegroleIn
         | F::RegroleOut
+        | F::ToRegprocedure
+        | F::RegprocedureIn
+        | F::RegprocedureOut
+        | F::ToRegoper
+        | F::RegoperIn
+        | F::RegoperOut
+        | F::ToRegoperator
+        | F::RegoperatorIn
+        | F::RegoperatorOut
+        | F::ToRegcollation
+        | F::RegcollationIn
+        | F::RegcollationOut
         | F::RegclassOut
         | F::RegtypeOut
         | F::RegprocOut

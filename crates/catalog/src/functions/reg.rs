@@ -1,21 +1,21 @@
-//! Names of objects as numbers and back: `regclass`, `regtype`, `regproc`, `regnamespace`, `regrole`.
+//! Names of objects as numbers and back: `regclass`, `regtype` and their kin.
 
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 
 use super::define::quote_ident;
 use super::session::effective_path;
-use super::{CatalogFunction, Scope, SessionInfo, visible};
+use super::{CatalogFunction, Scope, SessionInfo, signed, visible};
 use crate::extensions::{extension_of, extension_of_type};
 use crate::ids::ObjectId;
 use crate::object::{Object, RoutineDesc};
 use crate::objects;
-use crate::pg_catalog::{role_name, schema_name, schema_oid};
+use crate::pg_catalog::{COLLATIONS, pseudo_type, role_name, schema_name, schema_oid};
 use crate::procs;
 use crate::snapshot::{CatalogSnapshot, Relation};
 
 /// What a name is looked up in.
 #[derive(Clone, Copy)]
-struct Names<'a> {
+pub(super) struct Names<'a> {
     snapshot: &'a CatalogSnapshot,
     database: &'a str,
     search_path: &'a [String],
@@ -35,7 +35,7 @@ pub fn parse_reg(
     to: &DataType,
 ) -> Result<u32> {
     let names = Names { snapshot, database, search_path, user };
-    names.parse(text, to)?.ok_or_else(|| undefined(text, to))
+    names.parse(text, to)?.ok_or_else(|| names.missing(text, to))
 }
 
 /// The function that casts a text to an oid-like type.
@@ -49,6 +49,10 @@ pub fn reg_input(to: &DataType) -> CatalogFunction {
         DataType::RegProc => CatalogFunction::RegprocIn,
         DataType::RegNamespace => CatalogFunction::RegnamespaceIn,
         DataType::RegRole => CatalogFunction::RegroleIn,
+        DataType::RegProcedure => CatalogFunction::RegprocedureIn,
+        DataType::RegOper => CatalogFunction::RegoperIn,
+        DataType::RegOperator => CatalogFunction::RegoperatorIn,
+        DataType::RegCollation => CatalogFunction::RegcollationIn,
         other => panic!("{other} is no type of names"),
     }
 }
@@ -64,6 +68,10 @@ pub fn reg_output(from: &DataType) -> CatalogFunction {
         DataType::RegProc => CatalogFunction::RegprocOut,
         DataType::RegNamespace => CatalogFunction::RegnamespaceOut,
         DataType::RegRole => CatalogFunction::RegroleOut,
+        DataType::RegProcedure => CatalogFunction::RegprocedureOut,
+        DataType::RegOper => CatalogFunction::RegoperOut,
+        DataType::RegOperator => CatalogFunction::RegoperatorOut,
+        DataType::RegCollation => CatalogFunction::RegcollationOut,
         other => panic!("{other} is no type of names"),
     }
 }
@@ -72,7 +80,12 @@ pub fn reg_output(from: &DataType) -> CatalogFunction {
 pub fn reg_text(oid: u32, ty: &DataType, snapshot: &CatalogSnapshot, session: &dyn SessionInfo) -> String {
     let scope = Scope { snapshot, session };
     let found = match ty {
+        DataType::RegOper | DataType::RegOperator => signed::operator_text(oid, ty, scope),
         _ if oid == 0 => Some("-".to_owned()),
+        DataType::RegProcedure => signed::procedure_text(oid, scope),
+        DataType::RegCollation => {
+            COLLATIONS.iter().find(|(id, _)| *id == oid).map(|(_, name)| quote_ident(name))
+        }
         DataType::RegClass => class_text(oid, scope),
         DataType::RegType => type_text_in(oid, scope),
         DataType::RegProc => match super::routine::routine(scope, oid) {
@@ -135,7 +148,7 @@ fn function_text(name: &str, scope: Scope<'_>) -> String {
 }
 
 /// The name of a user's routine, with its schema where the search path does not lead there.
-fn routine_text(routine: &RoutineDesc, scope: Scope<'_>) -> String {
+pub(super) fn routine_text(routine: &RoutineDesc, scope: Scope<'_>) -> String {
     let name = quote_ident(&routine.head.name);
     let schema = scope.snapshot.schema_by_id(routine.head.schema).map_or("public", |s| s.name.as_str());
     if search_schemas(scope).iter().any(|s| s == schema) {
@@ -176,7 +189,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     };
     let text = || args[0].as_str().unwrap_or_default();
     let input = |ty: &DataType| {
-        let oid = names.parse(text(), ty)?.ok_or_else(|| undefined(text(), ty))?;
+        let oid = names.parse(text(), ty)?.ok_or_else(|| names.missing(text(), ty))?;
         Ok(Datum::Int(i64::from(oid)))
     };
     // Unlike the casts, these take no numbers, and answer NULL for what does not exist.
@@ -190,11 +203,19 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     match function {
         F::ToRegclass => search(&DataType::RegClass),
         F::ToRegtype => search(&DataType::RegType),
-        // A name of several functions is nobody's.
-        F::ToRegproc => match search(&DataType::RegProc) {
+        // A name of several functions or operators is nobody's.
+        F::ToRegproc | F::ToRegoper => match search(&function.result_type()) {
             Err(e) if e.state == SqlState::AMBIGUOUS_FUNCTION => Ok(Datum::Null),
             found => found,
         },
+        F::ToRegprocedure | F::ToRegoperator | F::ToRegcollation => search(&function.result_type()),
+        F::RegprocedureIn | F::RegoperIn | F::RegoperatorIn | F::RegcollationIn => {
+            input(&function.result_type())
+        }
+        F::RegprocedureOut => output(&DataType::RegProcedure),
+        F::RegoperOut => output(&DataType::RegOper),
+        F::RegoperatorOut => output(&DataType::RegOperator),
+        F::RegcollationOut => output(&DataType::RegCollation),
         F::ToRegnamespace => search(&DataType::RegNamespace),
         F::ToRegrole => {
             let name = split_name(text())?.pop().unwrap_or_default();
@@ -216,9 +237,9 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
 }
 
 impl Names<'_> {
-    fn parse(&self, text: &str, to: &DataType) -> Result<Option<u32>> {
+    pub(super) fn parse(&self, text: &str, to: &DataType) -> Result<Option<u32>> {
         let text = text.trim();
-        if text == "-" {
+        if text == "-" && !matches!(to, DataType::RegOper | DataType::RegOperator) {
             return Ok(Some(0));
         }
         if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
@@ -231,33 +252,24 @@ impl Names<'_> {
             DataType::RegClass => self.class(text),
             DataType::RegType => match parse_type(text)? {
                 Some(ty) if self.has_type(&ty, None) => Ok(Some(ty.oid())),
-                _ => match self.user_type(text)? {
+                _ => match self.user_type(text)?.or_else(|| pseudo_type(text)) {
                     Some(oid) => Ok(Some(oid)),
                     None => self.type_in_schema(text),
                 },
             },
-            DataType::RegProc => {
+            DataType::RegProc => match self.functions(text)?.as_slice() {
+                [_, _, ..] => {
+                    let message = format!("more than one function named \"{text}\"");
+                    Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message))
+                }
+                found => Ok(found.first().map(|(oid, _)| *oid)),
+            },
+            DataType::RegProcedure => self.procedure(text),
+            DataType::RegOper | DataType::RegOperator => self.operator(text, to),
+            DataType::RegCollation => {
                 let mut parts = split_name(text)?;
-                let name = parts.pop().unwrap_or_default();
-                let qualified = parts.pop();
-                let mut found: Vec<u32> = match qualified.as_deref() {
-                    None | Some("pg_catalog") => procs::by_name(&name).map(|p| p.oid).collect(),
-                    Some(_) => Vec::new(),
-                };
-                if let Some(database) = self.snapshot.database(self.database) {
-                    let path =
-                        self.search_path.iter().map(|s| if s == "$user" { self.user } else { s.as_str() });
-                    let schemas: Vec<&str> = qualified.as_deref().map_or_else(|| path.collect(), |s| vec![s]);
-                    for schema in schemas.iter().filter_map(|s| self.snapshot.schema(database.id, s)) {
-                        found.extend(self.snapshot.routines_in(schema.id, &name).map(|r| r.head.id.0));
-                    }
-                }
-                let first = found.first().copied();
-                if found.len() > 1 {
-                    let message = format!("more than one function named \"{name}\"");
-                    return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message));
-                }
-                Ok(first)
+                let name = parts.pop().filter(|_| parts.iter().all(|schema| schema == "pg_catalog"));
+                Ok(COLLATIONS.iter().find(|(_, own)| name.as_deref() == Some(*own)).map(|(id, _)| *id))
             }
             DataType::RegNamespace => {
                 let name = split_name(text)?.pop().unwrap_or_default();
@@ -271,6 +283,36 @@ impl Names<'_> {
                 Ok((roles.named(&name).is_some() || is_let_in).then(|| roles.id_of(&name).0))
             }
             other => Err(SqlError::invalid_text(&other.to_string(), text)),
+        }
+    }
+
+    /// The functions of a name in the order of the search path, with the types of their arguments.
+    pub(super) fn functions(&self, text: &str) -> Result<Vec<(u32, Vec<u32>)>> {
+        let mut parts = split_name(text)?;
+        let name = parts.pop().unwrap_or_default();
+        let qualified = parts.pop();
+        let mut found = match qualified.as_deref() {
+            None | Some("pg_catalog") => procs::by_name(&name).map(|p| (p.oid, p.args.clone())).collect(),
+            Some(_) => Vec::new(),
+        };
+        if let Some(database) = self.snapshot.database(self.database) {
+            let path = self.search_path.iter().map(|s| if s == "$user" { self.user } else { s.as_str() });
+            let schemas: Vec<&str> = qualified.as_deref().map_or_else(|| path.collect(), |s| vec![s]);
+            for schema in schemas.iter().filter_map(|s| self.snapshot.schema(database.id, s)) {
+                let routines = self.snapshot.routines_in(schema.id, &name);
+                found.extend(routines.map(|r| (r.head.id.0, r.inputs().map(|p| p.ty.oid()).collect())));
+            }
+        }
+        Ok(found)
+    }
+
+    /// The error for a name that was not found. It is about the schema where that is missing too.
+    fn missing(&self, text: &str, to: &DataType) -> SqlError {
+        match split_name(signed::name_in(text)).as_deref() {
+            Ok([schema, _]) if schema != "pg_temp" && !self.snapshot.has_schema(self.database, schema) => {
+                undefined(schema, &DataType::RegNamespace)
+            }
+            _ => undefined(text, to),
         }
     }
 
@@ -348,11 +390,15 @@ impl Names<'_> {
     }
 }
 
-fn undefined(text: &str, to: &DataType) -> SqlError {
+pub(super) fn undefined(text: &str, to: &DataType) -> SqlError {
     let (state, what) = match to {
         DataType::RegClass => (SqlState::UNDEFINED_TABLE, "relation"),
         DataType::RegType => (SqlState::UNDEFINED_OBJECT, "type"),
-        DataType::RegProc => (SqlState::UNDEFINED_FUNCTION, "function"),
+        DataType::RegProc | DataType::RegProcedure => (SqlState::UNDEFINED_FUNCTION, "function"),
+        DataType::RegOper | DataType::RegOperator => {
+            return SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {text}"));
+        }
+        DataType::RegCollation => (SqlState::UNDEFINED_OBJECT, "collation"),
         DataType::RegRole => (SqlState::UNDEFINED_OBJECT, "role"),
         _ => (SqlState::INVALID_SCHEMA_NAME, "schema"),
     };

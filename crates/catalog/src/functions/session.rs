@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::net::SocketAddr;
 
-use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, SqlState, parse_text};
 
 use super::{CatalogFunction, Scope, describe};
 use crate::ids::TableId;
@@ -101,7 +101,12 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     use CatalogFunction as F;
     let session = scope.session;
     let port = |a: Option<SocketAddr>| a.map(|a| i32::from(a.port())).into();
-    let host = |a: Option<SocketAddr>| a.map(|a| a.ip().to_string()).into();
+    let read = |text: Option<String>| {
+        text.map_or(Ok(Datum::Null), |text| {
+            parse_text(&EvalContext::default(), &text, &function.result_type())
+        })
+    };
+    let host = |a: Option<SocketAddr>| read(a.map(|a| a.ip().to_string()));
     Ok(match function {
         F::Version => Datum::from(version()),
         F::CurrentDatabase => Datum::from(session.database()),
@@ -139,12 +144,14 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         F::CurrentUser => Datum::from(&*session.user()),
         F::SessionUser => Datum::from(&*session.session_user()),
         F::BackendPid => Datum::from(session.backend_pid()),
-        F::ServerAddress => host(session.server_address()),
+        F::ServerAddress => host(session.server_address())?,
         F::ServerPort => port(session.server_address()),
-        F::ClientAddress => host(session.client_address()),
+        F::ClientAddress => host(session.client_address())?,
         F::ClientPort => port(session.client_address()),
         F::TransactionId => Datum::Int(session.transaction_id()),
         F::AssignedTransactionId => session.assigned_transaction_id().map_or(Datum::Null, Datum::Int),
+        F::FullTransactionId => read(Some(session.transaction_id().to_string()))?,
+        F::AssignedFullTransactionId => read(session.assigned_transaction_id().map(|id| id.to_string()))?,
         F::ServerStart => Datum::TimestampTz(session.server_start()),
         F::CurrentSetting => current_setting(args, session)?,
         F::SetConfig => set_config(args, session)?,

@@ -33,6 +33,7 @@ use self::maker::constant;
 pub use self::relations::SEQUENCE_COLUMNS;
 pub use self::sequences::sequence_rows;
 pub use self::types::operator_class;
+pub(crate) use self::types::{COLLATIONS, pseudo_type};
 use crate::descriptor::{SchemaDesc, TableRef};
 use crate::functions::{Scope, SessionInfo, stored_text};
 use crate::ids::DatabaseId;

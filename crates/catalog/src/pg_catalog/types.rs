@@ -18,6 +18,10 @@ const DEFAULT_COLLATION: u32 = 100;
 const C_COLLATION: u32 = 950;
 const POSIX_COLLATION: u32 = 951;
 
+/// Their numbers and names.
+pub(crate) const COLLATIONS: [(u32, &str); 3] =
+    [(DEFAULT_COLLATION, "default"), (C_COLLATION, "C"), (POSIX_COLLATION, "POSIX")];
+
 /// Casts have numbers from here on.
 const FIRST_CAST: u32 = 10_000;
 
@@ -81,6 +85,12 @@ fn opclass_rows() -> &'static [OpclassRow] {
             })
             .collect()
     })
+}
+
+/// A type that only signatures mention, by its name: `anyelement`, `trigger`.
+pub(crate) fn pseudo_type(name: &str) -> Option<u32> {
+    let name = name.strip_prefix("pg_catalog.").unwrap_or(name).trim_matches('"');
+    type_rows().iter().find(|r| r.kind == "p" && r.name.eq_ignore_ascii_case(name)).map(|r| r.oid)
 }
 
 /// The collation of a column of this type, 0 where it has none.

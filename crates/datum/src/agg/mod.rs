@@ -16,6 +16,7 @@
 //! business.
 
 mod ordered;
+mod pairs;
 mod registry;
 mod ship;
 mod state;
@@ -27,6 +28,7 @@ use crate::error::Result;
 use crate::types::DataType;
 
 pub use ordered::{is_ordered_set, lookup_ordered_set};
+pub(crate) use pairs::{Pairs, Statistic};
 pub use registry::{AggregateFn, is_aggregate, lookup_aggregate};
 pub use state::AggState;
 

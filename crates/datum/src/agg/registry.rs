@@ -1,11 +1,13 @@
 //! Which aggregates exist, for which types.
 
 use crate::agg::ordered::{KeyOrder, OrderedSet, is_ordered_set};
+use crate::agg::pairs::Statistic;
 use crate::cast::{CastContext, can_cast};
 use crate::error::{Result, SqlError};
 use crate::plain::multirange_of;
+use crate::plain::signature::BITS;
 use crate::state::SqlState;
-use crate::types::DataType;
+use crate::types::{DataType, TypeCategory};
 
 /// The algorithm of an aggregate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,6 +50,10 @@ pub(super) enum Kind {
     FloatMoment(Moment),
     /// Variance or deviation of integers and numerics.
     NumericMoment(Moment),
+    /// A statistic of pairs of floats.
+    Pairs(Statistic),
+    /// The values joined by the operator with this symbol, whose result is of their type.
+    Fold(&'static str),
     /// `WITHIN GROUP`
     OrderedSet(OrderedSet),
 }
@@ -116,7 +122,7 @@ const NAMES: &[&str] = &[
 
 /// Whether a name is an aggregate's, whatever its arguments.
 pub fn is_aggregate(name: &str) -> bool {
-    NAMES.contains(&name) || is_ordered_set(name)
+    NAMES.contains(&name) || Statistic::named(name).is_some() || is_ordered_set(name)
 }
 
 fn moment(name: &str) -> Option<Moment> {
@@ -157,6 +163,16 @@ fn unary(name: &str, arg: &DataType) -> Option<(Kind, DataType, DataType)> {
         ("avg", D::Interval) => (Kind::AvgInterval, plain, D::Interval),
         ("sum", D::Plain(t)) if t.is_vector() => (Kind::SumVector, plain.clone(), plain),
         ("avg", D::Plain(t)) if t.is_vector() => (Kind::AvgVector, plain.clone(), plain),
+        ("sum", D::Plain(t)) if t.info().name == "money" => (Kind::Fold("+"), plain.clone(), plain),
+        ("bit_and" | "bit_or" | "bit_xor", D::Plain(t)) if t.info().category == TypeCategory::BitString => {
+            let symbol = match name {
+                "bit_and" => "&",
+                "bit_or" => "|",
+                _ => "#",
+            };
+            let bits = BITS.data_type()?;
+            (Kind::Fold(symbol), bits.clone(), bits)
+        }
         ("min" | "max", _) => {
             let kind = if name == "min" { Kind::Min } else { Kind::Max };
             let taken = match arg {
@@ -172,7 +188,7 @@ fn unary(name: &str, arg: &DataType) -> Option<(Kind, DataType, DataType)> {
                     return None;
                 }
                 D::Unknown | D::Varchar(_) | D::Name => D::Text,
-                D::RegClass | D::RegType | D::RegProc | D::RegNamespace | D::RegRole => D::Oid,
+                _ if arg.is_oid_like() => D::Oid,
                 _ => plain,
             };
             (kind, taken.clone(), taken)
@@ -196,7 +212,8 @@ fn unary(name: &str, arg: &DataType) -> Option<(Kind, DataType, DataType)> {
 
 /// The aggregate that a call means. `count(*)` has no arguments.
 pub fn lookup_aggregate(name: &str, args: &[DataType]) -> Result<AggregateFn> {
-    let known = NAMES.iter().find(|n| **n == name);
+    let statistic = Statistic::named(name);
+    let known = NAMES.iter().find(|n| **n == name).or(statistic.as_ref().map(|(name, _)| name));
     let shown = || {
         let list: Vec<String> = args.iter().map(|a| a.without_modifier().to_string()).collect();
         format!("function {name}({})", list.join(", "))
@@ -216,6 +233,13 @@ pub fn lookup_aggregate(name: &str, args: &[DataType]) -> Result<AggregateFn> {
         let kind = Kind::JsonAgg(JsonAgg { is_object, is_binary, has_lines });
         made(kind, vec![DataType::Json; args.len()], result)
     };
+    if let Some((_, wanted)) = statistic {
+        if args.len() != 2 || !args.iter().all(|a| can_cast(a, &DataType::Float8, CastContext::Implicit)) {
+            return Err(missing());
+        }
+        let result = if wanted == Statistic::Count { DataType::Int8 } else { DataType::Float8 };
+        return made(Kind::Pairs(wanted), vec![DataType::Float8; 2], result);
+    }
     match args {
         [arg] if matches!(name, "json_agg" | "jsonb_agg") => {
             json(false, arg.is_array() || arg.is_composite() || *arg == DataType::Record)

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::agg::pairs::Pairs;
 use crate::agg::registry::{AggregateFn, Kind};
 use crate::agg::state::{AggState, State};
 use crate::agg::total::Total;
@@ -35,7 +36,8 @@ impl AggregateFn {
             }
             Kind::SumInterval | Kind::AvgInterval => vec![D::Int8, D::Interval],
             Kind::SumVector | Kind::AvgVector => vec![D::Int8, D::array(D::Float8)],
-            Kind::Min | Kind::Max | Kind::BitAnd | Kind::BitOr | Kind::BitXor => {
+            Kind::Pairs(_) => vec![D::Float8; 6],
+            Kind::Min | Kind::Max | Kind::Fold(_) | Kind::BitAnd | Kind::BitOr | Kind::BitXor => {
                 vec![self.arg_types[0].clone()]
             }
             Kind::BoolAnd | Kind::BoolOr => vec![D::Bool],
@@ -71,7 +73,8 @@ impl AggregateFn {
                 let sum = sum.iter().copied().map(Datum::Float8).collect();
                 vec![Datum::Int(*count), Datum::Array(Arc::new(ArrayValue::new(DataType::Float8, sum)))]
             }
-            State::Min(d) | State::Max(d) => vec![d.clone()],
+            State::Pairs(pairs) => pairs.sums().map(Datum::Float8).to_vec(),
+            State::Min(d) | State::Max(d) | State::Folded(d, _) => vec![d.clone()],
             State::And(v) | State::Or(v) => vec![v.map_or(Datum::Null, Datum::Bool)],
             State::BitAnd(v) | State::BitOr(v) | State::BitXor(v) => vec![int(v)],
             State::Bytes(None) => vec![Datum::Null, Datum::Null],
@@ -119,7 +122,12 @@ impl AggregateFn {
                 let numbers: Option<Vec<f64>> = s.elements().iter().map(number).collect();
                 (*count, *sum) = (*c, numbers.ok_or_else(malformed)?);
             }
-            (State::Min(d) | State::Max(d), [v]) => *d = v.clone(),
+            (State::Pairs(pairs), [Datum::Float8(_), ..]) => {
+                let number = |d: &Datum| if let Datum::Float8(v) = d { Some(*v) } else { None };
+                let sums: Vec<f64> = parts.iter().filter_map(number).collect();
+                **pairs = Pairs::of_sums(sums.try_into().map_err(|_| malformed())?);
+            }
+            (State::Min(d) | State::Max(d) | State::Folded(d, _), [v]) => *d = v.clone(),
             (State::And(v) | State::Or(v), [Datum::Bool(b)]) => *v = Some(*b),
             (State::BitAnd(v) | State::BitOr(v) | State::BitXor(v), [Datum::Int(b)]) => *v = Some(*b),
             (State::Bytes(v), [Datum::Bytea(b), Datum::Int(first)]) => {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::agg::ordered::{Standing, pick, stand};
+use crate::agg::pairs::Pairs;
 use crate::agg::registry::{AggregateFn, JsonAgg, Kind, Moment};
 use crate::agg::total::Total;
 use crate::array::{ArrayValue, Dimension};
@@ -12,7 +13,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::decimal::Decimal;
 use crate::error::{Result, SqlError};
-use crate::func::{add_spans, divided};
+use crate::func::{ScalarFn, add_spans, divided, lookup_operator};
 use crate::interval::Interval;
 use crate::jsonb::Jsonb;
 use crate::plain::{common, united};
@@ -58,6 +59,9 @@ pub(super) enum State {
         count: i64,
         sum: Vec<f64>,
     },
+    Pairs(Box<Pairs>),
+    /// The values so far, joined by an operator.
+    Folded(Datum, ScalarFn),
     /// The least value so far.
     Min(Datum),
     /// The greatest value so far.
@@ -208,6 +212,15 @@ fn keep(best: &mut Datum, new: Datum, better: impl Fn(&Datum, &Datum) -> bool) {
     }
 }
 
+fn fold(all: &mut Datum, value: &Datum, join: ScalarFn) -> Result<()> {
+    if all.is_null() {
+        *all = value.clone();
+    } else if !value.is_null() {
+        *all = join(&EvalContext::default(), &[all.clone(), value.clone()])?;
+    }
+    Ok(())
+}
+
 impl AggregateFn {
     /// The state of no rows.
     pub fn init(&self) -> AggState {
@@ -226,6 +239,11 @@ impl AggregateFn {
             }
             Kind::SumInterval | Kind::AvgInterval => State::Intervals { count: 0, sum: Interval::default() },
             Kind::SumVector | Kind::AvgVector => State::Vectors { count: 0, sum: Vec::new() },
+            Kind::Pairs(_) => State::Pairs(Box::default()),
+            Kind::Fold(symbol) => {
+                let operator = lookup_operator(symbol, Some(&self.result_type), &self.result_type);
+                State::Folded(Datum::Null, operator.expect("the aggregate's type has its operator").def.eval)
+            }
             Kind::Min => State::Min(Datum::Null),
             Kind::Max => State::Max(Datum::Null),
             Kind::BoolAnd => State::And(None),
@@ -308,6 +326,12 @@ impl AggregateFn {
                 crate::plain::vector::add(sum, v)?;
                 *count += 1;
             }
+            (State::Pairs(pairs), Datum::Float8(y)) => {
+                if let Datum::Float8(x) = args[1] {
+                    pairs.add(*y, x)?;
+                }
+            }
+            (State::Folded(all, join), v) => fold(all, v, *join)?,
             (State::Min(least), v) => {
                 if least.is_null() || v < least {
                     *least = v.clone();
@@ -383,6 +407,8 @@ impl AggregateFn {
                 }
                 *count += c;
             }
+            (State::Pairs(a), State::Pairs(b)) => **a = a.merged(**b)?,
+            (State::Folded(a, join), State::Folded(b, _)) => fold(a, b, *join)?,
             (State::Min(a), State::Min(b)) => keep(a, b.clone(), |new, old| new < old),
             (State::Max(a), State::Max(b)) => keep(a, b.clone(), |new, old| new > old),
             (State::And(a), State::And(Some(b))) => *a = Some(a.unwrap_or(true) & b),
@@ -447,7 +473,11 @@ impl AggregateFn {
                 let count = if self.kind == Kind::AvgVector { *count } else { 1 };
                 crate::plain::vector::divided(sum, count as f64)?
             }
-            State::Min(d) | State::Max(d) => d.clone(),
+            State::Pairs(pairs) => match self.kind {
+                Kind::Pairs(wanted) => pairs.statistic(wanted),
+                kind => panic!("{kind:?} gathers no pairs"),
+            },
+            State::Min(d) | State::Max(d) | State::Folded(d, _) => d.clone(),
             State::And(v) | State::Or(v) => v.map_or(Datum::Null, Datum::Bool),
             State::BitAnd(v) | State::BitOr(v) | State::BitXor(v) => v.map_or(Datum::Null, Datum::Int),
             State::Bytes(None) => Datum::Null,

@@ -14,7 +14,7 @@ use crate::interval::Interval;
 use crate::jsonb::{Jsonb, Kind};
 use crate::plain;
 use crate::state::SqlState;
-use crate::types::{DataType, TypeCategory};
+use crate::types::{DataType, TimeType, TypeCategory};
 
 /// Converts between different types, without the target's modifier.
 pub(super) fn convert(
@@ -278,7 +278,8 @@ pub(super) fn fit(value: Datum, to: &DataType, context: CastContext) -> Result<D
         (Datum::Time(v), DataType::Rounded(_, digits)) => Datum::Time(rounded(v, *digits)),
         (Datum::Timestamp(v), DataType::Rounded(_, digits)) => Datum::Timestamp(rounded(v, *digits)),
         (Datum::TimestampTz(v), DataType::Rounded(_, digits)) => Datum::TimestampTz(rounded(v, *digits)),
-        (Datum::Interval(v), DataType::Rounded(_, digits)) => {
+        (Datum::Interval(v), DataType::Rounded(t, digits)) => {
+            let v = if let TimeType::IntervalOf(fields) = t { fields.cut(v) } else { v };
             Datum::Interval(Interval::new(v.months, v.days, rounded(v.us, *digits)))
         }
         (Datum::Plain(v), DataType::Plain(t)) => t.fit(&v, context)?,

@@ -52,7 +52,10 @@ fn listed(from: &DataType, to: &DataType) -> Option<CastContext> {
     }
     if from.is_oid_like() && to.is_oid_like() {
         let through_oid = *from == D::Oid || *to == D::Oid;
-        return through_oid.then_some(Implicit);
+        let both = |is: fn(&DataType) -> bool| is(from) && is(to);
+        let are_kin = both(|t| matches!(t, D::RegProc | D::RegProcedure))
+            || both(|t| matches!(t, D::RegOper | D::RegOperator));
+        return (through_oid || are_kin).then_some(Implicit);
     }
     if let Some(context) = crate::plain::cast_context(from, to) {
         return Some(context);

@@ -83,7 +83,11 @@ impl Column {
             | D::RegType
             | D::RegProc
             | D::RegNamespace
-            | D::RegRole => Column::Int(IntKind::Int, Vector::with_capacity(rows)),
+            | D::RegRole
+            | D::RegProcedure
+            | D::RegOper
+            | D::RegOperator
+            | D::RegCollation => Column::Int(IntKind::Int, Vector::with_capacity(rows)),
             D::Date => Column::Int(IntKind::Date, Vector::with_capacity(rows)),
             D::Time => Column::Int(IntKind::Time, Vector::with_capacity(rows)),
             D::Timestamp => Column::Int(IntKind::Timestamp, Vector::with_capacity(rows)),

@@ -142,7 +142,11 @@ pub fn parse_binary(bytes: &[u8], data_type: &DataType) -> Result<Datum> {
         | DataType::RegType
         | DataType::RegProc
         | DataType::RegNamespace
-        | DataType::RegRole => Datum::Int(i64::from(u32::from_be_bytes(fixed(bytes)?))),
+        | DataType::RegRole
+        | DataType::RegProcedure
+        | DataType::RegOper
+        | DataType::RegOperator
+        | DataType::RegCollation => Datum::Int(i64::from(u32::from_be_bytes(fixed(bytes)?))),
         DataType::Float4 => Datum::Float4(f32::from_be_bytes(fixed(bytes)?)),
         DataType::Float8 => Datum::Float8(f64::from_be_bytes(fixed(bytes)?)),
         DataType::Numeric(_) => Datum::Numeric(Decimal::parse_binary(bytes)?),

@@ -44,7 +44,10 @@ pub fn parse_text(ctx: &EvalContext, text: &str, data_type: &DataType) -> Result
         DataType::Time => Datum::Time(parse_time(ctx, text)?),
         DataType::Timestamp => Datum::Timestamp(parse_timestamp(ctx, text)?),
         DataType::TimestampTz => Datum::TimestampTz(parse_timestamptz(ctx, text)?),
-        DataType::Interval => Datum::Interval(parse_interval(text, ctx.formats.interval_style)?),
+        DataType::Interval => Datum::Interval(parse_interval(text, ctx.formats.interval_style, None)?),
+        DataType::Rounded(crate::TimeType::IntervalOf(fields), _) => {
+            Datum::Interval(parse_interval(text, ctx.formats.interval_style, Some(*fields))?)
+        }
         DataType::Rounded(t, _) => parse_text(ctx, text, &t.exact())?,
         DataType::Uuid => Datum::Uuid(parse_uuid(text)?),
         DataType::Json => {
@@ -59,6 +62,10 @@ pub fn parse_text(ctx: &EvalContext, text: &str, data_type: &DataType) -> Result
         | DataType::RegProc
         | DataType::RegNamespace
         | DataType::RegRole
+        | DataType::RegProcedure
+        | DataType::RegOper
+        | DataType::RegOperator
+        | DataType::RegCollation
         | DataType::RegType => parse_reg(text, data_type)?,
         DataType::Int2Vector => Datum::Array(parse_vector(ctx, text, DataType::Int2)?),
         DataType::OidVector => Datum::Array(parse_vector(ctx, text, DataType::Oid)?),

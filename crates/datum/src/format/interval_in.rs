@@ -8,19 +8,26 @@ use crate::format::fields::{Clock, Fault, Field, Kind, cut, fraction, integer, s
 use crate::formats::IntervalStyle;
 use crate::interval::{DAYS_PER_MONTH, Interval, US_PER_DAY, US_PER_HOUR, US_PER_MINUTE, US_PER_SECOND};
 use crate::state::SqlState;
+use crate::types::{IntervalField, IntervalFields};
 
-pub(crate) fn parse_interval(text: &str, style: IntervalStyle) -> Result<Interval> {
-    let outcome = match cut(text, is_keyword).and_then(|fields| Sum::of_fields(&fields, style)) {
+/// `range` is the fields that the type names. They give a meaning to numbers without a unit.
+pub(crate) fn parse_interval(
+    text: &str,
+    style: IntervalStyle,
+    range: Option<IntervalFields>,
+) -> Result<Interval> {
+    let outcome = match cut(text, is_keyword).and_then(|fields| Sum::of_fields(&fields, style, range)) {
         Err(Fault::Syntax) => Sum::of_iso(text),
         read => read,
     };
-    outcome.and_then(|sum| sum.finish()).map_err(|fault| match fault {
+    let sum = outcome.map_err(|fault| match fault {
         Fault::Field => SqlError::new(
             SqlState::INTERVAL_FIELD_OVERFLOW,
             format!("interval field value out of range: \"{text}\""),
         ),
         _ => SqlError::invalid_datetime("interval", text),
-    })
+    })?;
+    sum.finish().ok_or_else(|| SqlError::datetime_out_of_range("interval"))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -95,6 +102,8 @@ struct Number {
 
 #[derive(Default)]
 struct Sum {
+    /// Kept apart from the months: each has the range of a field, and their sum that of the value.
+    years: i64,
     months: i64,
     days: i64,
     us: i64,
@@ -158,27 +167,43 @@ impl Sum {
                 self.add_fractional_days(n.fraction, DAYS_PER_MONTH)
             }
             Unit::Months(scale) => {
-                self.add_months(n.whole, scale)?;
+                let years = n.whole.checked_mul(scale / 12).and_then(|y| y.checked_add(self.years));
+                self.years = years.filter(|y| i32::try_from(*y).is_ok()).ok_or(Fault::Field)?;
                 self.add_months((n.fraction * scale as f64).round_ties_even() as i64, 1)
             }
             Unit::Other => Err(Fault::Syntax),
         }
     }
 
-    fn finish(&self) -> Result<Interval, Fault> {
-        let months = i32::try_from(self.months).map_err(|_| Fault::Field)?;
-        let days = i32::try_from(self.days).map_err(|_| Fault::Field)?;
-        Ok(Interval::new(months, days, self.us))
+    fn finish(&self) -> Option<Interval> {
+        let months = i32::try_from(self.years * 12 + self.months).ok()?;
+        Some(Interval::new(months, i32::try_from(self.days).ok()?, self.us))
     }
 
-    fn of_fields(fields: &[Field], style: IntervalStyle) -> Result<Sum, Fault> {
+    fn of_fields(
+        fields: &[Field],
+        style: IntervalStyle,
+        range: Option<IntervalFields>,
+    ) -> Result<Sum, Fault> {
         let mut sum = Sum::default();
         let is_signed = |f: &Field| f.text.starts_with(['-', '+']);
         // The standard's `-1 2:00` is a day and two hours ago, unless another sign tells that it is PostgreSQL's form.
         let all_negative = style == IntervalStyle::SqlStandard
             && fields.first().is_some_and(|f| f.text.starts_with('-'))
             && !fields[1..].iter().any(is_signed);
-        let mut wanted: Option<Unit> = None;
+        let mut wanted = range.map(|range| match range.last() {
+            IntervalField::Year => Unit::Months(12),
+            IntervalField::Month => Unit::Month,
+            IntervalField::Day => Unit::Days,
+            IntervalField::Hour => Unit::Time(US_PER_HOUR),
+            IntervalField::Minute => Unit::Time(US_PER_MINUTE),
+            IntervalField::Second => Unit::Time(US_PER_SECOND),
+        });
+        let clock = |text: &str| {
+            let is_short =
+                range.is_some_and(IntervalFields::begins_with_minutes) && text.matches(':').count() == 1;
+            if is_short { clock(&format!("0:{text}")) } else { clock(text) }
+        };
         let mut ago = false;
         for field in fields.iter().rev() {
             let text = field.text.as_str();
@@ -215,7 +240,10 @@ impl Sum {
             return Err(Fault::Syntax);
         }
         if ago {
-            (sum.months, sum.days) = (-sum.months, -sum.days);
+            if [sum.years, sum.months, sum.days].contains(&i32::MIN.into()) {
+                return Err(Fault::Field);
+            }
+            (sum.years, sum.months, sum.days) = (-sum.years, -sum.months, -sum.days);
             sum.us = sum.us.checked_neg().ok_or(Fault::Field)?;
         }
         Ok(sum)

@@ -17,11 +17,8 @@ pub fn write_text<B: BufMut>(ctx: &EvalContext, value: &Datum, data_type: &DataT
         Datum::Null => {}
         Datum::Int(v) => match data_type {
             DataType::RegType => write_regtype(*v, out),
-            DataType::RegClass | DataType::RegProc | DataType::RegNamespace | DataType::RegRole
-                if *v == 0 =>
-            {
-                out.put_u8(b'-')
-            }
+            DataType::Oid | DataType::RegOper | DataType::RegOperator => write_i64(*v, out),
+            t if *v == 0 && t.is_oid_like() => out.put_u8(b'-'),
             _ => write_i64(*v, out),
         },
         Datum::Text(s) | Datum::Char(s) => out.put_slice(s.as_bytes()),

@@ -1,9 +1,10 @@
 //! Functions and operators of `bytea`.
 
-use super::access::{bytes, int};
+use super::access::{bytes, int, text};
 use super::pattern::LikePattern;
 use super::registry::Ty::{Bool, Bytea, Int4, Int8};
 use super::registry::{FunctionDef, def};
+use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::state::SqlState;
@@ -88,6 +89,13 @@ fn like(a: &[Datum]) -> Result<bool> {
     Ok(LikePattern::compile(&letters(&a[1]), false)?.matches(&letters(&a[0])))
 }
 
+/// `LIKE pattern ESCAPE e`, byte by byte.
+fn like_escape(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
+    let letters = |d: &Datum| Datum::from(bytes(d).iter().map(|byte| char::from(*byte)).collect::<String>());
+    let pattern = super::pattern::like_escape(ctx, &[letters(&a[0]), letters(&a[1])])?;
+    Ok(Datum::Bytea(text(&pattern).chars().map(|letter| letter as u8).collect()))
+}
+
 pub(super) const OPERATORS: &[FunctionDef] = &[
     def("~~", &[Bytea, Bytea], Bool, |_, a| like(a).map(Datum::Bool)),
     def("!~~", &[Bytea, Bytea], Bool, |_, a| like(a).map(|is| Datum::Bool(!is))),
@@ -104,6 +112,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
         place(int(&a[1]), value.len()).map(|at| Datum::Int(i64::from(value[at])))
     }),
     def("like", &[Bytea, Bytea], Bool, |_, a| like(a).map(Datum::Bool)),
+    def("like_escape", &[Bytea, Bytea], Bytea, like_escape),
     def("ltrim", &[Bytea, Bytea], Bytea, |_, a| Ok(trimmed(a, true, false))),
     def("notlike", &[Bytea, Bytea], Bool, |_, a| like(a).map(|is| Datum::Bool(!is))),
     def("overlay", &[Bytea, Bytea, Int4], Bytea, |_, a| overlay(a)),

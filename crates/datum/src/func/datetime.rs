@@ -503,6 +503,12 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("current_timestamp", &[], TimestampTz, |ctx, _| Ok(tz(ctx.transaction_timestamp))).stable(),
     def("statement_timestamp", &[], TimestampTz, |ctx, _| Ok(tz(ctx.statement_timestamp))).stable(),
     def("clock_timestamp", &[], TimestampTz, |ctx, _| Ok(tz(ctx.clock_timestamp()))).volatile(),
+    def("timeofday", &[], super::Ty::Text, |ctx, _| {
+        let to_char =
+            super::lookup_function("to_char", &[crate::DataType::TimestampTz, crate::DataType::Text])?;
+        to_char.call(ctx, &[tz(ctx.clock_timestamp()), Datum::from("Dy Mon DD HH24:MI:SS.US YYYY TZ")])
+    })
+    .volatile(),
     def("current_date", &[], Date, |ctx, _| Ok(Datum::Date(today(ctx) as i32))).stable(),
     def("localtimestamp", &[], Timestamp, |ctx, _| Ok(ts(ctx.time_zone.to_local(ctx.transaction_timestamp))))
         .stable(),

@@ -3,94 +3,124 @@
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
-use crate::func::access::text;
+use crate::format::parse_text;
+use crate::func::access::{int, text};
 use crate::func::registry::Ty::{Any, Text};
 use crate::func::registry::{FunctionDef, def};
 use crate::func::string::{output, quote_identifier, quote_literal};
 use crate::state::SqlState;
+use crate::types::DataType;
 
-fn digits(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<usize> {
-    let mut n: Option<usize> = None;
-    while let Some(d) = chars.peek().and_then(|c| c.to_digit(10)) {
-        n = Some(n.unwrap_or(0).saturating_mul(10).saturating_add(d as usize).min(1 << 20));
-        chars.next();
-    }
-    n
+/// The longest text that PostgreSQL makes.
+const LENGTH_MAX: usize = (1 << 30) - 1;
+
+fn out_of_range() -> SqlError {
+    SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "number is out of range")
 }
 
-fn format(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    if a[0].is_null() {
+fn bad_specifier(message: String) -> SqlError {
+    SqlError::invalid_parameter(message).with_hint("For a single \"%\" use \"%%\".")
+}
+
+/// What is left of the format string, and the arguments.
+struct Reader<'a> {
+    rest: &'a str,
+    args: &'a [Datum],
+    /// The argument of a specifier that names none.
+    next: usize,
+}
+
+impl<'a> Reader<'a> {
+    fn skip(&mut self, c: char) -> bool {
+        self.rest.strip_prefix(c).map(|rest| self.rest = rest).is_some()
+    }
+
+    fn number(&mut self) -> Result<Option<i32>> {
+        let (digits, rest) = self.rest.split_at(self.rest.bytes().take_while(u8::is_ascii_digit).count());
+        self.rest = rest;
+        if digits.is_empty() { Ok(None) } else { digits.parse().map(Some).map_err(|_| out_of_range()) }
+    }
+
+    fn argument(&mut self, position: Option<i32>) -> Result<&'a Datum> {
+        if position == Some(0) {
+            let message = "format specifies argument 0, but arguments are numbered from 1";
+            return Err(SqlError::invalid_parameter(message));
+        }
+        let at = position.map_or(self.next, |position| position as usize);
+        self.next = at + 1;
+        self.args.get(at).ok_or_else(|| SqlError::invalid_parameter("too few arguments for format()"))
+    }
+
+    /// `-`, then `10`, `*` or `*2$`. Answers the width, and `true` if the text stands at the left.
+    fn width(&mut self, ctx: &EvalContext) -> Result<(u32, bool)> {
+        let mut is_left = false;
+        while self.skip('-') {
+            is_left = true;
+        }
+        let width = if self.skip('*') {
+            let position = self.number()?;
+            if position.is_some() && !self.skip('$') {
+                return Err(SqlError::invalid_parameter("width argument position must be ended by \"$\""));
+            }
+            match self.argument(position)? {
+                Datum::Null => 0,
+                value => int(&parse_text(ctx, &output(ctx, value), &DataType::Int4)?) as i32,
+            }
+        } else {
+            self.number()?.unwrap_or(0)
+        };
+        Ok((width.checked_abs().ok_or_else(out_of_range)? as u32, is_left || width < 0))
+    }
+
+    /// Writes what a specifier stands for. Its `%` has been read.
+    fn specifier(&mut self, ctx: &EvalContext, out: &mut String) -> Result<()> {
+        let (position, (width, is_left)) = match self.number()? {
+            Some(width) if !self.skip('$') => (None, (width as u32, false)),
+            position => (position, self.width(ctx)?),
+        };
+        let kind = self.rest.chars().next();
+        let kind = kind.ok_or_else(|| bad_specifier("unterminated format() type specifier".to_owned()))?;
+        if !matches!(kind, 's' | 'I' | 'L') {
+            return Err(bad_specifier(format!("unrecognized format() type specifier \"{kind}\"")));
+        }
+        self.skip(kind);
+        let shown = match (kind, self.argument(position)?) {
+            ('s', Datum::Null) => String::new(),
+            ('s', value) => output(ctx, value),
+            ('I', Datum::Null) => {
+                let message = "null values cannot be formatted as an SQL identifier";
+                return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+            }
+            ('I', value) => quote_identifier(ctx, &output(ctx, value)),
+            (_, Datum::Null) => "NULL".to_owned(),
+            (_, value) => quote_literal(&output(ctx, value)),
+        };
+        let padding = (width as usize).saturating_sub(shown.chars().count());
+        if out.len() + shown.len() + padding > LENGTH_MAX {
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large"));
+        }
+        let padding = " ".repeat(padding);
+        out.extend(if is_left { [shown, padding] } else { [padding, shown] });
+        Ok(())
+    }
+}
+
+fn format(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    if args[0].is_null() {
         return Ok(Datum::Null);
     }
     let mut out = String::new();
-    let mut next = 1;
-    let mut chars = text(&a[0]).chars().peekable();
-    while let Some(c) = chars.next() {
-        if c != '%' {
-            out.push(c);
-            continue;
-        }
-        if chars.peek() == Some(&'%') {
-            chars.next();
+    let mut reader = Reader { rest: text(&args[0]), args, next: 1 };
+    while let Some((plain, rest)) = reader.rest.split_once('%') {
+        out.push_str(plain);
+        reader.rest = rest;
+        if reader.skip('%') {
             out.push('%');
-            continue;
-        }
-        let mut width = digits(&mut chars);
-        let mut position = None;
-        if chars.peek() == Some(&'$') {
-            chars.next();
-            position = width.take();
-            if position == Some(0) {
-                return Err(SqlError::invalid_parameter(
-                    "format specifies argument 0, but arguments are numbered from 1",
-                ));
-            }
-        }
-        let left = chars.peek() == Some(&'-');
-        if left {
-            chars.next();
-        }
-        width = width.or_else(|| digits(&mut chars));
-        if chars.peek() == Some(&'*') {
-            return Err(SqlError::unsupported("a width taken from an argument of format()"));
-        }
-        let Some(kind) = chars.next() else {
-            return Err(SqlError::invalid_parameter("unterminated format() type specifier")
-                .with_hint("For a single \"%\" use \"%%\"."));
-        };
-        if !matches!(kind, 's' | 'I' | 'L') {
-            return Err(SqlError::invalid_parameter(format!(
-                "unrecognized format() type specifier \"{kind}\""
-            ))
-            .with_hint("For a single \"%\" use \"%%\"."));
-        }
-        let index = position.unwrap_or(next);
-        next = index + 1;
-        let value =
-            a.get(index).ok_or_else(|| SqlError::invalid_parameter("too few arguments for format()"))?;
-        let shown = match (kind, value.is_null()) {
-            ('s', true) => String::new(),
-            ('s', false) => output(ctx, value),
-            ('I', true) => {
-                return Err(SqlError::new(
-                    SqlState::NULL_VALUE_NOT_ALLOWED,
-                    "null values cannot be formatted as an SQL identifier",
-                ));
-            }
-            ('I', false) => quote_identifier(ctx, &output(ctx, value)),
-            (_, true) => "NULL".to_owned(),
-            (_, false) => quote_literal(&output(ctx, value)),
-        };
-        let padding = width.unwrap_or(0).saturating_sub(shown.chars().count());
-        if !left {
-            out.extend(std::iter::repeat_n(' ', padding));
-        }
-        out.push_str(&shown);
-        if left {
-            out.extend(std::iter::repeat_n(' ', padding));
+        } else {
+            reader.specifier(ctx, &mut out)?;
         }
     }
-    Ok(Datum::from(out))
+    Ok(Datum::from(out + reader.rest))
 }
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[

@@ -112,7 +112,11 @@ fn unistr(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
             (Some(_), _) | (None, 0xdc00..=0xdfff) => return Err(lone()),
             (None, code) => match char::from_u32(code).filter(|c| *c != '\0') {
                 Some(c) => out.push(c),
-                None => return Err(syntax(format!("invalid Unicode code point: {code:04X}"))),
+                None => {
+                    return Err(SqlError::invalid_parameter(format!(
+                        "invalid Unicode code point: {code:04X}"
+                    )));
+                }
             },
         }
     }

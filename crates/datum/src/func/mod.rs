@@ -7,6 +7,7 @@
 //! Functions know nothing of catalogs and sessions: `current_user`, `pg_get_indexdef` and their kin belong to whoever
 //! has those.
 
+mod absent;
 mod access;
 mod array;
 mod bytes;
@@ -19,7 +20,9 @@ mod degrees;
 mod encode;
 mod float;
 mod format;
+mod hash;
 mod identifier;
+mod inspect;
 mod integer;
 mod json;
 mod json_access;
@@ -30,22 +33,26 @@ mod normal_form;
 mod number_picture;
 mod number_to_char;
 mod numeric;
+mod order;
 mod partition;
 pub mod parts;
 mod pattern;
 mod picture;
 mod populate;
+mod recode;
 mod regexp;
 mod registry;
 mod resolve;
 mod row_identity;
 pub mod sample;
+mod send;
 mod sets;
 mod sha;
 mod string;
 mod to_char;
 mod to_date;
 mod to_number;
+mod transition;
 mod trigrams;
 mod unaccent;
 
@@ -80,7 +87,9 @@ const FUNCTION_TABLES: &[&[FunctionDef]] = &[
     encode::FUNCTIONS,
     float::FUNCTIONS,
     format::FUNCTIONS,
+    hash::FUNCTIONS,
     identifier::FUNCTIONS,
+    inspect::FUNCTIONS,
     integer::FUNCTIONS,
     json::FUNCTIONS,
     json_access::FUNCTIONS,
@@ -89,14 +98,19 @@ const FUNCTION_TABLES: &[&[FunctionDef]] = &[
     normal_form::FUNCTIONS,
     number_to_char::FUNCTIONS,
     numeric::FUNCTIONS,
+    order::COMPARISONS,
+    order::EXTREMES,
     partition::FUNCTIONS,
     pattern::FUNCTIONS,
+    recode::FUNCTIONS,
     regexp::FUNCTIONS,
     row_identity::FUNCTIONS,
+    send::FUNCTIONS,
     string::FUNCTIONS,
     to_char::FUNCTIONS,
     to_date::FUNCTIONS,
     to_number::FUNCTIONS,
+    transition::FUNCTIONS,
     trigrams::FUNCTIONS,
     unaccent::FUNCTIONS,
 ];

@@ -164,7 +164,7 @@ fn matches_general(parts: &[Part], s: &str) -> bool {
 }
 
 /// `LIKE pattern ESCAPE e`: the pattern rewritten to the escape `\`.
-fn like_escape(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+pub(super) fn like_escape(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let (pattern, escape) = (text(&a[0]), text(&a[1]));
     let mut escape_chars = escape.chars();
     let (e, more) = (escape_chars.next(), escape_chars.next());

@@ -60,8 +60,7 @@ fn at(value: &Decimal) -> Result<Datum> {
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     let whole = value.round(0).to_big_integer().and_then(|v| u64::try_from(v).ok());
-    let place =
-        whole.ok_or_else(|| SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "pg_lsn out of range"))?;
+    let place = whole.ok_or_else(|| SqlError::invalid_parameter("pg_lsn out of range"))?;
     Ok(PG_LSN.value(place.to_be_bytes()))
 }
 
@@ -74,4 +73,7 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
     def("-", &[L, Ty::Numeric], L, |_, a| at(&of(&a[0]).sub(&of(&a[1]))?)),
 ];
 
-pub(super) const FUNCTIONS: &[FunctionDef] = &[def("pg_lsn", &[Ty::Numeric], L, |_, a| at(&of(&a[0])))];
+pub(super) const FUNCTIONS: &[FunctionDef] = &[
+    def("pg_lsn", &[Ty::Numeric], L, |_, a| at(&of(&a[0]))),
+    def("pg_wal_lsn_diff", &[L, L], Ty::Numeric, |_, a| Ok(Datum::Numeric(of(&a[0]).sub(&of(&a[1]))?))),
+];

@@ -14,10 +14,12 @@ mod money;
 pub mod near;
 mod range;
 mod search;
+pub(crate) mod signature;
 #[cfg(test)]
 mod tests;
 mod time_tz;
 pub(crate) mod vector;
+mod xid;
 
 pub(crate) use geometry::bounds as shape_bounds;
 pub(crate) use hstore::{entries as hstore_entries, hstore_json};
@@ -38,7 +40,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::{FunctionDef, ScalarFn, SetDef, Ty};
-use crate::types::{DataType, TypeInfo};
+use crate::types::{DataType, TypeCategory, TypeInfo};
 
 /// A type.
 pub struct PlainType {
@@ -105,6 +107,10 @@ const ALL: &[&[&PlainType]] = &[
         &citext::CITEXT,
         &hstore::HSTORE,
         &vector::VECTOR,
+        &xid::XID,
+        &xid::XID8,
+        &xid::PG_SNAPSHOT,
+        &xid::TXID_SNAPSHOT,
     ],
     geometry::TYPES,
     range::TYPES,
@@ -128,10 +134,11 @@ const CASTS: &[&[Cast]] = &[
     range::CASTS,
     search::CASTS,
     time_tz::CASTS,
+    xid::CASTS,
 ];
 
 /// Their functions that return rows.
-pub(crate) const SETS: &[&[SetDef]] = &[citext::SETS, hstore::SETS, search::SETS];
+pub(crate) const SETS: &[&[SetDef]] = &[citext::SETS, hstore::SETS, search::SETS, xid::SETS];
 
 /// Their functions.
 pub(crate) const FUNCTIONS: &[&[FunctionDef]] = &[
@@ -147,6 +154,7 @@ pub(crate) const FUNCTIONS: &[&[FunctionDef]] = &[
     search::DOCUMENT_FUNCTIONS,
     search::QUERY_FUNCTIONS,
     time_tz::FUNCTIONS,
+    xid::FUNCTIONS,
 ];
 
 /// Their operators.
@@ -179,6 +187,7 @@ pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
     mac::COMPARISONS,
     money::COMPARISONS,
     time_tz::COMPARISONS,
+    xid::COMPARISONS,
 ];
 
 impl PlainType {
@@ -206,6 +215,12 @@ impl Plain {
 
     pub(crate) fn modifier(self) -> i32 {
         self.modifier
+    }
+
+    /// Whether its values have an equality.
+    pub(crate) fn is_comparable(self) -> bool {
+        self.of.info.category != TypeCategory::Geometric
+            && ![&xid::PG_SNAPSHOT, &xid::TXID_SNAPSHOT].contains(&self.of)
     }
 
     /// Whether it is the type `vector`.

@@ -148,21 +148,31 @@ fn float(value: &Datum) -> f64 {
     }
 }
 
+fn checked(cents: Option<i64>) -> Result<Datum> {
+    cents.map(money).ok_or_else(|| SqlError::out_of_range("money"))
+}
+
+/// `None` for NaN too.
+fn rounded(cents: f64) -> Option<i64> {
+    let cents = cents.round_ties_even();
+    (i64::MIN as f64..i64::MAX as f64).contains(&cents).then_some(cents as i64)
+}
+
 fn times(money_value: &Datum, factor: &Datum) -> Result<Datum> {
-    Ok(money(match factor {
-        Datum::Int(v) => cents(money_value).wrapping_mul(*v),
-        factor => (cents(money_value) as f64 * float(factor)).round_ties_even() as i64,
-    }))
+    checked(match factor {
+        Datum::Int(v) => cents(money_value).checked_mul(*v),
+        factor => rounded(cents(money_value) as f64 * float(factor)),
+    })
 }
 
 fn divided(a: &[Datum]) -> Result<Datum> {
     if float(&a[1]) == 0.0 {
         return Err(SqlError::division_by_zero());
     }
-    Ok(money(match &a[1] {
-        Datum::Int(v) => cents(&a[0]).wrapping_div(*v),
-        divisor => (cents(&a[0]) as f64 / float(divisor)).round_ties_even() as i64,
-    }))
+    checked(match &a[1] {
+        Datum::Int(v) => cents(&a[0]).checked_div(*v),
+        divisor => rounded(cents(&a[0]) as f64 / float(divisor)),
+    })
 }
 
 pub(super) const CASTS: &[Cast] = &[
@@ -180,8 +190,8 @@ pub(super) const CASTS: &[Cast] = &[
 comparisons!(&[M, M]);
 
 pub(super) const OPERATORS: &[FunctionDef] = &[
-    def("+", &[M, M], M, |_, a| Ok(money(cents(&a[0]).wrapping_add(cents(&a[1]))))),
-    def("-", &[M, M], M, |_, a| Ok(money(cents(&a[0]).wrapping_sub(cents(&a[1]))))),
+    def("+", &[M, M], M, |_, a| checked(cents(&a[0]).checked_add(cents(&a[1])))),
+    def("-", &[M, M], M, |_, a| checked(cents(&a[0]).checked_sub(cents(&a[1])))),
     def("*", &[M, Ty::Int2], M, |_, a| times(&a[0], &a[1])),
     def("*", &[M, Ty::Int4], M, |_, a| times(&a[0], &a[1])),
     def("*", &[M, Ty::Int8], M, |_, a| times(&a[0], &a[1])),

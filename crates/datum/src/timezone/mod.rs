@@ -45,8 +45,8 @@ impl TimeZone {
         if let Some(interval) = text.get(..8).filter(|t| t.eq_ignore_ascii_case("interval")) {
             let quoted = text[interval.len()..].trim_start().strip_prefix('\'').ok_or_else(invalid)?;
             let interval = quoted.strip_suffix('\'').ok_or_else(invalid)?;
-            let span =
-                crate::format::parse_interval(interval, IntervalStyle::default()).map_err(|_| invalid())?;
+            let span = crate::format::parse_interval(interval, IntervalStyle::default(), None)
+                .map_err(|_| invalid())?;
             for (part, name) in [(span.months, "months"), (span.days, "days")] {
                 if part != 0 {
                     return Err(

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-use crate::types::{DataType, NumericMod, TimeType};
+use crate::types::{DataType, IntervalFields, NumericMod, TimeType};
 
 /// `pg_type.typcategory`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -186,6 +186,9 @@ type_table! {
     D::TimestampTz, D::TimestampTz => 1184 1185 "timestamptz" "timestamp with time zone" 8 true 'd' 'p' DateTime true;
     D::Interval, D::Interval => 1186 1187 "interval" "interval" 16 false 'd' 'p' Timespan true;
     D::Numeric(_), D::Numeric(None) => 1700 1231 "numeric" "numeric" -1 false 'i' 'm' Numeric false;
+    D::RegProcedure, D::RegProcedure => 2202 2207 "regprocedure" "regprocedure" 4 true 'i' 'p' Numeric false;
+    D::RegOper, D::RegOper => 2203 2208 "regoper" "regoper" 4 true 'i' 'p' Numeric false;
+    D::RegOperator, D::RegOperator => 2204 2209 "regoperator" "regoperator" 4 true 'i' 'p' Numeric false;
     D::RegClass, D::RegClass => 2205 2210 "regclass" "regclass" 4 true 'i' 'p' Numeric false;
     D::RegType, D::RegType => 2206 2211 "regtype" "regtype" 4 true 'i' 'p' Numeric false;
     D::Record, D::Record => 2249 2287 "record" "record" -1 false 'd' 'x' Pseudo false;
@@ -195,6 +198,7 @@ type_table! {
     D::JsonPath, D::JsonPath => 4072 4073 "jsonpath" "jsonpath" -1 false 'i' 'x' User false;
     D::RegNamespace, D::RegNamespace => 4089 4090 "regnamespace" "regnamespace" 4 true 'i' 'p' Numeric false;
     D::RegRole, D::RegRole => 4096 4097 "regrole" "regrole" 4 true 'i' 'p' Numeric false;
+    D::RegCollation, D::RegCollation => 4191 4192 "regcollation" "regcollation" 4 true 'i' 'p' Numeric false;
 }
 
 #[expect(clippy::len_without_is_empty, reason = "the length is `typlen`, not a number of elements")]
@@ -258,6 +262,9 @@ impl DataType {
                 ((i32::from(m.precision) << 16) | (i32::from(m.scale) & 0x7ff)) + HEADER
             }
             DataType::Rounded(TimeType::Interval, digits) => INTERVAL_OF_ALL_FIELDS | i32::from(*digits),
+            DataType::Rounded(TimeType::IntervalOf(fields), digits) => {
+                fields.mask() << 16 | if *digits > 6 { 0xffff } else { i32::from(*digits) }
+            }
             DataType::Rounded(_, digits) => i32::from(*digits),
             DataType::Plain(t) => t.modifier(),
             DataType::Array(e) => e.type_modifier(),
@@ -290,7 +297,16 @@ impl DataType {
             DataType::Time => return rounded(TimeType::Time),
             DataType::Timestamp => return rounded(TimeType::Timestamp),
             DataType::TimestampTz => return rounded(TimeType::TimestampTz),
-            DataType::Interval => return rounded(TimeType::Interval),
+            DataType::Interval => {
+                let Some(fields) = IntervalFields::of_mask(type_modifier >> 16) else {
+                    return rounded(TimeType::Interval);
+                };
+                let digits = u8::try_from(type_modifier & 0xffff).ok().filter(|digits| *digits <= 6);
+                return DataType::Rounded(
+                    TimeType::IntervalOf(fields),
+                    digits.unwrap_or(IntervalFields::ANY_DIGITS),
+                );
+            }
             DataType::Array(e) => return DataType::array(e.with_type_modifier(type_modifier)),
             DataType::Plain(t) => return DataType::Plain(t.with_modifier(type_modifier.max(-1))),
             _ => {}

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::catalog::TypeCategory;
+use super::interval_fields::IntervalFields;
 use super::user::{Field, UserKind, UserType};
 use crate::plain::Plain;
 
@@ -29,6 +30,8 @@ pub enum TimeType {
     TimestampTz,
     /// `interval`
     Interval,
+    /// `interval day to minute`. Without a precision its digits are [`IntervalFields::ANY_DIGITS`].
+    IntervalOf(IntervalFields),
 }
 
 impl TimeType {
@@ -38,7 +41,7 @@ impl TimeType {
             TimeType::Time => DataType::Time,
             TimeType::Timestamp => DataType::Timestamp,
             TimeType::TimestampTz => DataType::TimestampTz,
-            TimeType::Interval => DataType::Interval,
+            TimeType::Interval | TimeType::IntervalOf(_) => DataType::Interval,
         }
     }
 }
@@ -109,6 +112,14 @@ pub enum DataType {
     RegNamespace,
     /// `regrole`: a role by name.
     RegRole,
+    /// `regprocedure`: a function with the types of its arguments.
+    RegProcedure,
+    /// `regoper`: an operator by its symbol.
+    RegOper,
+    /// `regoperator`: an operator with the types of its operands.
+    RegOperator,
+    /// `regcollation`
+    RegCollation,
     /// `int2vector`: an array of the catalog that counts from 0 and prints without braces
     Int2Vector,
     /// `oidvector`
@@ -334,6 +345,10 @@ impl DataType {
                 | DataType::RegProc
                 | DataType::RegNamespace
                 | DataType::RegRole
+                | DataType::RegProcedure
+                | DataType::RegOper
+                | DataType::RegOperator
+                | DataType::RegCollation
         )
     }
 
@@ -342,7 +357,7 @@ impl DataType {
         match self {
             DataType::Json | DataType::JsonPath => false,
             DataType::Array(e) => e.is_comparable(),
-            DataType::Plain(t) => t.info().category != TypeCategory::Geometric,
+            DataType::Plain(t) => t.is_comparable(),
             _ => true,
         }
     }
@@ -362,6 +377,12 @@ impl fmt::Display for DataType {
             DataType::Char(Some(n)) => write!(f, "character({n})"),
             DataType::Array(e) => write!(f, "{e}[]"),
             DataType::Plain(t) => write!(f, "{t}"),
+            DataType::Rounded(TimeType::IntervalOf(fields), IntervalFields::ANY_DIGITS) => {
+                write!(f, "interval {fields}")
+            }
+            DataType::Rounded(TimeType::IntervalOf(fields), digits) => {
+                write!(f, "interval {fields}({digits})")
+            }
             DataType::Rounded(t, digits) => {
                 // The digits stand behind the first word.
                 let name = t.exact().info().sql_name;

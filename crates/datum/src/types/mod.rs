@@ -2,6 +2,7 @@
 
 mod catalog;
 mod data_type;
+mod interval_fields;
 mod names;
 mod polymorphic;
 mod user;
@@ -9,5 +10,6 @@ mod user;
 pub use catalog::{TypeCategory, TypeInfo};
 pub(crate) use data_type::extension_with;
 pub use data_type::{DataType, NumericMod, TimeType};
+pub use interval_fields::{IntervalField, IntervalFields};
 pub use polymorphic::Polymorphic;
 pub use user::{EnumLabel, EnumValue, Field, UserKind, UserType, first_places, place_between};

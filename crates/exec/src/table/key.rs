@@ -24,7 +24,7 @@ pub(crate) fn is_exact_in_key(ty: &DataType) -> bool {
         | DataType::Numeric(_)
         | DataType::Char(_)
         | DataType::Interval
-        | DataType::Rounded(TimeType::Interval, _)
+        | DataType::Rounded(TimeType::Interval | TimeType::IntervalOf(_), _)
         | DataType::Int2Vector
         | DataType::OidVector
         | DataType::Array(_)
@@ -54,6 +54,10 @@ pub(crate) fn is_exact_in_key(ty: &DataType) -> bool {
         | DataType::RegProc
         | DataType::RegNamespace
         | DataType::RegRole
+        | DataType::RegProcedure
+        | DataType::RegOper
+        | DataType::RegOperator
+        | DataType::RegCollation
         | DataType::Unknown => true,
         DataType::Plain(t) => t.is_exact_in_key(),
     }

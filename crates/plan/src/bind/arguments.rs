@@ -148,6 +148,9 @@ impl Binder<'_> {
             let message = "VARIADIC argument must be an array";
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
         };
+        if let Some(call) = args.is_empty().then(|| self.count_in_array(name, &array, at)).flatten() {
+            return call;
+        }
         match (name, args.len()) {
             ("concat", 0) => {
                 let nothing = Expr::Const(Datum::text(""), DataType::Text);
@@ -158,18 +161,23 @@ impl Binder<'_> {
                 return self.call_named("array_to_string", vec![array, separator], at);
             }
             ("format", 1) => {
-                let texts =
-                    self.coerce(array, &DataType::array(DataType::Text), CastContext::Explicit, at)?;
                 let picture = self.coerce(args.remove(0), &DataType::Text, CastContext::Implicit, at)?;
-                let arg_types = vec![DataType::Text, DataType::array(DataType::Text)];
+                let arg_types = vec![DataType::Text, array.ty()];
                 let function =
                     ResolvedFunction { def: &FORMAT_ARRAY, arg_types, result_type: DataType::Text };
-                return self.call(function, vec![picture, texts], at);
+                return self.call(function, vec![picture, array], at);
             }
             _ => {}
         }
         match array {
             Expr::Array { elements, .. } => args.extend(elements),
+            Expr::Const(Datum::Null, _) if name.contains("_build_") => {
+                return Ok(Expr::null(if name.starts_with("jsonb") {
+                    DataType::Jsonb
+                } else {
+                    DataType::Json
+                }));
+            }
             Expr::Const(Datum::Array(a), _) => {
                 args.extend(a.elements().iter().map(|d| Expr::Const(d.clone(), element.clone())));
             }
@@ -189,7 +197,7 @@ static FORMAT_ARRAY: FunctionDef = FunctionDef {
     variadic: false,
     result: Ty::Text,
     strict: false,
-    volatility: Volatility::Immutable,
+    volatility: Volatility::Stable,
     eval: format_array,
     kernel: None,
     extension: "",

@@ -94,6 +94,7 @@ fn type_name(ty: &ast::DataType) -> String {
             ast::TimezoneInfo::None | ast::TimezoneInfo::WithoutTimeZone => "timestamp",
             _ => "timestamptz",
         },
+        A::Time(_, ast::TimezoneInfo::WithTimeZone | ast::TimezoneInfo::Tz) => "timetz",
         A::Time(..) => "time",
         A::Interval { .. } => "interval",
         A::Array(

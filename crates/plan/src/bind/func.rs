@@ -212,6 +212,9 @@ impl Binder<'_> {
         if let ("pg_typeof", [value]) = (name, args.as_slice()) {
             return Ok(Expr::Const(Datum::Int(i64::from(value.ty().oid())), DataType::RegType));
         }
+        if let Some(size) = super::builtin::fixed_size(name, &args) {
+            return Ok(size);
+        }
         if let Some(call) = self.hstore_call(name, &args, at)? {
             return Ok(call);
         }

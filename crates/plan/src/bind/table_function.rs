@@ -345,6 +345,12 @@ impl Binder<'_> {
                 let outputs = vec![("slot_name".into(), DataType::Name), (place.into(), lsn)];
                 Ok((SetFunction::Given(types), vec![call], outputs))
             }
+            "pg_sequence_parameters" => {
+                let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
+                let outputs = meridian_catalog::SEQUENCE_PARAMETERS.map(|(name, ty)| (Arc::from(name), ty));
+                let types = outputs.iter().map(|(_, ty)| ty.clone()).collect();
+                Ok((SetFunction::Given(types), vec![call], outputs.to_vec()))
+            }
             "pg_listening_channels" if args.is_empty() => {
                 let function = CatalogFunction::ListeningChannels;
                 let outputs = vec![(name.into(), DataType::Text)];

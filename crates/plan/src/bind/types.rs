@@ -4,9 +4,7 @@ use meridian_datum::{
     CastContext, DataType, Datum, Result, SqlError, SqlState, TimeType, can_cast, cast, parse_text,
     resolve_common_type,
 };
-use sqlparser::ast::{
-    self, ArrayElemTypeDef, CharacterLength, ExactNumberInfo, IntervalFields as F, TimezoneInfo,
-};
+use sqlparser::ast::{self, ArrayElemTypeDef, CharacterLength, ExactNumberInfo, TimezoneInfo};
 
 use super::{At, Binder, names_of};
 use crate::expr::Expr;
@@ -142,7 +140,9 @@ impl Binder<'_> {
             return Ok(Expr::Const(datum, to.clone()));
         }
         let base = to.without_modifier();
-        let value = parse_text(self.ctx.eval, text, &base).at(position)?;
+        // The fields of an interval tell what its numbers count.
+        let read_as = if matches!(to, DataType::Rounded(..)) { to } else { &base };
+        let value = parse_text(self.ctx.eval, text, read_as).at(position)?;
         if depends_on_time(&base, text) {
             self.time_dependent = true;
         }
@@ -289,14 +289,7 @@ impl Binder<'_> {
                 _ => with_precision(TimeType::TimestampTz, *p),
             },
             A::Interval { fields: None, precision } => with_precision(TimeType::Interval, *precision),
-            // What ends with seconds leaves nothing out.
-            A::Interval {
-                fields: Some(F::DayToSecond | F::HourToSecond | F::MinuteToSecond | F::Second),
-                precision,
-            } => with_precision(TimeType::Interval, *precision),
-            A::Interval { fields: Some(f), .. } => {
-                return Err(SqlError::unsupported(format!("type interval {f}")));
-            }
+            A::Interval { fields: Some(f), precision } => super::interval::interval_type(*f, *precision)?,
             A::Regclass => DataType::RegClass,
             A::Text => DataType::Text,
             A::Bytea => DataType::Bytea,
@@ -401,17 +394,7 @@ fn retyped(mut expr: Expr, to: &DataType) -> Expr {
 
 /// Casts whose result depends on nothing but the value, so that constants may be folded.
 pub(super) fn is_immutable_cast(from: &DataType, to: &DataType) -> bool {
-    let depends = |t: &DataType| {
-        matches!(
-            t,
-            DataType::TimestampTz
-                | DataType::RegClass
-                | DataType::RegType
-                | DataType::RegProc
-                | DataType::RegNamespace
-                | DataType::RegRole
-        )
-    };
+    let depends = |t: &DataType| *t == DataType::TimestampTz || t.is_oid_like() && *t != DataType::Oid;
     let textual = |t: &DataType| t.is_string();
     let temporal = |t: &DataType| {
         matches!(

@@ -205,6 +205,17 @@ impl Dialect for Postgres {
                 let prefix = Ident::with_span(first.span, VARIADIC);
                 Some(prefixed(parser, NONE, |value| Expr::Prefixed { prefix, value }))
             }
+            // sqlparser drops the precision of `INTERVAL(3) '1.2345'`.
+            Token::Word(w)
+                if w.keyword == Keyword::INTERVAL
+                    && second.token == Token::LParen
+                    && matches!(parser.peek_nth_token_ref(4).token, Token::SingleQuotedString(_)) =>
+            {
+                Some(parser.parse_data_type().and_then(|data_type| {
+                    let value = parser.parse_value()?;
+                    Ok(Expr::TypedString(TypedString { data_type, value, uses_odbc_syntax: false }))
+                }))
+            }
             Token::Word(w) => self.word(w, first, second).map(|found| match found {
                 Begins::TypedString => {
                     let data_type = parser.parse_data_type()?;

@@ -122,6 +122,7 @@ pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
     .stable(),
     def("numnode", &[Q], Int4, |_, a| Ok(Datum::Int(query(&a[0]).items().len() as i64))),
     def("querytree", &[Q], Text, |_, a| tree(a)),
+    def("ts_rewrite", &[Q, Q, Q], Q, |_, a| made(query(&a[0]).rewritten(&query(&a[1]), &query(&a[2])))),
     def("tsquery_phrase", &[Q, Q], Q, |_, a| phrase(a, 1)),
     def("tsquery_phrase", &[Q, Q, Int4], Q, |_, a| phrase(a, a[2].as_int().unwrap_or(-1))),
     def("ts_rank", &[V, Q], Float4, |_, a| ranked(meridian_text::rank, &Weights::default(), a)),

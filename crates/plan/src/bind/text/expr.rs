@@ -64,6 +64,9 @@ impl<'q> Writer<'_, 'q> {
                 Datum::Text(text) if ty.is_oid_like() && ty != DataType::Oid => {
                     self.b.reg_literal(text, &ty)?
                 }
+                Datum::Text(text) if matches!(to, DataType::Rounded(..)) => {
+                    parse_text(self.b.ctx.eval, text, to)?
+                }
                 Datum::Text(text) => parse_text(self.b.ctx.eval, text, &ty)?,
                 _ => value,
             };

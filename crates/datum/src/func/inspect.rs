@@ -1,0 +1,38 @@
+//! Functions that tell about values of any type: `num_nulls`, `pg_column_size`.
+
+use super::registry::Ty::{Any, Int4};
+use super::registry::{FunctionDef, def};
+use crate::datum::Datum;
+use crate::row::encode_values;
+
+fn nulls(values: &[Datum]) -> i64 {
+    values.iter().filter(|value| value.is_null()).count() as i64
+}
+
+/// The length word that PostgreSQL counts for a value of variable length.
+const HEADER: usize = 4;
+
+/// The size of a value of variable length. The binder knows the size of the others from their type.
+fn size(value: &Datum) -> usize {
+    HEADER
+        + match value {
+            Datum::Text(s) | Datum::Char(s) => s.len(),
+            Datum::Bytea(b) => b.len(),
+            Datum::Jsonb(v) => v.bytes().len(),
+            Datum::Plain(v) => v.bytes().len(),
+            Datum::Record(fields) => stored_size(fields),
+            other => stored_size(std::slice::from_ref(other)),
+        }
+}
+
+fn stored_size(values: &[Datum]) -> usize {
+    let mut bytes = Vec::new();
+    encode_values(values, &mut bytes);
+    bytes.len()
+}
+
+pub(super) const FUNCTIONS: &[FunctionDef] = &[
+    def("num_nulls", &[Any], Int4, |_, a| Ok(Datum::Int(nulls(a)))).variadic().on_null(),
+    def("num_nonnulls", &[Any], Int4, |_, a| Ok(Datum::Int(a.len() as i64 - nulls(a)))).variadic().on_null(),
+    def("pg_column_size", &[Any], Int4, |_, a| Ok(Datum::Int(size(&a[0]) as i64))).stable(),
+];

@@ -1,0 +1,54 @@
+//! Built-in functions whose answer depends on the type of an argument, or on the elements of a VARIADIC array.
+
+use meridian_datum::{
+    DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, Ty, Volatility, lookup_function,
+};
+
+use super::Binder;
+use crate::expr::Expr;
+
+/// `pg_column_size` of a value whose type has one size; `None` for other calls.
+pub(super) fn fixed_size(name: &str, args: &[Expr]) -> Option<Expr> {
+    let ("pg_column_size", [value]) = (name, args) else { return None };
+    let size = Some(value.ty().len()).filter(|size| *size > 0)?;
+    let is_there = Expr::IsNull { input: Box::new(value.clone()), negated: true };
+    Some(Expr::Case {
+        branches: vec![(is_there, Expr::Const(Datum::Int(size.into()), DataType::Int4))],
+        otherwise: Box::new(Expr::null(DataType::Int4)),
+        ty: DataType::Int4,
+    })
+}
+
+const fn counter(name: &'static str, eval: meridian_datum::ScalarFn) -> FunctionDef {
+    let volatility = Volatility::Immutable;
+    FunctionDef {
+        name,
+        args: &[],
+        variadic: false,
+        result: Ty::Int4,
+        strict: true,
+        volatility,
+        eval,
+        kernel: None,
+        extension: "",
+    }
+}
+
+static COUNTERS: [FunctionDef; 2] = [
+    counter("num_nulls", |ctx, a| count("num_nulls", ctx, &a[0])),
+    counter("num_nonnulls", |ctx, a| count("num_nonnulls", ctx, &a[0])),
+];
+
+fn count(name: &str, ctx: &EvalContext, array: &Datum) -> Result<Datum> {
+    let elements = array.as_array().map_or(&[][..], |array| array.elements());
+    lookup_function(name, &[DataType::Text])?.call(ctx, elements)
+}
+
+impl Binder<'_> {
+    /// `num_nulls(VARIADIC array)` and `num_nonnulls(VARIADIC array)`; `None` for other names.
+    pub(super) fn count_in_array(&mut self, name: &str, array: &Expr, at: u32) -> Option<Result<Expr>> {
+        let def = COUNTERS.iter().find(|def| def.name == name)?;
+        let function = ResolvedFunction { def, arg_types: vec![array.ty()], result_type: DataType::Int4 };
+        Some(self.call(function, vec![array.clone()], at))
+    }
+}
