@@ -119,7 +119,7 @@ fn shape(ty: &DataType) -> Shape {
     };
     let name = if matches!(ty, DataType::Array(_)) {
         text("ARRAY")
-    } else if matches!(ty, DataType::User(_)) {
+    } else if ty.user_type().is_some() {
         text("USER-DEFINED")
     } else {
         text(ty.without_modifier().to_string())

@@ -80,6 +80,7 @@ pub use ids::{ColumnId, DatabaseId, FIRST_USER_OID, IndexId, ObjectId, SchemaId,
 pub use job::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, Transition};
 pub use memo::Memo;
 pub use notes::{Notes, Part};
+pub use object::RangeDesc;
 pub use object::{
     Changes, CheckOption, CompositeDesc, Counter, DomainCheck, DomainDesc, Head, LabelPosition, Language,
     Mark, Materialized, Member, Mode, Object, Parameter, Planning, PublicationDesc, Published, Returns,

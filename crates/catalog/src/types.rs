@@ -49,6 +49,7 @@ impl Types {
     fn resolve(&self, ty: &DataType) -> Option<DataType> {
         match ty {
             DataType::User(t) => self.get(t.oid).cloned(),
+            DataType::Plain(_) => self.get(ty.user_type()?.oid).cloned(),
             DataType::Array(e) => self.resolve(e).map(DataType::array),
             _ => None,
         }
@@ -85,7 +86,7 @@ impl Types {
             && !desc.references().is_empty()
         {
             let parts: Vec<&mut DataType> = match &mut Arc::make_mut(desc).kind {
-                TypeKind::Enum(_) => Vec::new(),
+                TypeKind::Enum(_) | TypeKind::Range(_) | TypeKind::Multirange(_) => Vec::new(),
                 TypeKind::Domain(domain) => vec![&mut domain.base],
                 TypeKind::Composite(composite) => composite.fields.iter_mut().map(|f| &mut f.ty).collect(),
             };
@@ -147,6 +148,16 @@ impl Making<'_> {
         let Some(Object::Type(desc)) = self.snapshot.object(ObjectId(oid)) else { return None };
         let kind = match &desc.kind {
             TypeKind::Enum(labels) => UserKind::Enum(labels.clone()),
+            TypeKind::Range(range) => {
+                let Some(Object::Type(many)) = self.snapshot.object(range.multirange) else { return None };
+                let names = [desc, many].map(|desc| user_type(self.snapshot, desc, UserKind::Range));
+                let made = meridian_datum::plain::user_ranges(names, &range.subtype);
+                self.made.extend(made.map(|ty| (ty.oid(), ty)));
+                return self.made.get(&oid).cloned();
+            }
+            TypeKind::Multirange(range) => {
+                return self.get(range.0).and_then(|_| self.made.get(&oid).cloned());
+            }
             TypeKind::Domain(domain) => UserKind::Domain(self.resolved(&domain.base)),
             TypeKind::Composite(composite) => {
                 let field = |f: &Field| Field { name: f.name.clone(), ty: self.resolved(&f.ty) };
@@ -161,6 +172,7 @@ impl Making<'_> {
     fn resolved(&mut self, ty: &DataType) -> DataType {
         let found = match ty {
             DataType::User(t) => self.get(t.oid),
+            DataType::Plain(_) => ty.user_type().and_then(|t| self.get(t.oid)),
             DataType::Array(e) => Some(DataType::array(self.resolved(e))),
             _ => None,
         };

@@ -119,6 +119,7 @@ states! {
     UNTERMINATED_C_STRING = b"22024", "unterminated_c_string";
     INVALID_ESCAPE_SEQUENCE = b"22025", "invalid_escape_sequence";
     STRING_DATA_LENGTH_MISMATCH = b"22026", "string_data_length_mismatch";
+    INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION = b"22031", "invalid_argument_for_sql_json_datetime_function";
     INVALID_SQL_JSON_SUBSCRIPT = b"22033", "invalid_sql_json_subscript";
     NON_NUMERIC_SQL_JSON_ITEM = b"22036", "non_numeric_sql_json_item";
     SINGLETON_SQL_JSON_ITEM_REQUIRED = b"22038", "singleton_sql_json_item_required";

@@ -600,7 +600,6 @@ fn function_name(f: &SetFunction) -> String {
         SetFunction::Counter(_) => "sequence".into(),
         SetFunction::Given(_) => "given rows".into(),
         SetFunction::AccessItems => "aclexplode".into(),
-        SetFunction::Empty => "empty".into(),
         SetFunction::Virtual(v) => v.name.into(),
         SetFunction::Cluster(c) => format!("{c:?}"),
         SetFunction::Lockstep(functions) => {

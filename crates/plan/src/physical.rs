@@ -614,8 +614,6 @@ pub enum SetFunction {
     Given(Arc<[DataType]>),
     /// `aclexplode(list)`: a row for each privilege of an access list.
     AccessItems,
-    /// `pg_get_keywords()` and the like: no rows.
-    Empty,
     /// `meridian.truetime()` and the like: a virtual table in the guise of a function.
     Virtual(Arc<VirtualTable>),
     /// `meridian.split_at`, `merge_at`, `move_replica`, `transfer_leader`.
@@ -668,7 +666,6 @@ impl SetFunction {
             SetFunction::Counter(_) => SEQUENCE_COLUMNS.map(|(_, ty)| ty).to_vec(),
             SetFunction::Given(types) => types.to_vec(),
             SetFunction::AccessItems => ACCESS_COLUMNS.map(|(_, ty)| ty).to_vec(),
-            SetFunction::Empty => vec![DataType::Text; 5],
             SetFunction::Virtual(v) => v.columns.iter().map(|c| c.ty.clone()).collect(),
             SetFunction::Cluster(function) => vec![function.result_type()],
             SetFunction::Lockstep(_) => {

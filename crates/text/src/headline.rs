@@ -131,6 +131,14 @@ impl HeadlineOptions {
                 return Err(parameter(message));
             }
         }
+        let marks = [
+            ("StartSel", &options.start),
+            ("StopSel", &options.stop),
+            ("FragmentDelimiter", &options.delimiter),
+        ];
+        if let Some((name, _)) = marks.into_iter().find(|(_, mark)| mark.len() > i16::MAX as usize) {
+            return Err(parameter(format!("value for \"{name}\" is too long")));
+        }
         let size = |number: i32| usize::try_from(number).unwrap_or(0);
         options.max_words = size(max);
         options.min_words = size(min);

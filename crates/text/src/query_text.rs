@@ -181,7 +181,7 @@ pub(crate) fn read_web_parts(text: &str, push: Push<'_>) -> Result<Vec<Part>> {
     let mut wants_operand = true;
     let mut is_first = true;
     while let Some(c) = words.peek() {
-        if is_space(c) || (wants_operand && is_operator(c)) {
+        if is_space(c) || is_operator(c) {
             words.bump();
             // Behind a sign without a meaning an operand must come.
             is_first &= is_space(c);

@@ -5,6 +5,7 @@
 
 mod counter;
 mod publication;
+mod range;
 mod routine;
 mod sequence;
 mod text;
@@ -17,6 +18,7 @@ use prost::Message;
 
 pub use counter::{Counter, Run};
 pub use publication::{Changes, Member, PublicationDesc, Published};
+pub use range::RangeDesc;
 pub use routine::{Language, Mode, Parameter, Planning, Returns, RoutineDesc, RoutineVolatility, signature};
 pub use sequence::SequenceDesc;
 pub use text::{Mark, Side};

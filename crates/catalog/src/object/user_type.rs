@@ -5,6 +5,7 @@ use meridian_datum::{DataType, EnumLabel, Field, first_places, place_between};
 use prost::Message;
 
 use super::Head;
+use super::range::{RangeDesc, RangeRecord};
 use crate::ids::ObjectId;
 use crate::notes::Part;
 use crate::objects::derived_oid;
@@ -31,6 +32,10 @@ pub enum TypeKind {
     Domain(DomainDesc),
     /// A row of fields.
     Composite(CompositeDesc),
+    /// The values of another type between two bounds.
+    Range(RangeDesc),
+    /// Some ranges of this type.
+    Multirange(ObjectId),
 }
 
 /// A composite type.
@@ -96,7 +101,7 @@ impl TypeDesc {
     pub fn labels(&self) -> Option<&[EnumLabel]> {
         match &self.kind {
             TypeKind::Enum(labels) => Some(labels),
-            TypeKind::Domain(_) | TypeKind::Composite(_) => None,
+            _ => None,
         }
     }
 
@@ -104,7 +109,7 @@ impl TypeDesc {
     pub fn relation(&self) -> Option<u32> {
         match &self.kind {
             TypeKind::Composite(composite) => Some(composite.relation),
-            TypeKind::Enum(_) | TypeKind::Domain(_) => None,
+            _ => None,
         }
     }
 
@@ -112,7 +117,7 @@ impl TypeDesc {
     pub fn fields(&self) -> &[Field] {
         match &self.kind {
             TypeKind::Composite(composite) => &composite.fields,
-            TypeKind::Enum(_) | TypeKind::Domain(_) => &[],
+            _ => &[],
         }
     }
 
@@ -120,7 +125,7 @@ impl TypeDesc {
     pub fn domain(&self) -> Option<&DomainDesc> {
         match &self.kind {
             TypeKind::Domain(domain) => Some(domain),
-            TypeKind::Enum(_) | TypeKind::Composite(_) => None,
+            _ => None,
         }
     }
 
@@ -150,6 +155,13 @@ impl TypeDesc {
     }
 
     pub(crate) fn references(&self) -> Vec<Reference> {
+        if let TypeKind::Multirange(range) = self.kind {
+            return vec![Reference {
+                from: (self.head.id, Part::Whole),
+                to: (range, Part::Whole),
+                bond: Bond::Internal,
+            }];
+        }
         let bases = self.domain().map(|d| &d.base);
         let needed =
             bases.into_iter().chain(self.fields().iter().map(|f| &f.ty)).filter_map(DataType::named_oid);
@@ -274,6 +286,10 @@ pub(super) struct TypeRecord {
     domain: Option<DomainRecord>,
     #[prost(message, optional, tag = "4")]
     composite: Option<CompositeRecord>,
+    #[prost(message, optional, tag = "8")]
+    range: Option<RangeRecord>,
+    #[prost(uint32, optional, tag = "9")]
+    multirange_of: Option<u32>,
 }
 
 impl TypeRecord {
@@ -286,6 +302,8 @@ impl TypeRecord {
             }
             TypeKind::Domain(domain) => record.domain = Some(DomainRecord::of(domain)),
             TypeKind::Composite(composite) => record.composite = Some(CompositeRecord::of(composite)),
+            TypeKind::Range(range) => record.range = Some(RangeRecord::of(range)),
+            TypeKind::Multirange(range) => record.multirange_of = Some(range.0),
         }
         record
     }
@@ -298,6 +316,11 @@ impl TypeRecord {
             }
             (None, Some(domain), None) => TypeKind::Domain(domain.desc()?),
             (None, None, Some(composite)) => TypeKind::Composite(composite.desc()?),
+            (None, None, None) => match (self.range, self.multirange_of) {
+                (Some(range), None) => TypeKind::Range(range.desc()?),
+                (None, Some(range)) => TypeKind::Multirange(ObjectId(range)),
+                _ => return Err(CodecError::Missing("the one kind of a type")),
+            },
             _ => return Err(CodecError::Missing("the one kind of a type")),
         };
         Ok(TypeDesc { head, array_oid: self.array_oid, kind })

@@ -184,7 +184,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             rows
         }
         "pg_trigger" => routines::pg_trigger(ctx, table),
-        "pg_range" => routines::pg_range(table),
+        "pg_range" => [routines::pg_range(table), user_types::ranges(ctx, table)].concat(),
         "pg_operator" => {
             let mut rows = constant("pg_operator", || routines::pg_operator(table, None));
             for (extension, _, schema) in databases::extensions(ctx) {

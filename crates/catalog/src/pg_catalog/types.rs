@@ -119,11 +119,14 @@ pub(super) fn opclass_of(method: AccessMethod, ty: &DataType) -> u32 {
     const ANY_ARRAY: u32 = 2277;
     const ANY_ENUM: u32 = 3500;
     const TEXT: u32 = 25;
+    const CIDR: u32 = 650;
+    const INET: u32 = 869;
     let wanted = match &ty.base() {
         DataType::Array(_) => ANY_ARRAY,
         DataType::User(_) => ANY_ENUM,
         // As in PostgreSQL, varchar has no class of its own that is the default.
         DataType::Varchar(_) => TEXT,
+        other if other.oid() == CIDR => INET,
         other => other.oid(),
     };
     opclass_rows().iter().find(|r| r.is_default && r.ty == wanted).map_or(0, |r| r.oid)

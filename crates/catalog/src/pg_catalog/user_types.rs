@@ -15,6 +15,8 @@ type Functions = [u32; 6];
 
 const OF_ENUMS: Functions = [3506, 3507, 3532, 3533, 0, 0];
 const OF_ROWS: Functions = [2290, 2291, 2402, 2403, 0, 0];
+const OF_RANGES: Functions = [3834, 3835, 3836, 3837, 3916, 0];
+const OF_MULTIRANGES: Functions = [4231, 4232, 4233, 4234, 4242, 0];
 /// Input and receive; the others are those of the type beneath.
 const OF_DOMAINS: [u32; 2] = [2597, 2598];
 const OF_ARRAYS: Functions = [750, 751, 2400, 2401, 3816, 6179];
@@ -71,6 +73,8 @@ pub(super) fn pg_type(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 domain: None,
             },
             TypeKind::Domain(domain) => domain_row(desc, domain),
+            TypeKind::Range(_) => range_row(ctx, desc, "r", OF_RANGES),
+            TypeKind::Multirange(_) => range_row(ctx, desc, "m", OF_MULTIRANGES),
             TypeKind::Composite(_) => Row {
                 oid: head.id.oid(),
                 name: head.name.clone(),
@@ -147,6 +151,38 @@ fn push(rows: &mut Maker, r: Row<'_>, relation: u32) {
         oid(r.domain.map_or(0, |d| types::collation_of(&d.base))),
         oid(relation),
     ]);
+}
+
+fn range_row<'a>(ctx: Context<'_>, desc: &'a TypeDesc, kind: &'static str, functions: Functions) -> Row<'a> {
+    Row {
+        oid: desc.head.id.oid(),
+        name: desc.head.name.clone(),
+        head: &desc.head,
+        len: -1,
+        by_value: false,
+        kind,
+        category: 'R',
+        element: 0,
+        array: desc.array_oid,
+        functions,
+        align: ctx.scope.snapshot.user_type(desc.head.id.oid()).map_or('i', |ty| ty.info().align).to_string(),
+        storage: "x".to_owned(),
+        domain: None,
+    }
+}
+
+/// Rows of `pg_range`.
+pub(super) fn ranges(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(table, "rngtypid rngsubtype rngmultitypid rngcollation rngsubopc");
+    for desc in types_of(ctx) {
+        let TypeKind::Range(range) = &desc.kind else { continue };
+        let class = types::opclass_of(crate::AccessMethod::Btree, &range.subtype);
+        let collation = types::collation_of(&range.subtype);
+        rows.push(
+            [desc.head.id.oid(), range.subtype.oid(), range.multirange.oid(), collation, class].map(oid),
+        );
+    }
+    rows.finish()
 }
 
 fn domain_row<'a>(desc: &'a TypeDesc, domain: &'a DomainDesc) -> Row<'a> {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meridian_datum::plain::element_of;
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::Carried;
@@ -158,6 +159,13 @@ impl<'a> Chooser<'a> {
         let mut open: Vec<u32> = self.choice.made.iter().copied().collect();
         while let Some(id) = open.pop() {
             self.schema_of(id, into);
+            // A range does not go without its multirange.
+            if let Some(Object::Type(ty)) = self.old.object(ObjectId(id))
+                && let TypeKind::Range(range) = &ty.kind
+                && self.choice.made.insert(range.multirange.0)
+            {
+                open.push(range.multirange.0);
+            }
             let table = self.old.table(TableId(id));
             let references = match (table, self.old.object(ObjectId(id))) {
                 (Some(table), _) => table.references(),
@@ -267,7 +275,9 @@ impl<'a> Chooser<'a> {
         });
         let Some(there) = there else { return Ok(false) };
         if let (Object::Type(old), Object::Type(there)) = (object, &there) {
-            if !is_same(old, there) {
+            let element =
+                |of: &CatalogSnapshot, id: ObjectId| of.user_type(id.0).and_then(|ty| element_of(&ty.base()));
+            if !is_same(old, there) || element(self.old, old.head.id) != element(self.now, there.head.id) {
                 let message =
                     format!("type \"{}\" already exists, and is another one than in the backup", head.name);
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)
@@ -299,6 +309,9 @@ fn is_same(old: &TypeDesc, there: &TypeDesc) -> bool {
     match (&old.kind, &there.kind) {
         (TypeKind::Enum(old), TypeKind::Enum(there)) => old.iter().all(|label| there.contains(label)),
         (TypeKind::Domain(old), TypeKind::Domain(there)) => old.base.to_string() == there.base.to_string(),
+        (TypeKind::Range(old), TypeKind::Range(there)) => old.subtype == there.subtype,
+        // Their ranges are compared by `find`.
+        (TypeKind::Multirange(_), TypeKind::Multirange(_)) => true,
         (TypeKind::Composite(_), TypeKind::Composite(_)) => fields(old) == fields(there),
         _ => false,
     }

@@ -326,6 +326,10 @@ impl Renumber<'_> {
         let field = |Field { name, ty }: Field| Field { name, ty: self.ty(ty) };
         let kind = match kind {
             TypeKind::Enum(labels) => TypeKind::Enum(labels),
+            TypeKind::Range(range) => {
+                TypeKind::Range(crate::RangeDesc { multirange: self.of_object(range.multirange), ..range })
+            }
+            TypeKind::Multirange(range) => TypeKind::Multirange(self.of_object(range)),
             TypeKind::Domain(domain) => {
                 let DomainDesc { base, not_null, default, mut checks } = domain;
                 checks.iter_mut().for_each(|check| check.expr = self.text(std::mem::take(&mut check.expr)));
@@ -345,7 +349,7 @@ impl Renumber<'_> {
                 let checks = domain.checks.iter().map(|check| &check.name);
                 checks.map(|name| (before.check_oid(name), after.check_oid(name))).collect()
             }
-            TypeKind::Enum(_) | TypeKind::Composite(_) => BTreeMap::new(),
+            _ => BTreeMap::new(),
         };
         let comments = std::mem::take(&mut after.head.notes.comments).into_iter();
         after.head.notes.comments = comments

@@ -294,27 +294,31 @@ fn written_object(a: &[Datum]) -> Result<Datum> {
 
 /// What a path reaches; nothing where the call is silent and the document is not as the path wants it. The arguments are the
 /// document, the path, variables, and whether to be silent.
-pub(super) fn reached(a: &[Datum], is_silent: bool) -> Result<Option<Vec<Doc>>> {
+pub(super) fn reached(
+    session: Option<&EvalContext>,
+    a: &[Datum],
+    is_silent: bool,
+) -> Result<Option<Vec<Doc>>> {
     let Datum::Jsonb(document) = &a[0] else { panic!("a jsonb was expected") };
     let path: Path = a[1].as_str().unwrap_or_default().parse()?;
     let variables = a.get(2).map(|v| match v {
         Datum::Jsonb(v) => v,
         other => panic!("a jsonb was expected, found {other:?}"),
     });
-    match Run::new(&path, document, variables)?.items() {
+    match Run::new(&path, document, variables)?.in_session(session).items() {
         Ok(items) => Ok(Some(items)),
         Err(e) if (is_silent || flag(a, 3, false)) && is_about_document(&e) => Ok(None),
         Err(e) => Err(e),
     }
 }
 
-fn path_exists(a: &[Datum], is_silent: bool) -> Result<Datum> {
-    Ok(reached(a, is_silent)?.map(|items| !items.is_empty()).into())
+fn path_exists(session: Option<&EvalContext>, a: &[Datum], is_silent: bool) -> Result<Datum> {
+    Ok(reached(session, a, is_silent)?.map(|items| !items.is_empty()).into())
 }
 
-fn path_match(a: &[Datum], is_silent: bool) -> Result<Datum> {
+fn path_match(session: Option<&EvalContext>, a: &[Datum], is_silent: bool) -> Result<Datum> {
     let is_silent = is_silent || flag(a, 3, false);
-    let Some(items) = reached(a, is_silent)? else { return Ok(Datum::Null) };
+    let Some(items) = reached(session, a, is_silent)? else { return Ok(Datum::Null) };
     if let [only] = items.as_slice() {
         match only.root().kind() {
             Kind::Bool(v) => return Ok(Datum::Bool(v)),
@@ -328,13 +332,13 @@ fn path_match(a: &[Datum], is_silent: bool) -> Result<Datum> {
     Err(SqlError::new(SqlState::SINGLETON_SQL_JSON_ITEM_REQUIRED, "single boolean result is expected"))
 }
 
-fn path_array(a: &[Datum]) -> Result<Datum> {
-    let items = reached(a, false)?.unwrap_or_default();
+fn path_array(session: Option<&EvalContext>, a: &[Datum]) -> Result<Datum> {
+    let items = reached(session, a, false)?.unwrap_or_default();
     finished(Value::Array(items.iter().map(|item| Value::Node(item.root())).collect()))
 }
 
-fn path_first(a: &[Datum]) -> Result<Datum> {
-    let first = reached(a, false)?.unwrap_or_default().into_iter().next();
+fn path_first(session: Option<&EvalContext>, a: &[Datum]) -> Result<Datum> {
+    let first = reached(session, a, false)?.unwrap_or_default().into_iter().next();
     Ok(first.map_or(Datum::Null, Datum::Jsonb))
 }
 
@@ -366,8 +370,8 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
     def("-", &[Jsonb, Int4], Jsonb, |_, a| without_element(node(&a[0]), a[1].as_int().unwrap_or_default())),
     def("-", &[Jsonb, TextArray], Jsonb, |_, a| without(node(&a[0]), &texts(&a[1]).collect::<Vec<_>>())),
     def("#-", &[Jsonb, TextArray], Jsonb, |_, a| change(a, Change::Delete)),
-    def("@?", &[Jsonb, JsonPath], Bool, |_, a| path_exists(a, true)),
-    def("@@", &[Jsonb, JsonPath], Bool, |_, a| path_match(a, true)),
+    def("@?", &[Jsonb, JsonPath], Bool, |_, a| path_exists(None, a, true)),
+    def("@@", &[Jsonb, JsonPath], Bool, |_, a| path_match(None, a, true)),
 ];
 
 const TARGET: &[crate::func::registry::Ty] = &[Jsonb, JsonPath];
@@ -375,24 +379,24 @@ const WITH_VARIABLES: &[crate::func::registry::Ty] = &[Jsonb, JsonPath, Jsonb];
 const SILENT: &[crate::func::registry::Ty] = &[Jsonb, JsonPath, Jsonb, Bool];
 
 macro_rules! path_functions {
-    ($($name:literal $zoned:literal $result:ident $eval:expr;)+) => {
-        /// Functions that run a path. Those for times in a zone are the same, since paths know no times.
+    ($($name:literal $zoned:literal $result:ident $eval:ident $($silent:literal)?;)+) => {
+        /// Functions that run a path. Those that end with `_tz` may use the session's time zone.
         pub(super) const PATH_FUNCTIONS: &[FunctionDef] = &[$(
-            def($name, TARGET, $result, $eval),
-            def($name, WITH_VARIABLES, $result, $eval),
-            def($name, SILENT, $result, $eval),
-            def($zoned, TARGET, $result, $eval).stable(),
-            def($zoned, WITH_VARIABLES, $result, $eval).stable(),
-            def($zoned, SILENT, $result, $eval).stable(),
+            def($name, TARGET, $result, |_, a| $eval(None, a $(, $silent)?)),
+            def($name, WITH_VARIABLES, $result, |_, a| $eval(None, a $(, $silent)?)),
+            def($name, SILENT, $result, |_, a| $eval(None, a $(, $silent)?)),
+            def($zoned, TARGET, $result, |ctx, a| $eval(Some(ctx), a $(, $silent)?)).stable(),
+            def($zoned, WITH_VARIABLES, $result, |ctx, a| $eval(Some(ctx), a $(, $silent)?)).stable(),
+            def($zoned, SILENT, $result, |ctx, a| $eval(Some(ctx), a $(, $silent)?)).stable(),
         )+];
     };
 }
 
 path_functions! {
-    "jsonb_path_exists" "jsonb_path_exists_tz" Bool |_, a| path_exists(a, false);
-    "jsonb_path_match" "jsonb_path_match_tz" Bool |_, a| path_match(a, false);
-    "jsonb_path_query_array" "jsonb_path_query_array_tz" Jsonb |_, a| path_array(a);
-    "jsonb_path_query_first" "jsonb_path_query_first_tz" Jsonb |_, a| path_first(a);
+    "jsonb_path_exists" "jsonb_path_exists_tz" Bool path_exists false;
+    "jsonb_path_match" "jsonb_path_match_tz" Bool path_match false;
+    "jsonb_path_query_array" "jsonb_path_query_array_tz" Jsonb path_array;
+    "jsonb_path_query_first" "jsonb_path_query_first_tz" Jsonb path_first;
 }
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[

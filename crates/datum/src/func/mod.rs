@@ -72,6 +72,7 @@ pub use resolve::{
 };
 pub(crate) use sets::def as set_def;
 pub use sets::{SetDef, SetRows, all_set_functions, is_set_function, lookup_set_function};
+pub(crate) use to_date::read_exactly;
 pub(crate) use trigrams::trigram;
 pub use trigrams::{Trigram, trigrams};
 pub(crate) use unaccent::unaccented;

@@ -1,5 +1,6 @@
 //! Overload resolution (PostgreSQL manual, chapter 10; `func_select_candidate` in `parse_func.c`).
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -67,8 +68,8 @@ fn list(types: &[DataType]) -> String {
 
 /// The function that a call means. Untyped literals have [`DataType::Unknown`].
 pub fn lookup_function(name: &str, args: &[DataType]) -> Result<ResolvedFunction> {
-    let all = functions().get(name).map_or(&[][..], Vec::as_slice);
-    match select(all, args) {
+    let all = candidates(functions(), name, args);
+    match select(&all, args) {
         Selection::One(def) => resolve_comparable(def, args),
         Selection::None if is_absent(name, args.len()) => Err(SqlError::unsupported(format!("function {name}"))),
         Selection::None => Err(SqlError::new(
@@ -90,8 +91,8 @@ pub fn lookup_function(name: &str, args: &[DataType]) -> Result<ResolvedFunction
 /// (LIKE), `!~~`, `~~*`, `!~~*`, `~`, `!~`, `~*`, `!~*`, `&`, `|`, `#`, `<<`, `>>`, `@>`, `<@`, `&&`.
 pub fn lookup_operator(symbol: &str, left: Option<&DataType>, right: &DataType) -> Result<ResolvedFunction> {
     let symbol = if symbol == "!=" { "<>" } else { symbol };
-    let all = operators().get(symbol).map_or(&[][..], Vec::as_slice);
     let args: Vec<DataType> = left.into_iter().chain([right]).cloned().collect();
+    let all = candidates(operators(), symbol, &args);
     // An untyped literal beside a typed operand is taken to be of that type, where such an operator exists.
     if let [l, r] = args.as_slice()
         && (*l == DataType::Unknown) != (*r == DataType::Unknown)
@@ -106,7 +107,7 @@ pub fn lookup_operator(symbol: &str, left: Option<&DataType>, right: &DataType) 
         [l, r] => format!("{} {symbol} {}", l.without_modifier(), r.without_modifier()),
         _ => format!("{symbol} {}", right.without_modifier()),
     };
-    match select(all, &args) {
+    match select(&all, &args) {
         Selection::One(def) => resolve_comparable(def, &args),
         Selection::None => {
             Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {}", shown()))
@@ -122,6 +123,17 @@ pub fn lookup_operator(symbol: &str, left: Option<&DataType>, right: &DataType) 
                     "Could not choose a best candidate operator. You might need to add explicit type casts.",
                 ))
         }
+    }
+}
+
+/// The signatures of a name, with those that users' ranges among the arguments bring.
+fn candidates(index: &'static Index, name: &str, args: &[DataType]) -> Cow<'static, [&'static FunctionDef]> {
+    let Some(built_in) = index.get(name) else { return Cow::Borrowed(&[]) };
+    let brought = plain::range_signatures(name, args);
+    if brought.is_empty() {
+        Cow::Borrowed(built_in)
+    } else {
+        Cow::Owned([built_in.as_slice(), &brought].concat())
     }
 }
 

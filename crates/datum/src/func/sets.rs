@@ -112,9 +112,18 @@ fn keys<'a, D: Document<'a>>(name: &str, a: &'a [Datum]) -> Result<SetRows> {
     }
 }
 
-fn path_query(_: &EvalContext, a: &[Datum]) -> Result<SetRows> {
-    let items = reached(a, false)?.unwrap_or_default();
+fn path_query(session: Option<&EvalContext>, a: &[Datum]) -> Result<SetRows> {
+    let items = reached(session, a, false)?.unwrap_or_default();
     Ok(items.into_iter().map(|item| vec![Datum::Jsonb(item)]).collect())
+}
+
+/// `pg_options_to_table`: `name=value` in two columns.
+fn options(_: &EvalContext, a: &[Datum]) -> Result<SetRows> {
+    let row = |option: &str| match option.split_once('=') {
+        Some((name, value)) => vec![Datum::from(name), Datum::from(value)],
+        None => vec![Datum::from(option), Datum::Null],
+    };
+    Ok(super::access::array(&a[0]).elements().iter().filter_map(Datum::as_str).map(row).collect())
 }
 
 pub(crate) const fn def(
@@ -164,10 +173,22 @@ const FUNCTIONS: &[SetDef] = &[
     def("jsonb_object_keys", &[Ty::Jsonb], &[("jsonb_object_keys", Ty::Text)], |_, a| {
         keys::<Node<'_>>("jsonb_object_keys", a)
     }),
-    def("jsonb_path_query", &[Ty::Jsonb, Ty::JsonPath], PATH, path_query),
-    def("jsonb_path_query", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb], PATH, path_query),
-    def("jsonb_path_query", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb, Ty::Bool], PATH, path_query),
-    def("jsonb_path_query_tz", &[Ty::Jsonb, Ty::JsonPath], PATH_TZ, path_query),
-    def("jsonb_path_query_tz", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb], PATH_TZ, path_query),
-    def("jsonb_path_query_tz", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb, Ty::Bool], PATH_TZ, path_query),
+    def("jsonb_path_query", &[Ty::Jsonb, Ty::JsonPath], PATH, |_, a| path_query(None, a)),
+    def("jsonb_path_query", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb], PATH, |_, a| path_query(None, a)),
+    def("jsonb_path_query", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb, Ty::Bool], PATH, |_, a| {
+        path_query(None, a)
+    }),
+    def(
+        "pg_options_to_table",
+        &[Ty::TextArray],
+        &[("option_name", Ty::Text), ("option_value", Ty::Text)],
+        options,
+    ),
+    def("jsonb_path_query_tz", &[Ty::Jsonb, Ty::JsonPath], PATH_TZ, |ctx, a| path_query(Some(ctx), a)),
+    def("jsonb_path_query_tz", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb], PATH_TZ, |ctx, a| {
+        path_query(Some(ctx), a)
+    }),
+    def("jsonb_path_query_tz", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb, Ty::Bool], PATH_TZ, |ctx, a| {
+        path_query(Some(ctx), a)
+    }),
 ];

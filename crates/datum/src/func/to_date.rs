@@ -61,6 +61,8 @@ struct Reader<'a> {
     rest: &'a str,
     /// `FX` was read.
     exact: bool,
+    /// The source must follow the template to the letter, as the SQL standard wants it.
+    is_standard: bool,
     /// Blanks of the source that no part of the template has asked for yet.
     skipped: i64,
     /// What was skipped last.
@@ -357,6 +359,9 @@ impl Reader<'_> {
         let nodes = parse(template);
         for (i, node) in nodes.iter().enumerate() {
             if self.rest.is_empty() {
+                if self.is_standard {
+                    return Err(mismatch("input string is too short for datetime format".to_owned()));
+                }
                 break;
             }
             let is_field = matches!(node, Node::Field { field, .. } if *field != Field::Exact);
@@ -364,6 +369,12 @@ impl Reader<'_> {
                 self.skip_blanks();
             }
             match node {
+                Node::Space(c) | Node::Separator(c) | Node::Literal(c) if self.is_standard => {
+                    if !self.rest.starts_with(*c) {
+                        return Err(mismatch(format!("unmatched format character \"{c}\"")));
+                    }
+                    self.pass(*c);
+                }
                 Node::Space(_) | Node::Separator(_) if self.exact => self.pass_any(),
                 Node::Space(_) | Node::Separator(_) => {
                     // One blank or separator, if there is one.
@@ -396,6 +407,11 @@ impl Reader<'_> {
                     }
                 }
             }
+        }
+        if self.is_standard && !self.rest.chars().all(is_blank) {
+            return Err(mismatch(
+                "trailing characters remain in input string after datetime format".to_owned(),
+            ));
         }
         Ok(self.read)
     }
@@ -546,12 +562,49 @@ impl Read {
 
 /// Day, time of day and zone of a text.
 fn read(input: &str, template: &str) -> Result<(Read, i64, i64, Option<i64>)> {
-    let reader = Reader { rest: input, exact: false, skipped: 0, last: None, read: Read::default() };
+    let reader = Reader {
+        rest: input,
+        exact: false,
+        is_standard: false,
+        skipped: 0,
+        last: None,
+        read: Read::default(),
+    };
     let read = reader.run(template)?;
     let time = read.time(input)?;
     let day = read.day(input)?;
     let zone = read.zone(input)?;
     Ok((read, day, time, zone))
+}
+
+fn mismatch(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
+}
+
+/// Day, time of day and zone of a text that follows its template to the letter, as far as the template names them.
+pub(crate) fn read_exactly(input: &str, template: &str) -> Result<[Option<i64>; 3]> {
+    use Field as F;
+    let (mut has_day, mut has_time) = (false, false);
+    for node in parse(template) {
+        match node {
+            Node::Field { field: F::ZoneHours | F::ZoneMinutes | F::Exact, .. } => {}
+            Node::Field {
+                field: F::Hour12 | F::Hour24 | F::Minute | F::Second | F::SecondOfDay | F::Meridiem(..),
+                ..
+            }
+            | Node::Field { field: F::Millisecond | F::Microsecond | F::Fraction(_), .. } => has_time = true,
+            Node::Field { .. } => has_day = true,
+            Node::Separator(c) if !"-./,':;".contains(c) => {
+                return Err(mismatch(format!("invalid datetime format separator: \"{c}\"")));
+            }
+            _ => {}
+        }
+    }
+    let reader =
+        Reader { rest: input, exact: true, is_standard: true, skipped: 0, last: None, read: Read::default() };
+    let read = reader.run(template)?;
+    let (time, day) = (read.time(input)?, read.day(input)?);
+    Ok([has_day.then_some(day), has_time.then_some(time), read.zone(input)?])
 }
 
 fn to_date(_: &EvalContext, a: &[Datum]) -> Result<Datum> {

@@ -52,6 +52,7 @@ pub(crate) static BIT: PlainType = PlainType {
         digits.resize(length, b'0');
         Ok(digits)
     },
+    family: None,
     suffix: in_parentheses,
 };
 
@@ -71,6 +72,7 @@ pub(crate) static VARBIT: PlainType = PlainType {
         }
         Ok(digits[..digits.len().min(length)].to_vec())
     },
+    family: None,
     suffix: in_parentheses,
 };
 

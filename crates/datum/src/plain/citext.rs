@@ -36,6 +36,7 @@ pub(crate) static CITEXT: PlainType = PlainType {
     receive: |sent| client_text(sent).map(bytes),
     send: |bytes| written(bytes).as_bytes().to_vec(),
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 

@@ -44,6 +44,7 @@ pub(crate) static INET: PlainType = PlainType {
     receive: |bytes| receive(bytes, "inet"),
     send: |bytes| send(bytes, false),
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 
@@ -56,6 +57,7 @@ pub(crate) static CIDR: PlainType = PlainType {
     receive: |bytes| receive(bytes, "cidr"),
     send: |bytes| send(bytes, true),
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 

@@ -29,6 +29,7 @@ pub(crate) static PG_LSN: PlainType = PlainType {
     receive: |bytes| if bytes.len() == 8 { Ok(bytes.to_vec()) } else { Err(malformed("pg_lsn")) },
     send: <[u8]>::to_vec,
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 

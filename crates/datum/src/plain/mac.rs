@@ -33,6 +33,7 @@ pub(crate) static MACADDR: PlainType = PlainType {
     receive: |bytes| if bytes.len() == 6 { Ok(bytes.to_vec()) } else { Err(malformed("macaddr")) },
     send: <[u8]>::to_vec,
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 
@@ -49,6 +50,7 @@ pub(crate) static MACADDR8: PlainType = PlainType {
     },
     send: <[u8]>::to_vec,
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 

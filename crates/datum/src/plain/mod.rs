@@ -24,8 +24,12 @@ mod xid;
 pub(crate) use geometry::bounds as shape_bounds;
 pub(crate) use hstore::{entries as hstore_entries, hstore_json};
 pub(crate) use range::bounds as range_bounds;
+pub(crate) use range::signatures_with as range_signatures;
 pub(crate) use range::{FUNCTIONS as RANGE_FUNCTIONS, OPERATORS as RANGE_OPERATORS, common, united};
-pub use range::{element_of, multirange_of, range_in, ranges_of, ranges_overlap};
+pub use range::{
+    RANGE_CONSTRUCTOR, element_of, is_subtype, multirange_of, range_constructor, range_in, ranges_of,
+    ranges_overlap, user_ranges,
+};
 pub(crate) use search::{DICTIONARY, check_unaccent};
 pub use search::{config_oid, dictionary_oid};
 pub(crate) use search::{document as text_document, query as text_query};
@@ -40,7 +44,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::{FunctionDef, ScalarFn, SetDef, Ty};
-use crate::types::{DataType, TypeCategory, TypeInfo};
+use crate::types::{DataType, TypeCategory, TypeInfo, UserType};
 
 /// A type.
 pub struct PlainType {
@@ -60,6 +64,8 @@ pub struct PlainType {
     send: fn(&[u8]) -> Vec<u8>,
     /// Makes a value fit a modifier.
     fit: fn(&[u8], i32, CastContext) -> Result<Vec<u8>>,
+    /// What a user's range or multirange belongs to.
+    family: Option<&'static range::Family>,
     /// What a modifier adds to the name.
     suffix: fn(i32) -> String,
 }
@@ -213,6 +219,11 @@ impl Plain {
         &self.of.info
     }
 
+    /// The type as the catalog names it, if a user has made it.
+    pub(crate) fn user_type(self) -> Option<&'static Arc<UserType>> {
+        self.of.family.map(|family| family.name_of(self.of))
+    }
+
     pub(crate) fn modifier(self) -> i32 {
         self.modifier
     }
@@ -251,7 +262,7 @@ impl Plain {
     /// Whether a number may stand in parentheses behind the name, and the modifier that it makes.
     pub fn modifier_of(self, number: i64) -> Result<Plain> {
         let name = self.of.info.name;
-        if !matches!(name, "bit" | "varbit" | "timetz" | "vector") {
+        if self.of.family.is_some() || !matches!(name, "bit" | "varbit" | "timetz" | "vector") {
             return Err(SqlError::new(
                 crate::SqlState::SYNTAX_ERROR,
                 format!("type modifier is not allowed for type \"{name}\""),
@@ -270,12 +281,15 @@ impl Plain {
 
     /// Reads a value's text.
     pub(crate) fn read(self, ctx: &EvalContext, text: &str) -> Result<Datum> {
-        Ok(self.of.value((self.of.read)(ctx, text)?))
+        let bytes =
+            self.of.family.map_or_else(|| (self.of.read)(ctx, text), |f| f.read(self.of, ctx, text))?;
+        Ok(self.of.value(bytes))
     }
 
     /// Reads its binary form.
     pub(crate) fn receive(self, bytes: &[u8]) -> Result<Datum> {
-        Ok(self.of.value((self.of.receive)(bytes)?))
+        let bytes = self.of.family.map_or_else(|| (self.of.receive)(bytes), |f| f.receive(self.of, bytes))?;
+        Ok(self.of.value(bytes))
     }
 
     /// A value as it is stored.
@@ -305,7 +319,8 @@ impl Plain {
 /// The cast between two types of which one is of this kind.
 fn listed(from: &DataType, to: &DataType) -> Option<&'static Cast> {
     let matches = |ty: Ty, data_type: &DataType| ty.data_type().is_some_and(|t| t.same_type(data_type));
-    CASTS.iter().flat_map(|casts| casts.iter()).find(|cast| matches(cast.from, from) && matches(cast.to, to))
+    let mut casts = CASTS.iter().flat_map(|casts| casts.iter());
+    casts.find(|cast| matches(cast.from, from) && matches(cast.to, to)).or_else(|| range::user_cast(from, to))
 }
 
 /// The weakest context of a cast that `pg_cast` lists for such types.
@@ -336,7 +351,8 @@ impl PlainValue {
 
     /// The text.
     pub(crate) fn text(&self, ctx: &EvalContext) -> String {
-        (self.0.of.write)(ctx, self.bytes())
+        let (of, bytes) = (self.0.of, self.bytes());
+        of.family.map_or_else(|| (of.write)(ctx, bytes), |f| f.write(of, ctx, bytes))
     }
 
     fn is_of(&self, ty: &'static PlainType) -> bool {
@@ -350,7 +366,8 @@ impl PlainValue {
 
     /// The binary form.
     pub(crate) fn send(&self) -> Vec<u8> {
-        (self.0.of.send)(self.bytes())
+        let (of, bytes) = (self.0.of, self.bytes());
+        of.family.map_or_else(|| (of.send)(bytes), |f| f.send(of, bytes))
     }
 }
 

@@ -34,6 +34,7 @@ pub(crate) static MONEY: PlainType = PlainType {
     },
     send: |bytes| number(bytes).to_be_bytes().to_vec(),
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 

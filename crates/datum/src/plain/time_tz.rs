@@ -52,6 +52,7 @@ pub(crate) static TIMETZ: PlainType = PlainType {
         let unit = 10i64.pow(6 - digits.clamp(0, 6) as u32);
         Ok(bytes((us + unit / 2) / unit * unit, offset))
     },
+    family: None,
     suffix: |digits| format!("({digits})"),
 };
 

@@ -39,6 +39,7 @@ pub(crate) static VECTOR: PlainType = PlainType {
     receive,
     send,
     fit,
+    family: None,
     suffix: |dimensions| format!("({dimensions})"),
 };
 

@@ -39,6 +39,7 @@ pub(crate) static XID: PlainType = PlainType {
     receive: |bytes| if bytes.len() == 4 { Ok(bytes.to_vec()) } else { Err(malformed("xid")) },
     send: <[u8]>::to_vec,
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 
@@ -51,6 +52,7 @@ pub(crate) static XID8: PlainType = PlainType {
     receive: |bytes| if bytes.len() == 8 { Ok(bytes.to_vec()) } else { Err(malformed("xid8")) },
     send: <[u8]>::to_vec,
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 
@@ -69,6 +71,7 @@ const fn snapshot_type(info: TypeInfo) -> PlainType {
         receive: |wire| receive_snapshot(wire).ok_or_else(|| malformed("pg_snapshot")),
         send: |bytes| [&(bytes.len() as u32 / 8 - 2).to_be_bytes(), bytes].concat(),
         fit: keep,
+        family: None,
         suffix: in_parentheses,
     }
 }

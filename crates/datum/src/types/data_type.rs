@@ -273,7 +273,7 @@ impl DataType {
         match self {
             DataType::Array(e) => e.named_oid(),
             DataType::User(t) => Some(t.oid),
-            _ => self.extension().map(|_| self.info().oid),
+            _ => (self.extension().is_some() || self.user_type().is_some()).then(|| self.info().oid),
         }
     }
 
@@ -286,6 +286,7 @@ impl DataType {
     pub fn user_type(&self) -> Option<&Arc<UserType>> {
         match self {
             DataType::User(t) => Some(t),
+            DataType::Plain(t) => t.user_type(),
             DataType::Array(e) => e.user_type(),
             _ => None,
         }

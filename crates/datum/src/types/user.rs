@@ -38,6 +38,8 @@ pub enum UserKind {
     Domain(DataType),
     /// A row of these fields.
     Composite(Vec<Field>),
+    /// A range or a multirange. Columns have it as a [`DataType::Plain`], which knows the rest.
+    Range,
 }
 
 /// A field of a composite type.

@@ -580,6 +580,20 @@ impl DdlServices {
                     if let TypeKind::Composite(composite) = &mut ty.kind {
                         composite.relation = self.allocate().await?;
                     }
+                    if let TypeKind::Range(range) = &mut ty.kind
+                        && let Some((schema, name)) = range.new_multirange.take()
+                    {
+                        range.multirange = self.allocate_table(schema).await?.into();
+                        let head =
+                            meridian_catalog::Head { id: range.multirange, schema, name, ..ty.head.clone() };
+                        let (array_oid, kind) = (self.allocate().await?, TypeKind::Multirange(ty.head.id));
+                        let many =
+                            Object::Type(Arc::new(meridian_catalog::TypeDesc { head, array_oid, kind }));
+                        return Ok(vec![
+                            CatalogChange::CreateObject(object),
+                            CatalogChange::CreateObject(many),
+                        ]);
+                    }
                 }
                 vec![CatalogChange::CreateObject(object)]
             }

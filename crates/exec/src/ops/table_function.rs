@@ -193,7 +193,6 @@ impl<'a> TableFunctionOp<'a> {
                 };
                 entries.map(row).collect()
             }
-            SetFunction::Empty => Vec::new(),
             SetFunction::Virtual(table) => virtual_rows(self.ctx.stmt, table).await?,
             SetFunction::Cluster(function) => {
                 vec![vec![cluster_function(self.ctx.stmt, *function, args, types).await?]]

@@ -1,7 +1,10 @@
 //! Built-in functions whose answer depends on the type of an argument, or on the elements of a VARIADIC array.
 
+use std::sync::Arc;
+
 use meridian_datum::{
-    DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, Ty, Volatility, lookup_function,
+    ArrayValue, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, Ty, Volatility,
+    lookup_function,
 };
 
 use super::Binder;
@@ -42,6 +45,25 @@ static COUNTERS: [FunctionDef; 2] = [
 fn count(name: &str, ctx: &EvalContext, array: &Datum) -> Result<Datum> {
     let elements = array.as_array().map_or(&[][..], |array| array.elements());
     lookup_function(name, &[DataType::Text])?.call(ctx, elements)
+}
+
+/// `generate_subscripts(array, dimension, reverse)`, as an array.
+pub(super) fn subscripts_of(array: DataType) -> ResolvedFunction {
+    static SUBSCRIPTS: FunctionDef =
+        FunctionDef { result: Ty::Int4Array, ..counter("generate_subscripts", subscripts) };
+    let arg_types = vec![array, DataType::Int4, DataType::Bool];
+    ResolvedFunction { def: &SUBSCRIPTS, arg_types, result_type: DataType::array(DataType::Int4) }
+}
+
+fn subscripts(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+    let at = a[1].as_int().and_then(|number| usize::try_from(number - 1).ok());
+    let dimension = a[0].as_array().zip(at).and_then(|(array, at)| array.dimensions().get(at));
+    let mut all: Vec<Datum> =
+        dimension.into_iter().flat_map(|d| (0..d.len).map(|i| Datum::from(d.lower + i))).collect();
+    if a[2].as_bool() == Some(true) {
+        all.reverse();
+    }
+    Ok(Datum::Array(Arc::new(ArrayValue::new(DataType::Int4, all))))
 }
 
 impl Binder<'_> {

@@ -114,6 +114,11 @@ impl Writer<'_> {
                     None => self.text(&quote_ident(&column.name)),
                 }
             }
+            Expr::Call { function, args }
+                if function.def.name == meridian_datum::plain::RANGE_CONSTRUCTOR =>
+            {
+                return self.call(&function.result_type.stored_name(), args.split_last()?.1);
+            }
             Expr::Call { function, args } => return self.function(function.def.name, args),
             Expr::Cast { input, to, .. } => {
                 self.text("(");

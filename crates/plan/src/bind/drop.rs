@@ -105,6 +105,9 @@ impl Binder<'_> {
 
     /// Refuses to drop the sequence of an identity, which has no life of its own.
     fn refuse_internal(&self, named: &Named) -> Result<()> {
+        if let Named::Object(object) = named {
+            super::range_type::refuse_multirange(self, object)?;
+        }
         let Named::Object(Object::Sequence(s)) = named else { return Ok(()) };
         let Some((table, column, Bond::Internal)) = s.owned_by else { return Ok(()) };
         let column = self.describe((table.into(), Part::Column(column)));

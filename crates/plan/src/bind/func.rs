@@ -255,6 +255,9 @@ impl Binder<'_> {
             }
             return Ok(Expr::Session { function, args: cast });
         }
+        if let Some(range) = self.constructed_range(name) {
+            return self.construct_range(&range, args, at);
+        }
         if name == "unique_rowid" && types.is_empty() {
             let function =
                 ResolvedFunction { def: &UNIQUE_ROWID, arg_types: Vec::new(), result_type: DataType::Int8 };

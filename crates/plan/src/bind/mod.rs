@@ -71,6 +71,7 @@ mod policy;
 mod polymorphic;
 mod publication;
 mod query;
+mod range_type;
 mod rebuild;
 mod recursive;
 mod region;

@@ -31,7 +31,6 @@ pub(super) fn is_set_returning(name: &str) -> bool {
             | "regexp_split_to_table"
             | "string_to_table"
             | "pg_get_keywords"
-            | "pg_options_to_table"
             | "aclexplode"
             | "pg_partition_ancestors"
             | "pg_partition_tree"
@@ -252,6 +251,14 @@ impl Binder<'_> {
                 let (function, args, ty) = self.generate_series(args, at)?;
                 Ok((function, args, vec![(name.into(), ty)]))
             }
+            "generate_subscripts" if args.len() == 3 && args[0].0.ty().is_array() => {
+                let function = super::builtin::subscripts_of(args[0].0.ty());
+                let cast = args.into_iter().zip(&function.arg_types);
+                let cast = cast
+                    .map(|((a, p), ty)| self.coerce(a, ty, CastContext::Implicit, p))
+                    .collect::<Result<_>>()?;
+                Ok((SetFunction::UnnestCall(Arc::new(function)), cast, vec![(name.into(), DataType::Int4)]))
+            }
             "generate_subscripts" => {
                 let mut exprs = args.into_iter();
                 let (Some((array, _)), Some((dim, p)), None) = (exprs.next(), exprs.next(), exprs.next())
@@ -297,11 +304,6 @@ impl Binder<'_> {
                 let list = self.coerce(list, &DataType::array(DataType::Text), CastContext::Implicit, p)?;
                 let outputs = ACCESS_COLUMNS.map(|(name, ty)| (name.into(), ty)).to_vec();
                 Ok((SetFunction::AccessItems, vec![list], outputs))
-            }
-            "pg_options_to_table" => {
-                let columns = ["option_name", "option_value"];
-                let outputs = columns.iter().map(|c| (Arc::<str>::from(*c), DataType::Text)).collect();
-                Ok((SetFunction::Empty, Vec::new(), outputs))
             }
             "pg_partition_ancestors" | "pg_partition_tree" => {
                 use CatalogFunction as F;

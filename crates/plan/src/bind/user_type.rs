@@ -31,6 +31,9 @@ impl Binder<'_> {
             TypeSyntax::CreateComposite { name, fields } => {
                 BoundCommand::Ddl(self.create_composite(name, fields)?, "CREATE TYPE")
             }
+            TypeSyntax::CreateRange { name, options } => {
+                BoundCommand::Ddl(self.create_range(name, options)?, "CREATE TYPE")
+            }
             TypeSyntax::Alter { name, change } => {
                 BoundCommand::Ddl(self.alter_type(name, change)?, "ALTER TYPE")
             }

@@ -16,6 +16,8 @@ pub(crate) enum TypeSyntax {
     CreateEnum { name: TableName, labels: Vec<String> },
     /// `CREATE TYPE name AS (...)`
     CreateComposite { name: TableName, fields: Vec<(String, DataType)> },
+    /// `CREATE TYPE name AS RANGE (...)`
+    CreateRange { name: TableName, options: super::RangeOptions },
     /// `ALTER TYPE name ...`
     Alter { name: TableName, change: TypeChange },
 }
@@ -66,6 +68,9 @@ fn create(c: &mut Cursor<'_>) -> Result<Option<TypeSyntax>> {
     let name = table_name(c)?;
     if c.word("AS") && c.token(&Token::LParen) {
         return Ok(Some(TypeSyntax::CreateComposite { name, fields: fields(c)? }));
+    }
+    if c.word("RANGE") {
+        return Ok(Some(TypeSyntax::CreateRange { name, options: super::range_types::options(c)? }));
     }
     if !c.word("ENUM") {
         return Ok(None);

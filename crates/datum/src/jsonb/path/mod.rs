@@ -1,4 +1,4 @@
-//! `jsonpath`: the language that looks into documents (ISO/IEC 19075-6), as far as PostgreSQL has it. `datetime()` is missing.
+//! `jsonpath`: the language that looks into documents (ISO/IEC 19075-6), as far as PostgreSQL has it.
 //!
 //! ```text
 //!   text --parse--> Path --Display--> the text that is stored
@@ -6,6 +6,7 @@
 //!                     +--run over a document--> items
 //! ```
 
+mod moment;
 mod parse;
 mod print;
 mod run;
@@ -111,6 +112,8 @@ enum Step {
     Filter(Expr),
     /// `.method()`
     Method(Method),
+    /// `.datetime("template")`
+    DateTime(Option<String>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -488,7 +488,13 @@ impl Parser {
             return Ok(Some(Step::Key(key)));
         }
         if key.eq_ignore_ascii_case("datetime") {
-            return Err(SqlError::unsupported("the jsonpath method datetime()"));
+            let template =
+                if let Token::String(template) = self.peek() { Some(template.clone()) } else { None };
+            if template.is_some() {
+                self.next();
+            }
+            self.expect(")")?;
+            return Ok(Some(Step::DateTime(template)));
         }
         let method = Method::ALL.iter().find(|(name, _)| key.eq_ignore_ascii_case(name));
         let Some((_, method)) = method else {

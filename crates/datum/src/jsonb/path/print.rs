@@ -162,6 +162,13 @@ impl Step {
                 condition.write(false, out);
                 out.push(')');
             }
+            Step::DateTime(template) => {
+                out.push_str(".datetime(");
+                if let Some(template) = template {
+                    crate::format::quote_json(template, out);
+                }
+                out.push(')');
+            }
             Step::Method(method) => write!(out, ".{}()", method.name()).expect("a string takes everything"),
         }
     }

@@ -6,7 +6,9 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
+use super::moment::Moment;
 use super::{Arithmetic, Comparison, Expr, Method, Path, Step};
+use crate::context::EvalContext;
 use crate::decimal::Decimal;
 use crate::error::{Result, SqlError};
 use crate::func::regex_with;
@@ -18,14 +20,25 @@ use crate::state::SqlState;
 pub(crate) enum Item<'a> {
     Part(Node<'a>),
     Made(Jsonb),
+    /// A date or a time, with the string that a result shows for it.
+    Time(Jsonb, Moment),
 }
 
 impl Item<'_> {
     pub(crate) fn node(&self) -> Node<'_> {
         match self {
             Item::Part(node) => *node,
-            Item::Made(made) => made.root(),
+            Item::Made(made) | Item::Time(made, _) => made.root(),
         }
+    }
+
+    fn moment(&self) -> Option<Moment> {
+        if let Item::Time(_, moment) = self { Some(*moment) } else { None }
+    }
+
+    /// The string that it is. A time is none.
+    fn string(&self) -> Option<&str> {
+        self.node().string().filter(|_| self.moment().is_none())
     }
 
     fn made(value: Value<'_>) -> Result<Item<'static>> {
@@ -39,6 +52,8 @@ pub(crate) struct Run<'a> {
     path: &'a Path,
     document: Node<'a>,
     variables: Option<Node<'a>>,
+    /// The session, for the functions that may use its time zone.
+    session: Option<&'a EvalContext>,
 }
 
 /// Where a path has got to.
@@ -46,6 +61,8 @@ pub(crate) struct Run<'a> {
 struct Place<'p> {
     /// `@`
     current: Node<'p>,
+    /// The time that it is, if it is one.
+    moment: Option<Moment>,
     /// The length of the innermost array whose subscripts are computed.
     length: usize,
     /// What is not there is no error.
@@ -62,12 +79,18 @@ impl<'a> Run<'a> {
                 "Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.",
             ));
         }
-        Ok(Run { path, document: document.root(), variables })
+        Ok(Run { path, document: document.root(), variables, session: None })
+    }
+
+    /// The same with a session whose time zone it may use.
+    pub(crate) fn in_session(self, session: Option<&'a EvalContext>) -> Self {
+        Run { session, ..self }
     }
 
     /// All that the path reaches.
     pub(crate) fn items(&self) -> Result<Vec<Jsonb>> {
-        let place = Place { current: self.document, length: 0, ignores_missing: self.path.is_lax };
+        let place =
+            Place { current: self.document, moment: None, length: 0, ignores_missing: self.path.is_lax };
         let items = self.eval(&self.path.root, place)?;
         Ok(items.into_iter().map(|item| item.node().to_jsonb()).collect())
     }
@@ -90,7 +113,9 @@ impl<'a> Run<'a> {
                 })?)]
             }
             Expr::Root => vec![Item::Part(self.document)],
-            Expr::Current => vec![Item::Part(place.current)],
+            Expr::Current => vec![
+                place.moment.map_or(Item::Part(place.current), |m| Item::Time(place.current.to_jsonb(), m)),
+            ],
             Expr::Last => vec![Item::made(Value::Number((place.length as i64 - 1).into()))?],
             Expr::Steps(from, steps) => {
                 let mut out = Vec::new();
@@ -169,7 +194,7 @@ impl<'a> Run<'a> {
         // A lax path opens an array, once, for a step that is not about arrays.
         let opens = self.path.is_lax
             && match step {
-                Step::Key(_) | Step::AnyKey | Step::Filter(_) => true,
+                Step::Key(_) | Step::AnyKey | Step::Filter(_) | Step::DateTime(_) => true,
                 Step::Method(method) => !matches!(method, Method::Type | Method::Size),
                 _ => false,
             };
@@ -255,8 +280,17 @@ impl<'a> Run<'a> {
             }
             Step::Filter(condition) => {
                 let node = item.node();
-                let holds = self.holds(condition, Place { current: node, ..place })? == Some(true);
+                let holds = self.holds(condition, Place { current: node, moment: item.moment(), ..place })?
+                    == Some(true);
                 if holds { self.walk(rest, item, place, out) } else { Ok(()) }
+            }
+            Step::DateTime(template) => {
+                let text = item.string().ok_or_else(|| {
+                    let message = "jsonpath item method .datetime() can only be applied to a string";
+                    SqlError::new(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message)
+                })?;
+                let moment = Moment::read(text, template.as_deref())?;
+                self.walk(rest, Item::Time(Value::String(moment.text().into()).finish()?, moment), place, out)
             }
             Step::Method(method) => {
                 let made = self.call(*method, &item, place)?;
@@ -302,7 +336,9 @@ impl<'a> Run<'a> {
         let node = item.node();
         let name = method.name();
         let value = match method {
-            Method::Type => Value::String(Cow::Borrowed(node.kind().name())),
+            Method::Type => {
+                Value::String(Cow::Borrowed(item.moment().map_or(node.kind().name(), |m| m.type_names().0)))
+            }
             Method::Size => match node.kind() {
                 Kind::Array => Value::Number((node.len() as i64).into()),
                 _ if self.path.is_lax => Value::Number(1.into()),
@@ -324,7 +360,7 @@ impl<'a> Run<'a> {
                     _ => number.ceil(),
                 })
             }
-            Method::Double => Value::Number(double(node)?),
+            Method::Double => Value::Number(double(item)?),
             Method::KeyValue => {
                 if node.kind() != Kind::Object {
                     let message = "jsonpath item method .keyvalue() can only be applied to an object";
@@ -333,7 +369,7 @@ impl<'a> Run<'a> {
                 // A number that tells objects of one document apart: where they lie in it.
                 let id = match item {
                     Item::Part(node) => node.offset_in(self.document).unwrap_or_default(),
-                    Item::Made(_) => 0,
+                    _ => 0,
                 };
                 let pair = |(key, value): (&str, Node<'_>)| {
                     let members = vec![
@@ -374,12 +410,12 @@ impl<'a> Run<'a> {
             },
             Expr::Compare(comparison, a, b) => {
                 return self.any_pair(a, Some(b), place, &|a, b| {
-                    Ok(compare(*comparison, a, b.expect("it has two sides")))
+                    compare(*comparison, a, b.expect("it has two sides"), self.session)
                 });
             }
             Expr::StartsWith(a, b) => {
                 return self.any_pair(a, Some(b), place, &|a, b| {
-                    let both = a.string().zip(b.and_then(Node::string));
+                    let both = a.string().zip(b.and_then(Item::string));
                     Ok(both.map(|(text, initial)| text.starts_with(initial)))
                 });
             }
@@ -399,7 +435,7 @@ impl<'a> Run<'a> {
         a: &Expr,
         b: Option<&Expr>,
         place: Place<'_>,
-        holds: &dyn Fn(Node<'_>, Option<Node<'_>>) -> Result<Option<bool>>,
+        holds: &dyn Fn(&Item<'_>, Option<&Item<'_>>) -> Result<Option<bool>>,
     ) -> Result<Option<bool>> {
         let left = match self.eval(a, place) {
             Ok(items) => self.opened(items),
@@ -411,10 +447,10 @@ impl<'a> Run<'a> {
         };
         let (mut found, mut is_unknown) = (false, false);
         for a in &left {
-            let others: Vec<Option<Node<'_>>> =
-                right.as_ref().map_or_else(|| vec![None], |r| r.iter().map(|b| Some(b.node())).collect());
+            let others: Vec<Option<&Item<'_>>> =
+                right.as_ref().map_or_else(|| vec![None], |r| r.iter().map(Some).collect());
             for b in others {
-                match holds(a.node(), b)? {
+                match holds(a, b)? {
                     Some(true) if self.path.is_lax => return Ok(Some(true)),
                     Some(true) => found = true,
                     Some(false) => {}
@@ -441,31 +477,39 @@ pub(crate) fn is_about_document(error: &SqlError) -> bool {
     error.state.code().starts_with("22")
 }
 
-fn compare(comparison: Comparison, a: Node<'_>, b: Node<'_>) -> Option<bool> {
-    let order = match (a.kind(), b.kind()) {
-        (Kind::Null, Kind::Null) => Ordering::Equal,
+fn compare(
+    comparison: Comparison,
+    a: &Item<'_>,
+    b: &Item<'_>,
+    session: Option<&EvalContext>,
+) -> Result<Option<bool>> {
+    let order = match (a.node().kind(), b.node().kind()) {
+        (Kind::Null, Kind::Null) => Some(Ordering::Equal),
         // Null is unequal to all else, and neither less nor greater.
-        (Kind::Null, _) | (_, Kind::Null) => return Some(comparison == Comparison::Unequal),
-        (Kind::Bool(a), Kind::Bool(b)) => a.cmp(&b),
-        (Kind::Number, Kind::Number) => a.number().cmp(&b.number()),
-        (Kind::String, Kind::String) => a.string().cmp(&b.string()),
-        _ => return None,
+        (Kind::Null, _) | (_, Kind::Null) => return Ok(Some(comparison == Comparison::Unequal)),
+        (Kind::Bool(a), Kind::Bool(b)) => Some(a.cmp(&b)),
+        (Kind::Number, Kind::Number) => Some(a.node().number().cmp(&b.node().number())),
+        _ => match a.moment().zip(b.moment()) {
+            Some((a, b)) => a.compare(b, session)?,
+            None => a.string().zip(b.string()).map(|(a, b)| a.cmp(b)),
+        },
     };
-    Some(match comparison {
+    Ok(order.map(|order| match comparison {
         Comparison::Equal => order.is_eq(),
         Comparison::Unequal => order.is_ne(),
         Comparison::Less => order.is_lt(),
         Comparison::Greater => order.is_gt(),
         Comparison::LessOrEqual => order.is_le(),
         Comparison::GreaterOrEqual => order.is_ge(),
-    })
+    }))
 }
 
-fn double(node: Node<'_>) -> Result<Decimal> {
+fn double(item: &Item<'_>) -> Result<Decimal> {
+    let node = item.node();
     let invalid = |message: &str| SqlError::new(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message.to_owned());
     let text = match node.kind() {
         Kind::Number => node.number().map(|n| n.to_string()),
-        Kind::String => node.string().map(str::to_owned),
+        Kind::String => item.string().map(str::to_owned),
         _ => None,
     };
     let text = text.ok_or_else(|| {
@@ -493,13 +537,13 @@ fn values<'p>(item: &Item<'p>) -> Vec<Item<'p>> {
 fn parts<'p>(item: &Item<'p>) -> Vec<Item<'p>> {
     match item {
         Item::Part(node) => node.items().map(Item::Part).collect(),
-        Item::Made(made) => made.root().items().map(|part| Item::Made(part.to_jsonb())).collect(),
+        made => made.node().items().map(|part| Item::Made(part.to_jsonb())).collect(),
     }
 }
 
 fn member<'p>(item: &Item<'p>, key: &str) -> Option<Item<'p>> {
     match item {
         Item::Part(node) => node.member(key).map(Item::Part),
-        Item::Made(made) => made.root().member(key).map(|part| Item::Made(part.to_jsonb())),
+        made => made.node().member(key).map(|part| Item::Made(part.to_jsonb())),
     }
 }

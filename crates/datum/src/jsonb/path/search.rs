@@ -73,7 +73,7 @@ fn taken<'p>(step: &'p Step, found: Found<'p>, shape: &dyn Shape) -> Found<'p> {
     let Found { needs, place } = found;
     match (step, place) {
         // What is computed has keys of its own.
-        (_, Place::Made) | (Step::Method(_), _) => Found { needs, place: Place::Made },
+        (_, Place::Made) | (Step::Method(_) | Step::DateTime(_), _) => Found { needs, place: Place::Made },
         (Step::Key(key), place) => {
             let place = match place {
                 Place::At(mut keys) => {

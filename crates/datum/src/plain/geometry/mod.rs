@@ -57,6 +57,7 @@ macro_rules! shape {
             receive: $receive,
             send: <[u8]>::to_vec,
             fit: keep,
+            family: None,
             suffix: in_parentheses,
         };
     )+};

@@ -40,6 +40,7 @@ pub(crate) static HSTORE: PlainType = PlainType {
     receive,
     send,
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 

@@ -115,7 +115,7 @@ const MERGE_MANY: ScalarFn = |_, a| {
 };
 
 /// `int4range(1, 5, '[]')`
-fn made(element: Element, a: &[Datum]) -> Result<Datum> {
+pub(super) fn made(element: Element, a: &[Datum]) -> Result<Datum> {
     let (is_lower_in, is_upper_in) = match a.get(2) {
         None => (true, false),
         Some(Datum::Null) => {
@@ -138,7 +138,7 @@ fn made(element: Element, a: &[Datum]) -> Result<Datum> {
 }
 
 /// `int4multirange(a, b, c)`
-fn gathered(element: Element, a: &[Datum]) -> Result<Datum> {
+pub(super) fn gathered(element: Element, a: &[Datum]) -> Result<Datum> {
     if a.iter().any(Datum::is_null) {
         let message = "multirange values cannot contain null members";
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));

@@ -1,9 +1,10 @@
-//! Ranges and multiranges of the six types that have them.
+//! Ranges and multiranges of the six types that have them, and of those that users choose.
 //!
 //! A range lies between two [`Cut`]s, places beside values: `[3,7)` goes from before 3 to before 7, `(3,7]` from after 3 to
 //! after 7. So what PostgreSQL says about inclusive and exclusive bounds becomes comparisons of places, and a range is empty
 //! where its places meet.
 
+mod family;
 mod functions;
 mod sets;
 mod text;
@@ -16,15 +17,18 @@ use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::Ty;
 use crate::key::{push_key, read_key};
+use crate::row::{decode_values, encode_values};
 use crate::state::SqlState;
 use crate::types::{DataType, TypeCategory, TypeInfo};
 
+pub(crate) use family::{Family, signatures_with};
+pub use family::{RANGE_CONSTRUCTOR, is_subtype, range_constructor, user_ranges};
 pub use functions::ranges_overlap;
 pub(crate) use functions::{FUNCTIONS, OPERATORS};
 pub(crate) use sets::{common, united};
 
 /// What a range is of.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) enum Element {
     Int4,
     Int8,
@@ -32,6 +36,8 @@ pub(crate) enum Element {
     Date,
     Timestamp,
     TimestampTz,
+    /// The subtype of a user's range. Its values have no neighbours, be they integers.
+    Of(&'static Family),
 }
 
 /// A place between values.
@@ -72,6 +78,7 @@ impl Element {
             Element::Date => DataType::Date,
             Element::Timestamp => DataType::Timestamp,
             Element::TimestampTz => DataType::TimestampTz,
+            Element::Of(family) => family.subtype.clone(),
         }
     }
 
@@ -143,15 +150,25 @@ impl Element {
         bytes
     }
 
-    /// The digits behind the points of numbers, which comparisons leave out: `[1.0,2)` equals `[1,2)`.
+    /// The digits behind the points of numbers, which comparisons leave out: `[1.0,2)` equals `[1,2)`. A user's range whose bounds
+    /// lose something in a key has them here once more, as rows store them.
     fn hidden(self, spans: &[Span]) -> Vec<u8> {
-        if self != Element::Numeric {
+        if !self.range_type().has_hidden {
             return Vec::new();
         }
         let mut hidden = Vec::new();
         for cut in spans.iter().flat_map(|span| [&span.lower, &span.upper]) {
-            if let Cut::Beside { value: Datum::Numeric(value), .. } = cut {
-                hidden.extend(value.scale().to_be_bytes());
+            match (self, cut) {
+                (Element::Of(_), Cut::Beside { value, .. }) => {
+                    let mut stored = Vec::new();
+                    encode_values(std::slice::from_ref(value), &mut stored);
+                    hidden.extend((stored.len() as u32).to_be_bytes());
+                    hidden.extend(stored);
+                }
+                (_, Cut::Beside { value: Datum::Numeric(value), .. }) => {
+                    hidden.extend(value.scale().to_be_bytes())
+                }
+                _ => {}
             }
         }
         hidden.extend((hidden.len() as u32).to_be_bytes());
@@ -201,12 +218,21 @@ impl Span {
 
 /// The parts of a value, from its bytes.
 fn spans_of(element: Element, bytes: &[u8]) -> Spans {
-    let (mut rest, hidden) = if element == Element::Numeric { split_hidden(bytes) } else { (bytes, &[][..]) };
+    let (mut rest, mut hidden) =
+        if element.range_type().has_hidden { split_hidden(bytes) } else { (bytes, &[][..]) };
     let data_type = element.data_type();
     let mut scales = hidden.chunks_exact(4);
     let mut cut = |rest: &mut &[u8]| {
         let cut = Cut::read(rest, &data_type).expect("a stored range has the form that it was written in");
         match cut {
+            Cut::Beside { value, is_after } if matches!(element, Element::Of(_)) => {
+                // A range that comes from a key has nothing hidden.
+                let stored = text::take(&mut hidden)
+                    .map(|bytes| decode_values(bytes, std::slice::from_ref(&data_type)));
+                let exact =
+                    stored.and_then(|values| values.expect("a bound is stored as rows store it").pop());
+                Cut::Beside { value: exact.unwrap_or(value), is_after }
+            }
             Cut::Beside { value: Datum::Numeric(value), is_after } => {
                 let scale = scales.next().map(|s| u32::from_be_bytes(s.try_into().expect("four bytes")));
                 let value = scale.map_or(value.clone(), |scale| value.round(scale as i32));
@@ -257,6 +283,7 @@ macro_rules! range_types {
                 receive: |wire| text::receive_range(wire, Element::$element),
                 send: |value| text::send_range(value, Element::$element),
                 fit: keep,
+                family: None,
                 suffix: super::in_parentheses,
             };
 
@@ -281,6 +308,7 @@ macro_rules! range_types {
                 receive: |wire| text::receive_multirange(wire, Element::$element),
                 send: |value| text::send_multirange(value, Element::$element),
                 fit: keep,
+                family: None,
                 suffix: super::in_parentheses,
             };
         )+
@@ -291,6 +319,9 @@ macro_rules! range_types {
         impl Element {
             /// What a range or a multirange is of.
             fn of(ty: &PlainType) -> Element {
+                if let Some(family) = ty.family {
+                    return Element::Of(family);
+                }
                 match ty.info.oid {
                     $($range_oid | $multi_oid => Element::$element,)+
                     _ => panic!("{} is no range", ty.info.name),
@@ -300,12 +331,14 @@ macro_rules! range_types {
             fn range_type(self) -> &'static PlainType {
                 match self {
                     $(Element::$element => &$range,)+
+                    Element::Of(family) => &family.types()[0],
                 }
             }
 
             fn multirange_type(self) -> &'static PlainType {
                 match self {
                     $(Element::$element => &$multi,)+
+                    Element::Of(family) => &family.types()[1],
                 }
             }
         }
@@ -325,6 +358,13 @@ range_types! {
     Int8 'd' INT8RANGE "int8range" 3926 3927 INT8MULTIRANGE "int8multirange" 4536 6157;
 }
 
+/// The cast of a user's range to its multirange; `None` for other types.
+pub(super) fn user_cast(from: &DataType, to: &DataType) -> Option<&'static Cast> {
+    static WIDENING: Cast =
+        Cast { from: Ty::Any, to: Ty::Any, context: Explicit, eval: |_, value, _| Ok(many(value)) };
+    family::widens(from, to).then_some(&WIDENING)
+}
+
 /// A range as a multirange.
 fn many(range: &Datum) -> Datum {
     let (element, spans) = spans(range);
@@ -334,9 +374,7 @@ fn many(range: &Datum) -> Datum {
 /// Whether a type is a range, and the multirange of the same values; `None` for other types.
 pub fn multirange_of(ty: &DataType) -> Option<DataType> {
     let DataType::Plain(t) = ty else { return None };
-    TYPES
-        .iter()
-        .any(|of| of.info.oid == t.info().oid)
+    (t.info().category == TypeCategory::Range)
         .then(|| DataType::Plain(Element::of(t.of).multirange_type().plain()))
 }
 
@@ -350,7 +388,7 @@ pub fn range_in(ty: &DataType) -> Option<DataType> {
 /// What a range or a multirange is of; `None` for other types.
 pub fn element_of(ty: &DataType) -> Option<DataType> {
     let DataType::Plain(t) = ty else { return None };
-    TYPES.iter().any(|of| of.info.oid == t.info().oid).then(|| Element::of(t.of).data_type())
+    (t.info().category == TypeCategory::Range).then(|| Element::of(t.of).data_type())
 }
 
 /// The least and the greatest value beside the ends of a range or multirange, where it has ends; `None` where it is empty.

@@ -201,7 +201,7 @@ pub(super) fn write_multirange(ctx: &EvalContext, value: &[u8], element: Element
 }
 
 /// Takes a part with its length in front.
-fn take<'a>(wire: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(super) fn take<'a>(wire: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (len, rest) = wire.split_first_chunk::<4>()?;
     let (part, rest) = rest.split_at_checked(usize::try_from(i32::from_be_bytes(*len)).ok()?)?;
     *wire = rest;

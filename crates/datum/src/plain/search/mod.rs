@@ -55,6 +55,7 @@ pub(crate) static TSVECTOR: PlainType = PlainType {
     receive: receive_document,
     send: send_document,
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 
@@ -67,6 +68,7 @@ pub(crate) static TSQUERY: PlainType = PlainType {
     receive: receive_query,
     send: send_query,
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 
@@ -81,6 +83,7 @@ pub(crate) static REGCONFIG: PlainType = PlainType {
     receive: |bytes| receive_oid("regconfig", bytes),
     send: <[u8]>::to_vec,
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 
@@ -103,6 +106,7 @@ pub(crate) static REGDICTIONARY: PlainType = PlainType {
     receive: |bytes| receive_oid("regdictionary", bytes),
     send: <[u8]>::to_vec,
     fit: keep,
+    family: None,
     suffix: in_parentheses,
 };
 

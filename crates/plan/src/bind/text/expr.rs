@@ -566,6 +566,14 @@ impl<'q> Writer<'_, 'q> {
         {
             return Ok(Node::KeyWord(format!("{}({})", call.name.to_uppercase(), call.args[0])));
         }
+        if let Some(range) = self.b.constructed_range(&call.name)
+            && let Some((function, _)) = meridian_datum::plain::range_constructor(&range, types.len())
+        {
+            // The name is the type's, which may change.
+            let name = self.type_name(&range).trim_matches('"').to_owned();
+            let args = self.arguments(&call.args, &function.arg_types[..types.len()])?;
+            return Ok(Node::Call { name, args, variadic: false });
+        }
         let types = argument_types(&call.name, &types);
         let args = self.arguments(&call.args, &types)?;
         Ok(Node::Call { name: call.name.clone(), args, variadic: call.variadic })
