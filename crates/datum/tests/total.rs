@@ -116,6 +116,11 @@ const SPECIAL: &[&str] = &[
     "a=>1, b=>NULL, \"c d\"=>\"\"",
     "[1,2.5]",
     "[-3e38,0,3e38]",
+    "(1,2)",
+    "{1,-1,0}",
+    "(0,0),(3,4)",
+    "((0,0),(4,0),(1e300,3))",
+    "<(1,1),2>",
 ];
 
 fn special(rng: &mut SeededRng, data_type: &DataType) -> Datum {
@@ -301,8 +306,11 @@ fn every_input_is_read_or_refused() {
             let ctx = pick(&mut rng, &contexts);
             if let Ok(v) = parse_text(ctx, &text, &data_type) {
                 let shown = to_text(ctx, &v, &data_type);
-                if !matches!(data_type, DataType::Void) {
-                    assert_eq!(parse_text(ctx, &shown, &data_type).unwrap(), v, "{text:?} as {data_type}");
+                let again = parse_text(ctx, &shown, &data_type);
+                // As in PostgreSQL, a zone such as `utc+90` gives a time an offset that no text of a time may have.
+                let is_far = again.as_ref().is_err_and(|e| e.state.code() == "22009");
+                if !matches!(data_type, DataType::Void) && !is_far {
+                    assert_eq!(again.unwrap(), v, "{text:?} as {data_type}");
                 }
             }
             let bytes: Vec<u8> =

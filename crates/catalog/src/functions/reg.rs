@@ -218,7 +218,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         F::RegcollationOut => output(&DataType::RegCollation),
         F::ToRegnamespace => search(&DataType::RegNamespace),
         F::ToRegrole => {
-            let name = split_name(text())?.pop().unwrap_or_default();
+            let name = single_name(text())?;
             let known = crate::pg_catalog::role_names(scope).contains(&name);
             Ok(known.then(|| i64::from(scope.snapshot.roles().id_of(&name).0)).into())
         }
@@ -272,11 +272,11 @@ impl Names<'_> {
                 Ok(COLLATIONS.iter().find(|(_, own)| name.as_deref() == Some(*own)).map(|(id, _)| *id))
             }
             DataType::RegNamespace => {
-                let name = split_name(text)?.pop().unwrap_or_default();
+                let name = single_name(text)?;
                 Ok(schema_oid(self.snapshot, self.database, &name))
             }
             DataType::RegRole => {
-                let name = split_name(text)?.pop().unwrap_or_default();
+                let name = single_name(text)?;
                 let roles = self.snapshot.roles();
                 // Where there are no passwords, a client may be called what it likes.
                 let is_let_in = name == self.user;
@@ -309,6 +309,7 @@ impl Names<'_> {
     /// The error for a name that was not found. It is about the schema where that is missing too.
     fn missing(&self, text: &str, to: &DataType) -> SqlError {
         match split_name(signed::name_in(text)).as_deref() {
+            _ if *to == DataType::RegOperator => undefined(text, to),
             Ok([schema, _]) if schema != "pg_temp" && !self.snapshot.has_schema(self.database, schema) => {
                 undefined(schema, &DataType::RegNamespace)
             }
@@ -405,6 +406,14 @@ pub(super) fn undefined(text: &str, to: &DataType) -> SqlError {
     SqlError::new(state, format!("{what} \"{}\" does not exist", text.trim()))
 }
 
+/// The name of a role or a schema, which lies in no schema.
+fn single_name(text: &str) -> Result<String> {
+    let [name] = split_name(text)?
+        .try_into()
+        .map_err(|_| SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"))?;
+    Ok(name)
+}
+
 /// Splits a possibly qualified and quoted name and folds what is not quoted.
 pub(crate) fn split_name(text: &str) -> Result<Vec<String>> {
     let invalid = || SqlError::new(SqlState::INVALID_NAME, "invalid name syntax");
@@ -457,7 +466,10 @@ fn parse_type(text: &str) -> Result<Option<DataType>> {
     }
     let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
     let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
-    let found = match DataType::from_name(name) {
+    // The fields of an interval are a modifier too.
+    let is_field = |word| matches!(word, "year" | "month" | "day" | "hour" | "minute" | "second" | "to");
+    let has_fields = name.strip_prefix("interval ").is_some_and(|fields| fields.split(' ').all(is_field));
+    let found = match DataType::from_name(if has_fields { "interval" } else { name }) {
         Some(t) => Some(t),
         None => match split_name(base)?.as_slice() {
             [name] => DataType::from_name(name),

@@ -604,6 +604,8 @@ pub(crate) fn read_exactly(input: &str, template: &str) -> Result<[Option<i64>; 
         Reader { rest: input, exact: true, is_standard: true, skipped: 0, last: None, read: Read::default() };
     let read = reader.run(template)?;
     let (time, day) = (read.time(input)?, read.day(input)?);
+    let unit = 10i64.pow(6 - read.precision.unwrap_or(6));
+    let time = (time + unit / 2) / unit * unit;
     Ok([has_day.then_some(day), has_time.then_some(time), read.zone(input)?])
 }
 

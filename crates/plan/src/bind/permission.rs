@@ -243,7 +243,11 @@ impl Binder<'_> {
             Ddl::Locality { table, .. } => self.owner_of(*table),
             Ddl::AlterDomain(altered) => self.owner_of(altered.before.id()),
             Ddl::AlterSequence { sequence, .. } => self.owner_of(sequence.head.id),
-            Ddl::CreateObject(object) => self.may_create(object.head().schema.into()),
+            Ddl::CreateObject(object) => {
+                let mut schemas =
+                    [object.head().schema].into_iter().chain(super::range_type::multirange_schema(object));
+                schemas.try_for_each(|schema| self.may_create(schema.into()))
+            }
             Ddl::ReplaceObject(object) => {
                 self.owner_of(object.id())?;
                 let schema = object.head().schema;

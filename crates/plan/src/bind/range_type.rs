@@ -1,6 +1,8 @@
 //! Users' range types: `CREATE TYPE ... AS RANGE`, and the constructors that have their names.
 
-use meridian_catalog::{AccessMethod, Object, ObjectId, RangeDesc, TypeKind, operator_class, quote_ident};
+use meridian_catalog::{
+    AccessMethod, Object, ObjectId, RangeDesc, SchemaId, TypeKind, operator_class, quote_ident,
+};
 use meridian_datum::plain::{is_subtype, range_constructor};
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, can_cast};
 
@@ -19,6 +21,13 @@ fn multirange_name(range: &str) -> String {
         None => format!("{}{SUFFIX}", &range[..range.floor_char_boundary(NAME_BYTES_MAX - SUFFIX.len())]),
     };
     name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned()
+}
+
+/// The schema in which a new range type makes its multirange; `None` for other objects.
+pub(super) fn multirange_schema(object: &Object) -> Option<SchemaId> {
+    let Object::Type(desc) = object else { return None };
+    let TypeKind::Range(range) = &desc.kind else { return None };
+    range.new_multirange.as_ref().map(|(schema, _)| *schema)
 }
 
 /// Refuses to drop a multirange type, which has no life of its own.
