@@ -212,6 +212,9 @@ fn every_function_answers_or_fails() {
             if matches!(def.name, "repeat" | "lpad" | "rpad") && values[1] > Datum::Int(1000) {
                 values[1] = Datum::Int(1000);
             }
+            if def.name == "polygon" && values.len() == 2 && values[0] > Datum::Int(1000) {
+                values[0] = Datum::Int(1000);
+            }
             if def.strict && values.iter().any(Datum::is_null) {
                 continue;
             }

@@ -468,6 +468,10 @@ impl Circle {
 
     /// A polygon with so many corners on it.
     pub(super) fn polygon(&self, corners: i64) -> Result<Polygon> {
+        // No value is larger than a gigabyte, and a point takes 16 bytes.
+        if corners >= 1 << 26 {
+            return Err(SqlError::new(crate::SqlState::PROGRAM_LIMIT_EXCEEDED, "too many points requested"));
+        }
         if about::is_zero(self.radius) {
             return Err(SqlError::new(
                 crate::SqlState::FEATURE_NOT_SUPPORTED,
