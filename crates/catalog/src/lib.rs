@@ -74,14 +74,15 @@ pub use extensions::{
 };
 pub use foreign_key::{ForeignKeyDesc, KeyAction, Matching, Timing};
 pub use functions::{
-    CatalogFunction, CursorPlace, SessionInfo, evaluate, lookup_catalog_function, parse_reg, quote_ident,
-    reg_input, reg_output, reg_text,
+    CatalogFunction, CursorPlace, SEQUENCE_PARAMETERS, SessionInfo, evaluate, lookup_catalog_function,
+    parse_reg, quote_ident, reg_input, reg_output, reg_text,
 };
 pub use hint::{Hint, settings_in};
 pub use ids::{ColumnId, DatabaseId, FIRST_USER_OID, IndexId, ObjectId, SchemaId, TableId};
 pub use job::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, Transition};
 pub use memo::Memo;
 pub use notes::{Notes, Part};
+pub use object::RangeDesc;
 pub use object::{
     AggregateDesc, Callee, CastDesc, Changes, CheckOption, CompositeDesc, Counter, DomainCheck, DomainDesc,
     Fold, Head, LabelPosition, Language, Mark, Materialized, Member, Mode, Object, OperatorDesc, Parameter,

@@ -59,6 +59,7 @@ pub(crate) fn all() -> &'static [Proc] {
         let is_typed = |oid: &u32| crate::pg_catalog::type_name(*oid).is_some();
         let behind = crate::operator_functions::all().iter().filter(|f| f.operands.iter().all(is_typed));
         all.extend(behind.map(|f| derived(Proc { result: f.result, ..plain(f.name, f.operands.clone()) })));
+        all.extend(statistics());
         all.sort_by(|a, b| (a.name, &a.args).cmp(&(b.name, &b.args)));
         all.dedup_by(|a, b| a.name == b.name && a.args == b.args);
         all
@@ -143,6 +144,17 @@ fn aggregates() -> impl Iterator<Item = Proc> {
                 };
                 Some(derived(Proc { result, kind: "a", strict: false, ..proc }))
             })
+    })
+}
+
+/// The aggregates of two variables.
+fn statistics() -> impl Iterator<Item = Proc> {
+    const NAMES: &str = "corr covar_pop covar_samp regr_avgx regr_avgy regr_count regr_intercept regr_r2 regr_slope \
+        regr_sxx regr_sxy regr_syy";
+    NAMES.split(' ').filter_map(|name| {
+        let found = lookup_aggregate(name, &[DataType::Float8, DataType::Float8]).ok()?;
+        let proc = plain(name, found.arg_types.iter().map(DataType::oid).collect());
+        Some(derived(Proc { result: found.result_type.oid(), kind: "a", strict: false, ..proc }))
     })
 }
 

@@ -57,6 +57,7 @@ impl Types {
     fn resolve(&self, ty: &DataType) -> Option<DataType> {
         match ty {
             DataType::User(t) => self.get(t.oid).cloned(),
+            DataType::Plain(_) => self.get(ty.user_type()?.oid).cloned(),
             DataType::Array(e) => self.resolve(e).map(DataType::array),
             _ => None,
         }
@@ -133,6 +134,16 @@ impl Making<'_> {
         };
         let kind = match &desc.kind {
             TypeKind::Enum(labels) => UserKind::Enum(labels.clone()),
+            TypeKind::Range(range) => {
+                let Some(Object::Type(many)) = self.snapshot.object(range.multirange) else { return None };
+                let names = [desc, many].map(|desc| user_type(self.snapshot, desc, UserKind::Range));
+                let made = meridian_datum::plain::user_ranges(names, &range.subtype);
+                self.made.extend(made.map(|ty| (ty.oid(), ty)));
+                return self.made.get(&oid).cloned();
+            }
+            TypeKind::Multirange(range) => {
+                return self.get(range.0).and_then(|_| self.made.get(&oid).cloned());
+            }
             TypeKind::Domain(domain) => UserKind::Domain(self.resolved(&domain.base)),
             TypeKind::Composite(composite) => {
                 let field = |f: &Field| Field { name: f.name.clone(), ty: self.resolved(&f.ty) };
@@ -147,6 +158,7 @@ impl Making<'_> {
     fn resolved(&mut self, ty: &DataType) -> DataType {
         let found = match ty {
             DataType::User(t) => self.get(t.oid),
+            DataType::Plain(_) => ty.user_type().and_then(|t| self.get(t.oid)),
             DataType::Array(e) => Some(DataType::array(self.resolved(e))),
             _ => None,
         };

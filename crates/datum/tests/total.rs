@@ -99,6 +99,7 @@ const SPECIAL: &[&str] = &[
     "04:05:06.789-08",
     "24:00:00+15:59",
     "16/B374D848",
+    "10:20:10,14",
     "FFFFFFFF/FFFFFFFF",
     "empty",
     "(,)",
@@ -115,6 +116,11 @@ const SPECIAL: &[&str] = &[
     "a=>1, b=>NULL, \"c d\"=>\"\"",
     "[1,2.5]",
     "[-3e38,0,3e38]",
+    "(1,2)",
+    "{1,-1,0}",
+    "(0,0),(3,4)",
+    "((0,0),(4,0),(1e300,3))",
+    "<(1,1),2>",
 ];
 
 fn special(rng: &mut SeededRng, data_type: &DataType) -> Datum {
@@ -205,6 +211,9 @@ fn every_function_answers_or_fails() {
             // A gigabyte of blanks is an answer too, but takes its time.
             if matches!(def.name, "repeat" | "lpad" | "rpad") && values[1] > Datum::Int(1000) {
                 values[1] = Datum::Int(1000);
+            }
+            if def.name == "polygon" && values.len() == 2 && values[0] > Datum::Int(1000) {
+                values[0] = Datum::Int(1000);
             }
             if def.strict && values.iter().any(Datum::is_null) {
                 continue;
@@ -300,8 +309,11 @@ fn every_input_is_read_or_refused() {
             let ctx = pick(&mut rng, &contexts);
             if let Ok(v) = parse_text(ctx, &text, &data_type) {
                 let shown = to_text(ctx, &v, &data_type);
-                if !matches!(data_type, DataType::Void) {
-                    assert_eq!(parse_text(ctx, &shown, &data_type).unwrap(), v, "{text:?} as {data_type}");
+                let again = parse_text(ctx, &shown, &data_type);
+                // As in PostgreSQL, a zone such as `utc+90` gives a time an offset that no text of a time may have.
+                let is_far = again.as_ref().is_err_and(|e| e.state.code() == "22009");
+                if !matches!(data_type, DataType::Void) && !is_far {
+                    assert_eq!(again.unwrap(), v, "{text:?} as {data_type}");
                 }
             }
             let bytes: Vec<u8> =

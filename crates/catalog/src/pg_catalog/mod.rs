@@ -34,6 +34,7 @@ use self::maker::constant;
 pub use self::relations::SEQUENCE_COLUMNS;
 pub use self::sequences::sequence_rows;
 pub use self::types::operator_class;
+pub(crate) use self::types::{COLLATIONS, pseudo_type};
 use crate::descriptor::{SchemaDesc, TableRef};
 use crate::functions::{Scope, SessionInfo, stored_text};
 use crate::ids::DatabaseId;
@@ -187,7 +188,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             rows
         }
         "pg_trigger" => routines::pg_trigger(ctx, table),
-        "pg_range" => routines::pg_range(table),
+        "pg_range" => [routines::pg_range(table), user_types::ranges(ctx, table)].concat(),
         "pg_operator" => {
             let mut rows = constant("pg_operator", || routines::pg_operator(table, None));
             for (extension, _, schema) in databases::extensions(ctx) {

@@ -18,6 +18,10 @@ const DEFAULT_COLLATION: u32 = 100;
 const C_COLLATION: u32 = 950;
 const POSIX_COLLATION: u32 = 951;
 
+/// Their numbers and names.
+pub(crate) const COLLATIONS: [(u32, &str); 3] =
+    [(DEFAULT_COLLATION, "default"), (C_COLLATION, "C"), (POSIX_COLLATION, "POSIX")];
+
 /// Casts have numbers from here on.
 const FIRST_CAST: u32 = 10_000;
 
@@ -83,6 +87,12 @@ fn opclass_rows() -> &'static [OpclassRow] {
     })
 }
 
+/// A type that only signatures mention, by its name: `anyelement`, `trigger`.
+pub(crate) fn pseudo_type(name: &str) -> Option<u32> {
+    let name = name.strip_prefix("pg_catalog.").unwrap_or(name).trim_matches('"');
+    type_rows().iter().find(|r| r.kind == "p" && r.name.eq_ignore_ascii_case(name)).map(|r| r.oid)
+}
+
 /// The collation of a column of this type, 0 where it has none.
 pub(super) fn collation_of(ty: &DataType) -> u32 {
     let oid = ty.base().oid();
@@ -109,11 +119,14 @@ pub(super) fn opclass_of(method: AccessMethod, ty: &DataType) -> u32 {
     const ANY_ARRAY: u32 = 2277;
     const ANY_ENUM: u32 = 3500;
     const TEXT: u32 = 25;
+    const CIDR: u32 = 650;
+    const INET: u32 = 869;
     let wanted = match &ty.base() {
         DataType::Array(_) => ANY_ARRAY,
         DataType::User(_) => ANY_ENUM,
         // As in PostgreSQL, varchar has no class of its own that is the default.
         DataType::Varchar(_) => TEXT,
+        other if other.oid() == CIDR => INET,
         other => other.oid(),
     };
     opclass_rows().iter().find(|r| r.is_default && r.ty == wanted).map_or(0, |r| r.oid)

@@ -211,6 +211,9 @@ impl Binder<'_> {
         if let ("pg_typeof", [value]) = (name, args.as_slice()) {
             return Ok(Expr::Const(Datum::Int(i64::from(value.ty().oid())), DataType::RegType));
         }
+        if let Some(size) = super::builtin::fixed_size(name, &args) {
+            return Ok(size);
+        }
         if let Some(call) = self.hstore_call(name, &args, at)? {
             return Ok(call);
         }
@@ -250,6 +253,9 @@ impl Binder<'_> {
                 }
             }
             return Ok(Expr::Session { function, args: cast });
+        }
+        if let Some(range) = self.constructed_range(name) {
+            return self.construct_range(&range, args, at);
         }
         if name == "unique_rowid" && types.is_empty() {
             let function =

@@ -32,7 +32,6 @@ pub(super) fn is_set_returning(name: &str) -> bool {
             | "regexp_split_to_table"
             | "string_to_table"
             | "pg_get_keywords"
-            | "pg_options_to_table"
             | "aclexplode"
             | "pg_partition_ancestors"
             | "pg_partition_tree"
@@ -320,6 +319,14 @@ impl Binder<'_> {
                 let (function, args, ty) = self.generate_series(args, at)?;
                 Ok((function, args, vec![(name.into(), ty)]))
             }
+            "generate_subscripts" if args.len() == 3 && args[0].0.ty().is_array() => {
+                let function = super::builtin::subscripts_of(args[0].0.ty());
+                let cast = args.into_iter().zip(&function.arg_types);
+                let cast = cast
+                    .map(|((a, p), ty)| self.coerce(a, ty, CastContext::Implicit, p))
+                    .collect::<Result<_>>()?;
+                Ok((SetFunction::UnnestCall(Arc::new(function)), cast, vec![(name.into(), DataType::Int4)]))
+            }
             "generate_subscripts" => {
                 let mut exprs = args.into_iter();
                 let (Some((array, _)), Some((dim, p)), None) = (exprs.next(), exprs.next(), exprs.next())
@@ -366,11 +373,6 @@ impl Binder<'_> {
                 let outputs = ACCESS_COLUMNS.map(|(name, ty)| (name.into(), ty)).to_vec();
                 Ok((SetFunction::AccessItems, vec![list], outputs))
             }
-            "pg_options_to_table" => {
-                let columns = ["option_name", "option_value"];
-                let outputs = columns.iter().map(|c| (Arc::<str>::from(*c), DataType::Text)).collect();
-                Ok((SetFunction::Empty, Vec::new(), outputs))
-            }
             "pg_partition_ancestors" | "pg_partition_tree" => {
                 use CatalogFunction as F;
                 let [(relation, p)] = <[_; 1]>::try_from(args).map_err(|args| undefined(&args))?;
@@ -412,6 +414,12 @@ impl Binder<'_> {
                 let types = Arc::from([DataType::Name, lsn.clone()]);
                 let outputs = vec![("slot_name".into(), DataType::Name), (place.into(), lsn)];
                 Ok((SetFunction::Given(types), vec![call], outputs))
+            }
+            "pg_sequence_parameters" => {
+                let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
+                let outputs = meridian_catalog::SEQUENCE_PARAMETERS.map(|(name, ty)| (Arc::from(name), ty));
+                let types = outputs.iter().map(|(_, ty)| ty.clone()).collect();
+                Ok((SetFunction::Given(types), vec![call], outputs.to_vec()))
             }
             "pg_listening_channels" if args.is_empty() => {
                 let function = CatalogFunction::ListeningChannels;

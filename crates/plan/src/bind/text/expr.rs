@@ -63,6 +63,9 @@ impl<'q> Writer<'_, 'q> {
                 Datum::Text(text) if ty.is_oid_like() && ty != DataType::Oid => {
                     self.b.reg_literal(text, &ty)?
                 }
+                Datum::Text(text) if matches!(to, DataType::Rounded(..)) => {
+                    parse_text(self.b.ctx.eval, text, to)?
+                }
                 Datum::Text(text) => parse_text(self.b.ctx.eval, text, &ty)?,
                 _ => value,
             };
@@ -585,6 +588,14 @@ impl<'q> Writer<'_, 'q> {
         }
         if let Some((name, args)) = self.user_call(&call.name, &call.args, &call.names, call.variadic)? {
             return Ok(Node::Call { name, args, variadic: call.variadic });
+        }
+        if let Some(range) = self.b.constructed_range(&call.name)
+            && let Some((function, _)) = meridian_datum::plain::range_constructor(&range, types.len())
+        {
+            // The name is the type's, which may change.
+            let name = self.type_name(&range).trim_matches('"').to_owned();
+            let args = self.arguments(&call.args, &function.arg_types[..types.len()])?;
+            return Ok(Node::Call { name, args, variadic: false });
         }
         let types = argument_types(&call.name, &types);
         let args = self.arguments(&call.args, &types)?;
