@@ -24,12 +24,15 @@ deb: release
 demo: release
 	$(TARGET)/release/meridian demo
 
-# One profile for everything: RocksDB is compiled once, and the simulation wants optimised code. The planted bugs are
-# apart, so that no other package is built with the feature that holds them. Then the simulation: the same seeds every
-# time, and as many that nobody has run before as fit into a minute; a failing one is printed with its replay.
-test: release
+# One profile for everything: RocksDB is compiled once, and the simulation wants optimised code. Programs and tests are
+# built in one command, and always from the whole workspace: another selection would get other features of third-party
+# crates, and compile all of SQL again. The planted bugs come apart, so that no other test is built with the feature that
+# holds them. Then the simulation: the same seeds every time, and as many new ones as fit into a minute; a failing one
+# is printed with its replay.
+test: setup
+	$(CARGO) build --release --locked --workspace --exclude meridian-sim-planted --bins --tests
 	$(CARGO) test --release --locked --workspace --exclude meridian-sim-planted
-	$(CARGO) test --release --locked -p meridian-sim-planted
+	$(CARGO) test --release --locked --workspace --test 'planted_*'
 	$(TARGET)/release/meridian sim --seed 1 --count 250 --quiet
 	$(TARGET)/release/meridian sim --for 60s
 

@@ -106,8 +106,9 @@ impl fmt::Display for Spoken {
 pub struct ClusterVersion {
     spoken: Spoken,
     known: AtomicU32,
-    /// The bug that the simulation must find.
-    #[cfg(feature = "planted-bugs")]
+    /// The bug that the simulation must find. It is behind no feature: one of this crate would have all of SQL compiled once
+    /// more for the planted bugs.
+    #[doc(hidden)]
     pub opens_early: bool,
 }
 
@@ -120,12 +121,7 @@ impl Default for ClusterVersion {
 impl ClusterVersion {
     /// A node that speaks these versions, and has heard nothing yet.
     pub const fn new(spoken: Spoken) -> Self {
-        ClusterVersion {
-            spoken,
-            known: AtomicU32::new(spoken.oldest.0),
-            #[cfg(feature = "planted-bugs")]
-            opens_early: false,
-        }
+        ClusterVersion { spoken, known: AtomicU32::new(spoken.oldest.0), opens_early: false }
     }
 
     /// What the node speaks.
@@ -140,7 +136,6 @@ impl ClusterVersion {
 
     /// True once every node understands what is behind the gate, and no older build can open a folder of the cluster.
     pub fn has(&self, gate: Gate) -> bool {
-        #[cfg(feature = "planted-bugs")]
         if self.opens_early {
             return gate.version() <= self.spoken.newest;
         }
