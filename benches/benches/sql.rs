@@ -53,6 +53,8 @@ impl ResultSink for Sink {
 
     fn copy_out(&mut self, _: CopyHeader) {}
 
+    fn copy_both(&mut self) {}
+
     fn copy_data(&mut self, _: &[u8]) {}
 
     fn copy_out_done(&mut self) {}

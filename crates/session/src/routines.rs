@@ -115,7 +115,7 @@ impl TopLevel<'_> {
                 }
             }
             StatementPlan::Session(s) => refuse(s)?,
-            StatementPlan::Explain(_) => return Err(SqlError::unsupported("EXPLAIN in PL/pgSQL")),
+            StatementPlan::Explain(explain) => return Outcome::of_explain(explain),
             StatementPlan::Ddl(_) => {}
         }
         let catalog = session.snapshot();

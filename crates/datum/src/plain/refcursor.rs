@@ -25,4 +25,5 @@ pub(crate) static REFCURSOR: PlainType = PlainType {
     send: <[u8]>::to_vec,
     fit: keep,
     suffix: in_parentheses,
+    family: None,
 };

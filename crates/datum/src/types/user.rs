@@ -105,9 +105,20 @@ impl UserType {
     }
 }
 
+impl UserType {
+    /// Rows that have no declared type all have the oid of `record`. The types of their fields tell them apart.
+    fn anonymous_fields(&self) -> impl Iterator<Item = DataType> {
+        let fields = match &self.kind {
+            UserKind::Composite(fields) if self.oid == DataType::Record.oid() => fields.as_slice(),
+            _ => &[],
+        };
+        fields.iter().map(|field| field.ty.without_modifier())
+    }
+}
+
 impl PartialEq for UserType {
     fn eq(&self, other: &UserType) -> bool {
-        self.oid == other.oid
+        self.cmp(other).is_eq()
     }
 }
 
@@ -121,7 +132,7 @@ impl PartialOrd for UserType {
 
 impl Ord for UserType {
     fn cmp(&self, other: &UserType) -> Ordering {
-        self.oid.cmp(&other.oid)
+        self.oid.cmp(&other.oid).then_with(|| self.anonymous_fields().cmp(other.anonymous_fields()))
     }
 }
 

@@ -50,6 +50,20 @@ pub struct Outcome {
     pub affected: u64,
 }
 
+impl Outcome {
+    /// The lines of a plan, from which functions read estimates.
+    ///
+    /// # Errors
+    /// 0A000 with ANALYZE.
+    pub fn of_explain(explain: &meridian_plan::planned::Explain) -> Result<Outcome> {
+        if explain.analyze {
+            return Err(SqlError::unsupported("EXPLAIN ANALYZE in a function"));
+        }
+        let rows: Vec<_> = explain.lines.iter().map(|line| vec![Datum::text(line.as_str())]).collect();
+        Ok(Outcome { affected: rows.len() as u64, rows })
+    }
+}
+
 /// What a routine runs in.
 #[async_trait]
 pub trait Host: Send {

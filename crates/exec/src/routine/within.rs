@@ -131,6 +131,9 @@ impl Host for Within<'_> {
                 _ => {}
             }
         }
+        if let StatementPlan::Explain(explain) = &planned.plan {
+            return Outcome::of_explain(explain);
+        }
         let name = name_of(&planned);
         match &planned.plan {
             StatementPlan::Query(_)

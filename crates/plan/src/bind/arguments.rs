@@ -175,13 +175,6 @@ impl Binder<'_> {
                 return Ok(Expr::null(self.call_named(name, [args, two].concat(), at)?.ty()));
             }
             Expr::Array { elements, .. } => args.extend(elements),
-            Expr::Const(Datum::Null, _) if name.contains("_build_") => {
-                return Ok(Expr::null(if name.starts_with("jsonb") {
-                    DataType::Jsonb
-                } else {
-                    DataType::Json
-                }));
-            }
             Expr::Const(Datum::Array(a), _) => {
                 args.extend(a.elements().iter().map(|d| Expr::Const(d.clone(), element.clone())));
             }

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use meridian_datum::{
-    CastContext, DataType, Field, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty, Volatility,
-    lookup_function,
+    CastContext, DataType, Datum, Field, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
+    Volatility, lookup_function,
 };
 use sqlparser::ast;
 

@@ -54,7 +54,7 @@ impl<'a> Reader<'a> {
         let len = number_len(self.rest);
         let (digits, rest) = self.rest.split_at(len);
         let value: f64 = digits.parse().map_err(|_| self.invalid())?;
-        let is_finite = !digits.contains(|c: char| matches!(c, 'i' | 'I' | 'n' | 'N'));
+        let is_finite = !digits.contains(['i', 'I', 'n', 'N']);
         let mantissa = digits.split(['e', 'E']).next().unwrap_or(digits);
         let is_small = value == 0.0 && mantissa.contains(|c: char| ('1'..='9').contains(&c));
         if is_finite && (value.is_infinite() || is_small) {
@@ -100,7 +100,7 @@ impl<'a> Reader<'a> {
             self.take(',');
         }
         if is_enclosed {
-            if !self.take(')') && !(is_open && self.take(']')) {
+            if !(self.take(')') || is_open && self.take(']')) {
                 return Err(self.invalid());
             }
             self.skip_blanks();
@@ -227,7 +227,7 @@ pub(super) fn read_circle(text: &str) -> Result<Circle> {
         return Err(reader.invalid());
     }
     if is_enclosed {
-        if !reader.take(')') && !(is_angled && reader.take('>')) {
+        if !(reader.take(')') || is_angled && reader.take('>')) {
             return Err(reader.invalid());
         }
         reader.skip_blanks();
