@@ -261,9 +261,13 @@ impl Binder<'_> {
             parameter @ Expr::Param { .. } => parameter,
             other => self.settle(other)?,
         };
-        if let Expr::Row(items) = input {
+        let fields = match &input {
+            Expr::Row(items) => Some(items.as_slice()),
+            other => super::row::unpacked(other),
+        };
+        if let Some(fields) = fields {
             // A row IS NULL when all its fields are, and IS NOT NULL when none is.
-            let parts = items.into_iter().map(|i| Expr::IsNull { input: Box::new(i), negated }).collect();
+            let parts = fields.iter().map(|f| Expr::IsNull { input: Box::new(f.clone()), negated }).collect();
             return Ok(conjunction(parts));
         }
         if !self.verbatim && (input.ty().is_composite() || input.ty() == DataType::Record) {

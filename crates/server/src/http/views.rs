@@ -25,6 +25,7 @@ pub(super) const VIEWS: &[(&str, &str)] = &[
     ("replicas", "SELECT * FROM meridian.replicas ORDER BY shard, node_id LIMIT 3000"),
     ("schedules", "SHOW SCHEDULES"),
     ("schema_changes", "SELECT * FROM meridian.schema_changes ORDER BY job_id DESC LIMIT 200"),
+    ("scrubs", "SELECT * FROM meridian.scrubs ORDER BY differed DESC NULLS LAST, shard LIMIT 500"),
     (
         "sessions",
         "SELECT *, CASE WHEN wait_event_type = 'Lock' THEN pg_blocking_pids(pid) ELSE '{}' END AS blocked_by \

@@ -196,7 +196,11 @@ impl<'q> Writer<'_, 'q> {
             }
             // Rows of a partitioned table have it among their columns.
             Some(f) => self.find(parts, f.col).or_else(|| self.table_oid(&name, parts)).ok_or_else(missing),
-            None => self.find(parts, None).ok_or_else(missing),
+            // A name alone in GROUP BY or ORDER BY is looked up without being noted.
+            None => {
+                let column = self.find(parts, None);
+                column.or_else(|| self.whole_row(&name).filter(|_| parts.len() == 1)).ok_or_else(missing)
+            }
         }
     }
 
