@@ -82,9 +82,8 @@ impl CompiledPoint {
         if stmt.planned.writes_apart {
             stmt.write_apart().await?;
         }
-        if let StatementPlan::PointInsert(m) = &stmt.planned.plan
-            && m.has_keys
-        {
+        let has_keys = matches!(&stmt.planned.plan, StatementPlan::PointInsert(m) if m.has_keys);
+        if has_keys || !self.writer.exclusions.is_empty() {
             Box::pin(stmt.settle()).await?;
         }
         Ok(outcome)

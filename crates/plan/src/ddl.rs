@@ -881,7 +881,14 @@ pub fn writers_wait(table: &TableDesc, actions: &[AlterAction]) -> bool {
     let counts = |action: &AlterAction| {
         matches!(action, AlterAction::SetIdentity { .. } | AlterAction::AlterSequence { .. })
     };
-    let waits = |action| renames(action) || takes_name(action) || counts(action);
+    // Writers can't heed a foreign key before the index is readable in which they would look for parents.
+    let refers_to_new_key = |action: &AlterAction| {
+        let AlterAction::AddForeignKey(key) = action else { return false };
+        let is_its_key = |index: &NewIndex| index.columns.iter().all(|(c, _)| key.referenced.contains(c));
+        key.parent.is_none()
+            && actions.iter().any(|a| matches!(a, AlterAction::AddUnique { index } if is_its_key(index)))
+    };
+    let waits = |action| renames(action) || takes_name(action) || counts(action) || refers_to_new_key(action);
     actions.iter().any(|action| waits(action) || rewrites && action.is_of_session())
 }
 

@@ -357,7 +357,8 @@ impl Alteration {
                     create::index(services, index, IndexId::PRIMARY, &ids, IndexState::Public).await?;
             }
             AlterAction::AddUnique { index } => {
-                let ids = self.ids();
+                let mut ids = self.ids();
+                ids.extend(index::expression_columns(&mut self.table, index));
                 let id = IndexId(self.table.next_index);
                 self.table.next_index += 1;
                 self.table.indexes.push(create::index(services, index, id, &ids, IndexState::Public).await?);

@@ -20,6 +20,13 @@ use crate::dml::key_text;
 use crate::exclusion::Exclusion;
 use crate::table::{IndexReader, IndexWriter};
 
+/// Takes a table's next numbers of columns for the expressions of a new index.
+pub(super) fn expression_columns(desc: &mut TableDesc, new: &NewIndex) -> Vec<ColumnId> {
+    let first = desc.next_column;
+    desc.next_column += new.expressions.len() as u32;
+    (first..desc.next_column).map(ColumnId).collect()
+}
+
 /// Adds an index to a table's next version; `None` where it has one like that already, which was made for a foreign key and
 /// gets a name now.
 async fn add(
@@ -32,10 +39,7 @@ async fn add(
         return Ok(None);
     }
     let mut ids: Vec<_> = desc.columns.iter().map(|c| c.id).collect();
-    for _ in &new.expressions {
-        ids.push(ColumnId(desc.next_column));
-        desc.next_column += 1;
-    }
+    ids.extend(expression_columns(desc, new));
     let id = IndexId(desc.next_index);
     desc.next_index += 1;
     let mut index = create::index(services, new, id, &ids, state).await?;

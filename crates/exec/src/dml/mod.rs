@@ -348,7 +348,8 @@ impl<'a> ModifyOp<'a> {
             self.ctx.stmt.add_affected(affected);
         }
         // Where others write or read beside it, the statement is not at its end.
-        if self.plan.has_keys && !self.ctx.stmt.planned.writes_apart {
+        let has_more = self.plan.has_keys || self.is_top && !self.ctx.stmt.deferred.is_empty();
+        if has_more && !self.ctx.stmt.planned.writes_apart {
             self.ctx.stmt.settle().await?;
         }
         self.out.reverse();

@@ -220,6 +220,10 @@ impl Binder<'_> {
                 let message = "aggregate functions are not allowed in GROUP BY";
                 return Err(SqlError::new(SqlState::GROUPING_ERROR, message));
             }
+            if parts.windows.gives_any(&used) {
+                let message = "window functions are not allowed in GROUP BY";
+                return Err(SqlError::new(SqlState::WINDOWING_ERROR, message));
+            }
         }
         // Functions that are grouped by yield their rows before.
         let grouped_by =

@@ -15,7 +15,7 @@ use super::scope::Scope;
 use super::types::{needs_equality, needs_order};
 use super::{At, Binder, COUNT, name_of, pos};
 use crate::expr::Expr;
-use crate::logical::{ColId, Order, Rel};
+use crate::logical::{ColId, ColSet, Order, Rel};
 use crate::parse::exclusion;
 use crate::physical::{FrameBound, FrameExclusion, FrameUnit, WindowCall, WindowFrame, WindowFunction};
 use crate::same::same_expr;
@@ -34,6 +34,11 @@ struct WindowGroup {
 impl Windows {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Whether the value of one of the functions is among these columns.
+    pub(super) fn gives_any(&self, cols: &ColSet) -> bool {
+        self.0.iter().flat_map(|group| &group.functions).any(|(col, _)| cols.contains(*col))
     }
 
     /// Puts every expression through `f`.
