@@ -881,15 +881,24 @@ pub fn writers_wait(table: &TableDesc, actions: &[AlterAction]) -> bool {
     let counts = |action: &AlterAction| {
         matches!(action, AlterAction::SetIdentity { .. } | AlterAction::AlterSequence { .. })
     };
-    // Writers can't heed a foreign key before the index is readable in which they would look for parents.
-    let refers_to_new_key = |action: &AlterAction| {
-        let AlterAction::AddForeignKey(key) = action else { return false };
+    let waits = |action| renames(action) || takes_name(action) || counts(action);
+    actions.iter().any(|action| waits(action) || rewrites && action.is_of_session())
+}
+
+/// Whether the parents of a table's rows can be looked for only within one transaction with the other actions. Online, that is
+/// done in rows that stay as they are, while writers heed the foreign key: its parent's index has to be readable by then.
+pub fn needs_transaction(table: &TableDesc, actions: &[AlterAction]) -> bool {
+    let makes_index_of = |key: &NewForeignKey| {
         let is_its_key = |index: &NewIndex| index.columns.iter().all(|(c, _)| key.referenced.contains(c));
         key.parent.is_none()
             && actions.iter().any(|a| matches!(a, AlterAction::AddUnique { index } if is_its_key(index)))
     };
-    let waits = |action| renames(action) || takes_name(action) || counts(action) || refers_to_new_key(action);
-    actions.iter().any(|action| waits(action) || rewrites && action.is_of_session())
+    let moves_rows = || actions.iter().any(AlterAction::rewrites) || writers_wait(table, actions);
+    actions.iter().any(|action| match action {
+        AlterAction::AddForeignKey(key) => makes_index_of(key) || moves_rows(),
+        AlterAction::ValidateForeignKey { .. } => moves_rows(),
+        _ => false,
+    })
 }
 
 /// The indexes that the actions make, where that is all they do.

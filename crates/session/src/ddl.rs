@@ -7,7 +7,7 @@ use meridian_catalog::{JobSession, TableDesc};
 use meridian_datum::{Batch, DataType, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::SessionView;
 use meridian_exec::ddl::{BlockChange, DdlOutcome, DdlServices};
-use meridian_plan::ddl::Ddl;
+use meridian_plan::ddl::{Ddl, needs_transaction};
 use meridian_plan::planned::{CommandTag as Tag, OutputColumn};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
@@ -29,6 +29,7 @@ impl Transaction {
             Ddl::CreateDatabase { .. } | Ddl::DropDatabase { .. } => false,
             Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => true,
             Ddl::Several(_) if !ddl.is_made_in_steps() => true,
+            Ddl::AlterTable { table, actions } if needs_transaction(table, actions) => true,
             _ if ddl.is_temporary() => true,
             _ => self.is_explicit || self.has_run || self.has_more,
         }

@@ -7,7 +7,9 @@ use meridian_catalog::{
     IndexState, PartitionOf, SequenceDesc, Source, Successor, TableDesc, TableId, TableRef,
 };
 use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError, SqlState};
-use meridian_plan::ddl::{AlterAction, Dropped, NewColumn, RenamedText, only_unique, writers_wait};
+use meridian_plan::ddl::{
+    AlterAction, Dropped, NewColumn, RenamedText, needs_transaction, only_unique, writers_wait,
+};
 use meridian_plan::partition::{DEFAULT_PARTITION_CHECK, PARTITION_CHECK};
 use meridian_plan::{Expr, PlannedStatement};
 
@@ -556,6 +558,12 @@ pub(super) async fn online(
     planned: &Arc<PlannedStatement>,
 ) -> Result<()> {
     super::check_writable(table)?;
+    // Sessions run these in their transaction. Jobs and the steps of ATTACH PARTITION have none.
+    if needs_transaction(table, actions) {
+        let what =
+            "a foreign key in a change that also rewrites the table's rows or makes the key it refers to";
+        return Err(SqlError::unsupported(what).with_hint("Make the changes one by one."));
+    }
     // Unique constraints alone are indexes, which need no lock.
     if let Some(indexes) = only_unique(actions) {
         return index::create(services, table, &indexes).await;
@@ -566,11 +574,6 @@ pub(super) async fn online(
         return services.change(changes).await.map(drop);
     }
     if !alteration.related.is_empty() && (alteration.rewrites || writers_wait(table, actions)) {
-        let is_new = |action: &AlterAction| matches!(action, AlterAction::AddForeignKey(_));
-        if actions.iter().any(is_new) {
-            let what = "adding a foreign key in a statement that rewrites the rows of the table";
-            return Err(SqlError::unsupported(what).with_hint("Make the changes one by one."));
-        }
         // What refers to the table goes first, since its rows move for long.
         services.change(alteration.related).await?;
         let is_done =
