@@ -14,7 +14,7 @@ use meridian_exec::sql_error;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, TXN_BYTES_MAX};
 use meridian_plan::session::Isolation;
-use meridian_types::{ClusterVersion, Duration, Gate, Version};
+use meridian_types::{ClusterVersion, Duration, Gate, Timestamp, Version};
 use parking_lot::RwLock;
 use tokio::runtime::Handle;
 
@@ -274,6 +274,8 @@ struct Values {
     known: BTreeMap<String, String>,
     /// How many were set by way of this node.
     sets: u64,
+    /// When the last of them was committed. A replica that lags behind this would undo it.
+    last_set: Timestamp,
     /// What the version is to become.
     target: Option<Version>,
 }
@@ -457,10 +459,13 @@ impl ClusterSettings {
     /// # Errors
     /// No replica of it can be read.
     pub async fn refresh(&self, kv: &dyn Kv) -> Result<(), KvError> {
-        let before = self.values.read().sets;
+        let (before, since) = {
+            let values = self.values.read();
+            (values.sets, values.last_set)
+        };
         let mut found = BTreeMap::new();
         let mut target = None;
-        for (key, value) in system_rows::read_all(kv, SystemKey::all_settings()).await? {
+        for (key, value) in system_rows::read_all(kv, SystemKey::all_settings(), since).await? {
             let Ok(SystemKey::Setting(name)) = SystemKey::decode(key.as_bytes()) else { continue };
             let Ok(value) = std::str::from_utf8(&value) else { continue };
             let value = self.understood(value);
@@ -539,10 +544,12 @@ impl ClusterSettings {
         }
         let row = |value: &str| Change::Put(self.stored(value));
         let becomes = value.map_or(Change::Delete, row);
-        system_rows::change(kv, &SystemKey::Setting(name.to_owned()), |_| Ok(becomes.clone())).await?;
+        let at =
+            system_rows::change(kv, &SystemKey::Setting(name.to_owned()), |_| Ok(becomes.clone())).await?;
         {
             let mut values = self.values.write();
             values.sets += 1;
+            values.last_set = values.last_set.max(at);
             match value {
                 Some(value) => values.known.insert(name.to_owned(), value.to_owned()),
                 None => values.known.remove(name),
@@ -595,7 +602,7 @@ impl ClusterSettings {
         let key = SystemKey::Setting(VERSION_TARGET.to_owned());
         let row = Bytes::from(target.to_string());
         let written = system_rows::change(kv, &key, |_| Ok(Change::Put(row.clone()))).await;
-        written.map_err(|error| KvError::Internal { detail: error.message.to_string() })
+        written.map(drop).map_err(|error| KvError::Internal { detail: error.message.to_string() })
     }
 }
 

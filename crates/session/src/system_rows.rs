@@ -7,7 +7,7 @@ use meridian_keys::SystemKey;
 use meridian_kv_api::{
     Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
 };
-use meridian_types::{Duration, Key, Span};
+use meridian_types::{Duration, Key, Span, Timestamp};
 
 /// Rows may be this old where all of them are read.
 const STALENESS: Duration = Duration::from_secs(1);
@@ -24,9 +24,13 @@ pub(crate) enum Change {
     Delete,
 }
 
-/// All rows of `span`, of about now, at the nearest replica.
-pub(crate) async fn read_all(kv: &dyn Kv, span: Span) -> Result<Vec<(Key, Bytes)>, KvError> {
-    let bound = ReadBound::AtLeast(kv.now()?.earliest().saturating_sub(STALENESS));
+/// All rows of `span`, of about now and not from before `since`, at the nearest replica.
+pub(crate) async fn read_all(
+    kv: &dyn Kv,
+    span: Span,
+    since: Timestamp,
+) -> Result<Vec<(Key, Bytes)>, KvError> {
+    let bound = ReadBound::AtLeast(kv.now()?.earliest().saturating_sub(STALENESS).max(since));
     let txn = kv.begin_read_only(ReadOnlyOptions { bound, single_operation: true });
     let mut rest = Some(span);
     let mut rows = Vec::new();
@@ -39,12 +43,13 @@ pub(crate) async fn read_all(kv: &dyn Kv, span: Span) -> Result<Vec<(Key, Bytes)
     Ok(rows)
 }
 
-/// Changes one row by what it holds, in a transaction of its own, which is tried again where it loses.
+/// Changes one row by what it holds, in a transaction of its own, which is tried again where it loses. Returns
+/// the timestamp of its commit.
 pub(crate) async fn change(
     kv: &dyn Kv,
     key: &SystemKey,
     decide: impl Fn(Option<Bytes>) -> Result<Change, SqlError>,
-) -> Result<(), SqlError> {
+) -> Result<Timestamp, SqlError> {
     let key = key.encode();
     let mut retry_of = None;
     for attempt in 1.. {
@@ -55,17 +60,16 @@ pub(crate) async fn change(
             let value = match decide(row) {
                 Ok(Change::Put(value)) => Some(value),
                 Ok(Change::Delete) => None,
-                Err(error) => return Ok(Some(Err(error))),
+                Err(error) => return Ok(Err(error)),
             };
             txn.write(vec![KvWrite { key: key.clone(), value }]).await?;
-            txn.commit().await?;
-            Ok(None)
+            Ok(Ok(txn.commit().await?.unwrap_or(Timestamp::ZERO)))
         };
         match step.await {
-            Ok(None) => return Ok(()),
-            Ok(Some(without_a_write)) => {
+            Ok(Ok(at)) => return Ok(at),
+            Ok(Err(refused)) => {
                 txn.rollback().await;
-                return without_a_write;
+                return Err(refused);
             }
             Err(KvError::Retry { .. }) if attempt < ATTEMPTS => txn.rollback().await,
             Err(error) => {
