@@ -22,8 +22,32 @@ pub fn compare_f64(a: f64, b: f64) -> Ordering {
 }
 
 /// Strings without their trailing blanks, as `character(n)` compares.
+#[inline]
 pub fn trim_blanks(s: &str) -> &str {
-    s.trim_end_matches(' ')
+    &s[..unpadded(s.as_bytes()).len()]
+}
+
+/// The same of bytes.
+#[inline]
+pub(crate) fn unpadded(mut bytes: &[u8]) -> &[u8] {
+    while let Some((rest, b"        ")) = bytes.split_last_chunk() {
+        bytes = rest;
+    }
+    while let [rest @ .., b' '] = bytes {
+        bytes = rest;
+    }
+    bytes
+}
+
+/// Appends so many blanks.
+#[inline]
+pub(crate) fn pad(s: &mut String, mut blanks: usize) {
+    const BLANKS: &str = "                                                                ";
+    while blanks > 0 {
+        let some = blanks.min(BLANKS.len());
+        s.push_str(&BLANKS[..some]);
+        blanks -= some;
+    }
 }
 
 impl Datum {

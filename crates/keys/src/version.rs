@@ -24,6 +24,7 @@ const TERMINATOR: [u8; 2] = [0x00, 0x01];
 const ESCAPED_ZERO: [u8; 2] = [0x00, 0xff];
 
 /// Appends the row prefix of a user key to `out`.
+#[inline]
 pub fn push_row_prefix(out: &mut Vec<u8>, key: &[u8]) {
     out.reserve(key.len() + TERMINATOR.len() + SUFFIX_LEN);
     let mut rest = key;
@@ -37,6 +38,7 @@ pub fn push_row_prefix(out: &mut Vec<u8>, key: &[u8]) {
 }
 
 /// Appends a version's timestamp to its row prefix.
+#[inline]
 pub fn push_timestamp(out: &mut Vec<u8>, at: Timestamp) {
     out.extend_from_slice(&(!at.as_nanos()).to_be_bytes());
 }
@@ -55,6 +57,7 @@ pub fn push(out: &mut Vec<u8>, key: &[u8], at: Timestamp) {
 }
 
 /// Splits a version key into its row prefix and its timestamp.
+#[inline]
 pub fn split(version: &[u8]) -> Result<(&[u8], Timestamp), KeyError> {
     let at = version.len();
     let (prefix, suffix) = version.split_last_chunk::<SUFFIX_LEN>().ok_or(KeyError::Truncated { at })?;
@@ -66,11 +69,13 @@ pub fn split(version: &[u8]) -> Result<(&[u8], Timestamp), KeyError> {
 
 /// The row prefix of a version key or of a bare row prefix's seek target: all but the timestamp. `None` for bytes that
 /// are too short to be a version key.
+#[inline]
 pub fn row_prefix(version: &[u8]) -> Option<&[u8]> {
     version.split_last_chunk::<SUFFIX_LEN>().map(|(prefix, _)| prefix)
 }
 
 /// Appends the user key of a row prefix to `out`.
+#[inline]
 pub fn push_user_key(out: &mut Vec<u8>, row_prefix: &[u8]) -> Result<(), KeyError> {
     let at = row_prefix.len();
     let mut rest = row_prefix.strip_suffix(&TERMINATOR).ok_or(KeyError::Malformed { at })?;

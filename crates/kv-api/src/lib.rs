@@ -19,7 +19,6 @@ mod cluster;
 mod error;
 mod memory;
 mod session;
-mod spans;
 mod usage;
 mod view;
 
@@ -31,7 +30,6 @@ pub use cluster::{
 pub use error::{KvError, RetryReason, Wound};
 pub use memory::{MemoryClock, MemoryKv};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
-pub use spans::SpanSet;
 pub use usage::{Usage, Use};
 pub use view::{Met, View};
 
@@ -39,7 +37,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-pub use meridian_types::{Change, ChangePosition, ChangesPage, ChangesRequest};
+pub use meridian_types::{Change, ChangePosition, ChangesPage, ChangesRequest, SpanSet};
 use meridian_types::{Key, KeyValues, Span, Timestamp, TtInterval, TxnId};
 
 /// The store, as one node sees it.
@@ -264,6 +262,20 @@ impl ScanPage {
     }
 }
 
+/// [`KvTxn::scan_many`], with one span after the other.
+pub async fn scan_each<T: KvTxn + ?Sized>(
+    txn: &T,
+    spans: Vec<Span>,
+    locking: Locking,
+) -> Result<Vec<ScanPage>, KvError> {
+    let limit = (meridian_types::limits::SCAN_PAGE_ROWS / spans.len().max(1)).max(64);
+    let mut pages = Vec::with_capacity(spans.len());
+    for span in spans {
+        pages.push(txn.scan(ScanRequest { span, reverse: false, limit, locking }).await?);
+    }
+    Ok(pages)
+}
+
 /// One write: a value, or a deletion.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KvWrite {
@@ -322,6 +334,11 @@ pub trait KvTxn: Send + Sync {
 
     /// Reads one page of a span.
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, KvError>;
+
+    /// Reads the first page of each of many short spans, in ascending order. A page may end much sooner than by itself.
+    async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
+        scan_each(self, spans, locking).await
+    }
 
     /// Buffers writes. What is too much for the gateway's memory is sent to the shards, where it lies hidden until the commit, and this waits until it is there.
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError>;

@@ -94,6 +94,25 @@ impl Txn {
         Ok(None)
     }
 
+    /// The same of the first pages of many spans.
+    pub(crate) async fn scan_many_plainly(
+        &self,
+        spans: &[Span],
+        locking: Locking,
+    ) -> Result<Option<Vec<ScanPage>>, KvError> {
+        while let Some((at, snapshot)) = self.plain(locking)? {
+            let pages = read::pages(&snapshot, spans).await?;
+            if pages
+                .iter()
+                .zip(spans)
+                .all(|(page, span)| self.note_read(at, locking, page.covered(span, false)))
+            {
+                return Ok(Some(pages));
+            }
+        }
+        Ok(None)
+    }
+
     /// How a plain read locks that has to. What was read before without locks is locked, too, so that all of it is of one moment.
     pub(crate) async fn lock_plainly(&self, locking: Locking) -> Result<Locking, KvError> {
         if locking.lock != ReadLock::None {

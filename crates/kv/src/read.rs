@@ -44,7 +44,7 @@ pub(crate) async fn points<R: Reader>(reader: &R, keys: &[Key]) -> Result<Vec<Op
     let mut missing: Vec<usize> = (0..keys.len()).collect();
     let mut tries = Tries::new();
     while !missing.is_empty() {
-        let groups = group(reader.core(), keys, &missing, &mut tries).await?;
+        let groups = group(reader.core(), |at| &keys[at], &missing, &mut tries).await?;
         reader.before_round(groups.len() == 1 && missing.len() == keys.len())?;
         let asks = groups.iter().map(|group| async {
             let ops = group.positions.iter().map(|&i| ReadOp::Get(keys[i].clone())).collect();
@@ -66,19 +66,24 @@ pub(crate) async fn points<R: Reader>(reader: &R, keys: &[Key]) -> Result<Vec<Op
     Ok(values)
 }
 
-async fn group(
+async fn group<'k>(
     core: &Core,
-    keys: &[Key],
+    key: impl Fn(usize) -> &'k Key,
     wanted: &[usize],
     tries: &mut Tries,
 ) -> Result<Vec<Group>, KvError> {
     let mut groups: Vec<Group> = Vec::new();
     for &i in wanted {
-        let shard = match core.router.shard(&keys[i]) {
-            Some(shard) => shard,
-            None => core.route(&keys[i], tries).await?.shard,
-        };
         // Lists are mostly sorted: the shard of the key before is the likeliest.
+        if let Some(last) = groups.last_mut().filter(|g| g.shard.descriptor.span.contains(key(i).as_bytes()))
+        {
+            last.positions.push(i);
+            continue;
+        }
+        let shard = match core.router.shard(key(i)) {
+            Some(shard) => shard,
+            None => core.route(key(i), tries).await?.shard,
+        };
         match groups.iter_mut().rev().find(|g| g.shard.group() == shard.group()) {
             Some(group) => group.positions.push(i),
             None => groups.push(Group { shard, positions: vec![i] }),
@@ -194,8 +199,52 @@ pub(crate) async fn page<R: Reader>(reader: &R, request: &ScanRequest) -> Result
     }
 }
 
+/// Reads the first page of each span, with one message to each shard. Together they are about as large as one page.
+pub(crate) async fn pages<R: Reader>(reader: &R, spans: &[Span]) -> Result<Vec<ScanPage>, KvError> {
+    let mut pages = vec![ScanPage::default(); spans.len()];
+    let mut missing: Vec<usize> = (0..spans.len()).filter(|at| !spans[*at].is_empty()).collect();
+    let limit_bytes = limits::SCAN_PAGE_BYTES / missing.len().max(1);
+    let mut tries = Tries::new();
+    while !missing.is_empty() {
+        let groups = group(reader.core(), |at| &spans[at].start, &missing, &mut tries).await?;
+        reader.before_round(false)?;
+        let part = |group: &Group, at: usize| spans[at].intersect(&group.shard.descriptor.span);
+        let asks = groups.iter().map(|group| async move {
+            let limit_rows = limits::SCAN_PAGE_ROWS;
+            let op =
+                |at: &usize| ReadOp::Scan { span: part(group, *at), reverse: false, limit_rows, limit_bytes };
+            reader
+                .read_shard(&group.shard, group.positions.iter().map(op).collect(), false, &mut Tries::new())
+                .await
+        });
+        let answers = join_all(asks).await;
+        missing.clear();
+        for (group, answer) in groups.iter().zip(answers) {
+            match answer {
+                Ok(results) if results.len() == group.positions.len() => {
+                    for (&at, result) in group.positions.iter().zip(results) {
+                        pages[at] = page_of([result], &spans[at], part(group, at), false)?;
+                    }
+                }
+                Ok(results) => return Err(unexpected("Read of several spans", &results)),
+                Err(Failure::Moved) => missing.extend(&group.positions),
+                Err(failure) => return Err(failure.into()),
+            }
+        }
+        if !missing.is_empty() {
+            tries.pause(reader.core(), "the shards of a read keep moving").await?;
+        }
+    }
+    Ok(pages)
+}
+
 /// Extends what a shard left over of its part by what lies in other shards.
-fn page_of(results: Vec<ReadResult>, span: &Span, part: Span, reverse: bool) -> Result<ScanPage, KvError> {
+fn page_of(
+    results: impl IntoIterator<Item = ReadResult>,
+    span: &Span,
+    part: Span,
+    reverse: bool,
+) -> Result<ScanPage, KvError> {
     let mut results = results.into_iter();
     let (Some(ReadResult::Rows { rows, resume }), None) = (results.next(), results.next()) else {
         return Err(unexpected("Scan", &part));

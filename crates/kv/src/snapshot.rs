@@ -25,7 +25,7 @@ use meridian_kv_api::{
 };
 use meridian_rpc::CallError;
 use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response};
-use meridian_types::{Key, NodeId, Timestamp, TxnId};
+use meridian_types::{Key, NodeId, Span, Timestamp, TxnId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -335,6 +335,10 @@ impl KvTxn for Snapshot {
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, KvError> {
         read::page(self, &request).await
+    }
+
+    async fn scan_many(&self, spans: Vec<Span>, _locking: Locking) -> Result<Vec<ScanPage>, KvError> {
+        read::pages(self, &spans).await
     }
 
     async fn write(&self, _writes: Vec<KvWrite>) -> Result<(), KvError> {

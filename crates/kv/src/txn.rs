@@ -24,7 +24,7 @@ use meridian_rpc::CallError;
 use meridian_shard::{
     LockMode, ReadMode, ReadOp, ReadResult, ReadSet, Registration, Request, Response, TxnRef, WaitPolicy,
 };
-use meridian_types::{GroupId, Key, Timestamp, TxnId};
+use meridian_types::{GroupId, Key, Span, Timestamp, TxnId};
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
 use tokio::time::Instant;
@@ -541,6 +541,17 @@ impl KvTxn for Txn {
         };
         let state = self.live.state.lock();
         Ok(state.buffer.overlay(page, &request.span, request.reverse, request.limit))
+    }
+
+    async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
+        if self.reads_plainly(locking)
+            && let Some(pages) = self.scan_many_plainly(&spans, locking).await?
+        {
+            let state = self.live.state.lock();
+            let overlaid = |(page, span)| state.buffer.overlay(page, span, false, usize::MAX);
+            return Ok(pages.into_iter().zip(&spans).map(overlaid).collect());
+        }
+        meridian_kv_api::scan_each(self, spans, locking).await
     }
 
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {

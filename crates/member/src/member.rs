@@ -201,7 +201,12 @@ impl Member {
         tokio::spawn(catalog.clone().run(shutdown.clone().cancelled_owned()));
         records::retry("load the catalog", || async { catalog.acquire().await.map(drop) }).await;
         let settings = Arc::new(ClusterSettings::new(self.jobs.clone(), self.version.clone()));
-        let heed = records::heed_settings(settings.clone(), gateway.clone(), self.horizons.clone());
+        let heed = records::heed_settings(
+            settings.clone(),
+            gateway.clone(),
+            self.horizons.clone(),
+            self.node.clone(),
+        );
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(heed));
         let rising = versions.run(gateway.clone(), settings.clone());
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(rising));

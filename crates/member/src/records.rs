@@ -9,7 +9,7 @@ use meridian_keys::SystemKey;
 use meridian_kv::Gateway;
 use meridian_kv::nodes::{Decommissioned, is_decommissioned, node_record};
 use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions};
-use meridian_node::Horizons;
+use meridian_node::{Horizons, Node};
 use meridian_rpc::admin::NodeAddress;
 use meridian_session::ClusterSettings;
 use meridian_types::NodeId;
@@ -111,7 +111,12 @@ pub(crate) async fn retry<T, F: Future<Output = Result<T, KvError>>>(
 }
 
 /// Keeps the cluster's settings fresh, and does what the settings say.
-pub(crate) async fn heed_settings(settings: Arc<ClusterSettings>, gateway: Gateway, horizons: Arc<Horizons>) {
+pub(crate) async fn heed_settings(
+    settings: Arc<ClusterSettings>,
+    gateway: Gateway,
+    horizons: Arc<Horizons>,
+    node: Arc<Node>,
+) {
     loop {
         if let Err(error) = settings.refresh(&gateway).await {
             // They stay as they were.
@@ -119,6 +124,7 @@ pub(crate) async fn heed_settings(settings: Arc<ClusterSettings>, gateway: Gatew
         }
         horizons.set_retention(settings.gc_ttl());
         horizons.set_dropped_retention(settings.dropped_ttl());
+        node.keep_pages(settings.cache_percent());
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }

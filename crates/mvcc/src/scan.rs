@@ -2,7 +2,7 @@
 
 use meridian_keys::version;
 use meridian_storage::{Cursor, Family, Reader, StorageError};
-use meridian_types::{Key, KeyValues, Span, Timestamp};
+use meridian_types::{HeldBytes, Key, KeyValues, Span, Timestamp, limits};
 
 use crate::{Marks, STEPS_BEFORE_SEEK, corrupt, is_shown, shown_since, split, split_stored, value_of};
 
@@ -60,12 +60,12 @@ pub(crate) fn scan_with(cursor: &mut dyn Cursor, options: &ScanOptions<'_>) -> R
     } else {
         forward(cursor, &mut page)?;
     }
-    Ok(page.finish())
+    Ok(page.finish(None))
 }
 
 /// Visits rows in ascending order. The cursor moves from version to version, and looks at each key once.
-fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), StorageError> {
-    let at = page.options.at;
+pub(crate) fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), StorageError> {
+    let ScanOptions { at, marks, .. } = *page.options;
     let mut row = Vec::new();
     // Whether the row's visible version was met, and the moves since its first one, or since the visible one.
     let (mut is_read, mut steps) = (false, 0);
@@ -77,17 +77,23 @@ fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), St
             row.extend_from_slice(prefix);
             (is_read, steps) = (false, 0);
         }
-        let is_hidden = commit <= at && !is_read && !is_visible(cursor, page.options)?;
-        if !is_read && commit <= at && !is_hidden {
-            page.newest = page.newest.max(seen_since(cursor, page.options)?);
-            if let Some(value) = value_of(cursor)? {
-                page.push(&row, value).map_err(|what| corrupt(cursor.key(), &what))?;
-                if page.is_full() {
-                    return Ok(());
+        let mut is_hidden = false;
+        if !is_read && commit <= at {
+            let (mark, value) = split_stored(cursor.value(), &row)?;
+            is_hidden = !is_shown(mark, at, marks);
+            if !is_hidden {
+                page.newest = page.newest.max(shown_since(mark, commit, marks).unwrap_or(commit));
+                page.has_marks |= mark.is_some();
+                if let Some(value) = value {
+                    page.push(&row, value).map_err(|what| corrupt(cursor.key(), &what))?;
+                    if page.is_full() {
+                        return Ok(());
+                    }
                 }
+                (is_read, steps) = (true, 0);
             }
-            (is_read, steps) = (true, 0);
         }
+        page.is_newest &= is_read;
         // What is hidden lies where a seek would lead.
         more = match (steps < STEPS_BEFORE_SEEK || is_hidden, is_read) {
             (true, _) => cursor.next()?,
@@ -207,8 +213,11 @@ fn skip_backward(cursor: &mut dyn Cursor, row: &[u8]) -> Result<bool, StorageErr
     cursor.seek_before(row)
 }
 
+/// After so many rows a page takes it that it will be full, and makes room for the rest at once.
+const ROWS_BEFORE_ROOM: usize = 256;
+
 /// Collects rows.
-struct PageBuilder<'a> {
+pub(crate) struct PageBuilder<'a> {
     options: &'a ScanOptions<'a>,
     keys: Vec<u8>,
     values: Vec<u8>,
@@ -216,20 +225,30 @@ struct PageBuilder<'a> {
     ends: Vec<(usize, usize)>,
     full: bool,
     newest: Timestamp,
+    /// Going forward, no version was passed over that a later read might see.
+    is_newest: bool,
+    /// Going forward, a version was seen that had been hidden.
+    has_marks: bool,
 }
 
 impl<'a> PageBuilder<'a> {
-    fn new(options: &'a ScanOptions<'a>) -> Self {
-        let (keys, values, ends) = (Vec::new(), Vec::new(), Vec::new());
-        PageBuilder { options, keys, values, ends, full: false, newest: Timestamp::ZERO }
+    pub(crate) fn new(options: &'a ScanOptions<'a>) -> Self {
+        let (keys, values, ends, newest) = (Vec::new(), Vec::new(), Vec::new(), Timestamp::ZERO);
+        PageBuilder { options, keys, values, ends, full: false, newest, is_newest: true, has_marks: false }
     }
 
     fn push(&mut self, row: &[u8], value: &[u8]) -> Result<(), String> {
         version::push_user_key(&mut self.keys, row).map_err(|e| e.to_string())?;
         self.values.extend_from_slice(value);
         self.ends.push((self.keys.len(), self.values.len()));
-        let bytes = self.keys.len() + self.values.len();
-        self.full = self.ends.len() >= self.options.limit_rows || bytes >= self.options.limit_bytes;
+        self.full = self.len() >= self.options.limit_rows || self.bytes() >= self.options.limit_bytes;
+        if self.len() == ROWS_BEFORE_ROOM && !self.full {
+            let by_bytes = self.options.limit_bytes / self.bytes().max(1);
+            let times = by_bytes.min(self.options.limit_rows.min(limits::SCAN_PAGE_ROWS) / ROWS_BEFORE_ROOM);
+            self.keys.reserve_exact(times * self.keys.len());
+            self.values.reserve_exact(times * self.values.len());
+            self.ends.reserve_exact(times * self.ends.len());
+        }
         Ok(())
     }
 
@@ -237,8 +256,27 @@ impl<'a> PageBuilder<'a> {
         self.full
     }
 
-    fn finish(self) -> Page {
-        let rows = KeyValues::new(self.keys, self.values, self.ends);
+    pub(crate) fn len(&self) -> usize {
+        self.ends.len()
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.keys.len() + self.values.len()
+    }
+
+    /// From when on all reads see these rows, until something is written; `None` where later ones see others.
+    pub(crate) fn lasts_since(&self) -> Option<Timestamp> {
+        // A read without marks knows of them only that all are shown by its own time.
+        let is_unknown = self.has_marks && self.options.marks.is_none();
+        self.is_newest.then_some(if is_unknown { self.options.at } else { self.newest })
+    }
+
+    /// The page; one that is `held` is about to stay in memory.
+    pub(crate) fn finish(self, held: Option<HeldBytes>) -> Page {
+        let rows = match held {
+            Some(held) => KeyValues::kept((self.keys, self.values), self.ends, held),
+            None => KeyValues::new(self.keys, self.values, self.ends),
+        };
         let span = self.options.span;
         let resume = match rows.last() {
             Some((last, _)) if self.full && self.options.reverse => {

@@ -9,7 +9,7 @@ use meridian_rpc::CallError;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::Transport;
 use meridian_shard::{Config, CreateReplica, Input, Recovery, Replica, RequestId, Response};
-use meridian_storage::{Durability, Engine, StorageError, WriteBatch};
+use meridian_storage::{Durability, Engine, PageCache, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Span};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
@@ -107,6 +107,7 @@ pub(crate) struct Inner {
 
 impl Inner {
     pub(crate) fn new(config: crate::NodeConfig, driving: Driving) -> Result<Self, StorageError> {
+        let pages = PageCache::new(0, config.options.page_rows_min);
         Ok(Inner {
             marks: Marks::load(&*config.log)?,
             #[cfg(feature = "planted-bugs")]
@@ -118,7 +119,7 @@ impl Inner {
             options: config.options,
             peers: Mutex::default(),
             clock: config.clock,
-            data: Arc::new(RowCache::new(config.data, config.options.row_cache_bytes)),
+            data: Arc::new(RowCache::new(config.data, config.options.row_cache_bytes, pages)),
             log: config.log,
             transport: config.transport,
             cells: RwLock::default(),

@@ -57,6 +57,10 @@ pub struct NodeOptions {
     pub backlog_bytes: u64,
     /// Bytes of rows that are remembered in front of the data engine.
     pub row_cache_bytes: usize,
+    /// The memory of the machine, of which [pages](Node::keep_pages) get a part.
+    pub memory_bytes: usize,
+    /// A scan of fewer rows is not kept.
+    pub page_rows_min: usize,
     /// After so many rounds of housekeeping, ten a second, without a chosen entry a leader gives up.
     pub stalled_rounds: u64,
 }
@@ -67,6 +71,8 @@ impl Default for NodeOptions {
             log_retain: 4_096,
             backlog_bytes: 64 << 20,
             row_cache_bytes: 64 << 20,
+            memory_bytes: 2 << 30,
+            page_rows_min: 64,
             stalled_rounds: 100,
         }
     }
@@ -207,6 +213,18 @@ impl Node {
     /// True while the disk is full and writes wait for room.
     pub fn is_out_of_space(&self) -> bool {
         self.inner.rooms.is_waited_for()
+    }
+
+    /// From now on pages that are scanned again and again may take so many percent of the memory. At first none are kept.
+    pub fn keep_pages(&self, percent: usize) {
+        if let Some(pages) = self.inner.data.pages() {
+            pages.resize(self.inner.options.memory_bytes / 100 * percent);
+        }
+    }
+
+    /// The bytes that these take.
+    pub fn page_bytes(&self) -> usize {
+        self.inner.data.pages().map_or(0, meridian_storage::PageCache::bytes)
     }
 
     /// The disk, as it was a moment ago.

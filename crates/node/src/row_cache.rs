@@ -14,8 +14,8 @@
 //!       -> 7 is not 8: forgotten
 //! ```
 //! Invariants: a remembered version is the newest of its row, but for writes that have not returned yet: whoever reads at
-//! a timestamp that such a write may reach waits for it before asking (I-8). Older versions, snapshots and scans are never
-//! answered from here. What compaction drops does not matter: a row's newest version goes only when it is a tombstone,
+//! a timestamp that such a write may reach waits for it before asking (I-8). Older versions and snapshots are never
+//! answered from here; scans have [pages](PageCache) of their own, which learn of writes in the same way. What compaction drops does not matter: a row's newest version goes only when it is a tombstone,
 //! and then reads the same.
 //!
 //! Memory is bounded: each stripe has a young and an old half, rows in demand move to the young one, and the old one is
@@ -26,8 +26,8 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use meridian_keys::version;
 use meridian_storage::{
-    Cursor, Durability, Engine, Family, Mutation, NextRow, Reader, Recall, Space, StorageError, Ticket,
-    WriteBatch,
+    Cursor, Durability, Engine, Family, Mutation, NextRow, PageCache, Reader, Recall, Space, StorageError,
+    Ticket, WriteBatch,
 };
 use meridian_types::{Span, Timestamp};
 use parking_lot::Mutex;
@@ -102,13 +102,14 @@ pub(crate) struct RowCache {
     stripes: Vec<Mutex<Stripe>>,
     /// Bytes of half a stripe.
     half: usize,
+    pages: PageCache,
 }
 
 impl RowCache {
-    /// In front of `engine`, which nobody else may write data to. Keeps up to so many bytes.
-    pub(crate) fn new(engine: Arc<dyn Engine>, bytes: usize) -> Self {
+    /// In front of `engine`, which nobody else may write data to. Keeps up to so many bytes of single rows.
+    pub(crate) fn new(engine: Arc<dyn Engine>, bytes: usize, pages: PageCache) -> Self {
         let stripes = std::iter::repeat_with(Mutex::default).take(STRIPES).collect();
-        RowCache { engine, stripes, half: bytes / STRIPES / 2 }
+        RowCache { engine, stripes, half: bytes / STRIPES / 2, pages }
     }
 
     fn stripe(&self, row: &[u8]) -> &Mutex<Stripe> {
@@ -117,15 +118,19 @@ impl RowCache {
 
     /// Brings what is remembered up to date with a batch that was written, or of which that is not known.
     fn note(&self, batch: &WriteBatch, is_written: bool) {
+        self.pages.written(batch.mutations().iter().filter_map(|mutation| match mutation {
+            Mutation::Put { family: Family::Data, key, .. }
+            | Mutation::Delete { family: Family::Data, key } => Some(&key[..]),
+            _ => None,
+        }));
         for mutation in batch.mutations() {
             match mutation {
                 Mutation::Put { family: Family::Data, key, value } => {
                     self.note_version(key, is_written.then_some(value));
                 }
                 Mutation::Delete { family: Family::Data, key } => self.note_version(key, None),
-                Mutation::DeleteSpan { family: Family::Data, .. } | Mutation::Settle { .. } => {
-                    self.forget_all()
-                }
+                Mutation::DeleteSpan { family: Family::Data, span } => self.forget(span),
+                Mutation::Settle { .. } => self.forget(&Span::ALL),
                 Mutation::Put { .. } | Mutation::Delete { .. } | Mutation::DeleteSpan { .. } => {}
             }
         }
@@ -133,7 +138,7 @@ impl RowCache {
 
     /// `None`: the version may or may not be there.
     fn note_version(&self, key: &[u8], stored: Option<&Bytes>) {
-        let Ok((row, at)) = version::split(key) else { return self.forget_all() };
+        let Ok((row, at)) = version::split(key) else { return self.forget(&Span::ALL) };
         let mut stripe = self.stripe(row).lock();
         stripe.ticket += 1;
         match stored {
@@ -147,7 +152,9 @@ impl RowCache {
         }
     }
 
-    fn forget_all(&self) {
+    /// Single rows are not kept in order, so all of them go.
+    fn forget(&self, versions: &Span) {
+        self.pages.forget(versions);
         for stripe in &self.stripes {
             let mut stripe = stripe.lock();
             *stripe = Stripe { ticket: stripe.ticket + 1, ..Stripe::default() };
@@ -170,6 +177,10 @@ impl Reader for RowCache {
 
     fn recall(&self, row: &[u8]) -> Recall {
         self.stripe(row).lock().recall(row, self.half)
+    }
+
+    fn pages(&self) -> Option<&PageCache> {
+        Some(&self.pages)
     }
 
     fn remember(&self, ticket: Ticket, row: &[u8], at: Timestamp, stored: &[u8]) {
@@ -212,7 +223,7 @@ impl Engine for RowCache {
 
     fn place(&self, files: &Span) -> Result<(), StorageError> {
         let placed = self.engine.place(files);
-        self.forget_all();
+        self.forget(&Span::ALL);
         placed
     }
 
@@ -239,8 +250,9 @@ impl Engine for RowCache {
 
 #[cfg(test)]
 mod tests {
+    use meridian_mvcc::{KeptRows, Marks, ScanOptions};
     use meridian_storage::MemoryEngine;
-    use meridian_types::Key;
+    use meridian_types::{Key, KeyValues};
     use rand::rngs::SmallRng;
     use rand::{Rng, SeedableRng};
 
@@ -268,7 +280,7 @@ mod tests {
 
     #[test]
     fn a_read_row_is_remembered_and_a_write_replaces_it() {
-        let cache = RowCache::new(Arc::new(MemoryEngine::default()), 1 << 20);
+        let cache = RowCache::new(Arc::new(MemoryEngine::default()), 1 << 20, PageCache::new(1 << 20, 1));
         put(&cache, b"a", 10, b"x");
         assert!(matches!(cache.recall(&row(b"a")), Recall::Unknown(Some(_))));
         assert_eq!(value(&cache, b"a", 50), Some((ts(10), Bytes::from("x"))));
@@ -286,7 +298,7 @@ mod tests {
 
     #[test]
     fn what_was_overwritten_while_it_was_read_is_not_remembered() {
-        let cache = RowCache::new(Arc::new(MemoryEngine::default()), 1 << 20);
+        let cache = RowCache::new(Arc::new(MemoryEngine::default()), 1 << 20, PageCache::new(1 << 20, 1));
         put(&cache, b"a", 10, b"x");
         let Recall::Unknown(Some(ticket)) = cache.recall(&row(b"a")) else { panic!("it was not read yet") };
         put(&cache, b"a", 20, b"y");
@@ -296,7 +308,7 @@ mod tests {
 
     #[test]
     fn an_erased_span_is_forgotten() {
-        let cache = RowCache::new(Arc::new(MemoryEngine::default()), 1 << 20);
+        let cache = RowCache::new(Arc::new(MemoryEngine::default()), 1 << 20, PageCache::new(1 << 20, 1));
         put(&cache, b"a", 10, b"x");
         assert!(value(&cache, b"a", 50).is_some());
         let mut batch = WriteBatch::new();
@@ -307,7 +319,8 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_rows_in_demand_stay() {
-        let cache = RowCache::new(Arc::new(MemoryEngine::default()), 64 * 2 * 1024);
+        let cache =
+            RowCache::new(Arc::new(MemoryEngine::default()), 64 * 2 * 1024, PageCache::new(1 << 20, 1));
         put(&cache, b"hot", 10, b"x");
         for i in 0..4_000u32 {
             put(&cache, &i.to_be_bytes(), 10, &[7; 100]);
@@ -323,13 +336,80 @@ mod tests {
         assert!(matches!(cache.recall(&row(b"hot")), Recall::Newest { .. }));
     }
 
+    /// Whatever is written, hidden and shown, pages answer as the engine does, at any timestamp.
+    #[test]
+    fn pages_read_as_the_engine_behind_them() {
+        let key = |n: u8| Key::new(vec![n / 4, n % 4]);
+        let mut from_pages = 0;
+        for seed in 0..40 {
+            let mut rng = SmallRng::seed_from_u64(seed);
+            let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
+            let cache = RowCache::new(engine.clone(), 0, PageCache::new(rng.random_range(300..3_000), 1));
+            let (mut marks, mut open) = (Marks::default(), None::<(Timestamp, u8)>);
+            let mut shown = Timestamp::ZERO;
+            for now in 1..1_500u64 {
+                let (n, mut batch) = (rng.random_range(0..40), WriteBatch::new());
+                let span = Span::new(key(n), rng.random_bool(0.7).then(|| key(n + rng.random_range(1..30))));
+                let value = rng.random_bool(0.8).then_some(now.to_be_bytes());
+                let value = value.as_ref().map(|value| &value[..]);
+                match (rng.random_range(0..100), open) {
+                    (0..8, _) if open.is_none_or(|(_, hidden)| hidden != n) => {
+                        meridian_mvcc::write_version(&mut batch, key(n).as_bytes(), ts(now), value);
+                    }
+                    (8, None) => meridian_mvcc::erase_span(&mut batch, &span),
+                    (9..12, None) => {
+                        meridian_mvcc::hide_version(&mut batch, key(n).as_bytes(), ts(now), ts(now), value);
+                        marks.shown.insert(ts(now), None);
+                        open = Some((ts(now), n));
+                    }
+                    (9..16, Some((mark, _))) => {
+                        marks.shown.insert(mark, Some(ts(now)));
+                        (open, shown) = (None, ts(now));
+                    }
+                    _ => {
+                        let at = ts(now - rng.random_range(0..now.min(30)) * u64::from(rng.random_bool(0.3)));
+                        let marks = (open.is_some() || at < shown).then_some(&marks);
+                        let (limit_rows, limit_bytes) = (rng.random_range(1..12), rng.random_range(1..200));
+                        let all = ScanOptions {
+                            span: &span,
+                            at,
+                            reverse: false,
+                            limit_rows: 99,
+                            limit_bytes: 999,
+                            marks,
+                        };
+                        let wanted = meridian_mvcc::scan(&*engine, &all).unwrap().rows;
+                        let mut kept = KeptRows::new(&cache, at).unwrap();
+                        if let Some(value) = kept.get(key(n).as_bytes()) {
+                            let wanted =
+                                meridian_mvcc::get_marked(&*engine, key(n).as_bytes(), at, marks).unwrap();
+                            assert_eq!(value, wanted.map(|(_, value)| value), "seed {seed}, {now}");
+                            from_pages += 1;
+                        }
+                        let (mut rest, mut found) = (Some(span.clone()), Vec::new());
+                        while let Some(span) = rest {
+                            let options = ScanOptions { span: &span, limit_rows, limit_bytes, ..all };
+                            let (rows, resume) = kept.scan(&options).unwrap();
+                            assert!(rows.len() <= limit_rows);
+                            found.extend(rows);
+                            rest = resume;
+                        }
+                        assert_eq!(found.into_iter().collect::<KeyValues>(), wanted, "seed {seed}, {now}");
+                    }
+                }
+                cache.write(batch, Durability::Buffered).unwrap();
+            }
+        }
+        assert!(from_pages > 5_000, "only {from_pages} reads found a page");
+    }
+
     /// Whatever is written and read, the cache answers as the engine does.
     #[test]
     fn it_reads_as_the_engine_behind_it() {
         for seed in 0..50 {
             let mut rng = SmallRng::seed_from_u64(seed);
             let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
-            let cache = RowCache::new(engine.clone(), 16 << 10);
+            let cache = RowCache::new(engine.clone(), 16 << 10, PageCache::new(1 << 20, 1));
             let key = |rng: &mut SmallRng| vec![rng.random_range(0..3u8); rng.random_range(1..4)];
             let mut pending: Vec<(Ticket, Vec<u8>, Timestamp, Vec<u8>)> = Vec::new();
             for now in 1..2_000u64 {

@@ -150,7 +150,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         known: peers.addresses(),
         seed: rand::random(),
         disk: None,
-        options: NodeOptions::default(),
+        options: NodeOptions { memory_bytes: crate::memory::of_process(), ..NodeOptions::default() },
         shards_per_table,
         sql: pg.local_addr().ok(),
         jobs: Some(runtimes.jobs),

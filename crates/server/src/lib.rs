@@ -20,6 +20,7 @@ mod error;
 mod http;
 mod identity;
 mod latency;
+mod memory;
 mod nodes;
 mod open_files;
 mod otlp;

@@ -94,6 +94,8 @@ const SHARD_REQUESTS_MAX: &str = "shards.requests_max";
 
 const MERGE_AFTER: &str = "shards.merge_after";
 
+const CACHE_PERCENT: &str = "scans.cache_percent";
+
 const SCRUB_EVERY: &str = "scrubs.every";
 
 const SCRUB_RATE: &str = "scrubs.bytes_per_second";
@@ -164,6 +166,12 @@ const KNOWN: &[Known] = &[
         default: "30m",
         range: Range::Durations(Duration::from_secs(1), Duration::from_secs(10 * 366 * 86_400)),
         description: "Neighbours that together stay below a quarter of what splits a shard for so long are merged.",
+    },
+    Known {
+        name: CACHE_PERCENT,
+        default: "12",
+        range: Range::Counts(0, 60),
+        description: "How much of its machine's memory a node may use for rows and columns that are scanned again and again.",
     },
     Known {
         name: SCRUB_EVERY,
@@ -369,6 +377,14 @@ impl ClusterSettings {
         match self.parsed(SHARD_BYTES_MAX) {
             Value::Kilobytes(n) => n.unsigned_abs() << 10,
             _ => panic!("{SHARD_BYTES_MAX} is no size"),
+        }
+    }
+
+    /// How much of the memory is for pages that are scanned again and again.
+    pub fn cache_percent(&self) -> usize {
+        match self.parsed(CACHE_PERCENT) {
+            Value::Count(n) => n.unsigned_abs() as usize,
+            _ => panic!("{CACHE_PERCENT} is no number"),
         }
     }
 

@@ -19,7 +19,7 @@
 
 use bytes::Bytes;
 use meridian_locks::{Need, Target, Tried};
-use meridian_mvcc::{HistoryOptions, Rows, ScanOptions};
+use meridian_mvcc::{HistoryOptions, KeptRows, Rows, ScanOptions};
 use meridian_storage::{Reader, StorageError};
 use meridian_types::{ChangePosition, Duration, Key, KeyValues, Span, Timestamp, TxnId};
 
@@ -415,8 +415,18 @@ pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageErro
     if serve.ops.len() >= LOOK_BETWEEN && is_nothing_between(reader, &serve.ops)? {
         results.resize(serve.ops.len(), ReadResult::Value(None));
     } else {
-        let mut rows = (serve.ops.len() >= ROWS_AT_ONCE).then(|| Rows::new(reader, serve.marks.as_deref()));
+        let mut rows = None;
+        let mut kept = serve.registration.is_none().then(|| KeptRows::new(reader, serve.at)).flatten();
         for (at, op) in serve.ops.iter().enumerate() {
+            if let Some(kept) = &mut kept
+                && let Some(result) = serve_kept(kept, serve, op)?
+            {
+                results.push(result);
+                continue;
+            }
+            if rows.is_none() && serve.ops.len() >= ROWS_AT_ONCE {
+                rows = Some(Rows::new(reader, serve.marks.as_deref()));
+            }
             results.push(serve_op(reader, rows.as_mut(), serve, (at, op), &mut newest)?);
         }
     }
@@ -425,6 +435,25 @@ pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageErro
     }
     let read_ts = if serve.registration.is_some() { newest } else { serve.at };
     Ok(Response::Read { results, read_ts, registration: serve.registration })
+}
+
+/// What pages in memory answer to a read without locks, if anything. A scan that they can't answer may add to them.
+fn serve_kept(
+    kept: &mut KeptRows<'_>,
+    serve: &Serve,
+    op: &ReadOp,
+) -> Result<Option<ReadResult>, StorageError> {
+    Ok(match *op {
+        ReadOp::Get(ref key) => kept.get(key.as_bytes()).map(ReadResult::Value),
+        ReadOp::Scan { ref span, reverse, limit_rows, limit_bytes } => {
+            let (at, marks) = (serve.at, serve.marks.as_deref());
+            let (rows, resume) =
+                kept.scan(&ScanOptions { span, at, reverse, limit_rows, limit_bytes, marks })?;
+            Some(ReadResult::Rows { rows, resume })
+        }
+        // Scrubs are there to look at the files.
+        ReadOp::Digest { .. } | ReadOp::Changed { .. } | ReadOp::Changes { .. } => None,
+    })
 }
 
 fn serve_op(

@@ -27,11 +27,13 @@ mod batch;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 mod memory;
+mod pages;
 mod recall;
 mod space;
 
 pub use batch::{Mutation, WriteBatch};
 pub use memory::{CrashPoint, Fault, MemoryEngine};
+pub use pages::{Filling, KeptPage, PageCache};
 pub use recall::{Recall, Ticket};
 pub use space::{Room, Space};
 
@@ -144,6 +146,11 @@ pub trait Reader: Send + Sync {
 
     /// Tells the reader a row's newest version, as it was found after `ticket` was given.
     fn remember(&self, _ticket: Ticket, _row: &[u8], _at: Timestamp, _stored: &[u8]) {}
+
+    /// Where the reader keeps pages of scans, if it does.
+    fn pages(&self) -> Option<&PageCache> {
+        None
+    }
 }
 
 /// A cursor over the keys of one span of one family. Keys outside the span are never shown.

@@ -23,6 +23,7 @@ impl Key {
     }
 
     /// The encoded bytes.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -57,6 +58,7 @@ impl AsRef<[u8]> for Key {
 }
 
 impl std::borrow::Borrow<[u8]> for Key {
+    #[inline]
     fn borrow(&self) -> &[u8] {
         &self.0
     }
@@ -102,6 +104,7 @@ impl Span {
     }
 
     /// True when `key` lies inside.
+    #[inline]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.start.as_bytes() <= key && self.end.as_ref().is_none_or(|end| key < end.as_bytes())
     }

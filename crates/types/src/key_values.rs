@@ -1,19 +1,40 @@
 //! Many keys with their values, in few allocations.
 
 use std::cmp::Ordering;
+use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::derived::{Derived, HeldBytes};
 use crate::key::{Key, Span};
 
-/// Keys with their values, packed one behind the other. Apart, each pair would take a multiple of its bytes.
-#[derive(Clone, PartialEq, Eq, Default, Debug)]
+/// Keys with their values, packed one behind the other. Apart, each pair would take a multiple of its bytes. A clone, or a part,
+/// shares the bytes.
+#[derive(Clone, Default)]
 pub struct KeyValues {
+    packed: Arc<Packed>,
+    /// Which of the packed pairs these are.
+    pairs: Range<usize>,
+}
+
+#[derive(Default)]
+struct Packed {
     keys: Bytes,
     values: Bytes,
     /// Where each key and each value end.
     ends: Vec<(usize, usize)>,
+    /// Where the pairs stay in memory.
+    derived: Option<Derived>,
+}
+
+impl Packed {
+    /// Where a pair begins, and so where the one before it ends.
+    #[inline]
+    fn start(&self, at: usize) -> (usize, usize) {
+        if at == 0 { (0, 0) } else { self.ends[at - 1] }
+    }
 }
 
 impl KeyValues {
@@ -22,10 +43,27 @@ impl KeyValues {
     /// # Panics
     /// Where the last ends are not those of all bytes.
     pub fn new(keys: impl Into<Bytes>, values: impl Into<Bytes>, ends: Vec<(usize, usize)>) -> Self {
-        let (keys, values) = (keys.into(), values.into());
-        let last = ends.last().copied().unwrap_or_default();
-        assert!(last == (keys.len(), values.len()), "the last pair ends with the bytes");
-        KeyValues { keys, values, ends }
+        Self::of(Packed { keys: keys.into(), values: values.into(), ends, derived: None })
+    }
+
+    /// The same for pairs that stay in memory, so that what is [derived](KeyValues::derived) from them is worth keeping.
+    pub fn kept(
+        (mut keys, mut values): (Vec<u8>, Vec<u8>),
+        mut ends: Vec<(usize, usize)>,
+        held: HeldBytes,
+    ) -> Self {
+        keys.shrink_to_fit();
+        values.shrink_to_fit();
+        ends.shrink_to_fit();
+        let derived = Some(Derived::new(keys.len() + values.len() + size_of_val(&ends[..]), held));
+        Self::of(Packed { keys: keys.into(), values: values.into(), ends, derived })
+    }
+
+    fn of(packed: Packed) -> Self {
+        let pairs = 0..packed.ends.len();
+        let all = (packed.keys.len(), packed.values.len());
+        assert!(packed.start(pairs.end) == all, "the last pair ends with the bytes");
+        KeyValues { packed: Arc::new(packed), pairs }
     }
 
     /// Like [`KeyValues::new`], with how long each key and its value are. `None` where that is more or less than there is.
@@ -37,7 +75,7 @@ impl KeyValues {
             end = (end.0.checked_add(*key as usize)?, end.1.checked_add(*value as usize)?);
             ends.push(end);
         }
-        (end == (keys.len(), values.len())).then_some(KeyValues { keys, values, ends })
+        (end == (keys.len(), values.len())).then(|| KeyValues::new(keys, values, ends))
     }
 
     /// Keys behind keys, values behind values, and how long each key and its value are.
@@ -47,28 +85,50 @@ impl KeyValues {
     pub fn into_lengths(self) -> (Bytes, Bytes, Vec<u32>) {
         let length = |bytes: &[u8]| u32::try_from(bytes.len()).expect("keys and values have limits");
         let lengths = self.iter().flat_map(|(key, value)| [length(key), length(value)]).collect();
-        (self.keys, self.values, lengths)
+        let (keys, values) = self.shared(0..self.len());
+        (keys, values, lengths)
+    }
+
+    /// The keys and the values of some pairs, without a copy.
+    fn shared(&self, some: Range<usize>) -> (Bytes, Bytes) {
+        let (from, to) = (self.start(some.start), self.start(some.end));
+        (self.packed.keys.slice(from.0..to.0), self.packed.values.slice(from.1..to.1))
+    }
+
+    /// Where these pairs are some of those that stay in memory: all of those, which of them these are, and what was made of them.
+    pub fn derived(&self) -> Option<(KeyValues, Range<usize>, &Derived)> {
+        let derived = self.packed.derived.as_ref()?;
+        let all = KeyValues { packed: Arc::clone(&self.packed), pairs: 0..self.packed.ends.len() };
+        Some((all, self.pairs.clone(), derived))
     }
 
     /// How many pairs.
+    #[inline]
     pub fn len(&self) -> usize {
-        self.ends.len()
+        self.pairs.len()
     }
 
     /// True without pairs.
+    #[inline]
     pub fn is_empty(&self) -> bool {
-        self.ends.is_empty()
+        self.pairs.is_empty()
     }
 
     /// Bytes of all keys and values.
     pub fn bytes(&self) -> usize {
-        self.keys.len() + self.values.len()
+        self.bytes_before(self.len())
+    }
+
+    fn bytes_before(&self, at: usize) -> usize {
+        let (from, to) = (self.start(0), self.start(at));
+        to.0 - from.0 + to.1 - from.1
     }
 
     /// A pair.
     ///
     /// # Panics
     /// Where there are not so many.
+    #[inline]
     pub fn get(&self, at: usize) -> (&[u8], &[u8]) {
         (self.key(at), self.value(at))
     }
@@ -78,31 +138,80 @@ impl KeyValues {
         self.len().checked_sub(1).map(|at| self.get(at))
     }
 
+    /// Some of the pairs.
+    ///
+    /// # Panics
+    /// Where there are not so many.
+    pub fn slice(&self, some: Range<usize>) -> KeyValues {
+        assert!(some.start <= some.end && some.end <= self.len(), "{some:?} of {} pairs", self.len());
+        let first = self.pairs.start;
+        KeyValues { packed: Arc::clone(&self.packed), pairs: first + some.start..first + some.end }
+    }
+
     /// Leaves no more than so many pairs, the first ones.
     pub fn truncate(&mut self, len: usize) {
-        if len < self.len() {
-            let (keys, values) = self.start(len);
-            self.keys.truncate(keys);
-            self.values.truncate(values);
-            self.ends.truncate(len);
+        self.pairs.end = self.pairs.start + len.min(self.len());
+    }
+
+    /// Leaves the first pair, and the others as far as it takes to have so many bytes.
+    pub fn truncate_bytes(&mut self, bytes: usize) {
+        if self.bytes() > bytes {
+            self.truncate(count_while(self.len(), |at| self.bytes_before(at) < bytes).max(1));
         }
     }
 
+    /// How many of the keys, which ascend, lie before this one.
+    pub fn count_before(&self, key: &[u8]) -> usize {
+        count_while(self.len(), |at| self.key(at) < key)
+    }
+
+    #[inline]
     fn start(&self, at: usize) -> (usize, usize) {
-        if at == 0 { (0, 0) } else { self.ends[at - 1] }
+        assert!(at <= self.len(), "there are not so many pairs");
+        self.packed.start(self.pairs.start + at)
     }
 
+    #[inline]
     fn key(&self, at: usize) -> &[u8] {
-        &self.keys[self.start(at).0..self.ends[at].0]
+        &self.packed.keys[self.start(at).0..self.start(at + 1).0]
     }
 
+    #[inline]
     fn value(&self, at: usize) -> &[u8] {
-        &self.values[self.start(at).1..self.ends[at].1]
+        &self.packed.values[self.start(at).1..self.start(at + 1).1]
     }
 
     /// The pairs in their order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&[u8], &[u8])> {
-        (0..self.len()).map(|at| self.get(at))
+        let (keys, values, mut from) = (&self.packed.keys[..], &self.packed.values[..], self.start(0));
+        self.packed.ends[self.pairs.clone()].iter().map(move |&to| {
+            let from = std::mem::replace(&mut from, to);
+            (&keys[from.0..to.0], &values[from.1..to.1])
+        })
+    }
+}
+
+/// For how many numbers below `len` something holds that holds for the first ones only.
+fn count_while(len: usize, holds: impl Fn(usize) -> bool) -> usize {
+    let (mut low, mut high) = (0, len);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        if holds(middle) { low = middle + 1 } else { high = middle }
+    }
+    low
+}
+
+impl PartialEq for KeyValues {
+    fn eq(&self, other: &KeyValues) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for KeyValues {}
+
+impl fmt::Debug for KeyValues {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.clone()).finish()
     }
 }
 
@@ -128,8 +237,8 @@ impl Iterator for IntoPairs {
 
     fn next(&mut self) -> Option<(Key, Bytes)> {
         let at = self.left.next()?;
-        let (from, to) = (self.pairs.start(at), self.pairs.ends[at]);
-        Some((Key::new(self.pairs.keys.slice(from.0..to.0)), self.pairs.values.slice(from.1..to.1)))
+        let (key, value) = self.pairs.shared(at..at + 1);
+        Some((Key::new(key), value))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -300,6 +409,21 @@ mod tests {
             assert_eq!(some, all.iter().take(len).collect());
             assert_eq!(some.last(), all.iter().take(len).last());
         }
+    }
+
+    #[test]
+    fn a_part_is_like_pairs_of_its_own() {
+        let all: KeyValues = [("a", "1"), ("b", "22"), ("d", "333"), ("e", "")].into_iter().collect();
+        let (part, own) = (all.slice(1..4).slice(0..2), [("b", "22"), ("d", "333")].into_iter().collect());
+        assert_eq!(part, own);
+        assert_eq!(part.clone().into_lengths(), own.into_lengths());
+        assert_eq!([b"a", b"b", b"c", b"e"].map(|key| part.count_before(key)), [0, 0, 1, 2]);
+        let within = |bytes| {
+            let mut some = all.slice(1..4);
+            some.truncate_bytes(bytes);
+            some.len()
+        };
+        assert_eq!([0, 3, 4, 7, 8].map(within), [1, 1, 2, 2, 3]);
     }
 
     #[test]

@@ -9,18 +9,22 @@
 //! [`Ballot`] and [`Slot`].
 
 mod changes;
+mod derived;
 mod ids;
 mod key;
 mod key_values;
 pub mod limits;
 mod rng;
+mod spans;
 mod time;
 pub mod version;
 
 pub use changes::{Change, ChangePosition, ChangesPage, ChangesRequest, FirstChanges};
+pub use derived::{Derived, HeldBytes};
 pub use ids::{Ballot, ClusterId, FolderId, GroupId, NodeId, Slot, TxnId};
 pub use key::{Key, Span};
 pub use key_values::{KeyValues, SortedKeyValues};
 pub use rng::SeededRng;
+pub use spans::SpanSet;
 pub use time::{Duration, Timestamp, TtInterval};
 pub use version::{ClusterVersion, Gate, NotSpoken, Spoken, Version};

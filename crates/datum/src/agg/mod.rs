@@ -64,6 +64,15 @@ impl AggregateFn {
 
     /// Feeds every row of a batch to the state of its group: `groups[row]` indexes `states`.
     pub fn update_groups(&self, states: &mut [AggState], groups: &[u32], args: &[&Column]) -> Result<()> {
+        if let [state] = states {
+            return self.update_batch(state, args, None, groups.len());
+        }
+        if args.is_empty() && states.first().is_some_and(AggState::counts_rows) {
+            groups
+                .iter()
+                .for_each(|group| assert!(states[*group as usize].add_int(1), "all states are of one kind"));
+            return Ok(());
+        }
         if let [Column::Int(IntKind::Int, v)] = args {
             for (row, group) in groups.iter().enumerate() {
                 if let Some(value) = v.get(row) {

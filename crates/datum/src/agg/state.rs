@@ -95,6 +95,7 @@ impl AggState {
     }
 
     /// Feeds an integer where the state is of integers; says whether it was.
+    #[inline]
     pub(super) fn add_int(&mut self, value: i64) -> bool {
         match &mut self.0 {
             State::Ints { sum, count } => {
@@ -109,6 +110,11 @@ impl AggState {
         true
     }
 
+    /// Whether it is that of `count(*)`.
+    pub(super) fn counts_rows(&self) -> bool {
+        matches!(self.0, State::CountRows(_))
+    }
+
     /// Whether [`AggState::add_numeric`] feeds it.
     pub(super) fn adds_numerics(&self) -> bool {
         matches!(self.0, State::Numerics { squares: None, .. })
@@ -118,6 +124,7 @@ impl AggState {
     ///
     /// # Panics
     /// Where the state is of something else than numerics.
+    #[inline]
     pub(super) fn add_numeric(&mut self, coefficient: i64, scale: u32) -> Result<()> {
         let State::Numerics { count, sum, squares: None } = &mut self.0 else {
             panic!("a numeric was fed to another state");

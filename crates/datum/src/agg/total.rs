@@ -47,6 +47,7 @@ impl Total {
     }
 
     /// Adds `coefficient * 10^-scale`.
+    #[inline]
     pub(super) fn add_small(&mut self, coefficient: i64, scale: u32) -> Result<()> {
         if scale > self.scale {
             self.near = match stretched(self.near, scale - self.scale) {
@@ -74,6 +75,7 @@ impl Total {
     }
 }
 
+#[inline]
 fn stretched(coefficient: i128, digits: u32) -> Option<i128> {
     match digits {
         0 => Some(coefficient),

@@ -328,6 +328,6 @@ fn pad(text: Arc<str>, n: usize) -> Arc<str> {
     }
     let mut padded = String::with_capacity(text.len() + n - have);
     padded.push_str(&text);
-    padded.extend(std::iter::repeat_n(' ', n - have));
+    crate::compare::pad(&mut padded, n - have);
     padded.into()
 }

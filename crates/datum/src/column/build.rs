@@ -1,11 +1,8 @@
 //! [`Column`]: building, reading, picking rows.
 
-use std::cmp::Ordering;
-use std::hash::{Hash, Hasher};
 use std::ops::Range;
 
 use crate::column::{NumericVector, TextVector, Vector};
-use crate::compare::{compare_f64, trim_blanks};
 use crate::datum::Datum;
 use crate::decimal::Decimal;
 use crate::types::DataType;
@@ -153,6 +150,7 @@ impl Column {
     }
 
     /// Rows.
+    #[inline]
     pub fn len(&self) -> usize {
         match self {
             Column::Bool(v) => v.len(),
@@ -170,6 +168,7 @@ impl Column {
     }
 
     /// Whether the row is NULL.
+    #[inline]
     pub fn is_null(&self, row: usize) -> bool {
         match self {
             Column::Bool(v) => v.nulls.is_null(row),
@@ -235,6 +234,7 @@ impl Column {
     ///
     /// # Panics
     /// When the column is not of numerics.
+    #[inline]
     pub(crate) fn push_numeric(&mut self, coefficient: i64, scale: u32) {
         if let Column::Numeric(v) = self
             && v.push(Some((coefficient, scale)))
@@ -347,74 +347,21 @@ impl Column {
         }
     }
 
-    /// The order of one row against a row of another column of the same type; NULL is above all, as in
-    /// [`Datum::cmp`].
-    pub fn cmp_rows(&self, row: usize, other: &Column, other_row: usize) -> Ordering {
-        fn nulls_last<T>(a: Option<T>, b: Option<T>, f: impl FnOnce(T, T) -> Ordering) -> Ordering {
-            match (a, b) {
-                (Some(a), Some(b)) => f(a, b),
-                (None, None) => Ordering::Equal,
-                (None, Some(_)) => Ordering::Greater,
-                (Some(_), None) => Ordering::Less,
-            }
-        }
-        match (self, other) {
-            (Column::Int(_, a), Column::Int(_, b)) => {
-                nulls_last(a.get(row), b.get(other_row), |a, b| a.cmp(&b))
-            }
-            (Column::Text(a), Column::Text(b)) => {
-                nulls_last(a.get(row), b.get(other_row), |a, b| a.as_bytes().cmp(b.as_bytes()))
-            }
-            (Column::Char(a), Column::Char(b)) => nulls_last(a.get(row), b.get(other_row), |a, b| {
-                trim_blanks(a).as_bytes().cmp(trim_blanks(b).as_bytes())
-            }),
-            (Column::Numeric(a), Column::Numeric(b)) if a.scale() == b.scale() => {
-                nulls_last(a.coefficients().get(row), b.coefficients().get(other_row), |a, b| a.cmp(&b))
-            }
-            (Column::Float8(a), Column::Float8(b)) => nulls_last(a.get(row), b.get(other_row), compare_f64),
-            (Column::Datum(a), Column::Datum(b)) => a[row].cmp(&b[other_row]),
-            _ => self.get(row).cmp(&other.get(other_row)),
-        }
-    }
-
-    /// Feeds the row's value to a hasher, consistently with equality of [`Datum`] within one column type.
-    pub fn hash_row<H: Hasher>(&self, row: usize, state: &mut H) {
-        match self {
-            Column::Int(_, v) => match v.get(row) {
-                Some(i) => state.write_i64(i),
-                None => state.write_u8(u8::MAX),
-            },
-            Column::Text(v) => match v.get(row) {
-                Some(s) => {
-                    state.write(s.as_bytes());
-                    state.write_u8(0xff);
-                }
-                None => state.write_u8(0xfe),
-            },
-            Column::Char(v) => match v.get(row) {
-                Some(s) => {
-                    state.write(trim_blanks(s).as_bytes());
-                    state.write_u8(0xff);
-                }
-                None => state.write_u8(0xfe),
-            },
-            Column::Datum(v) => v[row].hash(state),
-            // A column of datums may hold the same numeric.
-            Column::Bool(_) | Column::Float8(_) | Column::Numeric(_) => self.get(row).hash(state),
-        }
-    }
-
     /// The rows in which a boolean column is true (not false, not NULL).
     ///
     /// # Panics
     /// When the column is not boolean.
     pub fn true_rows(&self) -> Vec<u32> {
         let Column::Bool(v) = self else { panic!("a filter must be boolean") };
-        let mut rows = Vec::with_capacity(v.len());
+        // Without a branch, which would be guessed wrongly for every other row.
+        let (mut rows, mut count) = (vec![0; v.len()], 0);
+        for (row, value) in (0..).zip(&v.values) {
+            rows[count] = row;
+            count += usize::from(*value);
+        }
+        rows.truncate(count);
         if v.nulls.any() {
-            rows.extend((0..v.len()).filter(|&r| v.values[r] && !v.nulls.is_null(r)).map(|r| r as u32));
-        } else {
-            rows.extend((0..v.len()).filter(|&r| v.values[r]).map(|r| r as u32));
+            rows.retain(|row| !v.nulls.is_null(*row as usize));
         }
         rows
     }

@@ -9,6 +9,7 @@ mod build;
 pub mod kernels;
 mod nulls;
 mod numeric;
+mod order;
 mod packed;
 mod prefix;
 mod vector;

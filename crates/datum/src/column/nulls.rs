@@ -31,6 +31,7 @@ impl Nulls {
     }
 
     /// Rows covered.
+    #[inline]
     pub fn len(&self) -> usize {
         self.len
     }
@@ -41,6 +42,7 @@ impl Nulls {
     }
 
     /// Whether any row is NULL: the test that lets a kernel skip the bitmap.
+    #[inline]
     pub fn any(&self) -> bool {
         self.count > 0
     }
@@ -51,12 +53,14 @@ impl Nulls {
     }
 
     /// Whether the row is NULL.
+    #[inline]
     pub fn is_null(&self, row: usize) -> bool {
         debug_assert!(row < self.len);
         self.count > 0 && self.words[row / 64] >> (row % 64) & 1 == 1
     }
 
     /// Appends a row.
+    #[inline]
     pub fn push(&mut self, null: bool) {
         let row = self.len;
         self.len += 1;
@@ -126,6 +130,9 @@ impl Nulls {
         if !other.any() {
             self.push_valid(range.len());
             return;
+        }
+        if self.len == 0 && range.len() == other.len {
+            return self.clone_from(other);
         }
         for r in range {
             self.push(other.is_null(r));

@@ -37,11 +37,13 @@ impl NumericVector {
     }
 
     /// Digits after the point.
+    #[inline]
     pub(crate) fn scale(&self) -> u32 {
         self.scale.unwrap_or(0)
     }
 
     /// The coefficients. The slot of a NULL holds anything.
+    #[inline]
     pub(crate) fn coefficients(&self) -> &Vector<i64> {
         &self.coefficients
     }
@@ -57,11 +59,13 @@ impl NumericVector {
     }
 
     /// Whether values of the scale can stand here; from then on the others can't.
+    #[inline]
     fn takes(&mut self, scale: u32) -> bool {
         *self.scale.get_or_insert(scale) == scale
     }
 
     /// Appends a coefficient with its scale, or NULL. Says whether it could.
+    #[inline]
     pub(crate) fn push(&mut self, value: Option<(i64, u32)>) -> bool {
         let fits = value.is_none_or(|(_, scale)| self.takes(scale));
         if fits {

@@ -43,11 +43,13 @@ impl<T: Copy + Default> Vector<T> {
     }
 
     /// The row's value, `None` for NULL.
+    #[inline]
     pub fn get(&self, row: usize) -> Option<T> {
         if self.nulls.is_null(row) { None } else { Some(self.values[row]) }
     }
 
     /// Appends a row.
+    #[inline]
     pub fn push(&mut self, value: Option<T>) {
         self.values.push(value.unwrap_or_default());
         self.nulls.push(value.is_none());
@@ -111,18 +113,21 @@ impl TextVector {
     }
 
     /// The row's string; empty for NULL.
+    #[inline]
     pub fn str_at(&self, row: usize) -> &str {
         let from = if row == 0 { 0 } else { self.ends[row - 1] as usize };
         &self.text[from..self.ends[row] as usize]
     }
 
     /// The row's bytes; empty for NULL. Cheaper than [`TextVector::str_at`], which checks character boundaries.
+    #[inline]
     pub fn bytes_at(&self, row: usize) -> &[u8] {
         let from = if row == 0 { 0 } else { self.ends[row - 1] as usize };
         &self.text.as_bytes()[from..self.ends[row] as usize]
     }
 
     /// The row's string, `None` for NULL.
+    #[inline]
     pub fn get(&self, row: usize) -> Option<&str> {
         if self.nulls.is_null(row) { None } else { Some(self.str_at(row)) }
     }
@@ -131,6 +136,7 @@ impl TextVector {
     ///
     /// # Panics
     /// When the column would exceed 4 GiB; batches are bounded far below that.
+    #[inline]
     pub fn push(&mut self, value: Option<&str>) {
         if let Some(s) = value {
             self.text.push_str(s);
@@ -145,7 +151,7 @@ impl TextVector {
     /// As [`TextVector::push`].
     pub(crate) fn push_padded(&mut self, value: &str, blanks: usize) {
         self.text.push_str(value);
-        self.text.extend(std::iter::repeat_n(' ', blanks));
+        crate::compare::pad(&mut self.text, blanks);
         self.push(Some(""));
     }
 
@@ -155,11 +161,13 @@ impl TextVector {
     }
 
     pub(crate) fn gather(&self, rows: &[u32]) -> Self {
-        let mut out = TextVector::with_capacity(rows.len());
-        for &r in rows {
-            out.push(self.get(r as usize));
-        }
-        out
+        let mut text = String::with_capacity(self.text.len() / self.len().max(1) * rows.len());
+        let push = |row: &u32| {
+            text.push_str(self.str_at(*row as usize));
+            u32::try_from(text.len()).expect("a text column stays below 4 GiB")
+        };
+        let ends = rows.iter().map(push).collect();
+        TextVector { text, ends, nulls: self.nulls.gather(rows) }
     }
 
     pub(crate) fn gather_optional(&self, rows: &[Option<u32>]) -> Self {
@@ -171,9 +179,12 @@ impl TextVector {
     }
 
     pub(crate) fn extend(&mut self, other: &Self, range: std::ops::Range<usize>) {
-        for r in range {
-            self.push(other.get(r));
-        }
+        let start = |row: usize| if row == 0 { 0 } else { other.ends[row - 1] };
+        let (from, own) = (start(range.start), self.text.len() as u32);
+        self.text.push_str(&other.text[from as usize..start(range.end) as usize]);
+        assert!(u32::try_from(self.text.len()).is_ok(), "a text column stays below 4 GiB");
+        self.ends.extend(other.ends[range.clone()].iter().map(|end| end - from + own));
+        self.nulls.extend(&other.nulls, range);
     }
 
     pub(crate) fn truncate(&mut self, len: usize) {

@@ -1,5 +1,7 @@
 //! LIKE.
 
+use memchr::memmem::Finder;
+
 use crate::characters::to_lower;
 use crate::column::kernels::{Kernel, TextTest};
 use crate::context::EvalContext;
@@ -52,9 +54,8 @@ pub(crate) struct LikePattern {
 
 enum Shape {
     Exact(String),
-    Prefix(String),
-    Suffix(String),
-    Contains(String),
+    /// Literals with `%` between them: the first, those in the middle, the last.
+    Pieces(String, Vec<Finder<'static>>, String),
     General(Vec<Part>),
 }
 
@@ -105,9 +106,14 @@ impl LikePattern {
         };
         match &self.shape {
             Shape::Exact(p) => s == p,
-            Shape::Prefix(p) => s.starts_with(p.as_str()),
-            Shape::Suffix(p) => s.ends_with(p.as_str()),
-            Shape::Contains(p) => s.contains(p.as_str()),
+            Shape::Pieces(first, middle, last) => {
+                let rest = s.strip_prefix(first.as_str()).and_then(|rest| rest.strip_suffix(last.as_str()));
+                let Some(rest) = rest.map(str::as_bytes) else { return false };
+                let behind = |at: usize, piece: &Finder<'_>| {
+                    Some(at + piece.find(&rest[at..])? + piece.needle().len())
+                };
+                middle.iter().try_fold(0, behind).is_some()
+            }
             Shape::General(parts) => matches_general(parts, s),
         }
     }
@@ -115,17 +121,17 @@ impl LikePattern {
 
 impl Shape {
     fn of(parts: Vec<Part>) -> Shape {
-        let front = parts.first() == Some(&Part::Many);
-        let back = parts.len() > 1 && parts.last() == Some(&Part::Many);
-        let middle = &parts[usize::from(front)..parts.len() - usize::from(back)];
-        let literal: Option<String> =
-            middle.iter().map(|p| if let Part::Char(c) = p { Some(*c) } else { None }).collect();
-        match (literal, front, back) {
-            (None, _, _) => Shape::General(parts),
-            (Some(s), false, false) => Shape::Exact(s),
-            (Some(s), false, true) => Shape::Prefix(s),
-            (Some(s), true, false) => Shape::Suffix(s),
-            (Some(s), true, true) => Shape::Contains(s),
+        let literal = |piece: &[Part]| -> Option<String> {
+            piece.iter().map(|p| if let Part::Char(c) = p { Some(*c) } else { None }).collect()
+        };
+        let pieces: Option<Vec<String>> = parts.split(|p| *p == Part::Many).map(literal).collect();
+        match pieces.as_deref() {
+            Some([all]) => Shape::Exact(all.clone()),
+            Some([first, middle @ .., last]) => {
+                let middle = middle.iter().map(|piece| Finder::new(piece).into_owned()).collect();
+                Shape::Pieces(first.clone(), middle, last.clone())
+            }
+            _ => Shape::General(parts),
         }
     }
 }

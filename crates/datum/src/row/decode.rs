@@ -44,12 +44,14 @@ pub(crate) struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
+    #[inline]
     pub(crate) fn byte(&mut self) -> Result<u8> {
         let (first, rest) = self.rest.split_first().ok_or_else(|| corrupt("it ends too early"))?;
         self.rest = rest;
         Ok(*first)
     }
 
+    #[inline]
     pub(crate) fn varint(&mut self) -> Result<u64> {
         let mut value = 0u64;
         for shift in (0..64).step_by(7) {
@@ -62,11 +64,13 @@ impl<'a> Cursor<'a> {
         Err(corrupt("a varint is too long"))
     }
 
+    #[inline]
     pub(crate) fn zigzag(&mut self) -> Result<i64> {
         let v = self.varint()?;
         Ok((v >> 1) as i64 ^ -((v & 1) as i64))
     }
 
+    #[inline]
     pub(crate) fn take(&mut self, n: usize) -> Result<&'a [u8]> {
         if n > self.rest.len() {
             return Err(corrupt("it ends too early"));
@@ -76,6 +80,7 @@ impl<'a> Cursor<'a> {
         Ok(taken)
     }
 
+    #[inline]
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8]> {
         let n = usize::try_from(self.varint()?).map_err(|_| corrupt("a length is too great"))?;
         self.take(n)
@@ -85,6 +90,7 @@ impl<'a> Cursor<'a> {
         std::str::from_utf8(self.bytes()?).map_err(|_| corrupt("a string is not UTF-8"))
     }
 
+    #[inline]
     fn skip(&mut self, tag: u64) -> Result<()> {
         match tag {
             TAG_FALSE | TAG_TRUE | TAG_NULL => {}
@@ -126,6 +132,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// The digits of a numeric after the point.
+    #[inline]
     pub(crate) fn scale(&mut self) -> Result<u32> {
         let scale = u32::try_from(self.varint()?).ok().filter(|s| *s <= MAX_SCALE);
         scale.ok_or_else(|| corrupt("a scale is too great"))
@@ -254,7 +261,7 @@ fn padded(text: &str, blanks: usize) -> Arc<str> {
     }
     let mut s = String::with_capacity(text.len() + blanks);
     s.push_str(text);
-    s.extend(std::iter::repeat_n(' ', blanks));
+    crate::compare::pad(&mut s, blanks);
     s.into()
 }
 

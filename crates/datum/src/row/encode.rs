@@ -36,6 +36,7 @@ pub fn encode_row_with_nulls<'a>(
     }
 }
 
+#[inline]
 pub(crate) fn varint(mut v: u64, out: &mut Vec<u8>) {
     while v >= 0x80 {
         out.push(v as u8 | 0x80);
@@ -44,10 +45,12 @@ pub(crate) fn varint(mut v: u64, out: &mut Vec<u8>) {
     out.push(v as u8);
 }
 
+#[inline]
 pub(crate) fn zigzag(v: i64, out: &mut Vec<u8>) {
     varint(((v << 1) ^ (v >> 63)) as u64, out);
 }
 
+#[inline]
 pub(crate) fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
@@ -93,7 +96,7 @@ fn write_field(delta: u64, value: &Datum, out: &mut Vec<u8>) {
         }
         Datum::Text(s) => write_bytes(s.as_bytes(), out),
         Datum::Char(s) => {
-            let trimmed = s.trim_end_matches(' ');
+            let trimmed = crate::compare::trim_blanks(s);
             varint((s.len() - trimmed.len()) as u64, out);
             write_bytes(trimmed.as_bytes(), out);
         }

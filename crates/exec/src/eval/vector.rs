@@ -181,6 +181,11 @@ impl Scope<'_> {
             Expr::Coalesce { args, ty } => self.coalesce_column(args, ty, view).map(owned),
             Expr::InSet { input, set, has_null, negated } => {
                 let v = self.values(input, view)?;
+                if let (Values::Column(column), false) = (&v, *has_null || set.is_empty())
+                    && let Some(found) = column.is_among(set)
+                {
+                    return Ok(owned(if *negated { negate(found) } else { found }));
+                }
                 let mut out = Vector::with_capacity(len);
                 for row in 0..len {
                     out.push(in_set(&v.get(row), set, *has_null, *negated).as_bool());

@@ -176,18 +176,9 @@ impl<'a> GroupingSet<'a> {
         if self.late.is_some() {
             return self.feed_known(ctx, keys, inputs, len).await;
         }
-        let mut numbers = Vec::with_capacity(len);
-        if keys.is_empty() {
-            numbers.resize(len, 0);
-        } else {
-            for row in 0..len {
-                let (group, is_new) = self.groups.insert(keys, row);
-                if is_new {
-                    self.add_states();
-                }
-                numbers.push(group);
-            }
-        }
+        let known = self.groups.len();
+        let numbers = if keys.is_empty() { vec![0; len] } else { self.groups.insert_all(keys, len) };
+        (known..self.groups.len()).for_each(|_| self.add_states());
         self.update(ctx, inputs, &numbers).await?;
         if self.share.is_full(0) {
             self.calls.iter_mut().for_each(CallState::close);

@@ -27,8 +27,7 @@ impl Deduplicator {
     /// The rows not seen before.
     pub(super) fn pass(&mut self, batch: Batch) -> Result<Batch> {
         let columns = columns_of(&batch);
-        let fresh: Vec<u32> =
-            (0..batch.len()).filter(|&r| self.seen.insert(&columns, r).1).map(|r| r as u32).collect();
+        let fresh = self.seen.insert_new(&columns, batch.len());
         let size = self.seen.heap_size();
         self.memory.grow(size.saturating_sub(self.accounted))?;
         self.accounted = self.accounted.max(size);
@@ -75,9 +74,8 @@ impl<'a> Distinct<'a> {
     /// The rows of a batch that are new and have room in the table. The result may be empty.
     pub(super) async fn pass(&mut self, batch: Batch) -> Result<Batch> {
         let columns = columns_of(&batch);
-        let mut fresh = Vec::new();
         let Some(late) = &mut self.late else {
-            fresh.extend((0..batch.len()).filter(|&r| self.seen.insert(&columns, r).1).map(|r| r as u32));
+            let fresh = self.seen.insert_new(&columns, batch.len());
             let size = self.seen.heap_size();
             self.share.grow(size.saturating_sub(self.accounted))?;
             self.accounted = self.accounted.max(size);
@@ -87,7 +85,7 @@ impl<'a> Distinct<'a> {
             }
             return Ok(if fresh.len() == batch.len() { batch } else { batch.gather(&fresh) });
         };
-        let mut hashes = Vec::new();
+        let (mut fresh, mut hashes) = (Vec::new(), Vec::new());
         for row in 0..batch.len() {
             let hash = hash_row(&columns, row);
             if self.seen.find_hashed(&columns, row, hash).is_none() {

@@ -6,7 +6,7 @@ use meridian_datum::{Batch, Column, DataType};
 
 /// A quick hash for values that no adversary needs to be kept from: collisions cost time, not correctness, and the
 /// finaliser spreads low entropy over all bits.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct RowHasher(u64);
 
 const MULTIPLIER: u64 = 0x517c_c1b7_2722_0a95;
@@ -17,10 +17,8 @@ impl Hasher for RowHasher {
         for c in &mut chunks {
             self.write_u64(u64::from_le_bytes(c.try_into().expect("a chunk has eight bytes")));
         }
-        let mut tail = [0u8; 8];
-        let rest = chunks.remainder();
-        tail[..rest.len()].copy_from_slice(rest);
-        self.write_u64(u64::from_le_bytes(tail) ^ ((bytes.len() as u64) << 56));
+        let tail = chunks.remainder().iter().fold(0, |tail, byte| tail << 8 | u64::from(*byte));
+        self.write_u64(tail ^ ((bytes.len() as u64) << 56));
     }
 
     fn write_u8(&mut self, v: u8) {
@@ -49,6 +47,15 @@ pub(super) fn hash_row(columns: &[&Column], row: usize) -> u64 {
         c.hash_row(row, &mut hasher);
     }
     hasher.finish()
+}
+
+/// Those of all rows, column after column.
+pub(super) fn hash_rows(columns: &[&Column], len: usize) -> Vec<u64> {
+    let mut hashers = vec![RowHasher::default(); len];
+    for c in columns {
+        c.hash_rows(&mut hashers);
+    }
+    hashers.into_iter().map(|hasher| hasher.finish()).collect()
 }
 
 const EMPTY: u32 = u32::MAX;
@@ -111,6 +118,7 @@ impl Chains {
     }
 
     /// The rows with this hash, latest first.
+    #[inline]
     pub(super) fn matches(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
         let mut at = self.heads[hash as usize & (self.heads.len() - 1)];
         std::iter::from_fn(move || {
@@ -145,15 +153,35 @@ impl GroupTable {
     }
 
     /// The number of a row with this hash, if it is there.
+    #[inline]
     pub(super) fn find_hashed(&self, columns: &[&Column], row: usize, hash: u64) -> Option<u32> {
         self.chains
             .matches(hash)
-            .find(|&g| self.keys.iter().zip(columns).all(|(k, c)| k.cmp_rows(g as usize, c, row).is_eq()))
+            .find(|&g| self.keys.iter().zip(columns).all(|(k, c)| k.eq_rows(g as usize, c, row)))
     }
 
     /// The number of a row, and whether it was not there before.
     pub(super) fn insert(&mut self, columns: &[&Column], row: usize) -> (u32, bool) {
-        let hash = hash_row(columns, row);
+        self.insert_hashed(columns, row, hash_row(columns, row))
+    }
+
+    /// The numbers of all rows. Those that were not there get the next ones, in their order.
+    pub(super) fn insert_all(&mut self, columns: &[&Column], len: usize) -> Vec<u32> {
+        let hashes = hash_rows(columns, len).into_iter().enumerate();
+        hashes.map(|(row, hash)| self.insert_hashed(columns, row, hash).0).collect()
+    }
+
+    /// The rows that were not there.
+    pub(super) fn insert_new(&mut self, columns: &[&Column], len: usize) -> Vec<u32> {
+        let hashes = (0..).zip(hash_rows(columns, len));
+        hashes
+            .filter(|(row, hash)| self.insert_hashed(columns, *row as usize, *hash).1)
+            .map(|(row, _)| row)
+            .collect()
+    }
+
+    #[inline]
+    fn insert_hashed(&mut self, columns: &[&Column], row: usize, hash: u64) -> (u32, bool) {
         if let Some(g) = self.find_hashed(columns, row, hash) {
             return (g, false);
         }
@@ -198,7 +226,7 @@ mod tests {
             (0..5000).map(|i| Datum::from(if i % 2 == 0 { "a" } else { "b" })),
         );
         let columns = [&ints, &texts];
-        let first: Vec<_> = (0..5000).map(|r| table.insert(&columns, r).0).collect();
+        let first = table.insert_all(&columns, 5000);
         assert_eq!(table.len(), 2250 + 1);
         for (r, group) in first.into_iter().enumerate() {
             assert_eq!(table.find_hashed(&columns, r, hash_row(&columns, r)), Some(group));

@@ -5,7 +5,7 @@ use meridian_plan::Expr;
 use meridian_plan::physical::HashJoin;
 
 use super::filter::project;
-use super::groups::{Chains, columns_of, hash_row};
+use super::groups::{Chains, columns_of, hash_rows};
 use super::join::JoinOp;
 use crate::context::Ctx;
 
@@ -44,7 +44,7 @@ impl<'a> HashKeys<'a> {
         self.right = project(ctx, self.right_exprs, right).await?.into_columns();
         let columns: Vec<&Column> = self.right.iter().collect();
         self.chains = Chains::with_capacity(right.len());
-        for row in 0..right.len() {
+        for (row, hash) in hash_rows(&columns, right.len()).into_iter().enumerate() {
             if row % STEP_ROWS == 0 {
                 ctx.stmt.checkpoint().await?;
             }
@@ -52,30 +52,32 @@ impl<'a> HashKeys<'a> {
                 self.with_null.push(row as u32);
                 self.chains.push_unreachable();
             } else {
-                self.chains.push(hash_row(&columns, row));
+                self.chains.push(hash);
             }
         }
         Ok(())
     }
 
-    /// The keys of left rows.
-    pub(super) async fn left_columns(&self, ctx: Ctx<'_>, left: &Batch) -> Result<Vec<Column>> {
-        Ok(project(ctx, self.left_exprs, left).await?.into_columns())
+    /// The keys of left rows, and their hashes.
+    pub(super) async fn left_columns(&self, ctx: Ctx<'_>, left: &Batch) -> Result<(Vec<Column>, Vec<u64>)> {
+        let keys = project(ctx, self.left_exprs, left).await?;
+        let hashes = hash_rows(&columns_of(&keys), left.len());
+        Ok((keys.into_columns(), hashes))
     }
 
-    /// Appends the right rows whose keys equal those of a left row, in their order.
-    pub(super) fn candidates(&self, left: &[Column], row: usize, out: &mut Vec<u32>) {
-        if left.iter().any(|c| c.is_null(row)) {
-            return;
-        }
-        let columns: smallvec::SmallVec<[&Column; 4]> = left.iter().collect();
+    /// Appends the right rows whose keys equal those of a left row, in their order. Right rows with a NULL are in no chain,
+    /// so that a left one with a NULL equals none.
+    #[inline]
+    pub(super) fn candidates(&self, left: &[Column], row: usize, hash: u64, out: &mut Vec<u32>) {
         let first = out.len();
-        out.extend(
-            self.chains.matches(hash_row(&columns, row)).filter(|&r| {
-                self.right.iter().zip(left).all(|(a, b)| a.cmp_rows(r as usize, b, row).is_eq())
-            }),
-        );
-        out[first..].reverse();
+        for r in self.chains.matches(hash) {
+            if self.right.iter().zip(left).all(|(a, b)| a.eq_rows(r as usize, b, row)) {
+                out.push(r);
+            }
+        }
+        if out.len() > first + 1 {
+            out[first..].reverse();
+        }
     }
 
     /// Appends the right rows whose comparison with a left row is NULL: some key is NULL on either side, and no key
@@ -97,8 +99,7 @@ impl<'a> HashKeys<'a> {
 
 async fn hashes(ctx: Ctx<'_>, exprs: &[Expr], rows: &Batch) -> Result<Vec<u64>> {
     let keys = project(ctx, exprs, rows).await?;
-    let columns = columns_of(&keys);
-    Ok((0..rows.len()).map(|row| hash_row(&columns, row)).collect())
+    Ok(hash_rows(&columns_of(&keys), rows.len()))
 }
 
 /// An equi-join.

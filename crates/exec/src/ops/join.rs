@@ -82,6 +82,7 @@ struct Chunks {
 struct Probe {
     batch: Batch,
     keys: Vec<Column>,
+    hashes: Vec<u64>,
     row: usize,
 }
 
@@ -303,7 +304,7 @@ impl<'a> JoinOp<'a> {
         while probe.row < probe.batch.len() && pairs.left.len() < PAIRS_MAX {
             let row = probe.row;
             match &self.keys {
-                Some(keys) => keys.candidates(&probe.keys, row, &mut pairs.right),
+                Some(keys) => keys.candidates(&probe.keys, row, probe.hashes[row], &mut pairs.right),
                 None => pairs.right.extend(0..self.right.len() as u32),
             }
             pairs.left.resize(pairs.right.len(), row as u32);
@@ -386,11 +387,11 @@ impl<'a> JoinOp<'a> {
             self.out = Pieces::of(chunks.unmatched(self.kind, batch, self.right_types));
             return Ok(true);
         }
-        let keys = match &self.keys {
+        let (keys, hashes) = match &self.keys {
             Some(keys) => keys.left_columns(self.ctx, &batch).await?,
-            None => Vec::new(),
+            None => Default::default(),
         };
-        self.probe = Some(Probe { batch, keys, row: 0 });
+        self.probe = Some(Probe { batch, keys, hashes, row: 0 });
         Ok(true)
     }
 }

@@ -1,6 +1,6 @@
 //! Reads of rows by key, in batches: index joins and lookup joins.
 
-use std::collections::HashMap;
+use std::ops::Range;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use meridian_plan::physical::{IndexJoin, JoinKind, LookupJoin};
 use meridian_types::{Key, Span, limits};
 
 use super::filter::{passing, project};
+use super::groups::{GroupTable, columns_of};
 use super::inverted::InvertedScanOp;
 use super::join::{Pairs, filter_pairs, pair_batch};
 use super::locks::lock_found;
@@ -78,11 +79,9 @@ impl IndexJoinOp<'_> {
         let locking = if self.finds { self.plan.locking.to_find() } else { self.plan.locking };
         while let Some(batch) = self.input.next().await? {
             self.ctx.stmt.checkpoint().await?;
-            let mut keys = Vec::with_capacity(batch.len());
-            for row in 0..batch.len() {
-                let values: Vec<Datum> = self.plan.key.iter().map(|&c| batch.get(c, row)).collect();
-                keys.push(self.writer.key_of_values(&values)?);
-            }
+            let columns: Vec<&Column> = self.plan.key.iter().map(|&c| batch.column(c)).collect();
+            let keys = (0..batch.len()).map(|row| self.writer.key_of_row(&columns, row));
+            let keys: Vec<Key> = keys.collect::<Result<_>>()?;
             self.ctx.stmt.read_nearby(&self.plan.table, IndexId::PRIMARY);
             let values = read_keys(self.ctx.stmt, keys.clone(), locking).await?;
             let mut out = self.reader.batch(keys.len());
@@ -171,58 +170,59 @@ impl Inner {
         Ok(Inner { keys, reader, primary })
     }
 
-    /// The rows of a whole key or a key prefix, by distinct key: a batch, and for every key the rows in it.
+    /// The rows of whole keys or of key prefixes: a batch, and for every key the rows in it.
     async fn fetch(
         &self,
         stmt: &Statement,
         keys: Vec<Key>,
         is_point: bool,
         locking: Locking,
-    ) -> Result<(Batch, Vec<Vec<u32>>)> {
-        let mut entries: Vec<(usize, Key, Bytes)> = Vec::new();
+    ) -> Result<(Batch, Vec<Range<u32>>)> {
+        let mut entries = self.reader.batch(keys.len());
+        let mut ends = Vec::with_capacity(keys.len());
         if is_point {
             let values = read_keys(stmt, keys.clone(), locking).await?;
-            for (at, (key, value)) in keys.iter().zip(values).enumerate() {
-                if let Some(value) = value {
-                    entries.push((at, key.clone(), value));
-                }
+            for (key, value) in keys.iter().zip(values) {
+                self.reader.read_all(value.iter().map(|value| (key.as_bytes(), &value[..])), &mut entries)?;
+                ends.push(entries.len());
             }
         } else {
-            for (at, key) in keys.iter().enumerate() {
-                let mut rest = Some(Span::prefix(key));
-                while let Some(span) = rest {
-                    let request =
-                        ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking };
-                    let page = stmt.wait(stmt.txn.scan(request)).await?;
-                    entries.extend(page.rows.into_iter().map(|(k, v)| (at, k, v)));
-                    rest = page.resume;
+            for keys in keys.chunks(POINTS_MAX) {
+                let spans = keys.iter().map(Span::prefix).collect();
+                for mut page in stmt.wait(stmt.txn.scan_many(spans, locking)).await? {
+                    self.reader.read_all(page.rows.iter(), &mut entries)?;
+                    while let Some(span) = page.resume {
+                        let request =
+                            ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking };
+                        page = stmt.wait(stmt.txn.scan(request)).await?;
+                        self.reader.read_all(page.rows.iter(), &mut entries)?;
+                    }
+                    ends.push(entries.len());
                 }
             }
         }
-        let mut rows = vec![Vec::new(); keys.len()];
-        let Some((writer, reader)) = &self.primary else {
-            let mut out = self.reader.batch(entries.len());
-            for (at, key, value) in &entries {
-                if self.reader.read(key.as_bytes(), value, &mut out)? == Decoded::Row {
-                    rows[*at].push(out.len() as u32 - 1);
-                }
-            }
-            return Ok((out, rows));
-        };
-        let mut primary_keys = Vec::with_capacity(entries.len());
-        for (_, key, value) in &entries {
-            primary_keys.push(writer.key_of_values(&self.reader.read_row(key.as_bytes(), value)?)?);
+        let Some((writer, reader)) = &self.primary else { return Ok((entries, ranges(&ends))) };
+        let columns = columns_of(&entries);
+        let keys = (0..entries.len()).map(|row| writer.key_of_row(&columns, row));
+        let keys: Vec<Key> = keys.collect::<Result<_>>()?;
+        let values = read_keys(stmt, keys.clone(), locking).await?;
+        let (mut rows, mut from) = (reader.batch(keys.len()), 0);
+        for end in &mut ends {
+            let found = keys[from..*end].iter().zip(&values[from..*end]);
+            reader.read_all(
+                found.filter_map(|(key, value)| Some((key.as_bytes(), value.as_deref()?))),
+                &mut rows,
+            )?;
+            from = std::mem::replace(end, rows.len());
         }
-        let values = read_keys(stmt, primary_keys.clone(), locking).await?;
-        let mut out = reader.batch(entries.len());
-        for (((at, _, _), key), value) in entries.iter().zip(&primary_keys).zip(values) {
-            if let Some(value) = value {
-                reader.read(key.as_bytes(), &value, &mut out)?;
-                rows[*at].push(out.len() as u32 - 1);
-            }
-        }
-        Ok((out, rows))
+        Ok((rows, ranges(&ends)))
     }
+}
+
+/// Runs of rows, one behind the other, by their ends.
+fn ranges(ends: &[usize]) -> Vec<Range<u32>> {
+    let starts = [0].iter().chain(ends);
+    starts.zip(ends).map(|(start, end)| *start as u32..*end as u32).collect()
 }
 
 /// Reads the inner side of a join by key.
@@ -242,29 +242,26 @@ impl<'a> LookupJoinOp<'a> {
 
     async fn join(&self, left: Batch) -> Result<Batch> {
         let key_values = project(self.ctx, &self.plan.key, &left).await?;
-        let mut numbers: HashMap<Key, usize> = HashMap::new();
+        let columns = columns_of(&key_values);
+        let types: Vec<_> = self.plan.key.iter().map(meridian_plan::Expr::ty).collect();
         let mut keys: Vec<Key> = Vec::new();
-        let mut of_row: Vec<Option<usize>> = Vec::with_capacity(left.len());
-        for row in 0..left.len() {
-            if key_values.columns().iter().any(|c| c.is_null(row)) {
-                of_row.push(None);
-                continue;
+        // For each distinct row of values, which of the keys it is.
+        let mut distinct: Vec<Option<usize>> = Vec::new();
+        let of_row = GroupTable::new(&types).insert_all(&columns, left.len());
+        for (row, number) in of_row.iter().enumerate() {
+            if *number as usize == distinct.len() {
+                let has_key = !columns.iter().any(|c| c.is_null(row));
+                distinct.push(has_key.then_some(keys.len()));
+                keys.extend(has_key.then(|| self.inner.keys.key_of_row(&columns, row)).transpose()?);
             }
-            let key = self.inner.keys.key_of_values(&key_values.row(row))?;
-            let next = keys.len();
-            let number = *numbers.entry(key.clone()).or_insert(next);
-            if number == next {
-                keys.push(key);
-            }
-            of_row.push(Some(number));
         }
         let (right, rows) =
             self.inner.fetch(self.ctx.stmt, keys, self.plan.is_point, self.plan.locking).await?;
         self.ctx.stmt.note_lookups(&self.plan.table, self.plan.index, rows.len(), right.len());
         let mut pairs = Pairs::default();
         for (row, number) in of_row.iter().enumerate() {
-            if let Some(n) = number {
-                pairs.right.extend_from_slice(&rows[*n]);
+            if let Some(key) = distinct[*number as usize] {
+                pairs.right.extend(rows[key].clone());
                 pairs.left.resize(pairs.right.len(), row as u32);
             }
         }

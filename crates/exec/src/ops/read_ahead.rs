@@ -112,8 +112,7 @@ async fn read(
 
 impl Rows {
     async fn of(&self, page: &KeyValues) -> Result<Batch> {
-        let mut batch = self.columns.batch(page.len());
-        self.columns.read_all(page.iter(), &mut batch)?;
+        let batch = self.columns.read_page(page)?;
         match &self.filter {
             Some(filter) if !batch.is_empty() => keep(self.statement.ctx(), filter, batch).await,
             _ => Ok(batch),

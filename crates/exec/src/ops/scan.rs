@@ -317,7 +317,7 @@ impl Operator for ScanOp<'_> {
                         Stored::Found(rows) => {
                             self.decode(rows.iter().map(|(key, value)| (key.as_bytes(), &value[..])))?
                         }
-                        Stored::Page(rows) => self.decode(rows.iter())?,
+                        Stored::Page(rows) => self.reader.read_page(rows)?,
                     };
                     match &self.scan.filter {
                         Some(filter) if !batch.is_empty() => keep(self.ctx, filter, batch).await?,

@@ -26,6 +26,7 @@
 //! A key holds a value exactly unless equal values may print differently: `1.0` and `1.00`, `-0`, blank-padded strings,
 //! intervals. Such columns are in the value too, and read from there.
 
+mod columns;
 mod entries;
 mod generated;
 mod key;

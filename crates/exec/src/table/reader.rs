@@ -3,8 +3,10 @@
 use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexId, TableDesc};
 use meridian_datum::{Batch, DataType, Datum, Result, RowDecoder};
 use meridian_keys::{IndexKey, KeyReader};
+use meridian_types::KeyValues;
 use smallvec::SmallVec;
 
+use super::columns::{self, Source};
 use super::corrupted;
 use super::key::{Prefix, is_exact_in_key, key_direction, read_datum, read_into};
 use super::sketch::sketch_of;
@@ -41,6 +43,7 @@ pub(crate) struct IndexReader {
     has_children: bool,
     values: RowDecoder,
     types: Vec<DataType>,
+    sources: Vec<Source>,
     needs_values: bool,
     /// A sketch lies behind the columns of a value.
     has_sketch: bool,
@@ -121,6 +124,9 @@ impl IndexReader {
         // Only behind all of its own columns it shows whether a key has a suffix.
         let parts_needed = if suffix.is_some() { own } else { last };
         let types = columns.iter().map(|&c| table.part_type(c).clone()).collect();
+        let source =
+            |&c: &usize| Source::new(table.part_id(c).0, table.part_type(c), missing(table.part_id(c).0));
+        let sources = columns.iter().map(source).collect();
         // The rows of a dropped child lie among these until a job has removed them.
         let is_child =
             |other: &meridian_catalog::TableRef| other.interleave.is_some_and(|i| i.parent == table.id);
@@ -135,6 +141,7 @@ impl IndexReader {
             has_children,
             values: RowDecoder::new(in_values).with_missing(missing),
             types,
+            sources,
             needs_values,
             has_sketch: index.near.is_some(),
         })
@@ -218,6 +225,16 @@ impl IndexReader {
             let _: Decoded = self.read(key, value, out)?;
         }
         Ok(())
+    }
+
+    /// The rows of a page of a scan.
+    pub(crate) fn read_page(&self, rows: &KeyValues) -> Result<Batch> {
+        let decode = |rows: &KeyValues| {
+            let mut batch = self.batch(rows.len());
+            self.read_all(rows.iter(), &mut batch).map(|()| batch)
+        };
+        let kept = if self.has_children { None } else { columns::of_kept(rows, &self.sources, decode) };
+        kept.map_or_else(|| decode(rows), Ok)
     }
 
     /// The columns of one row of this index.

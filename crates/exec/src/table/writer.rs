@@ -6,7 +6,7 @@ use bytes::Bytes;
 use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexId, IndexState, TableDesc};
 use meridian_datum::inverted::{Class, Tokens};
 use meridian_datum::plain::near::Lists;
-use meridian_datum::{Datum, Result, SqlError, encode_row_with_nulls};
+use meridian_datum::{Column, Datum, Result, SqlError, encode_row_with_nulls};
 use meridian_keys::KeyBuilder;
 use meridian_kv_api::KvWrite;
 use meridian_types::{Key, KeyValues};
@@ -280,6 +280,11 @@ impl IndexWriter {
             push_datum(&mut key, value, *direction)?;
         }
         Ok(key.finish())
+    }
+
+    /// The same of values in columns.
+    pub(crate) fn key_of_row(&self, columns: &[&Column], row: usize) -> Result<Key> {
+        self.key_of_values(&columns.iter().map(|column| column.get(row)).collect::<SmallVec<[Datum; 4]>>())
     }
 
     /// The value of a full row's entry.

@@ -201,6 +201,13 @@ impl KvTxn for Beside {
         }
     }
 
+    async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
+        if spans.iter().any(|span| self.own.has(&span.start)) {
+            return meridian_kv_api::scan_each(self, spans, locking).await;
+        }
+        self.kv.scan_many(spans, locking).await
+    }
+
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {
         let (own, others): (Vec<_>, Vec<_>) = writes.into_iter().partition(|write| self.own.has(&write.key));
         if !own.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_types::{Key, Span};
+use crate::key::{Key, Span};
 
 /// A set of keys as intervals. Invariant: intervals neither overlap nor touch.
 #[derive(Clone, Debug, Default)]
@@ -38,6 +38,12 @@ impl SpanSet {
         let before = self.by_start.range::<Key, _>(..=&span.start).next_back();
         let after = self.by_start.range::<Key, _>(&span.start..).next();
         before.into_iter().chain(after).any(|(s, e)| Span::new(s.clone(), e.clone()).overlaps(span))
+    }
+
+    /// True when the key is in the set.
+    pub fn contains(&self, key: &Key) -> bool {
+        let before = self.by_start.range::<Key, _>(..=key).next_back();
+        before.is_some_and(|(_, end)| end.as_ref().is_none_or(|end| key < end))
     }
 
     /// Its intervals in ascending order.

@@ -1,0 +1,111 @@
+//! Reads at a timestamp from [pages that a reader keeps](PageCache), and the keeping of them.
+//!
+//! Not for reads under locks: these see their transaction's hidden versions, and need to know of each row when it came.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use meridian_keys::version;
+use meridian_storage::{Family, KeptPage, PageCache, Reader, StorageError};
+use meridian_types::{Key, KeyValues, Span, Timestamp};
+
+use crate::scan::{PageBuilder, ScanOptions, forward, scan};
+
+/// Reads of one timestamp.
+pub struct KeptRows<'a> {
+    reader: &'a dyn Reader,
+    pages: &'a PageCache,
+    at: Timestamp,
+    /// Keys that are asked for together mostly lie together.
+    last: Option<Arc<KeptPage>>,
+    row: Vec<u8>,
+}
+
+impl<'a> KeptRows<'a> {
+    /// `None` where the reader keeps no pages.
+    pub fn new(reader: &'a dyn Reader, at: Timestamp) -> Option<Self> {
+        assert!(at < Timestamp::MAX, "a read under locks asks for kept pages");
+        Some(KeptRows { reader, pages: reader.pages()?, at, last: None, row: Vec::new() })
+    }
+
+    fn page_of(&mut self, key: &[u8]) -> Option<&KeptPage> {
+        if !self.last.as_ref().is_some_and(|page| page.span.contains(key)) {
+            if !self.pages.is_in_use() {
+                return None;
+            }
+            self.row.clear();
+            version::push_row_prefix(&mut self.row, key);
+            self.last = self.pages.find(&self.row, self.at);
+        }
+        self.last.as_deref()
+    }
+
+    /// The value of a key, or that it has none; `None` where no page tells.
+    pub fn get(&mut self, key: &[u8]) -> Option<Option<Bytes>> {
+        let rows = &self.page_of(key)?.rows;
+        let at = rows.count_before(key);
+        let found = (at < rows.len()).then(|| rows.get(at)).filter(|(found, _)| *found == key);
+        // A copy, since whoever asks may keep it for long.
+        Some(found.map(|(_, value)| Bytes::copy_from_slice(value)))
+    }
+
+    /// The rows that [`scan`] gives, or the first of them, and the rest of the span.
+    pub fn scan(&mut self, options: &ScanOptions<'_>) -> Result<(KeyValues, Option<Span>), StorageError> {
+        assert!(options.at == self.at, "kept rows are read at one timestamp");
+        let span = options.span;
+        if options.reverse || span.is_empty() || options.limit_rows == 0 {
+            return scan(self.reader, options).map(|page| (page.rows, page.resume));
+        }
+        let (rows, end) = match self.page_of(span.start.as_bytes()) {
+            Some(page) => part_of(page, options),
+            None => self.read(options)?,
+        };
+        self.pages.note_read(rows.len());
+        Ok((rows, end.map(|end| Span::new(end, span.end.clone())).filter(|rest| !rest.is_empty())))
+    }
+
+    /// Reads a page from the engine, and keeps it if that is worth it. Returns its rows and where it ends.
+    fn read(&self, options: &ScanOptions<'_>) -> Result<(KeyValues, Option<Key>), StorageError> {
+        let mut versions = version::versions_in(options.span);
+        let mut span = options.span.clone();
+        let filling = self.pages.begin(&versions.start);
+        if let Some(next) = filling.as_ref().and_then(|filling| filling.next.as_ref())
+            && span.contains(next.span.start.as_bytes())
+        {
+            (span.end, versions.end) = (Some(next.span.start.clone()), Some(next.versions.start.clone()));
+        }
+        let options = ScanOptions { span: &span, ..*options };
+        let mut page = PageBuilder::new(&options);
+        forward(&mut *self.reader.cursor(Family::Data, &versions), &mut page)?;
+        let counts = self.pages.counts(page.len());
+        let lasting = filling.zip(page.lasts_since()).filter(|_| counts);
+        let held = lasting.as_ref().and_then(|(filling, _)| filling.room(page.bytes()));
+        let lasting = lasting.filter(|_| held.is_some());
+        let page = page.finish(held);
+        let end = page.resume.map_or(span.end, |rest| Some(rest.start));
+        if counts {
+            let span = Span::new(span.start, end.clone());
+            let versions = version::versions_in(&span);
+            self.pages.note_scanned(versions.clone());
+            if let Some((filling, since)) = lasting {
+                filling.keep(KeptPage { versions, span, rows: page.rows.clone(), since });
+            }
+        }
+        Ok((page.rows, end))
+    }
+}
+
+/// The rows of a page that a scan asks for, and the key up to which they are all.
+fn part_of(page: &KeptPage, options: &ScanOptions<'_>) -> (KeyValues, Option<Key>) {
+    let span = options.span;
+    let from = page.rows.slice(page.rows.count_before(span.start.as_bytes())..page.rows.len());
+    let inside = span.end.as_ref().map_or(from.len(), |end| from.count_before(end.as_bytes()));
+    let mut rows = from;
+    rows.truncate(inside.min(options.limit_rows));
+    rows.truncate_bytes(options.limit_bytes);
+    let end = match rows.last() {
+        Some((last, _)) if rows.len() < inside => Some(Key::copy_from(last).next()),
+        _ => page.span.end.clone(),
+    };
+    (rows, end)
+}
