@@ -185,6 +185,14 @@ impl WriteBuffer {
         self.has_marks = false;
     }
 
+    /// Counts so many pairs of so many bytes against the limit, which go elsewhere without being buffered.
+    pub fn count_sent(&mut self, pairs: usize, bytes: usize) -> Result<(), KvError> {
+        let added = bytes + pairs * WRITE_OVERHEAD;
+        check("transaction", self.sent + self.bytes + added, self.bytes_max)?;
+        self.sent += added;
+        Ok(())
+    }
+
     /// What the transaction wrote to `key`: `Some(None)` is a deletion, `None` means not written.
     pub fn get(&self, key: &Key) -> Option<&Option<Bytes>> {
         if self.map.is_empty() { None } else { self.map.get(key) }

@@ -33,6 +33,8 @@ pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
 pub use usage::{Usage, Use};
 pub use view::{Met, View};
 
+use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -285,6 +287,18 @@ pub struct KvWrite {
     pub value: Option<Bytes>,
 }
 
+/// Many writes that are expected to meet nothing, in any order.
+#[derive(Clone, Debug, Default)]
+pub struct NewRows {
+    /// Keys that must not have a value yet, nor come twice.
+    pub unique: Vec<KeyValues>,
+    /// Keys that are new if those are.
+    pub others: Vec<KeyValues>,
+}
+
+/// What is left of [`KvTxn::begin_load`]: whether the rows were written. If not, none of them was.
+pub type Loading = Pin<Box<dyn Future<Output = Result<bool, KvError>> + Send>>;
+
 /// A mark in the write buffer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Savepoint(pub usize);
@@ -342,6 +356,15 @@ pub trait KvTxn: Send + Sync {
 
     /// Buffers writes. What is too much for the gateway's memory is sent to the shards, where it lies hidden until the commit, and this waits until it is there.
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError>;
+
+    /// Begins to write rows that go to the shards at once, for much less than it takes to look for each and to buffer it. Where
+    /// that does not work, because one is there or for any other reason, the caller does just that, and learns why.
+    ///
+    /// What is left may run on another thread. Until it has ended the transaction may read other keys, and does nothing else. If it is
+    /// dropped before, the transaction can only be rolled back.
+    async fn begin_load(self: Arc<Self>, _rows: NewRows) -> Result<Loading, KvError> {
+        Ok(Box::pin(std::future::ready(Ok(false))))
+    }
 
     /// Marks the write buffer.
     fn savepoint(&self) -> Savepoint;

@@ -30,7 +30,7 @@ use crate::router::Shard;
 type Part = (Arc<Shard>, Range<usize>);
 
 /// Orders pairs by their keys. Many are ordered beside everything else, the caller's other futures included.
-async fn sorted(pairs: Vec<KeyValues>) -> SortedKeyValues {
+pub(crate) async fn sorted(pairs: Vec<KeyValues>) -> SortedKeyValues {
     let has_others = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
     if has_others && pairs.iter().map(KeyValues::len).sum::<usize>() > SORTED_AT_ONCE {
         let sort = tokio::task::spawn_blocking(|| SortedKeyValues::new(pairs));

@@ -7,6 +7,13 @@
 //! What is hidden locks its keys, and the transaction's own reads see it. The buffer is emptied only when everything is at the
 //! shards, so that reads which run meanwhile miss nothing.
 //!
+//! Rows that are expected to be new pass the buffer by. A shard takes a chunk of them at once where it has nothing between their keys.
+//! Otherwise they are looked for first, under locks:
+//!
+//! ```text
+//!   sort --> Hide{into_void} --refused--> Get* --none there--> Hide
+//!                                              --one is------> Withdraw of all that went with it
+//! ```
 //! Savepoints cut a buffer into *layers*. What belongs to a savepoint that can still be returned to is hidden by itself:
 //!
 //! ```text
@@ -15,15 +22,18 @@
 //! ```
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
 
 use futures::future::join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use meridian_kv_api::{KvError, KvWrite, RetryReason, Savepoint};
-use meridian_shard::{Registration, Request, Response, TxnRef, Write};
-use meridian_types::{GroupId, Key, TxnId};
+use meridian_kv_api::{KvError, KvTxn, KvWrite, Loading, Locking, NewRows, RetryReason, Savepoint};
+use meridian_shard::{Registration, Request, Response, ShardError, TxnRef, Write};
+use meridian_types::{GroupId, Key, KeyValues, TxnId, limits};
 
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::commit::{Part, Sent, cut};
+use crate::fill::sorted;
 use crate::gateway::Core;
 use crate::limits::{BACKGROUND_WITHIN, STAGES_IN_FLIGHT};
 use crate::patience::Patience;
@@ -50,9 +60,34 @@ pub(crate) struct Load {
     savepoints: Vec<Place>,
     /// Some of the buffer may be at the shards, and not all of it is known to be.
     is_torn: bool,
+    /// The same of rows that have passed the buffer by, which nobody can send again.
+    is_loading: bool,
+}
+
+/// What is known of the keys that are hidden.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keys {
+    /// They may have rows.
+    Any,
+    /// They must have none, which nobody has looked at yet.
+    New,
+}
+
+/// How hiding has ended.
+enum Hidden {
+    All,
+    /// The keys are elsewhere, and nothing was done.
+    Moved(Vec<Write>),
+    /// A key that had to be new is not.
+    Met,
 }
 
 impl Load {
+    /// Fails while rows that have passed the buffer by are at the shards in part.
+    pub(crate) fn check_whole(&self) -> Result<(), KvError> {
+        if self.is_loading { Err(KvError::Retry { reason: RetryReason::LocksLost }) } else { Ok(()) }
+    }
+
     pub(crate) fn is_begun(&self) -> bool {
         !self.keys.is_empty()
     }
@@ -93,7 +128,8 @@ impl Txn {
             (state.buffer.layers(&marks), state.load.layer, self.patience(&state))
         };
         for (writes, layer) in layers.into_iter().zip(first..) {
-            self.note(self.hide_layer(layer, writes, &patience).await)?;
+            let writes = writes.into_iter().map(|KvWrite { key, value }| Write { key, value }).collect();
+            self.note(self.hide_layer(layer, writes, Keys::Any, &patience).await)?;
         }
         let mut state = self.open()?;
         let mut below = first;
@@ -109,41 +145,104 @@ impl Txn {
         Ok(())
     }
 
-    async fn hide_layer(&self, layer: u32, writes: Vec<KvWrite>, patience: &Patience) -> Result<(), KvError> {
+    /// See [`KvTxn::begin_load`].
+    pub(crate) async fn load_rows(self: Arc<Self>, rows: NewRows) -> Result<Loading, KvError> {
+        let parts = || rows.unique.iter().chain(&rows.others);
+        let is_large = |(key, value): (&[u8], &[u8])| {
+            key.len() > limits::KEY_BYTES_MAX || value.len() > limits::VALUE_BYTES_MAX
+        };
+        if parts().flat_map(KeyValues::iter).any(is_large) {
+            return Ok(Box::pin(std::future::ready(Ok(false))));
+        }
+        self.hide_buffer().await?;
+        let (layer, patience) = {
+            let mut state = self.open()?;
+            state.load.check_whole()?;
+            state
+                .buffer
+                .count_sent(parts().map(KeyValues::len).sum(), parts().map(KeyValues::bytes).sum())?;
+            state.bounds.since = self.core().latest();
+            state.view.wrote();
+            state.load.is_loading = true;
+            state.load.layer += 1;
+            (state.load.layer - 1, self.patience(&state))
+        };
+        Ok(Box::pin(async move {
+            let is_written = self.note(self.hide_rows(layer, rows, &patience).await)?;
+            if !is_written {
+                self.withdraw(layer..layer + 1).await?;
+            }
+            self.open()?.load.is_loading = false;
+            Ok(is_written)
+        }))
+    }
+
+    /// False where some of the rows are not new.
+    async fn hide_rows(&self, layer: u32, rows: NewRows, patience: &Patience) -> Result<bool, KvError> {
+        for (pairs, keys) in [(rows.unique, Keys::New), (rows.others, Keys::Any)] {
+            let count: usize = pairs.iter().map(KeyValues::len).sum();
+            let pairs = sorted(pairs).await;
+            let writes = pairs.shared().map(|(key, value)| Write { key, value: Some(value) }).collect();
+            if pairs.len() < count || !self.hide_layer(layer, writes, keys, patience).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Hides writes that are in order. False where some that had to be new are not.
+    async fn hide_layer(
+        &self,
+        layer: u32,
+        mut writes: Vec<Write>,
+        keys: Keys,
+        patience: &Patience,
+    ) -> Result<bool, KvError> {
         let (core, id) = (self.core(), self.open_id());
-        let mut writes: Vec<Write> =
-            writes.into_iter().map(|KvWrite { key, value }| Write { key, value }).collect();
         let mut tries = Tries::with(patience);
         while !writes.is_empty() {
             let touched = self.open()?.touched.clone();
             let parts = core.parts(std::mem::take(&mut writes), &touched, &mut tries).await?;
             let parts = parts.into_iter().filter(|part| part.key.is_some());
-            let hidden = join_all(parts.map(|part| async move {
-                let (first, shard) = (part.key.clone().expect("others were left out"), part.shard.clone());
+            let hidden = join_all(parts.map(|part| {
                 // Before it is asked: should nobody wait for the answer, it is told of the end.
                 core.live.touch(id, part.touched());
-                (first, shard, self.hide_part(layer, part, patience).await)
+                self.hide_part(layer, part, keys, patience)
             }));
-            for (key, shard, hidden) in hidden.await {
-                let moved = hidden.map_err(KvError::from)?;
-                if moved.is_empty() {
-                    self.live().state.lock().load.keys.insert(shard.group(), key);
+            let mut is_met = false;
+            for hidden in hidden.await {
+                match hidden.map_err(KvError::from)? {
+                    Hidden::All => {}
+                    Hidden::Moved(moved) => writes.extend(moved),
+                    Hidden::Met => is_met = true,
                 }
-                writes.extend(moved);
+            }
+            if is_met {
+                return Ok(false);
             }
             if !writes.is_empty() {
                 tries.pause(core, "the shard of a load keeps moving").await?;
                 writes.sort_by(|a, b| a.key.cmp(&b.key));
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Hides the writes of one shard. The first chunk goes alone where the shard does not know the transaction yet. If the keys
     /// are elsewhere by then, nothing was there to be lost, and the writes come back.
-    async fn hide_part(&self, layer: u32, part: Part, patience: &Patience) -> Result<Vec<Write>, Failure> {
-        let Part { shard, mut registration, writes, .. } = part;
-        let (core, id) = (self.core(), self.open_id());
+    async fn hide_part(
+        &self,
+        layer: u32,
+        part: Part,
+        keys: Keys,
+        patience: &Patience,
+    ) -> Result<Hidden, Failure> {
+        let Part { shard, mut registration, writes, key, .. } = part;
+        let note = |given| {
+            let mut state = self.live().state.lock();
+            state.load.keys.insert(shard.group(), key.clone().expect("a part with writes has a key"));
+            state.register(shard.group(), given).map_err(Failure::GaveUp)
+        };
         let chunks = cut(writes);
         let first = self.number_chunks(chunks.len());
         let mut chunks = chunks.into_iter().zip(first..);
@@ -151,26 +250,46 @@ impl Txn {
             && let Some((writes, chunk)) = chunks.next()
         {
             let part = Part::new(shard.clone(), None);
-            match core.hide_chunk(id, &part, (layer, chunk), &writes, patience).await {
-                Ok(given) => {
-                    let registered = self.live().state.lock().register(shard.group(), given);
-                    registered.map_err(Failure::GaveUp)?;
+            match self.hide_checked(&part, (layer, chunk), &writes, keys, patience).await {
+                Ok(Some(given)) => {
+                    note(given)?;
                     registration = Some(given);
                 }
+                Ok(None) => return Ok(Hidden::Met),
                 Err(Failure::Moved) => {
                     let rest = std::iter::once(writes).chain(chunks.map(|(writes, _)| writes));
-                    return Ok(rest.flatten().collect());
+                    return Ok(Hidden::Moved(rest.flatten().collect()));
                 }
                 Err(failure) => return Err(failure),
             }
         }
-        let part = &Part::new(shard, registration);
+        let (part, note) = (&Part::new(shard.clone(), registration), &note);
         let hidden = chunks.map(|(writes, chunk)| async move {
-            core.hide_chunk(id, part, (layer, chunk), &writes, patience).await
+            self.hide_checked(part, (layer, chunk), &writes, keys, patience).await?.map(note).transpose()
         });
+        // To the end of all, so that none comes behind what withdraws them.
         let hidden = stream::iter(hidden).buffer_unordered(STAGES_IN_FLIGHT);
-        hidden.try_for_each(|_| async { Ok(()) }).await?;
-        Ok(Vec::new())
+        hidden.try_fold(Hidden::All, async |all, one| Ok(if one.is_some() { all } else { Hidden::Met })).await
+    }
+
+    /// Hides one chunk; `None` where a key that had to be new is not.
+    async fn hide_checked(
+        &self,
+        part: &Part,
+        place: (u32, u32),
+        writes: &[Write],
+        keys: Keys,
+        patience: &Patience,
+    ) -> Result<Option<Registration>, Failure> {
+        let hide =
+            |into_void| self.core().hide_chunk(self.open_id(), part, place, (writes, into_void), patience);
+        match hide(keys == Keys::New).await {
+            Err(Failure::Refused(ShardError::WouldBlock)) => {}
+            hidden => return hidden.map(Some),
+        }
+        let keys = writes.iter().map(|write| write.key.clone()).collect();
+        let found = self.multi_get(keys, Locking::EXCLUSIVE).await.map_err(Failure::GaveUp)?;
+        if found.iter().any(Option::is_some) { Ok(None) } else { hide(false).await.map(Some) }
     }
 
     /// Takes numbers for so many chunks. Returns the first.
@@ -184,10 +303,11 @@ impl Txn {
     /// Undoes what was written after a savepoint. Chunks may still be on their way to the shards when hiding them was
     /// interrupted; what they will show can't be withdrawn, and the transaction is over.
     pub(crate) async fn return_to(&self, savepoint: Savepoint) -> Result<(), KvError> {
-        if self.open()?.load.is_torn {
+        let is_torn = self.open().map(|state| state.load.is_torn || state.load.is_loading)?;
+        if is_torn {
             return self.note(Err(KvError::Retry { reason: RetryReason::LocksLost }));
         }
-        let (layers, touched, patience) = {
+        let layers = {
             let mut state = self.open()?;
             let place = *state.load.savepoints.get(savepoint.0).expect("the savepoint was not released");
             state.load.savepoints.truncate(savepoint.0 + 1);
@@ -199,8 +319,16 @@ impl Txn {
                 Place::Hidden(from) => from,
             };
             state.buffer.forget_sent();
+            from..state.load.layer
+        };
+        self.withdraw(layers).await
+    }
+
+    async fn withdraw(&self, layers: Range<u32>) -> Result<(), KvError> {
+        let (touched, patience) = {
+            let state = self.open()?;
             let touched = state.touched.iter().filter(|t| state.load.keys.contains_key(&t.shard.group()));
-            (from..state.load.layer, touched.cloned().collect::<Vec<_>>(), self.patience(&state))
+            (touched.cloned().collect::<Vec<_>>(), self.patience(&state))
         };
         let withdrawn = touched.iter().map(|Touched { shard, registration }| async {
             let txn = TxnRef { id: self.open_id(), registration: *registration };
@@ -220,10 +348,10 @@ impl Core {
         id: TxnId,
         part: &Part,
         (layer, chunk): (u32, u32),
-        writes: &[Write],
+        (writes, into_void): (&[Write], bool),
         patience: &Patience,
     ) -> Result<Registration, Failure> {
-        let make = || Request::Hide { txn: part.txn(id), chunk, layer, writes: writes.to_vec() };
+        let make = || Request::Hide { txn: part.txn(id), chunk, layer, writes: writes.to_vec(), into_void };
         // A shard that has more to write than its disk takes says so, and a load has time.
         let mut tries = Tries::within(BACKGROUND_WITHIN);
         tries.patience = patience.clone();

@@ -17,8 +17,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
-    KvError, KvTxn, KvWrite, LockWait, Locking, ReadLock, ReadWriteOptions, Reads, RetryReason, Savepoint,
-    ScanPage, ScanRequest, View, Waits, WriteBuffer,
+    KvError, KvTxn, KvWrite, Loading, LockWait, Locking, NewRows, ReadLock, ReadWriteOptions, Reads,
+    RetryReason, Savepoint, ScanPage, ScanRequest, View, Waits, WriteBuffer,
 };
 use meridian_rpc::CallError;
 use meridian_shard::{
@@ -557,6 +557,7 @@ impl KvTxn for Txn {
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {
         {
             let mut state = self.open()?;
+            state.load.check_whole()?;
             // It may be planned on a schema that came into force after the last read.
             state.bounds.since = self.core.latest();
             state.view.wrote();
@@ -566,6 +567,10 @@ impl KvTxn for Txn {
             }
         }
         Box::pin(self.hide_buffer()).await
+    }
+
+    async fn begin_load(self: Arc<Self>, rows: NewRows) -> Result<Loading, KvError> {
+        self.load_rows(rows).await
     }
 
     fn savepoint(&self) -> Savepoint {
@@ -640,6 +645,7 @@ impl KvTxn for Txn {
     }
 
     async fn commit(&self) -> Result<Option<Timestamp>, KvError> {
+        self.live.state.lock().load.check_whole()?;
         let mut reads = ReadSet::default();
         if self.has_read_old() {
             match self.note(Box::pin(self.move_up()).await) {

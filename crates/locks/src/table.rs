@@ -331,7 +331,7 @@ impl LockTable {
 
     /// Drops the locks of single keys, which something else protects from now on. Those of spans stay.
     pub fn release_points(&mut self, txn: TxnId, keys: Vec<Key>, events: &mut Vec<Event>) {
-        if !self.owners.contains_key(&txn) {
+        if self.owners.get(&txn).is_none_or(|owner| owner.points.is_empty()) {
             return;
         }
         let mut work = BTreeSet::new();
@@ -404,6 +404,13 @@ impl LockTable {
             found.extend(segment.holders.iter().map(|(t, _)| *t));
         }
         found
+    }
+
+    /// True when no other transaction holds a lock on any key of `span`.
+    pub fn is_alone_in(&self, txn: &TxnId, span: &Span) -> bool {
+        let points = self.points_in(span).map(|(_, holders)| holders);
+        let all = points.chain(self.segments.overlapping(span).map(|(_, segment)| &segment.holders));
+        all.flatten().all(|(holder, _)| holder == txn)
     }
 
     /// Transactions that hold locks.

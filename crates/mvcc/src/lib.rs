@@ -35,7 +35,9 @@ pub use changes::has_changed;
 pub use garbage::Garbage;
 pub use history::{HistoryOptions, history};
 pub use kept::KeptRows;
-pub use marks::{Hidden, Marks, erase_versions, hidden_in, hide_version, marks_of, shown_versions};
+pub use marks::{
+    Hidden, Marks, erase_versions, hidden_in, hide_version, hide_versions, marks_of, shown_versions,
+};
 pub use scan::{Page, ScanOptions, scan};
 
 use bytes::Bytes;

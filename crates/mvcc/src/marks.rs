@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use meridian_keys::version;
 use meridian_storage::{Family, Reader, StorageError, WriteBatch};
-use meridian_types::{Key, Span, Timestamp};
+use meridian_types::{Key, KeyValues, Span, Timestamp};
 
 use crate::{corrupt, split, split_stored};
 
@@ -50,11 +50,31 @@ pub fn hide_version(
     mark: Timestamp,
     value: Option<&[u8]>,
 ) {
-    let mut stored = Vec::with_capacity(9 + value.map_or(0, <[u8]>::len));
-    stored.push(if value.is_some() { crate::HIDDEN_VALUE } else { crate::HIDDEN_TOMBSTONE });
-    stored.extend_from_slice(&mark.as_nanos().to_be_bytes());
-    stored.extend_from_slice(value.unwrap_or_default());
-    batch.put(Family::Data, version::encode(key, at), stored);
+    hide_versions(batch, at, mark, std::iter::once((key, value)));
+}
+
+/// The same of many keys.
+pub fn hide_versions<'a>(
+    batch: &mut WriteBatch,
+    at: Timestamp,
+    mark: Timestamp,
+    writes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone,
+) {
+    let count = writes.clone().count();
+    let bytes = writes
+        .clone()
+        .fold((0, 0), |sum, (key, value)| (sum.0 + key.len(), sum.1 + value.map_or(0, <[u8]>::len)));
+    let (mut keys, mut stored) =
+        (Vec::with_capacity(bytes.0 + 16 * count), Vec::with_capacity(bytes.1 + 9 * count));
+    let mut ends = Vec::with_capacity(count);
+    for (key, value) in writes {
+        version::push(&mut keys, key, at);
+        stored.push(if value.is_some() { crate::HIDDEN_VALUE } else { crate::HIDDEN_TOMBSTONE });
+        stored.extend_from_slice(&mark.as_nanos().to_be_bytes());
+        stored.extend_from_slice(value.unwrap_or_default());
+        ends.push((keys.len(), stored.len()));
+    }
+    batch.put_rows(KeyValues::new(keys, stored, ends));
 }
 
 /// The marks of the hidden versions of `key` that lie above all others, newest first.

@@ -126,7 +126,11 @@ impl RowCache {
         for mutation in batch.mutations() {
             match mutation {
                 Mutation::Put { family: Family::Data, key, value } => {
-                    self.note_version(key, is_written.then_some(value));
+                    self.note_version(key, is_written.then_some(&value[..]));
+                }
+                Mutation::PutRows { rows } => {
+                    self.pages.written(rows.iter().map(|(key, _)| key));
+                    rows.iter().for_each(|(key, value)| self.note_version(key, is_written.then_some(value)));
                 }
                 Mutation::Delete { family: Family::Data, key } => self.note_version(key, None),
                 Mutation::DeleteSpan { family: Family::Data, span } => self.forget(span),
@@ -137,7 +141,7 @@ impl RowCache {
     }
 
     /// `None`: the version may or may not be there.
-    fn note_version(&self, key: &[u8], stored: Option<&Bytes>) {
+    fn note_version(&self, key: &[u8], stored: Option<&[u8]>) {
         let Ok((row, at)) = version::split(key) else { return self.forget(&Span::ALL) };
         let mut stripe = self.stripe(row).lock();
         stripe.ticket += 1;

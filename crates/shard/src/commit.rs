@@ -5,6 +5,7 @@ use meridian_types::{Duration, Span, Timestamp, TxnId, limits};
 
 use crate::command::{Command, StagedChunk};
 use crate::leader::{Await, InFlight, Phase, Work};
+use crate::marks::span_of;
 use crate::overlay::RELEASED_WRITES_MAX;
 use crate::planted::Planted;
 use crate::recent::Proof;
@@ -234,6 +235,11 @@ impl Replica {
             }
             Work::Stage { lock, .. } => {
                 needs.lacking.push(Need { target: Target::Span(lock.clone()), mode: Mode::Certify });
+                Discipline::WoundWait
+            }
+            // From its proposal on the chunk is the lock of its keys.
+            Work::Hide { writes, .. } if self.leader_mut().locks.is_alone_in(&txn, &span_of(writes)) => {
+                needs.takes = true;
                 Discipline::WoundWait
             }
             Work::Commit { writes, .. } | Work::Hide { writes, .. } => {

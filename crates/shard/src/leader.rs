@@ -82,6 +82,7 @@ pub(crate) enum Work {
         chunk: u32,
         layer: u32,
         writes: Vec<Write>,
+        into_void: bool,
     },
     Commit {
         txn: TxnRef,

@@ -6,6 +6,9 @@
 //!               --applied--> its keys are unlocked in the lock table: the hidden versions lock them from now on
 //!               --> Staged
 //! ```
+//! Where nobody else holds a lock between a chunk's least and greatest key, it takes none in the table. Whoever comes for one of its keys
+//! meets it on its way, as it would meet its versions later.
+//!
 //! So a load of any size takes the memory of a few chunks. Who has the lock of a key, or of a span, looks for hidden versions
 //! before it goes on, as long as there are any here. What it finds of a transaction that stands here is a lock of that one, and
 //! wound-wait decides: who is older ends the load, who is younger waits for its end.
@@ -23,7 +26,7 @@ use meridian_types::{Key, Slot, Span, Timestamp, TxnId};
 
 use crate::command::Command;
 use crate::leader::{Await, InFlight, Phase, Work};
-use crate::marks::HiddenChunk;
+use crate::marks::{HiddenChunk, span_of};
 use crate::planted::Planted;
 use crate::replica::{LOG_BYTES_MAX, Replica, Step};
 use crate::{AbortReason, ReadOp, Registration, RequestId, Response, ShardError, TxnRef, WaitPolicy, Write};
@@ -50,13 +53,23 @@ pub(crate) struct Hiding {
     /// Whose locks it has. The transaction may have lost them and come back since.
     registration: Option<Registration>,
     chunk: u32,
+    /// Ascending.
     keys: Vec<Key>,
+}
+
+impl Hiding {
+    fn touches(&self, span: &Span) -> bool {
+        let first = self.keys.partition_point(|key| *key < span.start);
+        self.keys.get(first).is_some_and(|key| span.contains(key.as_bytes()))
+    }
 }
 
 impl Replica {
     /// Proposes a chunk whose keys are locked.
     pub(crate) fn hide(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
-        let Work::Hide { txn, chunk, layer, writes } = work else { unreachable!("the caller matched") };
+        let Work::Hide { txn, chunk, layer, writes, into_void } = work else {
+            unreachable!("the caller matched")
+        };
         let leader = self.leader_mut();
         if leader.orphans.contains(&txn.id) {
             // What an earlier leader has of it is about to be dropped, and this would be, too.
@@ -72,13 +85,16 @@ impl Replica {
             let registration = leader.registration(&txn.id).expect("it was admitted");
             return cx.reply(id, Ok(Response::Staged { registration }));
         }
+        if into_void && !self.is_void(&span_of(&writes), cx) {
+            return cx.reply(id, Err(ShardError::WouldBlock));
+        }
         // A load has time. Followers that it left behind would need a copy of the whole shard once the log is truncated.
         if self.paxos.lagging_bytes(cx.now) > LOG_BYTES_MAX / 2 {
             return cx.reply(id, Err(ShardError::Overloaded));
         }
         // Above the present, too: fills have come as far as that.
         let Ok(at) = self.assign(cx.now.latest(), Timestamp::MAX, cx) else {
-            return self.put_off(id, Work::Hide { txn, chunk, layer, writes }, deadline, cx);
+            return self.put_off(id, Work::Hide { txn, chunk, layer, writes, into_void }, deadline, cx);
         };
         let state = self.leader_mut().txns.get_mut(&txn.id).expect("it was admitted");
         state.may_have_staged = true;
@@ -86,13 +102,22 @@ impl Replica {
         load.chunks.insert(chunk);
         load.mark.take_if(|(other, _)| *other != layer);
         let (_, mark) = *load.mark.get_or_insert((layer, at));
-        let keys = writes.iter().map(|w| w.key.clone()).collect();
+        let mut keys: Vec<Key> = writes.iter().map(|w| w.key.clone()).collect();
+        keys.sort_unstable();
         let hidden = HiddenChunk { txn: txn.id, chunk, layer, mark, at, writes };
         let slot = self.propose(Command::Hide(hidden), InFlight::default(), cx);
         let leader = self.leader_mut();
         let registration = leader.registration(&txn.id);
         leader.hiding.insert(slot, Hiding { txn: txn.id, registration, chunk, keys });
         leader.wait_for(txn.id, id, Await::Stage(chunk));
+    }
+
+    /// True when no row of a span has a version, and none is about to get one by an entry that is proposed.
+    fn is_void(&self, span: &Span, cx: &Step<'_>) -> bool {
+        let all = ReadOp::Changed { span: span.clone(), since: Timestamp::ZERO };
+        !self.is_hiding_in(span)
+            && !self.is_blocked(&[all], Timestamp::MAX, Timestamp::MAX)
+            && meridian_mvcc::is_empty(cx.reader, span).expect("the data engine can be read")
     }
 
     /// A chunk is applied: its hidden versions are its locks from now on.
@@ -151,7 +176,13 @@ impl Replica {
             let marks = self.state.marks.iter();
             marks.filter(|mark| mark.txn != me && leader.txns.contains_key(&mark.txn))
         };
-        if others().next().is_none() || self.config.has(Planted::OverwriteHidden) {
+        let chunks = || {
+            let others = leader.hiding.values().filter(|h| h.txn != me && leader.txns.contains_key(&h.txn));
+            others.filter(|_| !self.config.has(Planted::PassOverChunks))
+        };
+        if (others().next().is_none() && chunks().next().is_none())
+            || self.config.has(Planted::OverwriteHidden)
+        {
             return None;
         }
         let owner = |at: Timestamp| {
@@ -159,6 +190,9 @@ impl Replica {
             others().any(|other| other.txn == mark.txn).then_some(mark.txn)
         };
         let point = |key: &Key| {
+            if let Some(chunk) = chunks().find(|chunk| chunk.keys.binary_search(key).is_ok()) {
+                return Some(chunk.txn);
+            }
             if !others().any(|mark| mark.span.contains(key.as_bytes())) {
                 return None;
             }
@@ -166,6 +200,9 @@ impl Replica {
             marks.into_iter().find_map(owner)
         };
         let span = |span: &Span| {
+            if let Some(chunk) = chunks().find(|chunk| chunk.touches(span)) {
+                return Some(chunk.txn);
+            }
             if !others().any(|mark| mark.span.overlaps(span)) {
                 return None;
             }
@@ -226,13 +263,12 @@ impl Replica {
 
     /// True while a chunk with keys of this span is on its way into the data engine.
     pub(crate) fn is_hiding_in(&self, span: &Span) -> bool {
-        let hiding = self.leader.iter().flat_map(|leader| leader.hiding.values());
-        hiding.flat_map(|chunk| &chunk.keys).any(|key| span.contains(key.as_bytes()))
+        self.leader.iter().flat_map(|leader| leader.hiding.values()).any(|chunk| chunk.touches(span))
     }
 
     /// True when a key may be read or written under its lock.
     pub(crate) fn is_unhidden(&self, txn: TxnRef, key: &Key, cx: &Step<'_>) -> bool {
-        if self.state.marks.iter().next().is_none() {
+        if self.state.marks.iter().next().is_none() && !self.is_hiding() {
             return true;
         }
         let ops = vec![ReadOp::Get(key.clone())];

@@ -273,9 +273,12 @@ impl State {
         }
         let span = known.map_or_else(|| span.clone(), |known| hull(&known.span, &span));
         assert!(known.is_some() || mark > self.gc_horizon, "versions are hidden below the horizon");
-        for w in &writes {
-            meridian_mvcc::hide_version(batch, w.key.as_bytes(), at, mark, w.value.as_deref());
-        }
+        meridian_mvcc::hide_versions(
+            batch,
+            at,
+            mark,
+            writes.iter().map(|w| (w.key.as_bytes(), w.value.as_deref())),
+        );
         let is_new = known.is_none();
         let known = Mark { txn, layer, span, fate: Fate::Open };
         put(self.group, mark, &known, batch);

@@ -300,6 +300,9 @@ pub enum Request {
         layer: u32,
         /// The writes, at least one.
         writes: Vec<Write>,
+        /// Only if no row has a version from the least key to the greatest, which shows that all of them are new. Otherwise
+        /// the answer is [`ShardError::WouldBlock`], and the chunk may come again.
+        into_void: bool,
     },
     /// Undoes what a transaction hid in some layers. Answered with [`Response::Closed`] once applied.
     Withdraw {

@@ -54,6 +54,8 @@ pub enum Planted {
     CollectHidden,
     /// Hidden versions are no locks (breaks two-phase locking).
     OverwriteHidden,
+    /// Chunks that are on their way into the data are no locks (breaks two-phase locking).
+    PassOverChunks,
     /// The right half of a split does not know what is hidden in it (breaks atomicity).
     LoseMarks,
     /// A commit does not look whether its plain reads still hold (breaks I-7).

@@ -479,8 +479,8 @@ impl Replica {
             Request::Stage { txn, chunk, lock, writes } => {
                 self.start(id, Work::Stage { txn, chunk, lock, writes }, cx);
             }
-            Request::Hide { txn, chunk, layer, writes } => {
-                self.start(id, Work::Hide { txn, chunk, layer, writes }, cx);
+            Request::Hide { txn, chunk, layer, writes, into_void } => {
+                self.start(id, Work::Hide { txn, chunk, layer, writes, into_void }, cx);
             }
             Request::Withdraw { txn, layers } => self.withdraw(id, txn, layers, cx),
             Request::Commit { txn, writes, staged_chunks, max_ts, since, reads } => {

@@ -454,6 +454,12 @@ fn hidden_versions_that_lock_nothing_are_found_within_20_seeds() {
 }
 
 #[test]
+fn chunks_on_their_way_that_lock_nothing_are_found_within_40_seeds() {
+    let found = with_loads(Shard::PassOverChunks, 40);
+    assert!(is_anomaly(&found), "{found}");
+}
+
+#[test]
 fn marks_that_are_lost_in_a_split_are_found_within_100_seeds() {
     let found = with_loads(Shard::LoseMarks, 100);
     assert!(is_anomaly(&found) || breaks_replicas(&found), "{found}");

@@ -167,6 +167,13 @@ impl RocksEngine {
                     assert!(key[..] < INFINITY[..], "a key lies beyond the end of every span");
                     rocks.put_cf(self.handle(*family), key, value);
                 }
+                Mutation::PutRows { rows } => {
+                    let data = self.handle(Family::Data);
+                    for (key, value) in rows.iter() {
+                        assert!(key < &INFINITY[..], "a key lies beyond the end of every span");
+                        rocks.put_cf(data, key, value);
+                    }
+                }
                 Mutation::Delete { family, key } => rocks.delete_cf(self.handle(*family), key),
                 Mutation::DeleteSpan { family, span } if !span.is_empty() => {
                     let end = span.end.as_ref().map_or(&INFINITY[..], |e| e.as_bytes());

@@ -1,7 +1,7 @@
 //! Atomic batches.
 
 use bytes::Bytes;
-use meridian_types::Span;
+use meridian_types::{KeyValues, Span};
 
 use crate::Family;
 
@@ -16,6 +16,11 @@ pub enum Mutation {
         key: Bytes,
         /// The new value.
         value: Bytes,
+    },
+    /// Sets many keys of [`Family::Data`].
+    PutRows {
+        /// The keys with their new values.
+        rows: KeyValues,
     },
     /// Removes a key; removing what is not there is no error.
     Delete {
@@ -63,6 +68,12 @@ impl WriteBatch {
         let (key, value) = (key.into(), value.into());
         self.bytes += key.len() + value.len();
         self.mutations.push(Mutation::Put { family, key, value });
+    }
+
+    /// Sets many keys of [`Family::Data`], without an allocation for each.
+    pub fn put_rows(&mut self, rows: KeyValues) {
+        self.bytes += rows.bytes();
+        self.mutations.push(Mutation::PutRows { rows });
     }
 
     /// Removes a key.
@@ -121,7 +132,7 @@ impl WriteBatch {
 
     /// True when something is put: the rest makes room, sooner or later.
     pub fn puts(&self) -> bool {
-        self.mutations.iter().any(|m| matches!(m, Mutation::Put { .. }))
+        self.mutations.iter().any(|m| matches!(m, Mutation::Put { .. } | Mutation::PutRows { .. }))
     }
 
     /// True when there is nothing to do.

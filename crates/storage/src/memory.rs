@@ -73,6 +73,11 @@ impl Families {
     fn apply(&mut self, mutation: Mutation) {
         match mutation {
             Mutation::Put { family, key, value } => self.0[family as usize].insert_mut(key, value),
+            Mutation::PutRows { rows } => {
+                for (key, value) in rows {
+                    self.0[Family::Data as usize].insert_mut(key.into_bytes(), value);
+                }
+            }
             Mutation::Delete { family, key } => {
                 self.0[family as usize].remove_mut(&key[..]);
             }

@@ -303,7 +303,7 @@ mod tests {
             if let Some(filling) = filling
                 && let Some(held) = filling.room(1_000)
             {
-                let rows = KeyValues::kept((vec![page], vec![0; 983]), vec![(1, 983)], held);
+                let rows = KeyValues::kept((vec![page], vec![0; 975]), vec![(1, 975)], held);
                 filling.keep(KeptPage { versions: span(page), span: span(page), rows, since: NOW });
             }
         }

@@ -26,7 +26,16 @@ struct Packed {
     /// Where each key and each value end.
     ends: Vec<(usize, usize)>,
     /// Where the pairs stay in memory.
-    derived: Option<Derived>,
+    kept: Option<Kept>,
+}
+
+/// What pairs have that stay in memory, in the order of their keys.
+struct Kept {
+    derived: Derived,
+    /// Bytes that all keys begin with.
+    common: usize,
+    /// The next eight of each. A search among these meets a few lines of the processor's cache, one among keys two at each step.
+    numbers: Vec<u64>,
 }
 
 impl Packed {
@@ -34,6 +43,24 @@ impl Packed {
     #[inline]
     fn start(&self, at: usize) -> (usize, usize) {
         if at == 0 { (0, 0) } else { self.ends[at - 1] }
+    }
+
+    #[inline]
+    fn key(&self, at: usize) -> &[u8] {
+        &self.keys[self.start(at).0..self.ends[at].0]
+    }
+
+    /// The pairs among which a key has its place: all before them are less, all behind them greater.
+    fn around(&self, key: &[u8]) -> Range<usize> {
+        let Some(Kept { common, numbers, .. }) = self.kept.as_ref().filter(|kept| key.starts_with(&self.keys[..kept.common])) else {
+            return 0..self.ends.len();
+        };
+        let number = number_at(key, *common);
+        let first = numbers.partition_point(|other| *other < number);
+        match numbers.get(first + 1) {
+            Some(next) if *next == number => first..numbers.partition_point(|other| *other <= number),
+            _ => first..first + usize::from(numbers.get(first) == Some(&number)),
+        }
     }
 }
 
@@ -43,10 +70,13 @@ impl KeyValues {
     /// # Panics
     /// Where the last ends are not those of all bytes.
     pub fn new(keys: impl Into<Bytes>, values: impl Into<Bytes>, ends: Vec<(usize, usize)>) -> Self {
-        Self::of(Packed { keys: keys.into(), values: values.into(), ends, derived: None })
+        Self::of(Packed { keys: keys.into(), values: values.into(), ends, kept: None })
     }
 
-    /// The same for pairs that stay in memory, so that what is [derived](KeyValues::derived) from them is worth keeping.
+    /// The same for pairs that stay in memory, so that what is [derived](KeyValues::derived) from them is worth keeping. Their keys ascend.
+    ///
+    /// # Panics
+    /// Also where there are none.
     pub fn kept(
         (mut keys, mut values): (Vec<u8>, Vec<u8>),
         mut ends: Vec<(usize, usize)>,
@@ -55,8 +85,13 @@ impl KeyValues {
         keys.shrink_to_fit();
         values.shrink_to_fit();
         ends.shrink_to_fit();
-        let derived = Some(Derived::new(keys.len() + values.len() + size_of_val(&ends[..]), held));
-        Self::of(Packed { keys: keys.into(), values: values.into(), ends, derived })
+        let mut packed = Packed { keys: keys.into(), values: values.into(), ends, kept: None };
+        let (first, last) = (packed.key(0), packed.key(packed.ends.len() - 1));
+        let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
+        let numbers: Vec<u64> = (0..packed.ends.len()).map(|at| number_at(packed.key(at), common)).collect();
+        let bytes = packed.keys.len() + packed.values.len() + size_of_val(&packed.ends[..]) + size_of_val(&numbers[..]);
+        packed.kept = Some(Kept { derived: Derived::new(bytes, held), common, numbers });
+        Self::of(packed)
     }
 
     fn of(packed: Packed) -> Self {
@@ -97,7 +132,7 @@ impl KeyValues {
 
     /// Where these pairs are some of those that stay in memory: all of those, which of them these are, and what was made of them.
     pub fn derived(&self) -> Option<(KeyValues, Range<usize>, &Derived)> {
-        let derived = self.packed.derived.as_ref()?;
+        let derived = &self.packed.kept.as_ref()?.derived;
         let all = KeyValues { packed: Arc::clone(&self.packed), pairs: 0..self.packed.ends.len() };
         Some((all, self.pairs.clone(), derived))
     }
@@ -162,7 +197,9 @@ impl KeyValues {
 
     /// How many of the keys, which ascend, lie before this one.
     pub fn count_before(&self, key: &[u8]) -> usize {
-        count_while(self.len(), |at| self.key(at) < key)
+        let around = self.packed.around(key);
+        let before = around.start + count_while(around.len(), |at| self.packed.key(around.start + at) < key);
+        before.clamp(self.pairs.start, self.pairs.end) - self.pairs.start
     }
 
     #[inline]
@@ -344,6 +381,15 @@ impl SortedKeyValues {
         (self.key_at(place), self.parts[place.part as usize].value(place.at as usize))
     }
 
+    /// All pairs in order, each by itself. They keep the bytes of their parts.
+    pub fn shared(&self) -> impl ExactSizeIterator<Item = (Key, Bytes)> {
+        self.order.iter().map(|place| {
+            let (key, value) =
+                self.parts[place.part as usize].shared(place.at as usize..place.at as usize + 1);
+            (Key::new(key), value)
+        })
+    }
+
     /// From the first key of some pairs to the last, `None` for no pairs.
     pub fn span(&self, pairs: &Range<usize>) -> Option<Span> {
         let last = pairs.end.checked_sub(1).filter(|last| *last >= pairs.start)?;
@@ -376,6 +422,18 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn kept_pairs_are_searched_like_others(
+            keys in prop::collection::btree_set("pre(fix-of-ten)?[ab\0]{0,3}", 1..30),
+            sought in "p?(re)?(fix-of-ten)?[ab\0]{0,3}",
+        ) {
+            let mut end = 0;
+            let ends = keys.iter().map(|key| { end += key.len(); (end, 0) }).collect();
+            let all = keys.iter().flat_map(String::bytes).collect();
+            let kept = KeyValues::kept((all, Vec::new()), ends, HeldBytes::default());
+            prop_assert_eq!(kept.count_before(sought.as_bytes()), keys.iter().filter(|key| **key < sought).count());
+        }
+
         /// Keys that differ early, late or only in their length come in the order of a map, each once.
         #[test]
         fn pairs_are_ordered_as_their_keys_are(

@@ -367,7 +367,14 @@ impl State {
                 self.staged.entry((g, txn.id)).or_default().extend(writes);
                 Ok(Response::Staged { registration })
             }
-            Request::Hide { txn, layer, writes, .. } => {
+            Request::Hide { txn, layer, writes, into_void, .. } => {
+                let span = Span::new(writes[0].key.clone(), Some(writes[writes.len() - 1].key.next()));
+                let between = ReadOp::Scan { span, reverse: false, limit_rows: 1, limit_bytes: 1 };
+                if into_void
+                    && matches!(self.read_op(between, Timestamp::MAX), ReadResult::Rows { rows, .. } if !rows.is_empty())
+                {
+                    return Err(ShardError::WouldBlock);
+                }
                 self.hidden.entry((g, txn.id)).or_default().entry(layer).or_default().extend(writes);
                 Ok(Response::Staged { registration })
             }
@@ -564,7 +571,7 @@ impl State {
                     writes.len()
                 )
             }
-            Request::Hide { txn, chunk, layer, writes } => {
+            Request::Hide { txn, chunk, layer, writes, .. } => {
                 let name = self.name(txn.id);
                 format!(
                     "Hide {name}{} #{chunk} in {layer} {} writes",

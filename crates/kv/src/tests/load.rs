@@ -1,6 +1,8 @@
 //! Transactions that write more than a gateway keeps.
 
-use meridian_kv_api::{KvError, KvTxn, RetryReason};
+use std::sync::Arc;
+
+use meridian_kv_api::{KvError, KvTxn, NewRows, RetryReason};
 use meridian_shard::{AbortReason, ShardError};
 
 use super::fake::{begin, put, settle, warm_cluster};
@@ -102,4 +104,39 @@ async fn the_limit_counts_what_is_hidden() {
     assert!(
         matches!(txn.write(put("b3", &value)).await, Err(KvError::TooLarge { limit, .. }) if limit == 20 << 20)
     );
+}
+
+fn new_rows(unique: &[&str], others: &[&str]) -> NewRows {
+    let pairs = |keys: &[&str]| vec![keys.iter().map(|key| (key, "new")).collect()];
+    NewRows { unique: pairs(unique), others: pairs(others) }
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_rows_are_written_all_or_none() {
+    let (fake, gateway) = warm_cluster().await;
+    let first = begin(&gateway);
+    first.write(put("i5", "old")).await.unwrap();
+    first.commit().await.unwrap();
+    let txn: Arc<dyn KvTxn> = begin(&gateway).into();
+    let load = async |unique: &[&str], others: &[&str]| {
+        txn.clone().begin_load(new_rows(unique, others)).await.unwrap().await.unwrap()
+    };
+    assert!(!load(&["b1", "i5"], &["c1"]).await, "one is there");
+    assert!(!load(&["b2", "b2"], &["c2"]).await, "one comes twice");
+    assert!(load(&["i6", "b3", "i4"], &["c3"]).await, "another one lies between them");
+    txn.commit().await.unwrap();
+    settle().await;
+    assert!(["b3", "c3", "i4", "i6"].iter().all(|key| fake.value(key).as_deref() == Some(b"new")));
+    assert!(["b1", "b2", "c1", "c2"].iter().all(|key| fake.value(key).is_none()));
+    assert_eq!(fake.value("i5").as_deref(), Some(&b"old"[..]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rows_that_were_given_up_on_their_way_are_never_committed() {
+    let (_, gateway) = warm_cluster().await;
+    let txn: Arc<dyn KvTxn> = begin(&gateway).into();
+    let before = txn.savepoint();
+    drop(txn.clone().begin_load(new_rows(&["b1"], &[])).await.unwrap());
+    assert!(matches!(txn.commit().await, Err(KvError::Retry { .. })));
+    assert!(matches!(txn.rollback_to(before).await, Err(KvError::Retry { .. })));
 }

@@ -332,8 +332,8 @@ impl From<Request> for proto::Request {
                 lock: Some(lock.into()),
                 writes: each(writes),
             }),
-            Request::Hide { txn, chunk, layer, writes } => {
-                K::Hide(q::Hide { txn: Some(txn.into()), chunk, layer, writes: each(writes) })
+            Request::Hide { txn, chunk, layer, writes, into_void } => {
+                K::Hide(q::Hide { txn: Some(txn.into()), chunk, layer, writes: each(writes), into_void })
             }
             Request::Withdraw { txn, layers } => K::Withdraw(q::Withdraw {
                 txn: Some(txn.into()),
@@ -434,6 +434,7 @@ impl TryFrom<proto::Request> for Request {
                 txn: txn(m.txn, "hide.txn")?,
                 chunk: m.chunk,
                 layer: m.layer,
+                into_void: m.into_void,
                 writes: each(m.writes),
             },
             K::Withdraw(m) => {

@@ -115,7 +115,7 @@ fn requests() -> Vec<Request> {
             }],
         },
         Request::Stage { txn: txn_ref(), chunk: 2, lock: Span::point(&key("z")), writes: writes() },
-        Request::Hide { txn: txn_ref(), chunk: 3, layer: 4, writes: writes() },
+        Request::Hide { txn: txn_ref(), chunk: 3, layer: 4, writes: writes(), into_void: true },
         Request::Withdraw { txn: txn_ref(), layers: 4..7 },
         Request::Commit {
             since: ts(9),

@@ -208,6 +208,17 @@ impl KvTxn for Beside {
         self.kv.scan_many(spans, locking).await
     }
 
+    async fn begin_load(
+        self: Arc<Self>,
+        rows: meridian_kv_api::NewRows,
+    ) -> Result<meridian_kv_api::Loading, KvError> {
+        let any = rows.unique.iter().chain(&rows.others).find_map(|pairs| pairs.last());
+        if any.is_some_and(|(key, _)| self.own.has(&Key::copy_from(key))) {
+            return Ok(Box::pin(std::future::ready(Ok(false))));
+        }
+        self.kv.clone().begin_load(rows).await
+    }
+
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {
         let (own, others): (Vec<_>, Vec<_>) = writes.into_iter().partition(|write| self.own.has(&write.key));
         if !own.is_empty() {

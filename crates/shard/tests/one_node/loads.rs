@@ -3,7 +3,7 @@
 use super::*;
 
 fn hide(txn: TxnRef, chunk: u32, layer: u32, writes: Vec<Write>) -> Request {
-    Request::Hide { txn, chunk, layer, writes }
+    Request::Hide { txn, chunk, layer, writes, into_void: false }
 }
 
 /// A load of one chunk.
@@ -170,4 +170,24 @@ fn nothing_is_filled_in_above_what_a_load_has_hidden() {
     assert_eq!(shard.call(fill(at, "a")), Err(aborted(AbortReason::NoTimestamp)));
     shard.pass(Duration::from_millis(50));
     assert!(shard.call(fill(s.next(), "a")).is_ok());
+}
+
+#[test]
+fn a_chunk_for_a_void_is_refused_where_any_row_lies_between_its_keys() {
+    let mut shard = Shard::new();
+    shard.commit(blind(1), vec![put("m", "old")]).unwrap();
+    let load = load(&mut shard, 10, vec![put("x", "1")]);
+    let into_void = |chunk, keys: [&str; 2]| {
+        let writes = keys.map(|key| put(key, "new")).to_vec();
+        Request::Hide { txn: load, chunk, layer: 0, writes, into_void: true }
+    };
+    for keys in [["l", "m"], ["l", "n"], ["w", "x"]] {
+        assert_eq!(shard.call(into_void(1, keys)), Err(ShardError::WouldBlock), "{keys:?}");
+    }
+    shard.call(into_void(1, ["a", "l"])).unwrap();
+    shard.call(into_void(1, ["a", "l"])).expect("a second copy is answered as the first");
+    assert_eq!(shard.call(into_void(2, ["l", "l2"])), Err(ShardError::WouldBlock));
+    shard.commit(load, vec![]).unwrap();
+    let values = ["l", "m", "n", "w"].map(|key| shard.strong(key).0);
+    assert_eq!(values.each_ref().map(value), [Some("new"), Some("old"), None, None]);
 }

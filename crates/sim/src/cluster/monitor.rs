@@ -122,6 +122,7 @@ fn digest(batch: &WriteBatch) -> u64 {
             Mutation::Put { family, key, value } => {
                 (0_u8, *family as u8, &key[..], &value[..]).hash(&mut mixer)
             }
+            Mutation::PutRows { rows } => rows.iter().for_each(|row| (4_u8, row).hash(&mut mixer)),
             Mutation::Delete { family, key } => (1_u8, *family as u8, &key[..]).hash(&mut mixer),
             Mutation::DeleteSpan { family, span } => {
                 let end = span.end.as_ref().map(meridian_types::Key::as_bytes);

@@ -69,7 +69,7 @@ impl Client {
             Part::Hide { key, value, layer } => {
                 txn.load.chunk += 1;
                 let writes = vec![Write { key, value: Some(value) }];
-                Request::Hide { txn: reference, chunk: txn.load.chunk, layer, writes }
+                Request::Hide { txn: reference, chunk: txn.load.chunk, layer, writes, into_void: false }
             }
             Part::Withdraw { from, .. } => Request::Withdraw { txn: reference, layers: from..from + 1 },
         };
