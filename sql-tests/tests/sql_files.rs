@@ -6,8 +6,12 @@
 mod console;
 #[path = "sql_files/features.rs"]
 mod features;
+#[path = "sql_files/loads.rs"]
+mod loads;
 #[path = "sql_files/messages.rs"]
 mod messages;
+#[path = "sql_files/plans.rs"]
+mod plans;
 #[path = "sql_files/reference.rs"]
 mod reference;
 #[path = "sql_files/regions.rs"]

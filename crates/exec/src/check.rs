@@ -128,6 +128,45 @@ impl<'a> Check<'a> {
         Ok(None)
     }
 
+    /// The same where entries were just made of the rows, so that nothing can be wrong but that two rows share one. Where each row
+    /// should have one entry, counting tells that.
+    pub(crate) async fn run_for_twins(
+        self,
+        mut heed: impl FnMut(u64) -> Result<()>,
+    ) -> Result<Option<(Entries<'a>, Disagreement)>> {
+        let is_total = |index: &Index<'_>| {
+            index.entries.index.predicate.is_none() && index.entries.table.interleave.is_none()
+        };
+        if !self.indexes.iter().all(is_total) {
+            return self.run(heed).await;
+        }
+        let rows = self.count(&self.row_span, |key| self.rows.is_row(key), &mut heed).await?;
+        for at in 0..self.indexes.len() {
+            if self.count(&self.indexes[at].span, |_| Ok(true), |_| heed(0)).await? != rows {
+                return self.run(|_| heed(0)).await;
+            }
+        }
+        Ok(None)
+    }
+
+    async fn count(
+        &self,
+        span: &Span,
+        counts: impl Fn(&[u8]) -> Result<bool>,
+        mut heed: impl FnMut(u64) -> Result<()>,
+    ) -> Result<u64> {
+        let (mut rest, mut count) = (Some(span.clone()), 0);
+        while let Some(span) = rest {
+            let (page, next) = self.page(span).await?;
+            heed(page.len() as u64)?;
+            for (key, _) in page.iter() {
+                count += u64::from(counts(key)?);
+            }
+            rest = next;
+        }
+        Ok(count)
+    }
+
     async fn page(&self, span: Span) -> Result<(KeyValues, Option<Span>)> {
         self.statement.checkpoint().await?;
         let limit = limits::SCAN_PAGE_ROWS;

@@ -2,6 +2,7 @@
 //!
 //! Columns are shown by name where they have one, so the names of every operator's output are worked out alongside.
 
+mod cost;
 mod ddl;
 mod json;
 mod lines;
@@ -17,6 +18,7 @@ use crate::physical::{
     JoinKind, Operator, Plan, SetFunction, SetOpKind, SortKey, Sought, SpanBound, SpanKey, Spans,
 };
 use crate::planned::{PlannedStatement, StatementPlan};
+use cost::Expected;
 use lines::Line;
 pub use lines::Outcome;
 use met::Size;
@@ -28,8 +30,10 @@ use show::{list, show, sought};
 pub struct Form {
     /// JSON instead of text.
     pub json: bool,
-    /// With the rows that are expected.
+    /// With the costs and rows that are expected.
     pub costs: bool,
+    /// With how much scans have read.
+    pub buffers: bool,
 }
 
 /// The lines of a statement's plan. The snapshot is the one that it was planned on.
@@ -58,7 +62,8 @@ fn marked_lines(
     if let StatementPlan::Explain(inner) = &statement.plan {
         return inner.lines.clone();
     }
-    let lines = plan_lines(statement, form.costs, snapshot, met.as_ref().map(|(met, _)| *met));
+    let mut lines = plan_lines(statement, form.costs, snapshot, met.as_ref().map(|(met, _)| *met));
+    lines.retain(|line| form.buffers || !matches!(line, Line::Buffers { .. }));
     let outcome = met.as_ref().map(|(_, outcome)| outcome);
     match form.json {
         true => vec![lines::json(&lines, form.costs, outcome)],
@@ -116,7 +121,8 @@ impl Explainer<'_> {
     fn line<'p>(&mut self, depth: usize, text: &str, size: impl Into<Size<'p>>) {
         let size = size.into();
         let met = self.met.and_then(|met| met.of(size.plan?)).copied();
-        self.lines.push(Line::Operator { depth, title: text.to_owned(), rows: size.rows, met });
+        let expected = size.plan.map_or_else(|| Expected::of_points(size.rows), Expected::of);
+        self.lines.push(Line::Operator { depth, title: text.to_owned(), expected, met });
     }
 
     fn detail(&mut self, depth: usize, text: &str) {
@@ -177,6 +183,13 @@ impl Explainer<'_> {
                     let l = show(self, l, &[]);
                     self.detail(depth, &format!("Limit: {l}"));
                 }
+                if let Some(met) = self.met.and_then(|met| met.of(p)) {
+                    self.lines.push(Line::Buffers {
+                        depth,
+                        hit: met.kept.div_ceil(8192),
+                        read: met.read.div_ceil(8192),
+                    });
+                }
                 names
             }
             Operator::InvertedScan(s) => {
@@ -219,6 +232,7 @@ impl Explainer<'_> {
                 self.lines.extend(below);
                 joined(j.kind, both, j.left.types.len())
             }
+            Operator::MergeJoin(j) => self.merge_join(p, j, depth),
             Operator::NestedLoopJoin(j) => {
                 let at = self.lines.len();
                 let left = self.plan(&j.left, depth + 1);
@@ -395,6 +409,20 @@ impl Explainer<'_> {
         self.spent(depth, p);
         self.lines.extend(below);
         out
+    }
+
+    fn merge_join(&mut self, p: &Plan, j: &crate::physical::MergeJoin, depth: usize) -> Vec<String> {
+        let at = self.lines.len();
+        let (left, right) = (self.plan(&j.left, depth + 1), self.plan(&j.right, depth + 1));
+        let below = self.lines.split_off(at);
+        self.line(depth, &format!("Merge {}", join_name(j.kind)), p);
+        let conds: Vec<String> =
+            j.keys.iter().map(|(l, r)| format!("({} = {})", left[*l], right[*r])).collect();
+        self.detail(depth, &format!("Merge Cond: {}", conds.join(" AND ")));
+        let both = [left, right].concat();
+        self.join_filter(depth, j.on.as_ref(), &both);
+        self.lines.extend(below);
+        joined(j.kind, both, j.left.types.len())
     }
 
     fn lookup_join(&mut self, p: &Plan, j: &crate::physical::LookupJoin, depth: usize) -> Vec<String> {

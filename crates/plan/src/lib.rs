@@ -36,6 +36,7 @@ pub mod role;
 pub mod routine;
 mod same;
 pub mod session;
+mod steering;
 pub mod subscription;
 mod template;
 
@@ -50,11 +51,13 @@ pub use bind::{VariableType, plan_type, trigger_rows};
 pub use explain::{Form, Met, MetPlans, Outcome, explain_met};
 pub use expr::{DomainRules, Expr};
 pub use logical::Unplanned;
+pub use optimize::Probe;
 pub use parse::{ParsedStatement, SQL_BYTES_MAX, masked, parse};
 pub use physical::{Operator, Plan};
 pub use planned::{CommandTag, OutputColumn, PlannedStatement, StatementPlan};
 pub use planner::{PlannedValue, plan_check, plan_default, plan_statement, plan_value};
 pub use same::same_value;
+pub use steering::{Steering, Way, Ways};
 pub use template::{Literal, Template};
 
 /// What planning depends on besides the statement.
@@ -80,6 +83,8 @@ pub struct PlanContext<'a> {
     pub variables: &'a Variables,
     /// New serial and identity columns have random values (`serial_values = random`) instead of a sequence's.
     pub random_serials: bool,
+    /// What steers the choice among plans.
+    pub steering: Steering<'a>,
 }
 
 /// What most statements have.
@@ -99,6 +104,7 @@ impl<'a> PlanContext<'a> {
             eval,
             variables: &NO_VARIABLES,
             random_serials: false,
+            steering: Default::default(),
         }
     }
 }

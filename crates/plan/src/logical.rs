@@ -66,6 +66,8 @@ pub(crate) enum Rel {
 #[derive(Clone, Debug)]
 pub(crate) struct Get {
     pub(crate) table: TableRef,
+    /// What hints call it.
+    pub(crate) alias: Arc<str>,
     pub(crate) cols: Vec<ColId>,
     /// Identities of the indexes' expressions. Only lowering speaks of them: no operator above asks for one.
     pub(crate) virtuals: Vec<ColId>,

@@ -8,7 +8,7 @@
 //!   Scan ─ IndexJoin          one table, by spans of an index
 //!   InvertedScan ─ IndexJoin  one table, by tokens of its rows
 //!   LookupJoin                inner side read by keys made from outer rows, in batches
-//!   HashJoin, NestedLoopJoin, Apply
+//!   HashJoin, MergeJoin, NestedLoopJoin, Apply
 //!   Filter, Project, Aggregate, Distinct, Sort, TopN, Limit, SetOp, Window
 //!   Values, TableFunction, VirtualScan, CteScan, WorkScan
 //!   Modify                    INSERT, UPDATE, DELETE, with or without RETURNING
@@ -48,6 +48,8 @@ pub enum Operator {
     LookupJoin(Box<LookupJoin>),
     /// Equi-join over a hash table of the right input.
     HashJoin(Box<HashJoin>),
+    /// Equi-join of inputs that both come in the order of their keys.
+    MergeJoin(Box<MergeJoin>),
     /// Join on any condition; the right input is run once and kept.
     NestedLoopJoin(Box<NestedLoopJoin>),
     /// The right input is run for every left row (LATERAL).
@@ -189,6 +191,10 @@ pub struct Scan {
     pub ordered: bool,
     /// No more rows than this are wanted after the filter.
     pub limit: Option<Expr>,
+    /// So many rows are likely to be enough for what is above.
+    pub likely: Option<usize>,
+    /// How many rows the planner expects before the filter.
+    pub read: f64,
     /// How rows are locked in a read-write transaction.
     pub locking: Locking,
     /// `FOR UPDATE`, `FOR SHARE`: the row of the primary index must be locked, even where an index would do.
@@ -368,6 +374,23 @@ pub struct HashJoin {
     pub left_keys: Vec<Expr>,
     /// Keys over the right row, of the same types. NULL matches nothing.
     pub right_keys: Vec<Expr>,
+    /// Further condition over left and right row.
+    pub on: Option<Expr>,
+    /// Scans of the left side are told which keys the hash table has.
+    pub filters: bool,
+}
+
+/// Equi-join of inputs whose keys ascend, with NULLs last. Rows come in the order of the left ones. Inner, Left, Semi, Anti.
+#[derive(Clone, Debug)]
+pub struct MergeJoin {
+    /// Which rows are yielded.
+    pub kind: JoinKind,
+    /// Left.
+    pub left: Plan,
+    /// Right. The rows of one key are held in memory.
+    pub right: Plan,
+    /// Positions in the left and in the right row. NULL matches nothing.
+    pub keys: Vec<(usize, usize)>,
     /// Further condition over left and right row.
     pub on: Option<Expr>,
 }

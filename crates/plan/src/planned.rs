@@ -46,6 +46,8 @@ pub struct PlannedStatement {
     pub as_of: Option<AsOf>,
     /// Messages to the client that planning gave (level NOTICE): "table "t" does not exist, skipping".
     pub notices: Vec<String>,
+    /// The estimates that other values of the parameters may change.
+    pub probes: Vec<crate::Probe>,
 }
 
 /// What is to be done.

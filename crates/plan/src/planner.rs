@@ -11,6 +11,7 @@ use crate::explain::Form;
 use crate::lower::{Lowerer, is_single_operation, shorten};
 use crate::modify::{ConflictAction, InsertSource, Modify, ModifyAction};
 use crate::needs::{Need, Needs};
+use crate::optimize::{Estimator, Guide};
 use crate::parse::{Command, ParsedStatement, Syntax};
 use crate::physical::{ClusterFunction, Operator, Plan, SetFunction};
 use crate::planned::{CommandTag, Explain, OutputColumn, PlannedStatement, StatementPlan};
@@ -183,7 +184,7 @@ fn plan_ast(ctx: &PlanContext<'_>, parsed: &ParsedStatement, s: &Statement) -> R
                 Statement::Merge(_) => (binder.write(s, &scope)?, CommandTag::Merge),
                 _ => (binder.write(s, &scope)?, CommandTag::Delete),
             };
-            let planned = query_statement(ctx, &mut binder, bound, tag)?;
+            let planned = query_statement(ctx, &mut binder, bound, tag, parsed.hints.as_deref())?;
             finish(ctx, planned, binder)
         }
         Statement::Explain { analyze, verbose, statement, options, format, .. } => {
@@ -218,13 +219,16 @@ fn query_statement(
     binder: &mut Binder<'_>,
     mut bound: BoundQuery,
     tag: CommandTag,
+    hints: Option<&str>,
 ) -> Result<PlannedStatement> {
     if bound.columns.len() > OUTPUT_COLUMNS_MAX {
         let message = format!("target lists can have at most {OUTPUT_COLUMNS_MAX} entries");
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
     }
     binder.name_objects(&mut bound)?;
-    let mut lowerer = Lowerer::new(ctx.snapshot);
+    let guide = Guide::new(ctx.steering, hints);
+    binder.notices.extend(guide.hints.unknown.iter().map(|hint| format!("hint \"{hint}\" is not followed")));
+    let mut lowerer = Lowerer::guided(Estimator { snapshot: ctx.snapshot, guide: &guide });
     let mut ctes = Vec::new();
     for rel in std::mem::take(&mut binder.ctes) {
         ctes.push(lowerer.cte(rel)?);
@@ -247,6 +251,7 @@ fn query_statement(
     let writes_apart = ctes.iter().any(has_write) || reads_while_writing(&plan);
     let plan = shorten(plan);
     let single_operation = is_read_only && ctes.is_empty() && is_single_operation(&plan);
+    let probes = if matches!(plan, StatementPlan::Query(_)) { guide.into_probes() } else { Vec::new() };
     Ok(PlannedStatement {
         plan,
         param_types: Vec::new(),
@@ -262,6 +267,7 @@ fn query_statement(
         cacheable: true,
         as_of: None,
         notices: Vec::new(),
+        probes,
     })
 }
 
@@ -321,6 +327,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         cacheable: false,
         as_of: None,
         notices: Vec::new(),
+        probes: Vec::new(),
     }
 }
 
@@ -421,7 +428,7 @@ fn explain(
     options: &[ast::UtilityOption],
 ) -> Result<PlannedStatement> {
     let (mut analyze, mut verbose) = (analyze, verbose);
-    let mut form = Form { json: false, costs: true };
+    let mut form = Form { json: false, costs: true, buffers: false };
     for o in options {
         let name = o.name.value.to_lowercase();
         let on = match &o.arg {
@@ -448,8 +455,9 @@ fn explain(
             "costs" => form.costs = on,
             // What these show (timing, summary) is shown with ANALYZE always.
             "timing" | "summary" | "format" => {}
-            "buffers" | "settings" | "wal" if !on => {}
-            "buffers" | "settings" | "wal" => {
+            "buffers" => form.buffers = on,
+            "settings" | "wal" if !on => {}
+            "settings" | "wal" => {
                 return Err(SqlError::unsupported(format!("EXPLAIN ({})", name.to_uppercase())));
             }
             _ => {
@@ -472,6 +480,7 @@ fn explain(
         needs: inner.needs.clone(),
         is_read_only: !analyze || inner.is_read_only,
         notices: std::mem::take(&mut inner.notices),
+        probes: inner.probes.clone(),
         ..plain(StatementPlan::Ddl(Box::new(Ddl::Nothing)), CommandTag::Plain("EXPLAIN"))
     };
     let explain = Explain { statement: inner, analyze, verbose, form, lines };
@@ -574,6 +583,7 @@ fn all(p: &Plan, holds: &dyn Fn(&Operator) -> bool) -> bool {
         Operator::IndexJoin(j) => all(&j.input, holds),
         Operator::LookupJoin(j) => all(&j.input, holds),
         Operator::HashJoin(j) => all(&j.left, holds) && all(&j.right, holds),
+        Operator::MergeJoin(j) => all(&j.left, holds) && all(&j.right, holds),
         Operator::NestedLoopJoin(j) => all(&j.left, holds) && all(&j.right, holds),
         Operator::Apply(a) => all(&a.left, holds) && all(&a.right, holds),
         Operator::Filter { input, .. }

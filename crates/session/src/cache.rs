@@ -53,6 +53,8 @@ pub(crate) struct CachedPlan {
     pub(crate) point: Option<CompiledPoint>,
     /// Where its names were looked for, if it is one that was planned for a session.
     pub(crate) path: Option<Arc<Effective>>,
+    /// Other plans of the statement, for some values of its parameters.
+    pub(crate) custom: Mutex<crate::custom::CustomPlans>,
     /// The catalog it was made on.
     catalog_version: u64,
     /// The version since which plans stay as they are.
@@ -94,6 +96,7 @@ impl CachedPlan {
             shape: None,
             defer: None,
             path: None,
+            custom: Mutex::default(),
             point,
             catalog_version: catalog.version(),
             plans_version: catalog.plans_version(),
@@ -173,6 +176,7 @@ impl CachedPlan {
             cacheable: false,
             as_of: None,
             notices: Vec::new(),
+            probes: Vec::new(),
         };
         CachedPlan::new(planned, None, None, &CatalogSnapshot::default(), None)
     }

@@ -584,6 +584,7 @@ impl Session {
             (Some(own), Some(asked)) if is_asked(own, asked) => Some(asked.clone()),
             (own, _) => own.clone(),
         };
+        let plan = self.plan_for(plan, &params)?;
         Box::pin(self.run_plan(&plan, params, rows, describes, sink)).await
     }
 

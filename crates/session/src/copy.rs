@@ -216,7 +216,11 @@ impl Session {
     /// 57014 with the client's words.
     pub async fn copy_fail(&mut self, message: &str, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let error = SqlError::new(SqlState::QUERY_CANCELED, format!("COPY from stdin failed: {message}"));
-        let kept = self.copy.take().and_then(|copy| copy.kept);
+        let mut kept = None;
+        if let Some(copy) = self.copy.take() {
+            kept = copy.kept;
+            copy.input.abandon().await;
+        }
         self.note_copy(kept, Err(&error), sink);
         self.fail().await;
         self.note_idle();

@@ -63,6 +63,7 @@ pub(crate) fn write_placeholder() -> PlannedStatement {
         cacheable: false,
         as_of: None,
         notices: Vec::new(),
+        probes: Vec::new(),
     }
 }
 

@@ -224,6 +224,7 @@ impl Session {
         }
         let params = if types.is_empty() { Vec::new() } else { self.decode_params(types, bind)? };
         let rows = plan.rows_as(bind.result_formats);
+        let plan = self.plan_for(plan, &params)?;
         self.portals.insert(portal, Portal::new(prepared, plan, params, rows));
         Ok(())
     }

@@ -49,6 +49,7 @@ mod control;
 mod copied;
 mod copy;
 mod cursor;
+mod custom;
 mod databases;
 mod ddl;
 mod digest;

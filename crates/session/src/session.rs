@@ -354,6 +354,16 @@ impl Session {
         parsed: &Arc<ParsedStatement>,
         types: &[DataType],
     ) -> Result<CachedPlan, SqlError> {
+        self.plan_with(parsed, types, &[])
+    }
+
+    /// The same where its parameters are expected to have these values.
+    pub(crate) fn plan_with(
+        &self,
+        parsed: &Arc<ParsedStatement>,
+        types: &[DataType],
+        values: &[meridian_datum::Datum],
+    ) -> Result<CachedPlan, SqlError> {
         if let Some(t) = &self.transaction {
             t.check_alone(parsed)?;
         }
@@ -373,6 +383,7 @@ impl Session {
             eval: &eval,
             variables: &meridian_plan::NO_VARIABLES,
             random_serials: effective.random_serials,
+            steering: meridian_plan::Steering { off: effective.off, values },
         };
         let planned = meridian_plan::plan_statement(&context, parsed);
         let mut planned = planned.map_err(|e| self.of_its_time(e))?;

@@ -226,6 +226,7 @@ impl Session {
             eval: &eval,
             variables: &meridian_plan::NO_VARIABLES,
             random_serials: effective.random_serials,
+            steering: Default::default(),
         };
         // It may be fit for planning once the statements before it have run.
         let Ok(planned) = meridian_plan::plan_statement(&context, statement) else { return Effect::MayWrite };

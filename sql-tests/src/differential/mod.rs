@@ -34,6 +34,20 @@ use crate::connect;
 /// Statements of one seed.
 const STATEMENTS: usize = 200;
 
+/// What the planner does without, in turn, for half of all seeds.
+const SWITCHES: [&str; 10] = [
+    "seqscan",
+    "indexscan",
+    "hashjoin",
+    "hashjoin mergejoin",
+    "mergejoin nestloop",
+    "join_order",
+    "semi_join",
+    "scalar_join",
+    "join_filter",
+    "early_rows",
+];
+
 /// Attempts at making one statement smaller.
 const SHRINKS_MAX: usize = 400;
 
@@ -92,6 +106,15 @@ impl Pair {
         for client in [&self.oracle, &self.subject] {
             client.batch_execute(&schema.create()).await.expect("the tables are made");
         }
+        // No plan may change an answer.
+        let off = SWITCHES.get(seed as usize % (2 * SWITCHES.len()));
+        let switch = |to: &str| {
+            off.iter()
+                .flat_map(|off| off.split(' '))
+                .map(|way| format!("SET enable_{way} = {to};"))
+                .collect::<String>()
+        };
+        self.subject.batch_execute(&switch("off")).await.expect("settings are taken");
         for number in 0..STATEMENTS {
             if Instant::now() >= until {
                 break;
@@ -105,11 +128,12 @@ impl Pair {
                 Verdict::Differs => {
                     let small = self.shrink(tree).await;
                     let found = self.describe(&small, &schema).await;
-                    println!("-- seed {seed}, statement {number}\n{found}");
+                    println!("-- seed {seed}, statement {number}\n{}{found}", switch("off"));
                     report.differences.push(found);
                 }
             }
         }
+        self.subject.batch_execute(&switch("on")).await.expect("settings are taken");
         let drop = schema.drop();
         for client in [&self.oracle, &self.subject] {
             client.batch_execute(&drop).await.expect("the tables go");

@@ -6,7 +6,7 @@
 mod convert;
 mod rules;
 
-use crate::column::{Column, IntKind, Vector};
+use crate::column::{Column, IntKind, TextVector, Vector};
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::Result;
@@ -79,6 +79,11 @@ pub fn cast_column(
     if let (Column::Int(IntKind::Int, v), DataType::Float8) = (column, to) {
         let values = v.values.iter().map(|i| *i as f64).collect();
         return Ok(Column::Float8(Vector::new(values, v.nulls.clone())));
+    }
+    if let (Column::Char(padded), DataType::Text | DataType::Varchar(None)) = (column, to) {
+        let mut out = TextVector::with_capacity(padded.len());
+        (0..padded.len()).for_each(|row| out.push(padded.get(row).map(|s| s.trim_end_matches(' '))));
+        return Ok(Column::Text(out));
     }
     let mut out = Column::with_capacity(to, column.len());
     for row in 0..column.len() {

@@ -10,6 +10,7 @@ use crate::datum::Datum;
 impl Column {
     /// The order of one row against a row of another column of the same type; NULL is above all, as in
     /// [`Datum::cmp`].
+    #[inline]
     pub fn cmp_rows(&self, row: usize, other: &Column, other_row: usize) -> Ordering {
         fn nulls_last<T>(a: Option<T>, b: Option<T>, f: impl FnOnce(T, T) -> Ordering) -> Ordering {
             match (a, b) {

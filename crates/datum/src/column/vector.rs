@@ -149,7 +149,7 @@ impl TextVector {
     ///
     /// # Panics
     /// As [`TextVector::push`].
-    pub(crate) fn push_padded(&mut self, value: &str, blanks: usize) {
+    pub fn push_padded(&mut self, value: &str, blanks: usize) {
         self.text.push_str(value);
         crate::compare::pad(&mut self.text, blanks);
         self.push(Some(""));

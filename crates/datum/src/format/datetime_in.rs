@@ -51,7 +51,24 @@ struct Read {
     zone: Option<TimeZone>,
 }
 
+/// The day of `2026-12-25`, which every style reads alike, and which files mostly have.
+fn iso_date(text: &[u8]) -> Option<i64> {
+    let [y0, y1, y2, y3, b'-', m0, m1, b'-', d0, d1] = *text else { return None };
+    let (year, month, day) = (number(&[y0, y1, y2, y3])?, number(&[m0, m1])?, number(&[d0, d1])?);
+    let is_day = year > 0
+        && (1..=12).contains(&month)
+        && (1..=crate::calendar::days_in_month(year, month)).contains(&day);
+    is_day.then(|| days(year, month, day))
+}
+
+fn number(digits: &[u8]) -> Option<i64> {
+    digits.iter().try_fold(0, |n, digit| digit.is_ascii_digit().then(|| n * 10 + i64::from(digit - b'0')))
+}
+
 pub(crate) fn parse_date(ctx: &EvalContext, text: &str) -> Result<i32> {
+    if let Some(day) = iso_date(text.as_bytes()) {
+        return check_date(day);
+    }
     let read = parse(ctx, text).map_err(|f| f.error("date", text))?;
     match read.special {
         Some(Special::Infinity) => return Ok(i32::MAX),

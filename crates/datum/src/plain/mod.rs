@@ -320,6 +320,12 @@ impl Plain {
 
 /// The cast between two types of which one is of this kind.
 fn listed(from: &DataType, to: &DataType) -> Option<&'static Cast> {
+    // Every cast of every row asks, and the list is long.
+    let may_be_one =
+        |ty: &DataType| matches!(ty, DataType::Plain(_) | DataType::User(_) | DataType::Rounded(..));
+    if !may_be_one(from) && !may_be_one(to) {
+        return None;
+    }
     let matches = |ty: Ty, data_type: &DataType| ty.data_type().is_some_and(|t| t.same_type(data_type));
     let mut casts = CASTS.iter().flat_map(|casts| casts.iter());
     casts.find(|cast| matches(cast.from, from) && matches(cast.to, to)).or_else(|| range::user_cast(from, to))

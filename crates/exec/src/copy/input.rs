@@ -16,7 +16,7 @@ use super::encoding;
 use super::origin::{Origins, at_field, at_line, at_record};
 use super::record::{Fields, Records};
 use crate::context::Statement;
-use crate::dml::{FailedRow, Inserter, Target, WRITE_ROWS};
+use crate::dml::{FailedRow, Inserter, Loader, Lot, Target, WRITE_ROWS};
 use crate::ops;
 use crate::table::TableWriter;
 
@@ -38,6 +38,7 @@ pub struct CopyIn {
     origins: Origins,
     /// Pieces of another encoding, as UTF-8.
     decoded: Vec<u8>,
+    loader: Loader<Origins>,
 }
 
 impl std::fmt::Debug for CopyIn {
@@ -108,6 +109,7 @@ impl CopyIn {
             needs_header,
             origins: Origins::default(),
             decoded: Vec::new(),
+            loader: Loader::default(),
         })
     }
 
@@ -123,6 +125,18 @@ impl CopyIn {
 
     /// Takes a piece of the stream.
     pub async fn feed(&mut self, data: &[u8]) -> Result<()> {
+        match self.take(data).await {
+            Err(e) if self.loader.comes_before(&e) => Box::pin(self.end_load()).await.and(Err(e)),
+            taken => taken,
+        }
+    }
+
+    /// Ends a stream that the client has given up.
+    pub async fn abandon(self) {
+        self.loader.abandon().await;
+    }
+
+    async fn take(&mut self, data: &[u8]) -> Result<()> {
         self.statement.checkpoint().await?;
         if let Some(tuples) = &mut self.tuples {
             tuples.feed(data);
@@ -141,14 +155,21 @@ impl CopyIn {
 
     /// Ends the stream; how many rows were added.
     pub async fn finish(mut self) -> Result<u64> {
+        match self.take_last().await {
+            Err(e) if !self.loader.comes_before(&e) => return Err(e),
+            taken => self.end_load().await.and(taken)?,
+        }
+        self.call_statement_triggers(true).await?;
+        self.statement.settle().await?;
+        Ok(self.rows + self.loader.written())
+    }
+
+    async fn take_last(&mut self) -> Result<()> {
         match &self.tuples {
             Some(tuples) => tuples.finish()?,
             None => self.take_records(true).await?,
         }
-        self.flush().await?;
-        self.call_statement_triggers(true).await?;
-        self.statement.settle().await?;
-        Ok(self.rows)
+        self.flush().await
     }
 
     async fn take_tuples(&mut self) -> Result<()> {
@@ -254,14 +275,14 @@ impl CopyIn {
         }
         let (fields, types, statement) = (&self.fields, &self.types, &self.statement);
         let line = self.records.line();
-        let table = &p.insert.table;
+        let (table, all) = (&p.insert.table, fields.all());
         self.batch.push_with(|columns: &mut [Column]| {
             for (at, (column, ty)) in columns.iter_mut().zip(types).enumerate() {
                 let name = &table.columns[p.columns[at]].name;
                 if at >= fields.len() {
                     return Err(bad_format(format!("missing data for column \"{name}\"")));
                 }
-                let field = fields.get_forced(at, p.format)?;
+                let field = fields.get_forced(at, all, p.format)?;
                 push_field(statement, column, ty, field)
                     .map_err(|e| e.with_context(|| at_field(&table.name, line, name, field)))?;
             }
@@ -294,34 +315,47 @@ impl CopyIn {
             self.call_statement_triggers(false).await?;
         }
         let batch = std::mem::replace(&mut self.batch, Batch::with_capacity(&self.types, WRITE_ROWS));
-        let p = parts(&self.statement);
-        let ctx = self.statement.ctx();
+        let (statement, mut origins) = (self.statement.clone(), std::mem::take(&mut self.origins));
+        let (p, ctx) = (parts(&statement), statement.ctx());
         let target = Target::with_writer(ctx, p.insert, self.writer.clone())?;
-        let rows = ops::project(ctx, p.row, &batch).await?;
+        let mut rows = ops::project(ctx, p.row, &batch).await?;
+        if let Some(filter) = p.filter {
+            let wanted = ctx.scope().filter(filter, &rows)?;
+            (rows, origins) = (rows.gather(&wanted), origins.gather(&wanted));
+        }
+        let lot = self.loader.push(&target, rows, origins).await?;
+        self.insert(&target, lot).await
+    }
+
+    /// Has all rows written that the loader holds.
+    async fn end_load(&mut self) -> Result<()> {
+        let statement = self.statement.clone();
+        let target = Target::with_writer(statement.ctx(), parts(&statement).insert, self.writer.clone())?;
+        let lot = self.loader.finish(&target).await?;
+        self.insert(&target, lot).await
+    }
+
+    async fn insert(&mut self, target: &Target<'_>, lot: Lot<Origins>) -> Result<()> {
         let mut returned = Vec::new();
-        let mut inserter = Inserter::new(&target, None);
-        let wanted: Vec<u32> = match p.filter {
-            None => (0..rows.len() as u32).collect(),
-            Some(filter) => ctx.scope().filter(filter, &rows)?,
-        };
-        for &r in &wanted {
-            if let Err(e) = inserter.push(rows.row(r as usize), &mut returned).await {
-                return Err(self.blame(e, inserter.failed(), &wanted));
+        for (rows, origins) in lot {
+            let mut inserter = Inserter::new(target, None);
+            for row in 0..rows.len() {
+                if let Err(e) = inserter.push(rows.row(row), &mut returned).await {
+                    return Err(self.blame(e, inserter.failed(), &origins));
+                }
+            }
+            match inserter.finish(&mut returned).await {
+                Ok(added) => self.rows += added,
+                Err(e) => return Err(self.blame(e, inserter.failed(), &origins)),
             }
         }
-        match inserter.finish(&mut returned).await {
-            Ok(added) => self.rows += added,
-            Err(e) => return Err(self.blame(e, inserter.failed(), &wanted)),
-        }
-        self.origins.clear();
         Ok(())
     }
 
     /// The error of a row that can't be added, with the row's line.
     #[cold]
-    fn blame(&self, e: SqlError, failed: Option<FailedRow>, wanted: &[u32]) -> SqlError {
-        let row = failed.and_then(|f| wanted.get(f.row).copied());
-        let Some((line, record)) = row.and_then(|row| self.origins.get(row as usize)) else { return e };
+    fn blame(&self, e: SqlError, failed: Option<FailedRow>, origins: &Origins) -> SqlError {
+        let Some((line, record)) = failed.and_then(|failed| origins.get(failed.row)) else { return e };
         if failed.is_some_and(|f| f.is_constraint) {
             return self.explain(e, line, record);
         }
@@ -349,6 +383,20 @@ fn push_field(statement: &Statement, column: &mut Column, ty: &DataType, field: 
             }
         }
         (Column::Text(v), DataType::Text | DataType::Varchar(None)) => v.push(Some(text)),
+        (Column::Text(v), DataType::Varchar(Some(most))) if text.len() <= *most as usize => {
+            v.push(Some(text))
+        }
+        (Column::Char(v), DataType::Char(Some(length)))
+            if text.len() <= *length as usize && text.is_ascii() =>
+        {
+            v.push_padded(text, *length as usize - text.len());
+        }
+        (
+            column,
+            DataType::Date | DataType::Timestamp | DataType::TimestampTz | DataType::Bool | DataType::Float8,
+        ) => {
+            column.push(parse_text(&statement.eval, text, ty)?);
+        }
         (column, _) => {
             let value = parse_text(&statement.eval, text, ty)?;
             column.push(cast(&statement.eval, value, &ty.without_modifier(), ty, CastContext::Assignment)?);

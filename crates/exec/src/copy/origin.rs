@@ -18,9 +18,13 @@ impl Origins {
         self.lines.push((line, self.text.len()));
     }
 
-    pub(super) fn clear(&mut self) {
-        self.lines.clear();
-        self.text.clear();
+    /// Those of some rows.
+    pub(super) fn gather(&self, rows: &[u32]) -> Origins {
+        let mut some = Origins::default();
+        for (line, record) in rows.iter().filter_map(|row| self.get(*row as usize)) {
+            some.push(line, record);
+        }
+        some
     }
 
     /// The line of a row, and its text.

@@ -23,6 +23,8 @@ pub(super) struct Records {
     quote: u8,
     /// CSV: where it is another byte than the quote.
     escape: Option<u8>,
+    /// The bytes that decide nothing.
+    is_plain: Box<[bool; 256]>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,7 +48,10 @@ enum Step {
 
 impl Records {
     pub(super) fn new(format: &CopyFormat) -> Self {
+        let is_quoting = |b: u8| format.kind == CopyKind::Csv && (b == format.quote || b == format.escape);
+        let is_plain = |b: u8| !matches!(b, b'\n' | b'\r' | b'\\') && !is_quoting(b);
         Records {
+            is_plain: Box::new(std::array::from_fn(|b| is_plain(b as u8))),
             buffer: Vec::new(),
             start: 0,
             scanned: 0,
@@ -73,8 +78,9 @@ impl Records {
     pub(super) fn next(&mut self, at_end: bool) -> Result<Option<std::ops::Range<usize>>> {
         while !self.is_ended && self.scanned < self.buffer.len() {
             let at = self.scanned;
-            if self.is_plain(self.buffer[at]) {
-                self.scanned += 1;
+            let plain = self.buffer[at..].iter().take_while(|b| self.is_plain[usize::from(**b)]).count();
+            if plain > 0 {
+                self.scanned += plain;
                 self.is_escaped = false;
                 continue;
             }
@@ -90,11 +96,6 @@ impl Records {
         }
         let is_last = at_end && !self.is_ended && self.start < self.buffer.len();
         Ok(is_last.then(|| self.take(self.buffer.len(), self.buffer.len())))
-    }
-
-    /// A byte that decides nothing.
-    fn is_plain(&self, b: u8) -> bool {
-        !matches!(b, b'\n' | b'\r' | b'\\') && !(self.is_csv && (b == self.quote || Some(b) == self.escape))
     }
 
     fn step(&mut self, at: usize, at_end: bool) -> Result<Step> {
@@ -231,10 +232,26 @@ impl Fields {
         client_text(&self.text[start..end]).map(Some)
     }
 
-    /// The same, where the format says what NULL is for the column.
-    pub(super) fn get_forced<'a>(&'a self, index: usize, format: &'a CopyFormat) -> Result<Option<&'a str>> {
+    /// The text of all fields, unless something is wrong with it: to look at it once takes less than field by field.
+    pub(super) fn all(&self) -> Option<&str> {
+        client_text(&self.text).ok()
+    }
+
+    /// As [`Fields::get`], where the format says what NULL is for the column.
+    pub(super) fn get_forced<'a>(
+        &'a self,
+        index: usize,
+        all: Option<&'a str>,
+        format: &'a CopyFormat,
+    ) -> Result<Option<&'a str>> {
         let is_forced = |columns: &[bool]| columns.get(index) == Some(&true);
-        Ok(match self.get(index)? {
+        let (start, (end, is_null)) =
+            (index.checked_sub(1).map_or(0, |before| self.ends[before].0), self.ends[index]);
+        let field = match all.and_then(|all| all.get(start..end)) {
+            Some(text) if !is_null => Some(text),
+            _ => self.get(index)?,
+        };
+        Ok(match field {
             None if is_forced(&format.force_not_null) => Some(&format.null),
             Some(text) if is_forced(&format.force_null) && text == format.null => None,
             field => field,
@@ -323,7 +340,11 @@ impl Fields {
             let mut quoted = false;
             let mut inside = false;
             while at < record.len() {
-                let b = record[at];
+                let other = if inside { format.escape } else { format.delimiter };
+                let plain = record[at..].iter().take_while(|b| **b != format.quote && **b != other).count();
+                self.text.extend_from_slice(&record[at..at + plain]);
+                at += plain;
+                let Some(&b) = record.get(at) else { break };
                 if inside {
                     let next = record.get(at + 1).copied();
                     if b == format.escape && next.is_some_and(|n| n == format.quote || n == format.escape) {
@@ -338,11 +359,8 @@ impl Fields {
                     }
                 } else if b == format.delimiter {
                     break;
-                } else if b == format.quote {
-                    quoted = true;
-                    inside = true;
                 } else {
-                    self.text.push(b);
+                    (quoted, inside) = (true, true);
                 }
                 at += 1;
             }

@@ -448,7 +448,7 @@ pub(super) async fn validate(
             }
         }
     };
-    let mut found = check.run(&mut heed).await;
+    let mut found = check.run_for_twins(&mut heed).await;
     for exclusion in exclusions {
         if matches!(found, Ok(None)) {
             found = exclusion.check_all(statement, &*statement.txn, table, &mut heed).await.map(|()| None);

@@ -204,6 +204,7 @@ impl<'a> Conditions<'a> {
             eval: &statement.eval,
             variables: &meridian_plan::NO_VARIABLES,
             random_serials: false,
+            steering: Default::default(),
         };
         let refused = table.columns.iter().enumerate().filter(|(_, c)| c.refuses_null);
         let check = |c: &meridian_catalog::CheckDesc| Ok((c.name.clone(), plan_check(&ctx, table, &c.expr)?));

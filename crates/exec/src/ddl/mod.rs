@@ -898,5 +898,6 @@ fn placeholder() -> PlannedStatement {
         cacheable: false,
         as_of: None,
         notices: Vec::new(),
+        probes: Vec::new(),
     }
 }

@@ -9,9 +9,8 @@ use meridian_plan::modify::{InsertSource, OnConflict};
 use meridian_plan::{Operator as Op, Plan};
 use meridian_types::Key;
 
-use super::{TableRow, Target, WRITE_ROWS, duplicate_key, literal_row, partitioned, upsert};
-use crate::ops;
-use crate::spill::RowStore;
+use super::{Loader, TableRow, Target, WRITE_ROWS, duplicate_key, literal_row, partitioned, upsert};
+use crate::ops::{self, BoxOperator};
 
 /// Runs an INSERT; returns how many rows were written.
 pub(super) async fn run(
@@ -30,29 +29,11 @@ pub(super) async fn run(
             }
         }
         InsertSource::Query { input, row } => {
-            let mut op = ops::build(target.ctx, input)?;
-            let stmt = target.ctx.stmt;
-            let must_hold = reads_table(input, target);
-            let mut held = RowStore::new(stmt);
-            while let Some(batch) = op.next().await? {
-                stmt.checkpoint().await?;
-                let rows = ops::project(target.ctx, row, &batch).await?;
-                if must_hold {
-                    held.push(stmt, rows).await?;
-                    continue;
-                }
-                for r in 0..rows.len() {
-                    inserter.push(rows.row(r), out).await?;
-                }
+            let mut rows = ops::project_all(target.ctx, ops::build(target.ctx, input)?, row);
+            if reads_table(input, target) {
+                rows = ops::gathered(target.ctx, rows);
             }
-            drop(op);
-            let (mut held, mut next) = (held.finish(stmt).await?, 0);
-            while let Some(rows) = held.take(stmt, next).await? {
-                for r in 0..rows.len() {
-                    inserter.push(rows.row(r), out).await?;
-                }
-                next += 1;
-            }
+            return Box::pin(inserter.take_all(rows, out)).await;
         }
     }
     inserter.finish(out).await
@@ -120,6 +101,31 @@ impl<'t, 'a> Inserter<'t, 'a> {
         // A trigger may look at the rows before this one.
         let rows_max = if self.is_looked_at { 1 } else { WRITE_ROWS };
         if self.rows.len() >= rows_max { self.flush(out).await } else { Ok(()) }
+    }
+
+    /// Adds all rows of an operator, and finishes.
+    pub(crate) async fn take_all(mut self, mut rows: BoxOperator<'_>, out: &mut Vec<Batch>) -> Result<u64> {
+        let mut loader = if self.on_conflict.is_some() { Loader::unused() } else { Loader::default() };
+        loop {
+            self.target.ctx.stmt.checkpoint().await?;
+            let (lot, end) = match rows.next().await {
+                Ok(Some(batch)) => (loader.push(self.target, batch, ()).await?, None),
+                Ok(None) => (loader.finish(self.target).await?, Some(Ok(()))),
+                Err(error) if loader.comes_before(&error) => {
+                    (loader.finish(self.target).await?, Some(Err(error)))
+                }
+                Err(error) => return Err(error),
+            };
+            for (batch, ()) in lot {
+                for row in 0..batch.len() {
+                    self.push(batch.row(row), out).await?;
+                }
+            }
+            if let Some(end) = end {
+                end?;
+                return Ok(self.finish(out).await? + loader.written());
+            }
+        }
     }
 
     /// Writes what is left; how many rows were written in all.

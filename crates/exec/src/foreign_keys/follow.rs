@@ -179,6 +179,7 @@ fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>) -> Result<
         eval: &stmt.eval,
         variables: &meridian_plan::NO_VARIABLES,
         random_serials: false,
+        steering: Default::default(),
     })
 }
 

@@ -2,7 +2,7 @@
 //!
 //! When a table of groups is full, it takes no more. Rows of other groups are written into partitions by the hash of their
 //! group, and aggregated after the input's end, each partition with a new table. So each group sees all of its rows in
-//! their order, in one table.
+//! their order, in one table. Where rows come in the order of their groups, a table is answered once it has a batch of them.
 
 use async_trait::async_trait;
 use meridian_datum::{Batch, Column, DataType, Datum, Result};
@@ -11,7 +11,7 @@ use meridian_plan::physical::Aggregate;
 use super::calls::{CallInput, CallState};
 use super::filter::project;
 use super::groups::{GroupTable, hash_row};
-use super::{BoxOperator, Operator, Pieces, build};
+use super::{BATCH_ROWS, BoxOperator, Operator, Pieces, build};
 use crate::context::Ctx;
 use crate::memory::Share;
 use crate::spill::{LEVELS, Part, Partitions, Spent};
@@ -22,6 +22,8 @@ pub(super) struct AggregateOp<'a> {
     plan: &'a Aggregate,
     key_types: Vec<DataType>,
     input: Option<BoxOperator<'a>>,
+    /// The first rows of the next table.
+    carried: Option<Batch>,
     /// What is still to be answered, the next one last.
     rest: Vec<Rest<'a>>,
     pieces: Pieces,
@@ -46,6 +48,7 @@ impl<'a> AggregateOp<'a> {
             plan,
             key_types: plan.group_by.iter().map(meridian_plan::Expr::ty).collect(),
             input: Some(build(ctx, &plan.input)?),
+            carried: None,
             rest: Vec::new(),
             pieces: Pieces::default(),
             spent: Spent::default(),
@@ -57,9 +60,22 @@ impl<'a> AggregateOp<'a> {
         let sets = self.plan.grouping_sets.clone().unwrap_or_else(|| vec![all]);
         let new = |columns| GroupingSet::new(self.ctx, self.plan, &self.key_types, columns, 0);
         let mut sets: Vec<GroupingSet<'_>> = sets.into_iter().map(new).collect();
-        while let Some(batch) = input.next().await? {
+        let mut first = self.carried.take();
+        while self.carried.is_none()
+            && let Some(mut batch) = if first.is_some() { first.take() } else { input.next().await? }
+        {
             self.ctx.stmt.checkpoint().await?;
-            let keys = project(self.ctx, &self.plan.group_by, &batch).await?.into_columns();
+            let mut keys = project(self.ctx, &self.plan.group_by, &batch).await?;
+            if self.plan.input_sorted && sets[0].groups.len() >= BATCH_ROWS {
+                let last = batch.len() - 1;
+                let is_other = |row: &usize| !keys.columns().iter().all(|key| key.eq_rows(*row, key, last));
+                if let Some(end) = (0..last).rfind(is_other).map(|row| row + 1) {
+                    self.carried = Some(batch.slice(end..last + 1));
+                    batch.truncate(end);
+                    keys.truncate(end);
+                }
+            }
+            let keys = keys.into_columns();
             let mut inputs = Vec::with_capacity(self.plan.aggregates.len());
             for call in &self.plan.aggregates {
                 inputs.push(CallInput::evaluate(self.ctx, call, &batch).await?);
@@ -69,6 +85,7 @@ impl<'a> AggregateOp<'a> {
                 set.feed(self.ctx, &columns, &inputs, batch.len()).await?;
             }
         }
+        self.input = self.carried.is_some().then_some(input);
         self.rest = sets.into_iter().rev().map(Rest::Groups).collect();
         Ok(())
     }
@@ -94,9 +111,6 @@ impl<'a> AggregateOp<'a> {
 #[async_trait]
 impl Operator for AggregateOp<'_> {
     async fn next(&mut self) -> Result<Option<Batch>> {
-        if let Some(input) = self.input.take() {
-            self.run(input).await?;
-        }
         loop {
             if let Some(piece) = self.pieces.next() {
                 return Ok(Some(piece));
@@ -118,7 +132,10 @@ impl Operator for AggregateOp<'_> {
                     let set = self.aggregate_part(of, &part, level).await?;
                     self.rest.push(Rest::Groups(set));
                 }
-                None => return Ok(None),
+                None => match self.input.take() {
+                    Some(input) => self.run(input).await?,
+                    None => return Ok(None),
+                },
             }
         }
     }

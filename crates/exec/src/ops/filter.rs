@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use meridian_datum::{Batch, Result, SqlError, SqlState};
 use meridian_plan::Expr;
 
-use super::{BoxOperator, Operator};
+use super::{BoxOperator, JoinFilter, Operator};
 use crate::context::Ctx;
 
 /// Keeps the rows for which a condition is true.
@@ -60,6 +60,12 @@ impl Operator for FilterOp<'_> {
         }
         Ok(None)
     }
+
+    fn narrow(&mut self, filter: JoinFilter) {
+        if !self.condition.is_volatile() {
+            self.input.narrow(filter);
+        }
+    }
 }
 
 /// Computes columns.
@@ -89,6 +95,12 @@ impl Operator for ProjectOp<'_> {
         match self.input.next().await? {
             None => Ok(None),
             Some(batch) => Ok(Some(project(self.ctx, self.exprs, &batch).await?)),
+        }
+    }
+
+    fn narrow(&mut self, filter: JoinFilter) {
+        if let Some(filter) = filter.below(self.exprs).filter(|_| !self.exprs.iter().any(Expr::is_volatile)) {
+            self.input.narrow(filter);
         }
     }
 }

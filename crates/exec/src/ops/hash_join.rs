@@ -7,6 +7,7 @@ use meridian_plan::physical::HashJoin;
 use super::filter::project;
 use super::groups::{Chains, columns_of, hash_rows};
 use super::join::JoinOp;
+use super::join_filter::JoinFilter;
 use crate::context::Ctx;
 
 /// Rows that are hashed between two looks for a cancellation.
@@ -20,6 +21,7 @@ pub(super) struct HashKeys<'a> {
     chains: Chains,
     /// Right rows with a NULL in the key.
     with_null: Vec<u32>,
+    filters: bool,
 }
 
 impl<'a> HashKeys<'a> {
@@ -56,6 +58,12 @@ impl<'a> HashKeys<'a> {
             }
         }
         Ok(())
+    }
+
+    /// What left rows need in order to have a match.
+    pub(super) fn filters(&self) -> impl Iterator<Item = JoinFilter> {
+        let keys = self.left_exprs.iter().zip(&self.right).filter(|_| self.filters);
+        keys.filter_map(|(key, keys)| JoinFilter::new(key, keys))
     }
 
     /// The keys of left rows, and their hashes.
@@ -114,6 +122,7 @@ impl HashJoinOp {
             right: Vec::new(),
             chains: Chains::with_capacity(0),
             with_null: Vec::new(),
+            filters: join.filters && ctx.stmt.planned.is_read_only,
         };
         JoinOp::new(ctx, join.kind, &join.left, &join.right, join.on.as_ref(), Some(keys))
     }

@@ -16,13 +16,13 @@ use meridian_plan::Expr;
 use meridian_plan::physical::{JoinKind, NestedLoopJoin};
 
 use super::hash_join::HashKeys;
-use super::{Ahead, BoxOperator, Nothing, Operator, Pieces, build, concat};
+use super::{Ahead, BoxOperator, JoinFilter, Nothing, Operator, Pieces, build, concat};
 use crate::context::Ctx;
 use crate::memory::Share;
 use crate::spill::{LEVELS, Part, Partitions, RowStore, Spent, StoredRows};
 
 /// Pairs that are looked at together.
-const PAIRS_MAX: usize = 4096;
+pub(super) const PAIRS_MAX: usize = 4096;
 
 /// What the hash table needs for a row besides the row, in bytes.
 const ROW_BYTES: usize = 24;
@@ -119,6 +119,50 @@ pub(super) async fn filter_pairs(
     Ok(Pairs { left: pick(&pairs.left), right: pick(&pairs.right) })
 }
 
+/// What some left rows yield, given their pairs that hold, in the order of these rows.
+pub(super) fn of_left_rows(
+    kind: JoinKind,
+    left: &Batch,
+    rows: std::ops::Range<usize>,
+    right: &Batch,
+    pairs: &Pairs,
+) -> Batch {
+    let (from, to) = (rows.start, rows.end);
+    match kind {
+        JoinKind::Inner | JoinKind::Right => pair_batch(left, right, pairs),
+        JoinKind::Left | JoinKind::Full => {
+            let mut lefts = Vec::with_capacity(pairs.left.len() + to - from);
+            let mut rights = Vec::with_capacity(lefts.capacity());
+            let mut at = 0;
+            for row in from as u32..to as u32 {
+                let first = at;
+                while at < pairs.left.len() && pairs.left[at] == row {
+                    lefts.push(row);
+                    rights.push(Some(pairs.right[at]));
+                    at += 1;
+                }
+                if at == first {
+                    lefts.push(row);
+                    rights.push(None);
+                }
+            }
+            let mut columns: Vec<Column> = left.columns().iter().map(|c| c.gather(&lefts)).collect();
+            columns.extend(right.columns().iter().map(|c| c.gather_optional(&rights)));
+            Batch::new(columns, lefts.len())
+        }
+        JoinKind::Semi | JoinKind::Anti | JoinKind::NullAwareAnti => {
+            let mut matched = vec![false; to - from];
+            for &l in &pairs.left {
+                matched[l as usize - from] = true;
+            }
+            let wanted = kind == JoinKind::Semi;
+            let rows: Vec<u32> =
+                (from..to).filter(|r| matched[r - from] == wanted).map(|r| r as u32).collect();
+            left.gather(&rows)
+        }
+    }
+}
+
 /// Rows with NULLs in the place of another input's columns.
 fn beside_nulls(types: &[DataType], len: usize) -> impl Iterator<Item = Column> + '_ {
     types.iter().map(move |t| Column::constant(t, &Datum::Null, len))
@@ -203,6 +247,9 @@ impl<'a> JoinOp<'a> {
         self.right = concat(held).unwrap_or_else(|| Batch::with_capacity(self.right_types, 0));
         if let Some(keys) = &mut self.keys {
             keys.read(self.ctx, &self.right).await?;
+            if self.level == 0 && self.chunks.is_none() {
+                keys.filters().for_each(|filter| self.left.narrow(filter));
+            }
         }
         if matches!(self.kind, JoinKind::Right | JoinKind::Full) {
             self.right_matched = vec![false; self.right.len()];
@@ -323,39 +370,7 @@ impl<'a> JoinOp<'a> {
         if let Some(chunks) = &mut self.chunks {
             return chunks.emit(self.kind, left, &self.right, &pairs);
         }
-        match self.kind {
-            JoinKind::Inner | JoinKind::Right => pair_batch(left, &self.right, &pairs),
-            JoinKind::Left | JoinKind::Full => {
-                let mut lefts = Vec::with_capacity(pairs.left.len() + to - from);
-                let mut rights = Vec::with_capacity(lefts.capacity());
-                let mut at = 0;
-                for row in from as u32..to as u32 {
-                    let first = at;
-                    while at < pairs.left.len() && pairs.left[at] == row {
-                        lefts.push(row);
-                        rights.push(Some(pairs.right[at]));
-                        at += 1;
-                    }
-                    if at == first {
-                        lefts.push(row);
-                        rights.push(None);
-                    }
-                }
-                let mut columns: Vec<Column> = left.columns().iter().map(|c| c.gather(&lefts)).collect();
-                columns.extend(self.right.columns().iter().map(|c| c.gather_optional(&rights)));
-                Batch::new(columns, lefts.len())
-            }
-            JoinKind::Semi | JoinKind::Anti | JoinKind::NullAwareAnti => {
-                let mut matched = vec![false; to - from];
-                for &l in &pairs.left {
-                    matched[l as usize - from] = true;
-                }
-                let wanted = self.kind == JoinKind::Semi;
-                let rows: Vec<u32> =
-                    (from..to).filter(|r| matched[r - from] == wanted).map(|r| r as u32).collect();
-                left.gather(&rows)
-            }
-        }
+        of_left_rows(self.kind, left, from..to, &self.right, &pairs)
     }
 
     /// For `NOT IN`: adds the pairs whose comparison is NULL, since they keep a left row out as a match would.
@@ -472,6 +487,13 @@ impl Operator for JoinOp<'_> {
             let out = self.emit(&probe.batch, from, probe.row, pairs);
             self.out = Pieces::of(out);
             self.probe = Some(probe);
+        }
+    }
+
+    fn narrow(&mut self, filter: JoinFilter) {
+        // A left row that is missing would leave a right one without its match.
+        if filter.column < self.left_types.len() && !matches!(self.kind, JoinKind::Right | JoinKind::Full) {
+            self.left.narrow(filter);
         }
     }
 

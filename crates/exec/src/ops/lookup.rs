@@ -8,16 +8,16 @@ use meridian_catalog::{CatalogSnapshot, IndexId, TableDesc};
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_kv_api::{Locking, ReadLock, ScanRequest};
 use meridian_plan::Operator as Op;
-use meridian_plan::physical::{IndexJoin, JoinKind, LookupJoin};
+use meridian_plan::physical::{IndexJoin, LookupJoin};
 use meridian_types::{Key, Span, limits};
 
 use super::filter::{passing, project};
 use super::groups::{GroupTable, columns_of};
 use super::inverted::InvertedScanOp;
-use super::join::{Pairs, filter_pairs, pair_batch};
+use super::join::{Pairs, filter_pairs, of_left_rows};
 use super::locks::lock_found;
 use super::scan::{POINTS_MAX, ScanOp, index_of, only};
-use super::{BoxOperator, Operator, Pieces, build};
+use super::{BoxOperator, JoinFilter, Operator, Pieces, build};
 use crate::context::{Ctx, Statement};
 use crate::table::{Decoded, IndexReader, IndexWriter};
 
@@ -266,43 +266,7 @@ impl<'a> LookupJoinOp<'a> {
             }
         }
         let pairs = filter_pairs(self.ctx, self.plan.on.as_ref(), &left, &right, pairs).await?;
-        Ok(self.emit(&left, &right, pairs))
-    }
-
-    fn emit(&self, left: &Batch, right: &Batch, pairs: Pairs) -> Batch {
-        match self.plan.kind {
-            JoinKind::Semi | JoinKind::Anti | JoinKind::NullAwareAnti => {
-                let mut matched = vec![false; left.len()];
-                for &l in &pairs.left {
-                    matched[l as usize] = true;
-                }
-                let wanted = self.plan.kind == JoinKind::Semi;
-                let rows: Vec<u32> =
-                    (0..left.len() as u32).filter(|&r| matched[r as usize] == wanted).collect();
-                left.gather(&rows)
-            }
-            JoinKind::Left => {
-                let mut lefts = Vec::with_capacity(pairs.left.len());
-                let mut rights = Vec::with_capacity(pairs.left.len());
-                let mut at = 0;
-                for row in 0..left.len() as u32 {
-                    let first = at;
-                    while at < pairs.left.len() && pairs.left[at] == row {
-                        lefts.push(row);
-                        rights.push(Some(pairs.right[at]));
-                        at += 1;
-                    }
-                    if at == first {
-                        lefts.push(row);
-                        rights.push(None);
-                    }
-                }
-                let mut columns: Vec<Column> = left.columns().iter().map(|c| c.gather(&lefts)).collect();
-                columns.extend(right.columns().iter().map(|c| c.gather_optional(&rights)));
-                Batch::new(columns, lefts.len())
-            }
-            JoinKind::Inner | JoinKind::Right | JoinKind::Full => pair_batch(left, right, &pairs),
-        }
+        Ok(of_left_rows(self.plan.kind, &left, 0..left.len(), &right, &pairs))
     }
 }
 
@@ -316,6 +280,12 @@ impl Operator for LookupJoinOp<'_> {
             self.ctx.stmt.checkpoint().await?;
             let Some(batch) = self.input.next().await? else { return Ok(None) };
             self.out = Pieces::of(self.join(batch).await?);
+        }
+    }
+
+    fn narrow(&mut self, filter: JoinFilter) {
+        if filter.column < self.plan.input.types.len() {
+            self.input.narrow(filter);
         }
     }
 }

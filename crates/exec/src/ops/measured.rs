@@ -41,6 +41,10 @@ impl Operator for MeasuredOp<'_> {
         self.note(begun.elapsed(), rows);
         batch
     }
+
+    fn narrow(&mut self, filter: super::JoinFilter) {
+        self.op.narrow(filter);
+    }
 }
 
 impl Drop for MeasuredOp<'_> {
@@ -48,6 +52,7 @@ impl Drop for MeasuredOp<'_> {
     fn drop(&mut self) {
         let spent = self.op.spent();
         (self.met.memory, self.met.disk, self.met.batches) = (spent.memory, spent.disk, spent.batches);
+        (self.met.kept, self.met.read) = self.op.bytes_read();
         self.of.lock().add(self.plan, self.met);
     }
 }

@@ -19,9 +19,11 @@ mod hot;
 mod inverted;
 mod jobs;
 mod join;
+mod join_filter;
 mod locks;
 mod lookup;
 mod measured;
+mod merge_join;
 mod read_ahead;
 mod recursive;
 mod regions;
@@ -48,6 +50,7 @@ use crate::spill::Spent;
 
 pub(crate) use cluster::{timestamptz, virtual_rows};
 pub(crate) use filter::{keep, project};
+pub(crate) use join_filter::JoinFilter;
 pub(crate) use source::cte_rows;
 
 /// Rows that an operator gathers before it hands them on.
@@ -63,6 +66,14 @@ pub(crate) trait Operator: Send + Sync {
     fn spent(&self) -> Spent {
         Spent::default()
     }
+
+    /// The bytes that it has read itself: of pages that are kept in memory, and of others.
+    fn bytes_read(&self) -> (u64, u64) {
+        (0, 0)
+    }
+
+    /// Rows that the filter drops are of no use above. It may give them all the same.
+    fn narrow(&mut self, _filter: JoinFilter) {}
 }
 
 /// An operator that runs.
@@ -94,6 +105,7 @@ fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
         Op::IndexJoin(join) => Box::new(lookup::IndexJoinOp::new(ctx, join)?),
         Op::LookupJoin(join) => Box::new(lookup::LookupJoinOp::new(ctx, join)?),
         Op::HashJoin(join) => Box::new(hash_join::HashJoinOp::new(ctx, join)?),
+        Op::MergeJoin(join) => Box::new(merge_join::MergeJoinOp::new(ctx, join)?),
         Op::NestedLoopJoin(join) => Box::new(join::NestedLoopOp::new(ctx, join)?),
         Op::Apply(apply) => Box::new(apply::ApplyOp::new(ctx, apply)?),
         Op::Filter { input, condition } => {
@@ -152,7 +164,17 @@ fn read_before_calls<'a, 'e>(
     if !exprs.into_iter().any(|e| e.any(&mut |e| writes(e))) {
         return Ok(built);
     }
-    Ok(Box::new(source::Gathered::new(ctx, built)))
+    Ok(gathered(ctx, built))
+}
+
+/// Expressions over the rows of an operator.
+pub(crate) fn project_all<'a>(ctx: Ctx<'a>, input: BoxOperator<'a>, exprs: &'a [Expr]) -> BoxOperator<'a> {
+    Box::new(filter::ProjectOp::new(input, ctx, exprs))
+}
+
+/// The rows of an operator, all of which are read before the first is given.
+pub(crate) fn gathered<'a>(ctx: Ctx<'a>, input: BoxOperator<'a>) -> BoxOperator<'a> {
+    Box::new(source::Gathered::new(ctx, input))
 }
 
 /// An input whose first rows may be read before they are asked for.
@@ -177,6 +199,11 @@ impl<'a> Ahead<'a> {
             Some(batch) => Ok(Some(batch)),
             None => self.input.next().await,
         }
+    }
+
+    /// See [`Operator::narrow`].
+    pub(crate) fn narrow(&mut self, filter: JoinFilter) {
+        self.input.narrow(filter);
     }
 
     /// Awaits `other`, and reads the first rows meanwhile: inputs on different nodes cost one round trip together, however

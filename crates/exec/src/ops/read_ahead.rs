@@ -8,7 +8,7 @@
 //! A scan begins on its statement's own thread. Only one that goes on past its first pages is worth the others.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use meridian_datum::{Batch, Result};
 use meridian_kv_api::{Locking, ReadLock, ScanRequest};
@@ -17,6 +17,7 @@ use meridian_plan::physical::Scan;
 use meridian_types::{KeyValues, Span, limits};
 use tokio::sync::mpsc;
 
+use super::JoinFilter;
 use super::filter::keep;
 use crate::context::{Ctx, Statement};
 use crate::run::Away;
@@ -32,6 +33,21 @@ pub(super) struct ReadAhead {
     reader: Away<Result<()>>,
 }
 
+/// The bytes of a scan's pages, for EXPLAIN: of those that are kept in memory, and of others.
+#[derive(Default)]
+pub(super) struct BytesRead(AtomicU64, AtomicU64);
+
+impl BytesRead {
+    pub(super) fn add(&self, page: &KeyValues) {
+        if page.derived().is_some() { &self.0 } else { &self.1 }
+            .fetch_add(page.bytes() as u64, Ordering::Relaxed);
+    }
+
+    pub(super) fn get(&self) -> (u64, u64) {
+        (self.0.load(Ordering::Relaxed), self.1.load(Ordering::Relaxed))
+    }
+}
+
 /// How pages become rows.
 struct Rows {
     /// Rows that were read and are not in the statistics yet.
@@ -39,6 +55,8 @@ struct Rows {
     statement: Arc<Statement>,
     columns: IndexReader,
     filter: Option<Expr>,
+    joins: Vec<JoinFilter>,
+    bytes: Option<Arc<BytesRead>>,
 }
 
 /// Whether a condition can be judged anywhere: it needs nothing but the row and the statement's parameters.
@@ -52,12 +70,12 @@ impl ReadAhead {
     pub(super) fn begin(
         ctx: Ctx<'_>,
         scan: &Scan,
-        locking: Locking,
-        columns: &IndexReader,
+        (columns, joins, bytes): (&IndexReader, &[JoinFilter], &Option<Arc<BytesRead>>),
         spans: &mut Vec<Span>,
     ) -> Option<Self> {
         let threads = ctx.stmt.session.long_statements()?;
         let workers = threads.metrics().num_workers();
+        let locking = scan.locking;
         let is_plain = locking.lock == ReadLock::None && ctx.stmt.planned.is_read_only;
         if workers < 2 || !is_plain || !scan.filter.iter().all(is_alone) {
             return None;
@@ -67,6 +85,8 @@ impl ReadAhead {
             statement,
             columns: columns.clone(),
             filter: scan.filter.clone(),
+            joins: joins.to_vec(),
+            bytes: bytes.clone(),
             read: AtomicUsize::new(0),
         });
         let (sender, batches) = mpsc::channel(workers);
@@ -112,7 +132,8 @@ async fn read(
 
 impl Rows {
     async fn of(&self, page: &KeyValues) -> Result<Batch> {
-        let batch = self.columns.read_page(page)?;
+        self.bytes.iter().for_each(|bytes| bytes.add(page));
+        let batch = JoinFilter::thin(&self.joins, self.columns.read_page(page)?);
         match &self.filter {
             Some(filter) if !batch.is_empty() => keep(self.statement.ctx(), filter, batch).await,
             _ => Ok(batch),

@@ -1,9 +1,11 @@
 //! Scans of an index: by whole keys, or by ranges page after page.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use bytes::Bytes;
-use meridian_catalog::{IndexDesc, IndexId};
-use meridian_datum::{Batch, Result, SqlError};
+use meridian_catalog::{Direction, IndexDesc, IndexId};
+use meridian_datum::{Batch, Datum, Result, SqlError};
 use meridian_kv_api::{LockWait, Locking, ReadLock, ScanRequest};
 use meridian_plan::physical::Scan;
 use meridian_types::{Key, KeyValues, Span, limits};
@@ -11,10 +13,10 @@ use meridian_types::{Key, KeyValues, Span, limits};
 use super::buckets::Merged;
 use super::filter::{keep, limit_value, passing};
 use super::locks::{ROWS_MAX, lock_between, lock_found};
-use super::read_ahead::{self, ReadAhead};
-use super::{BATCH_ROWS, Operator};
+use super::read_ahead::{self, BytesRead, ReadAhead};
+use super::{BATCH_ROWS, JoinFilter, Operator};
 use crate::context::Ctx;
-use crate::table::{Decoded, IndexReader, IndexWriter, KeySpans, Prefix, evaluate_spans};
+use crate::table::{Decoded, IndexReader, IndexWriter, KeySpans, Prefix, evaluate_spans, push_datum};
 
 /// Keys read by one message.
 pub(super) const POINTS_MAX: usize = 1024;
@@ -35,6 +37,11 @@ pub(super) struct ScanOp<'a> {
     state: State,
     /// Rows still wanted.
     wanted: u64,
+    /// What joins above have told, and how many of them have cut the spans.
+    joins: Vec<JoinFilter>,
+    cut_by: usize,
+    /// Where somebody wants to know.
+    bytes: Option<Arc<BytesRead>>,
 }
 
 enum State {
@@ -83,7 +90,21 @@ impl<'a> ScanOp<'a> {
         let locking = scan.locking;
         let finds = scan.for_update && locking.lock != ReadLock::None;
         let (state, wanted) = (State::New, u64::MAX);
-        Ok(ScanOp { ctx, scan, reader, locking, finds, found: 0, primary, state, wanted })
+        let (joins, bytes) = (Vec::new(), ctx.stmt.met.as_ref().map(|_| Arc::default()));
+        Ok(ScanOp {
+            ctx,
+            scan,
+            reader,
+            locking,
+            finds,
+            found: 0,
+            primary,
+            state,
+            wanted,
+            joins,
+            cut_by: 0,
+            bytes,
+        })
     }
 
     /// Entries whose rows are read, and locked, by an operator above.
@@ -133,7 +154,10 @@ impl<'a> ScanOp<'a> {
         let page = self.read_page().await?;
         match &page {
             Some(Stored::Found(rows)) => self.ctx.stmt.note_scan(self.scan, 0, rows.len()),
-            Some(Stored::Page(rows)) => self.ctx.stmt.note_scan(self.scan, 0, rows.len()),
+            Some(Stored::Page(rows)) => {
+                self.ctx.stmt.note_scan(self.scan, 0, rows.len());
+                self.bytes.iter().for_each(|bytes| bytes.add(rows));
+            }
             None => {}
         }
         Ok(page)
@@ -165,6 +189,8 @@ impl<'a> ScanOp<'a> {
                 let skips = self.locking.wait == LockWait::SkipLocked;
                 let limit = page_limit(self.wanted, skips || self.scan.filter.is_some());
                 let locking = if self.finds { self.locking.to_find() } else { self.locking };
+                let likely = |rows: usize| rows.saturating_mul(1 << (3 * (*pages - 1)).min(12)).max(16);
+                let limit = self.scan.likely.map_or(limit, likely).min(limit);
                 let request = ScanRequest { span, reverse: self.scan.reverse, limit, locking };
                 let page = stmt.wait(stmt.txn.scan(request)).await?;
                 spans.extend(page.resume);
@@ -173,13 +199,46 @@ impl<'a> ScanOp<'a> {
         }
     }
 
+    /// Leaves out of the spans what no join above has a key for.
+    fn cut(&mut self) -> Result<()> {
+        let State::Ranges(spans, _) = &mut self.state else { return Ok(()) };
+        for join in &self.joins[std::mem::replace(&mut self.cut_by, self.joins.len())..] {
+            let (table, index) = (&self.scan.table, index_of(&self.scan.table, self.scan.index)?);
+            let first = &index.columns[0];
+            if join.range().is_empty() {
+                spans.clear();
+            } else if table.ordinal(first.column) == self.scan.columns[join.column]
+                && first.direction == Direction::Ascending
+                && index.buckets == 0
+            {
+                let prefix = Prefix::of(&self.ctx.stmt.catalog, table, index)?;
+                let key = |value: &i64| {
+                    let mut key = prefix.start();
+                    push_datum(&mut key, &Datum::Int(*value), first.direction).map(|()| key.finish())
+                };
+                let between = Span::new(key(join.range().start())?, key(join.range().end())?.prefix_end());
+                *spans = spans
+                    .iter()
+                    .map(|span| span.intersect(&between))
+                    .filter(|span| !span.is_empty())
+                    .collect();
+            }
+        }
+        Ok(())
+    }
+
     /// Has other threads read the rest of a long scan.
     fn read_ahead(&mut self) {
-        let is_whole = self.wanted == u64::MAX && self.primary.is_none() && !self.finds;
+        let is_whole = self.wanted == u64::MAX
+            && self.scan.likely.is_none()
+            && self.locking.lock == ReadLock::None
+            && self.primary.is_none()
+            && !self.finds;
         if let State::Ranges(spans, read_ahead::OWN_PAGES) = &mut self.state
             && is_whole
             && !spans.is_empty()
-            && let Some(ahead) = ReadAhead::begin(self.ctx, self.scan, self.locking, &self.reader, spans)
+            && let Some(ahead) =
+                ReadAhead::begin(self.ctx, self.scan, (&self.reader, &self.joins, &self.bytes), spans)
         {
             self.state = State::Ahead(ahead);
         }
@@ -298,6 +357,7 @@ impl Operator for ScanOp<'_> {
         }
         while self.wanted > 0 {
             self.ctx.stmt.checkpoint().await?;
+            self.cut()?;
             self.read_ahead();
             if let State::Ahead(ahead) = &mut self.state {
                 let next = ahead.next(self.ctx.stmt).await?;
@@ -319,6 +379,7 @@ impl Operator for ScanOp<'_> {
                         }
                         Stored::Page(rows) => self.reader.read_page(rows)?,
                     };
+                    let batch = JoinFilter::thin(&self.joins, batch);
                     match &self.scan.filter {
                         Some(filter) if !batch.is_empty() => keep(self.ctx, filter, batch).await?,
                         _ => batch,
@@ -338,5 +399,15 @@ impl Operator for ScanOp<'_> {
         }
         self.state = State::Done;
         Ok(None)
+    }
+
+    fn bytes_read(&self) -> (u64, u64) {
+        self.bytes.as_ref().map(|bytes| bytes.get()).unwrap_or_default()
+    }
+
+    fn narrow(&mut self, filter: JoinFilter) {
+        if self.scan.limit.is_none() && !self.scan.for_update {
+            self.joins.push(filter);
+        }
     }
 }

@@ -132,6 +132,7 @@ impl<'h, 'b> Run<'h, 'b> {
             eval: &stmt.eval,
             variables,
             random_serials: false,
+            steering: Default::default(),
         })
     }
 

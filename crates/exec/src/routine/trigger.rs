@@ -59,6 +59,7 @@ pub(crate) fn plan_context<T>(
         eval: &stmt.eval,
         variables,
         random_serials: false,
+        steering: Default::default(),
     })
 }
 

@@ -302,7 +302,8 @@ impl Binder<'_> {
                 } else if t.partitioning.is_some() {
                     return self.partitioned_item(&t, alias);
                 }
-                let rel = self.get(&t, Locking::PLAIN);
+                let mut rel = self.get(&t, Locking::PLAIN);
+                rel.alias = alias.map_or(rel.alias, |alias| alias.name.value.as_str().into());
                 self.reach_table(&t, &rel.cols);
                 let schema = self.ctx.snapshot.schema_name(&t).to_owned();
                 self.table_item(&t, rel, Some(schema.into()), alias)
@@ -389,7 +390,15 @@ impl Binder<'_> {
         self.note_table(table);
         let cols = self.new_cols(table.columns.len());
         let virtuals = self.new_cols(table.expressions().count());
-        Get { table: table.clone(), cols, virtuals, locking, for_update: false, places: None }
+        Get {
+            table: table.clone(),
+            alias: table.name.as_str().into(),
+            cols,
+            virtuals,
+            locking,
+            for_update: false,
+            places: None,
+        }
     }
 
     /// The names of a table.

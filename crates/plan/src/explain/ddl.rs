@@ -251,7 +251,7 @@ fn conditions(table: &TableDesc, actions: &[AlterAction]) -> Vec<String> {
 }
 
 fn estimate(snapshot: &CatalogSnapshot, table: &TableDesc) -> String {
-    let rows = Estimator { snapshot }.table_rows(table).round() as u64;
+    let rows = Estimator { snapshot, guide: &crate::optimize::UNGUIDED }.table_rows(table).round() as u64;
     match snapshot.statistics(table.id) {
         Some(_) => format!("  (rows={rows})"),
         None => format!("  (rows={rows}, a guess before ANALYZE)"),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::cost::Expected;
 use super::json::{Json, Object};
 use super::met::{Met, Spent};
 
@@ -9,13 +10,15 @@ use super::met::{Met, Spent};
 #[derive(Debug)]
 pub(super) enum Line {
     /// An operator, `depth` inputs below the outermost one.
-    Operator { depth: usize, title: String, rows: f64, met: Option<Met> },
+    Operator { depth: usize, title: String, expected: Expected, met: Option<Met> },
     /// `Name: value`, or a remark, on the operator above.
     Detail { depth: usize, text: String },
     /// `Name: value, value`
     List { depth: usize, name: &'static str, values: Vec<String> },
     /// What the operator above has needed.
     Spent { depth: usize, spent: Spent },
+    /// What the scan above has read, in blocks of 8 kB: of pages that its node keeps in memory, and of others.
+    Buffers { depth: usize, hit: u64, read: u64 },
     /// The plan of a WITH query follows.
     Cte(usize),
     /// What a schema change does.
@@ -57,18 +60,21 @@ fn detail(depth: usize, text: &str) -> String {
 impl Line {
     fn text(&self, costs: bool) -> String {
         match self {
-            Line::Operator { depth, title, rows, met } => {
+            Line::Operator { depth, title, expected, met } => {
                 let arrow = match depth {
                     0 => String::new(),
                     _ => format!("{}->  ", "      ".repeat(depth - 1) + "  "),
                 };
-                let cost = if costs { format!("  (rows={})", rows.round() as u64) } else { String::new() };
+                let cost = if costs { expected.to_string() } else { String::new() };
                 let met = met.as_ref().map_or_else(String::new, Met::to_string);
                 format!("{arrow}{title}{cost}{met}")
             }
             Line::Detail { depth, text } => detail(*depth, text),
             Line::List { depth, name, values } => detail(*depth, &format!("{name}: {}", values.join(", "))),
             Line::Spent { depth, spent } => detail(*depth, &spent.to_string()),
+            Line::Buffers { depth, hit, read } => {
+                detail(*depth, &format!("Buffers: shared hit={hit} read={read}"))
+            }
             Line::Cte(number) => detail(0, &format!("CTE {number}")),
             Line::Title(title) => title.clone(),
         }
@@ -115,10 +121,10 @@ fn operator(rest: &mut &[Line], costs: bool) -> Object {
     let Some((first, behind)) = rest.split_first() else { panic!("a plan has an operator") };
     *rest = behind;
     let (mut plan, own_depth) = match first {
-        Line::Operator { depth, title, rows, met } => {
+        Line::Operator { depth, title, expected, met } => {
             let mut plan = node(title);
             if costs {
-                plan.push(("Plan Rows".to_owned(), (rows.round() as u64).into()));
+                plan.extend(expected.fields());
             }
             plan.extend(met.iter().flat_map(Met::fields));
             (plan, *depth)
@@ -129,6 +135,10 @@ fn operator(rest: &mut &[Line], costs: bool) -> Object {
     while let Some((line, behind)) = rest.split_first() {
         match line {
             Line::Spent { spent, .. } => plan.extend(spent.fields()),
+            Line::Buffers { hit, read, .. } => {
+                plan.push(("Shared Hit Blocks".to_owned(), (*hit).into()));
+                plan.push(("Shared Read Blocks".to_owned(), (*read).into()));
+            }
             Line::List { name, values, .. } => {
                 let values = values.iter().map(|value| value.as_str().into()).collect();
                 plan.push(((*name).to_owned(), Json::List(values)));
@@ -156,9 +166,11 @@ fn join(node: &str) -> Option<(String, &'static str)> {
     let kinds = ["Left", "Right", "Full", "Semi", "Anti"];
     let named = kinds.into_iter().find_map(|kind| Some((node.split_once(&format!(" {kind} Join"))?.0, kind)));
     match (named, node) {
-        (Some((base @ ("Hash" | "Lookup"), kind)), _) => Some((format!("{base} Join"), kind)),
+        (Some((base @ ("Hash" | "Merge" | "Lookup"), kind)), _) => Some((format!("{base} Join"), kind)),
         (Some((base, kind)), _) => Some((base.to_owned(), kind)),
-        (None, "Hash Join" | "Lookup Join" | "Nested Loop" | "Apply") => Some((node.to_owned(), "Inner")),
+        (None, "Hash Join" | "Merge Join" | "Lookup Join" | "Nested Loop" | "Apply") => {
+            Some((node.to_owned(), "Inner"))
+        }
         (None, _) => None,
     }
 }

@@ -24,6 +24,10 @@ pub struct Met {
     pub disk: u64,
     /// In how many parts a run of it has looked at its rows, at most.
     pub batches: u64,
+    /// Bytes that a scan has read of pages that are kept in memory.
+    pub kept: u64,
+    /// And of others.
+    pub read: u64,
 }
 
 impl fmt::Display for Met {
@@ -138,6 +142,8 @@ impl MetPlans {
         met.rows += more.rows;
         met.first += more.first;
         met.total += more.total;
+        met.kept += more.kept;
+        met.read += more.read;
         met.memory = met.memory.max(more.memory);
         met.disk = met.disk.max(more.disk);
         met.batches = met.batches.max(more.batches);

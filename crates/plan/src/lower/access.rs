@@ -1,6 +1,6 @@
 //! How a table is read: by which index, which part of it, and whether its rows must be fetched besides.
 
-use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexState};
+use meridian_catalog::{Direction, IndexDesc, IndexState};
 use meridian_datum::{DataType, Result};
 
 use super::inverted::{self, Search};
@@ -9,7 +9,7 @@ use super::spans::{self, IndexSpans, index_key};
 use super::{Ask, Lowered, Lowerer, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Order};
-use crate::optimize::cost;
+use crate::optimize::{Estimator, cost};
 use crate::physical::{IndexJoin, Operator, Plan, Scan, SpanBound, SpanKey, Spans};
 
 /// A way to read a table.
@@ -25,13 +25,15 @@ struct Path<'t> {
     /// The asked order comes out, forwards or backwards.
     order: Option<bool>,
     rows: f64,
+    /// How many of them are read before there are as many as are asked for.
+    read: f64,
     cost: f64,
 }
 
 /// What it costs to read the rows of a table that meet some conditions, all columns of them.
-pub(crate) fn access_cost(snapshot: &CatalogSnapshot, get: &Get, conds: &[Expr]) -> Result<f64> {
+pub(crate) fn access_cost(est: Estimator<'_>, get: &Get, conds: &[Expr]) -> Result<f64> {
     let ask = Ask::columns(ColSet::from_cols(get.cols.iter().copied()));
-    Ok(Lowerer::new(snapshot).cheapest(get, conds, &ask)?.cost)
+    Ok(Lowerer::guided(est).cheapest(get, conds, &ask)?.cost)
 }
 
 impl Lowerer<'_> {
@@ -63,6 +65,14 @@ impl Lowerer<'_> {
                 let order = partial::order_of(&ask.order, &virtuals, &own);
                 Some(self.path(get, (index, &predicate, &own), conds, (ask, &order), total))
             };
+            let path = path.map(|path| {
+                let is_whole = matches!(path.spans.spans, Spans::All)
+                    && path.search.is_none()
+                    && predicate.is_empty()
+                    && !(ask.must_sort && path.order.is_some());
+                let shunned = if self.est.guide.shuns(get, index, is_whole) { cost::SHUNNED } else { 0.0 };
+                Path { cost: path.cost + shunned, ..path }
+            });
             best = match (best, path) {
                 (Some(best), Some(path)) if path.cost < best.cost => Some(path),
                 (best, path) => best.or(path),
@@ -125,7 +135,7 @@ impl Lowerer<'_> {
         if index.buckets > 0 && spans.fixed < index.columns.len() {
             cost += f64::from(index.buckets);
         }
-        Path { index, spans, search: None, conds, covering, order, rows, cost }
+        Path { index, spans, search: None, conds, covering, order, rows, read: read_rows, cost }
     }
 
     /// How many rows are read before there are as many as are asked for.
@@ -137,13 +147,7 @@ impl Lowerer<'_> {
         has_order: bool,
         rows: f64,
     ) -> f64 {
-        let Some(limit) = ask.limit.as_ref().filter(|_| ask.order.is_empty() || has_order) else {
-            return rows;
-        };
-        let wanted = match limit.as_const() {
-            Some(meridian_datum::Datum::Int(n)) => *n as f64,
-            _ => 100.0,
-        };
+        let Some(wanted) = ask.wanted().filter(|_| ask.order.is_empty() || has_order) else { return rows };
         // A filter makes the scan go on for longer.
         let rest = conds.iter().enumerate().filter(|(i, _)| !used.contains(i)).map(|(_, c)| c);
         rows.min(wanted / self.est.keeps_of(rest, get).max(0.001))
@@ -171,7 +175,17 @@ impl Lowerer<'_> {
         }
         let spans =
             IndexSpans { spans: Spans::All, consumed: Vec::new(), fixed: 0, used: Vec::new(), points: false };
-        Some(Path { index, spans, search: Some(search), conds, covering: false, order, rows, cost })
+        Some(Path {
+            index,
+            spans,
+            search: Some(search),
+            conds,
+            covering: false,
+            order,
+            rows,
+            read: read_rows,
+            cost,
+        })
     }
 
     fn read(&mut self, get: &Get, conds: &[Expr], ask: &Ask, path: Path<'_>) -> Result<Lowered> {
@@ -193,6 +207,8 @@ impl Lowerer<'_> {
             Some(l) if ask.order.is_empty() || ordered => Some(self.expr(l, &[])?),
             _ => None,
         };
+        let likely =
+            ask.likely.filter(|_| ask.order.is_empty() || ordered).map(|_| path.read.ceil() as usize);
         let spans = self.spans(path.spans.spans)?;
         let reverse = path.order == Some(true);
         let rows = match (path.rows == 0.0, path.spans.points || conds.is_empty()) {
@@ -214,6 +230,8 @@ impl Lowerer<'_> {
                 reverse,
                 ordered,
                 limit,
+                likely,
+                read: path.read,
                 locking: get.locking,
                 for_update: get.for_update,
             };
@@ -252,6 +270,8 @@ impl Lowerer<'_> {
             reverse,
             ordered,
             limit: entry_limit,
+            likely,
+            read: path.read,
             locking: get.locking,
             for_update: get.for_update,
         };

@@ -59,7 +59,7 @@ impl Lowerer<'_> {
         let mut needed = ColSet::from_cols(own.iter().copied());
         needed.extend(order.iter().flatten().map(|o| o.col));
         let below =
-            Ask { needed, order: order.unwrap_or_default(), must_sort: ask.must_sort, limit, near: None };
+            Ask { needed, order: order.unwrap_or_default(), must_sort: ask.must_sort, limit, ..Ask::default() };
         let lowered = self.rel(input, below)?;
         arrange(lowered, &own)
     }

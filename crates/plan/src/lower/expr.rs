@@ -68,7 +68,7 @@ impl Lowerer<'_> {
     }
 
     fn subquery(&mut self, u: &Unplanned, cols: &[ColId]) -> Result<Expr> {
-        let rel = crate::optimize::optimize(u.rel.clone(), self.snapshot);
+        let rel = crate::optimize::optimize(u.rel.clone(), &self.est);
         let exists = u.kind == UnplannedKind::Exists;
         let wanted: &[ColId] = if exists { &[] } else { &u.cols };
         self.frames.push(Vec::new());

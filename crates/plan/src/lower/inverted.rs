@@ -134,6 +134,8 @@ impl Lowerer<'_> {
         let columns = get.table.key_ordinals();
         let types = types_of(get, &columns);
         let whole = Scan {
+            likely: None,
+            read: self.est.table_rows(&get.table),
             table: get.table.clone(),
             index: get.table.primary.id,
             spans: Spans::All,

@@ -1,10 +1,11 @@
-//! Joins: by key, by hash, by trying all pairs, or by running the right side for every left row.
+//! Joins: by key, by hash, by merging, by trying all pairs, or by running the right side for every left row.
 
 use meridian_catalog::{IndexDesc, IndexState};
 use meridian_datum::{DataType, Result};
 use meridian_kv_api::Locking;
 
 use super::access::types_of;
+use super::merge::Merging;
 use super::partial::{self, Row, all_implied};
 use super::{Ask, Lowered, Lowerer, plan};
 use crate::expr::Expr;
@@ -12,9 +13,23 @@ use crate::logical::{ColId, ColSet, Get, Rel};
 use crate::optimize::{cost, looked_up};
 use crate::physical::{Apply, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
 use crate::same::same_expr;
+use crate::steering::Way;
 
 /// An equality between the sides: left expression, right expression.
-type Pair = (Expr, Expr);
+pub(super) type Pair = (Expr, Expr);
+
+/// A left join keeps its left side in memory where the right one has more rows than this, and several times as many.
+const TURNED_ROWS: f64 = 10_000.0;
+
+/// What is asked of a join by key.
+struct Lookups<'n> {
+    needed: &'n ColSet,
+    rows: f64,
+    /// What the left side is asked for besides its columns.
+    of_left: Ask,
+    /// Whatever it costs.
+    is_forced: bool,
+}
 
 impl Lowerer<'_> {
     pub(super) fn join(
@@ -41,16 +56,47 @@ impl Lowerer<'_> {
         if turns {
             ways.reverse();
         }
-        for (outer, inner, pairs) in ways.into_iter().take(if kind == JoinKind::Inner { 2 } else { 1 }) {
-            if let Some(l) = self.lookup(kind, outer, inner, pairs, &rest, (&needed, rows))? {
-                return Ok(l);
+        let ways = &ways[..if kind == JoinKind::Inner { 2 } else { 1 }];
+        let off = self.est.guide.off_for(left, right);
+        // Rows that are looked up come in the order of those that look for them.
+        let order_of = |outer: &Rel, inner: &Rel| {
+            let cols = outer.col_set();
+            let keeps = is_plain(outer) && is_plain(inner) && ask.order.iter().all(|o| cols.contains(o.col));
+            keeps.then(|| ask.order.clone())
+        };
+        if let Some(wanted) =
+            ask.wanted().filter(|_| !off.has(Way::NestLoop) && !self.est.guide.off.has(Way::EarlyRows))
+        {
+            for (outer, inner, pairs) in ways {
+                let Some(order) = order_of(outer, inner) else { continue };
+                // Twice of what is expected: rows that match may lie together, and late.
+                let likely = Some(2.0 * wanted * self.est.rows(outer) / rows).filter(|_| 4.0 * wanted < rows);
+                let of_left = Ask { must_sort: !order.is_empty(), order, likely, ..Ask::default() };
+                let asked = Lookups { needed: &needed, rows, of_left, is_forced: false };
+                if likely.is_some()
+                    && let Some(l) = self.lookup(kind, outer, inner, pairs, &rest, asked)?
+                    && (l.ordered || ask.order.is_empty())
+                {
+                    return Ok(l);
+                }
             }
         }
-        if kind == JoinKind::Semi
-            && rest.is_empty()
-            && let Some(l) = self.semi_lookup(left, right, &pairs, &ask.needed, rows)?
-        {
-            return Ok(l);
+        let is_forced = off.has(Way::HashJoin) && off.has(Way::MergeJoin) && !off.has(Way::NestLoop);
+        // Rows that are locked as they are read are better few, whatever is off.
+        if !off.has(Way::NestLoop) || !is_plain(left) || !is_plain(right) {
+            for (outer, inner, pairs) in ways {
+                let of_left = Ask { order: order_of(outer, inner).unwrap_or_default(), ..Ask::default() };
+                let asked = Lookups { needed: &needed, rows, of_left, is_forced };
+                if let Some(l) = self.lookup(kind, outer, inner, pairs, &rest, asked)? {
+                    return Ok(l);
+                }
+            }
+            if kind == JoinKind::Semi
+                && rest.is_empty()
+                && let Some(l) = self.semi_lookup(left, right, &pairs, &ask.needed, rows)?
+            {
+                return Ok(l);
+            }
         }
         // Few rows look for theirs in the partitions where these lie.
         if matches!(kind, JoinKind::Inner | JoinKind::Left) {
@@ -64,16 +110,25 @@ impl Lowerer<'_> {
                 return self.apply(kind, right, &left, &rest, needed);
             }
         }
-        let l = self.rel(left, Ask::columns(needed.clone()))?;
-        let r = self.rel(right, Ask::columns(needed))?;
-        if pairs.is_empty() {
+        let merging = self.merging(kind, (left, right), &pairs, off);
+        let (left_order, right_order) = merging.as_ref().map(Merging::orders).unwrap_or_default();
+        let must_sort = merging.as_ref().is_some_and(|merging| merging.is_forced);
+        let l = self.rel(left, Ask { order: left_order, must_sort, ..Ask::columns(needed.clone()) })?;
+        let r = self.rel(right, Ask { order: right_order, must_sort, ..Ask::columns(needed) })?;
+        if let Some(merging) = merging.filter(|_| must_sort || (l.ordered && r.ordered)) {
+            return self.merge(merging, (l, r), &rest, (&ask.order, rows));
+        }
+        if pairs.is_empty() || (is_forced && !matches!(kind, JoinKind::Right | JoinKind::Full)) {
             return self.nested_loop(kind, l, r, on, rows);
         }
         // The smaller side is kept in memory.
-        let swap = kind == JoinKind::Inner && l.plan.rows < r.plan.rows;
-        let (l, r, pairs) =
-            if swap { (r, l, pairs.into_iter().map(|(a, b)| (b, a)).collect()) } else { (l, r, pairs) };
-        self.hash(kind, l, r, pairs, &rest, rows)
+        match kind {
+            JoinKind::Inner if l.plan.rows < r.plan.rows => self.hash(kind, r, l, swapped, &rest, rows),
+            JoinKind::Left if r.plan.rows > TURNED_ROWS.max(4.0 * l.plan.rows) => {
+                self.hash(JoinKind::Right, r, l, swapped, &rest, rows)
+            }
+            _ => self.hash(kind, l, r, pairs, &rest, rows),
+        }
     }
 
     fn hash(
@@ -94,7 +149,9 @@ impl Lowerer<'_> {
         let both: Vec<ColId> = l.cols.iter().chain(&r.cols).copied().collect();
         let on = self.conjunction(rest, &both)?;
         let (types, cols) = output(kind, &l, &r);
-        let node = HashJoin { kind, left: l.plan, right: r.plan, left_keys, right_keys, on };
+        let drops = matches!(kind, JoinKind::Inner | JoinKind::Semi | JoinKind::Right);
+        let filters = drops && l.plan.rows > r.plan.rows && !self.est.guide.off.has(Way::JoinFilter);
+        let node = HashJoin { kind, left: l.plan, right: r.plan, left_keys, right_keys, on, filters };
         Ok(Lowered { plan: plan(Operator::HashJoin(Box::new(node)), types, rows), cols, ordered: false })
     }
 
@@ -171,7 +228,8 @@ impl Lowerer<'_> {
         let project = Rel::Project { input: Box::new(right.clone()), exprs: keys };
         let distinct = Rel::Distinct { input: Box::new(project) };
         let swapped: Vec<Pair> = pairs.iter().map(|(l, r)| (r.clone(), l.clone())).collect();
-        self.lookup(JoinKind::Inner, &distinct, left, &swapped, &[], (needed, rows))
+        let asked = Lookups { needed, rows, of_left: Ask::default(), is_forced: false };
+        self.lookup(JoinKind::Inner, &distinct, left, &swapped, &[], asked)
     }
 
     /// A join whose inner side is a table with an index on what the rows are joined by, where reading it row by row costs
@@ -183,7 +241,7 @@ impl Lowerer<'_> {
         right: &Rel,
         pairs: &[Pair],
         rest: &[Expr],
-        (needed, rows): (&ColSet, f64),
+        Lookups { needed, rows, of_left, is_forced }: Lookups<'_>,
     ) -> Result<Option<Lowered>> {
         if !matches!(kind, JoinKind::Inner | JoinKind::Left | JoinKind::Semi | JoinKind::Anti) {
             return Ok(None);
@@ -204,9 +262,10 @@ impl Lowerer<'_> {
         let is_point = index.unique && key.len() == index.columns.len();
         let ordinals = get.table.index_ordinals(index);
         let covers = index.id == get.table.primary.id;
-        let looked_up = self.est.lookups(get, &ordinals[..key.len()], left_rows, covers);
+        let looked_up =
+            self.est.lookups(get, &ordinals[..key.len()], of_left.likely.unwrap_or(left_rows), covers);
         let hashed = self.est.access(get, conds) + cost::hash(left_rows, self.est.rows(right));
-        if looked_up >= hashed && get.locking == Locking::PLAIN {
+        if looked_up >= hashed && !is_forced && get.locking == Locking::PLAIN {
             return Ok(None);
         }
         let (index_id, key_exprs): (_, Vec<Expr>) = (index.id, key.iter().map(|(e, _)| e.clone()).collect());
@@ -214,7 +273,8 @@ impl Lowerer<'_> {
         for e in &key_exprs {
             e.collect_cols(&mut left_needed);
         }
-        let l = self.rel(left, Ask::columns(left_needed))?;
+        let has_order = !of_left.order.is_empty();
+        let l = self.rel(left, Ask { needed: left_needed, ..of_left })?;
         // What the key does not say is checked afterwards.
         let mut on: Vec<Expr> = rest.to_vec();
         for (i, (a, b)) in pairs.iter().enumerate() {
@@ -249,7 +309,7 @@ impl Lowerer<'_> {
             for_update: get.for_update,
         };
         let plan = plan(Operator::LookupJoin(Box::new(node)), types, rows);
-        Ok(Some(Lowered { plan, cols, ordered: false }))
+        Ok(Some(Lowered { plan, cols, ordered: has_order && l.ordered }))
     }
 
     /// The index whose first columns are most fixed by equalities with the left side or with constants. The key's
@@ -263,7 +323,8 @@ impl Lowerer<'_> {
         let own = ColSet::from_cols(get.cols.iter().copied());
         let virtuals = partial::virtuals(self.snapshot, get)?;
         let mut best: Option<(&IndexDesc, Vec<(Expr, Option<usize>)>, bool)> = None;
-        for index in get.table.all_indexes().filter(|i| i.state == IndexState::Public && !i.is_inverted()) {
+        let indexes = get.table.all_indexes().filter(|i| !self.est.guide.shuns(get, i, false));
+        for index in indexes.filter(|i| i.state == IndexState::Public && !i.is_inverted()) {
             let mut key = Vec::new();
             let mut joined = false;
             for o in get.table.index_ordinals(index) {
@@ -325,6 +386,16 @@ impl Lowerer<'_> {
     }
 }
 
+/// Whether rows are those of tables, or of joins of such, and are read without locks.
+pub(super) fn is_plain(rel: &Rel) -> bool {
+    match rel {
+        Rel::Get(get) => get.locking == Locking::PLAIN && !get.for_update,
+        Rel::Filter { input, .. } => is_plain(input),
+        Rel::Join { left, right, lateral, .. } => !lateral && is_plain(left) && is_plain(right),
+        _ => false,
+    }
+}
+
 fn reads_outer(conds: &[Expr], get: &Get) -> bool {
     let own = ColSet::from_cols(get.cols.iter().copied());
     conds.iter().any(|c| !c.cols().is_subset(&own))
@@ -370,7 +441,7 @@ fn equal(a: &Expr, b: &Expr) -> Result<Expr> {
     Ok(Expr::Call { function: std::sync::Arc::new(function), args: vec![a.clone(), b.clone()] })
 }
 
-fn output(kind: JoinKind, l: &Lowered, r: &Lowered) -> (Vec<DataType>, Vec<ColId>) {
+pub(super) fn output(kind: JoinKind, l: &Lowered, r: &Lowered) -> (Vec<DataType>, Vec<ColId>) {
     let mut types = l.plan.types.to_vec();
     let mut cols = l.cols.clone();
     if kind.emits_right() {

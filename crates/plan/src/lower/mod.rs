@@ -9,6 +9,7 @@ mod append;
 mod expr;
 mod inverted;
 mod join;
+mod merge;
 mod modify;
 mod near;
 pub(crate) mod partial;
@@ -19,11 +20,11 @@ mod spans;
 use std::sync::Arc;
 
 use meridian_catalog::CatalogSnapshot;
-use meridian_datum::{DataType, Result, SqlError};
+use meridian_datum::{DataType, Datum, Result, SqlError};
 
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Order, Rel};
-use crate::optimize::Estimator;
+use crate::optimize::{Estimator, UNGUIDED};
 use crate::physical::{Operator, Plan};
 
 pub(crate) use access::access_cost;
@@ -40,6 +41,8 @@ struct Ask {
     must_sort: bool,
     /// Rows wanted, as an expression without input.
     limit: Option<Expr>,
+    /// Rows that are likely to be enough, though more may be asked for.
+    likely: Option<f64>,
     /// Those nearest to something are wanted, and no others.
     near: Option<Box<near::Near>>,
 }
@@ -47,6 +50,12 @@ struct Ask {
 impl Ask {
     fn columns(needed: ColSet) -> Self {
         Ask { needed, ..Ask::default() }
+    }
+
+    /// How many rows are expected to be taken, if not all.
+    fn wanted(&self) -> Option<f64> {
+        let count = |limit: &Expr| limit.as_const().and_then(Datum::as_int).map_or(100.0, |n| n as f64);
+        self.limit.as_ref().map(count).or(self.likely)
     }
 }
 
@@ -70,12 +79,16 @@ pub(crate) struct Lowerer<'a> {
 
 impl<'a> Lowerer<'a> {
     pub(crate) fn new(snapshot: &'a CatalogSnapshot) -> Self {
-        Lowerer { snapshot, est: Estimator { snapshot }, frames: Vec::new(), cte_rows: Vec::new() }
+        Lowerer::guided(Estimator { snapshot, guide: &UNGUIDED })
+    }
+
+    pub(crate) fn guided(est: Estimator<'a>) -> Self {
+        Lowerer { snapshot: est.snapshot, est, frames: Vec::new(), cte_rows: Vec::new() }
     }
 
     /// A whole query: exactly the columns asked for, in order.
     pub(crate) fn query(&mut self, rel: Rel, cols: &[ColId]) -> Result<Plan> {
-        let rel = crate::optimize::optimize(rel, self.snapshot);
+        let rel = crate::optimize::optimize(rel, &self.est);
         let needed = ColSet::from_cols(cols.iter().copied());
         let lowered = self.rel(&rel, Ask::columns(needed))?;
         arrange(lowered, cols)

@@ -138,6 +138,7 @@ impl Lowerer<'_> {
             needed,
             order: order.clone().unwrap_or_default(),
             limit: ask.limit.clone().filter(|_| order.is_some()),
+            likely: ask.likely.filter(|_| order.is_some()),
             near: near.map(Box::new),
             ..ask
         };
@@ -265,7 +266,7 @@ impl Lowerer<'_> {
             order,
             must_sort: true,
             limit: Some(one.clone()),
-            near: None,
+            ..Ask::default()
         };
         let scan = self.table(get, &conds, ask)?;
         if !scan.ordered {
@@ -347,7 +348,7 @@ impl Lowerer<'_> {
     fn sort(&mut self, input: &Rel, keys: &[Order], ask: Ask) -> Result<Lowered> {
         let mut needed = ask.needed;
         needed.extend(keys.iter().map(|k| k.col));
-        let below = Ask { needed, order: keys.to_vec(), must_sort: true, limit: ask.limit, near: None };
+        let below = Ask { needed, order: keys.to_vec(), must_sort: true, limit: ask.limit, ..Ask::default() };
         let lowered = self.rel(input, below)?;
         let ordered = ask.order.is_empty() || ask.order == keys;
         Ok(Lowered { ordered, ..sorted(lowered, keys) })
@@ -418,7 +419,7 @@ impl Lowerer<'_> {
 }
 
 /// The plan, sorted if it is not already.
-fn sorted(lowered: Lowered, keys: &[Order]) -> Lowered {
+pub(super) fn sorted(lowered: Lowered, keys: &[Order]) -> Lowered {
     if lowered.ordered {
         return lowered;
     }

@@ -1,6 +1,7 @@
 //! What plans cost, in units of reading a row in order.
 //!
-//! The constants are ratios of measured times on one node: a row in order takes a quarter of a microsecond. Waiting for
+//! The constants are ratios of measured times on one node. A row by its key costs 8 rows in order where both come from files, and some
+//! 30 where the node keeps their pages: the planner does not know which, and takes what is wrong by half either way. Waiting for
 //! another node is a cost like any other, so that a plan that asks again and again needs fewer rows to be worth it.
 
 use super::estimate::Estimator;
@@ -10,11 +11,11 @@ use crate::logical::{Get, Rel};
 use crate::physical::JoinKind;
 
 /// A row that is read by its whole key, among many that are asked for together.
-pub(crate) const LOOKUP: f64 = 8.0;
+pub(crate) const LOOKUP: f64 = 16.0;
 /// A span that is read by itself: the rows of one key of an index that has more.
-pub(crate) const SEEK: f64 = 25.0;
+pub(crate) const SEEK: f64 = 40.0;
 /// The row of an index entry, fetched beside the entry.
-pub(crate) const FETCH: f64 = 8.0;
+pub(crate) const FETCH: f64 = 16.0;
 /// Sorting a row, times the logarithm of their number.
 pub(crate) const SORT: f64 = 0.25;
 /// Asking other nodes and waiting for the answer, once.
@@ -22,17 +23,20 @@ const ROUND_TRIP: f64 = 100.0;
 /// Rows that come together, and are looked up together.
 const BATCH: f64 = 2_048.0;
 /// Putting a row into a hash table.
-const BUILD: f64 = 1.5;
+pub(crate) const BUILD: f64 = 1.5;
 /// Looking for a row's matches there.
-const PROBE: f64 = 0.7;
+pub(crate) const PROBE: f64 = 0.7;
 /// Making a row of two.
 pub(crate) const EMIT: f64 = 0.3;
 /// Comparing two rows.
-const COMPARE: f64 = 0.1;
+pub(crate) const COMPARE: f64 = 0.1;
 /// Running a subquery, of which nothing is planned yet.
 const SUBQUERY: f64 = 200.0;
 /// Adding a row to its group.
-const GROUP: f64 = 1.0;
+pub(crate) const GROUP: f64 = 1.0;
+
+/// What a way costs more that is switched off.
+pub(crate) const SHUNNED: f64 = 1e10;
 
 /// A hash join of two inputs, which are paid for already. The smaller one is kept in memory.
 pub(crate) fn hash(left: f64, right: f64) -> f64 {
@@ -113,7 +117,7 @@ impl Estimator<'_> {
     /// Reading a table in the cheapest way.
     pub(crate) fn access(&self, get: &Get, conds: &[Expr]) -> f64 {
         // A descriptor that can't be read is an error where the plan is made.
-        crate::lower::access_cost(self.snapshot, get, conds).unwrap_or_else(|_| self.table_rows(&get.table))
+        crate::lower::access_cost(*self, get, conds).unwrap_or_else(|_| self.table_rows(&get.table))
     }
 
     /// Subqueries that run for each row, or once.
@@ -156,7 +160,8 @@ impl Estimator<'_> {
             conds.iter().any(is_fixed)
         };
         let mut best: Option<f64> = None;
-        for index in get.table.all_indexes().filter(|i| i.predicate.is_none() && !i.is_inverted()) {
+        let indexes = get.table.all_indexes().filter(|i| !self.guide.shuns(get, i, false));
+        for index in indexes.filter(|i| i.predicate.is_none() && !i.is_inverted()) {
             let ordinals = get.table.index_ordinals(index);
             let key = ordinals.iter().take_while(|o| joined.contains(o) || fixed(**o)).count();
             let key = &ordinals[..key];

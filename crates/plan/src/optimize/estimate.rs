@@ -25,6 +25,7 @@ const ANTI_LEAST: f64 = 0.05;
 #[derive(Clone, Copy)]
 pub(crate) struct Estimator<'a> {
     pub(crate) snapshot: &'a CatalogSnapshot,
+    pub(crate) guide: &'a super::Guide,
 }
 
 impl Estimator<'_> {

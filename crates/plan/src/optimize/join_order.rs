@@ -17,7 +17,7 @@ pub(super) fn inner_joins(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Re
     let mut inputs = Vec::new();
     let mut all: Vec<Expr> = conds.into_iter().flat_map(split).collect();
     flatten(rel, &mut inputs, &mut all);
-    let (mut all, semis) = unnest::take(all);
+    let (mut all, semis) = unnest::take(all, est);
     spread_constants(&mut all);
     let cols: Vec<ColSet> = inputs.iter().map(Rel::col_set).collect();
     let mut own: Vec<Vec<Expr>> = inputs.iter().map(|_| Vec::new()).collect();

@@ -10,8 +10,11 @@
 
 pub(crate) mod cost;
 pub(crate) mod estimate;
+mod guide;
+mod hints;
 mod hoist;
 mod join_order;
+mod probe;
 mod prune;
 mod push_down;
 mod scalar;
@@ -19,16 +22,15 @@ mod search;
 mod selectivity;
 mod unnest;
 
-use meridian_catalog::CatalogSnapshot;
-
 use crate::logical::Rel;
 
 pub(crate) use estimate::{Estimator, equalities, recursive_rows, strip_relabel};
+pub(crate) use guide::{Guide, UNGUIDED};
+pub use probe::Probe;
 pub(crate) use prune::{Place, foremost, looked_up};
 pub(crate) use selectivity::Input;
 
 /// Rewrites a plan.
-pub(crate) fn optimize(rel: Rel, snapshot: &CatalogSnapshot) -> Rel {
-    let estimator = Estimator { snapshot };
-    push_down::push_down(rel, Vec::new(), &estimator)
+pub(crate) fn optimize(rel: Rel, estimator: &Estimator<'_>) -> Rel {
+    push_down::push_down(rel, Vec::new(), estimator)
 }

@@ -25,7 +25,7 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             join_order::inner_joins(rel, conds, est)
         }
         Rel::Join { kind, left, right, on, lateral } => {
-            let (conds, semis) = unnest::take(conds);
+            let (conds, semis) = unnest::take(conds, est);
             let rel = join(kind, *left, *right, on, lateral, conds, est);
             unnest::apply(rel, semis, est)
         }
@@ -115,7 +115,7 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
                 prune::Verdict::Never => return prune::nothing(&get),
                 prune::Verdict::Perhaps(once) => once,
             };
-            let (conds, semis) = unnest::take(conds);
+            let (conds, semis) = unnest::take(conds, est);
             // What runs for each row comes after what takes rows away. Where rows are locked, only those that meet all
             // conditions may be.
             let is_plain = get.locking == Locking::PLAIN && !get.for_update;
@@ -142,7 +142,7 @@ pub(super) fn filter_above(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> R
     if conds.is_empty() {
         return rel;
     }
-    let (conds, semis) = unnest::take(conds);
+    let (conds, semis) = unnest::take(conds, est);
     let (by_row, conds): (Vec<_>, Vec<_>) = conds.into_iter().partition(scalar::runs_by_row);
     filter_by_row(unnest::apply(rel.filter(conds), semis, est), by_row, est)
 }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use meridian_datum::DataType;
 
 use super::estimate::{Estimator, equality_columns};
+use super::guide::aliases;
 use super::selectivity::Input;
 use super::unnest::SemiJoin;
 use super::{cost, push_down};
@@ -160,6 +161,14 @@ pub(super) fn order(
     est: &Estimator<'_>,
 ) -> (Rel, Vec<SemiJoin>) {
     let conditions = Conditions::new(joins, &parts);
+    for step in &est.guide.hints.leading {
+        let is_named = |p: &Part| aliases(&p.rel).iter().any(|alias| step.iter().any(|name| name == alias));
+        let named: Vec<Part> = parts.extract_if(.., |p| is_named(p)).collect();
+        parts.extend(named.into_iter().reduce(|l, r| joined(l, r, &conditions, est)));
+    }
+    if est.guide.off.has(crate::Way::JoinOrder) {
+        parts = parts.into_iter().reduce(|l, r| joined(l, r, &conditions, est)).into_iter().collect();
+    }
     let mut semis = semis;
     let mut left = Vec::new();
     if parts.len() + semis.len() > SEARCHED_MAX || parts.len() + semis.len() < 3 {
@@ -203,14 +212,8 @@ fn reduce(parts: Vec<Part>, left: usize, conditions: &Conditions, est: &Estimato
     while count > left {
         let best = links.iter().min_by(|a, b| a.rows.total_cmp(&b.rows)).map(|link| link.parts);
         let (a, b) = best.unwrap_or_else(|| smallest(&parts));
-        let rows = joined_rows(&parts, (a, b), conditions, est);
         let (l, r) = (parts[a].take().expect("it is there"), parts[b].take().expect("it is there"));
-        let on = conditions.between(&l.cols, &r.cols);
-        let cost = l.cost + r.cost + cost::hash(l.rows, r.rows);
-        let mut cols = l.cols;
-        cols.union(&r.cols);
-        let rel = join(JoinKind::Inner, l.rel, r.rel, on);
-        parts[a] = Some(Part { rel, cols, rows, cost });
+        parts[a] = Some(joined(l, r, conditions, est));
         count -= 1;
         // What was connected with either is connected with both.
         for link in &mut links {
@@ -232,6 +235,18 @@ fn joined_rows(
     est: &Estimator<'_>,
 ) -> f64 {
     let (Some(l), Some(r)) = (&parts[a], &parts[b]) else { return f64::MAX };
+    rows_of(l, r, conditions, est)
+}
+
+fn joined(l: Part, r: Part, conditions: &Conditions, est: &Estimator<'_>) -> Part {
+    let (rows, on) = (rows_of(&l, &r, conditions, est), conditions.between(&l.cols, &r.cols));
+    let cost = l.cost + r.cost + cost::hash(l.rows, r.rows);
+    let mut cols = l.cols;
+    cols.union(&r.cols);
+    Part { rel: join(JoinKind::Inner, l.rel, r.rel, on), cols, rows, cost }
+}
+
+fn rows_of(l: &Part, r: &Part, conditions: &Conditions, est: &Estimator<'_>) -> f64 {
     let on = conditions.between(&l.cols, &r.cols);
     let part = if on.is_empty() { 1.0 } else { est.joins(&on, Input::Rels(&[&l.rel, &r.rel])) };
     (l.rows * r.rows * part).max(1.0)

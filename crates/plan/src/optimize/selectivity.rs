@@ -206,36 +206,10 @@ impl Estimator<'_> {
         let (get, ordinal) = input.origin(col)?;
         let known = self.known(&get.table, ordinal)?;
         let rows = self.table_rows(&get.table);
-        let compared: Option<Vec<Comparison<'_>>> = conds.iter().map(|c| Comparison::of(c)).collect();
-        if let Some(compared) = compared
-            && let Some(part) = within(known, rows, &compared)
-        {
-            return Some(part);
+        if conds.iter().any(|c| c.any(&mut |e| matches!(e, Expr::Param { .. }))) {
+            return self.guide.probe((&get.table, ordinal, rows), known, (col, conds));
         }
-        let eval = EvalContext::default();
-        let holds = |value: &Datum| -> Option<bool> {
-            for c in conds {
-                if evaluate(c, col, value, &eval)?.as_bool() != Some(true) {
-                    return Some(false);
-                }
-            }
-            Some(true)
-        };
-        let mut part = if holds(&Datum::Null)? { known.null_fraction } else { 0.0 };
-        for (value, frequency) in &known.common {
-            part += if holds(value)? { *frequency } else { 0.0 };
-        }
-        let others = others(known);
-        if known.bounds.is_empty() {
-            return Some(part + if known.common.is_empty() { others * EQUALITY } else { 0.0 });
-        }
-        let mut found = 0.0;
-        for value in &known.bounds {
-            found += f64::from(u8::from(holds(value)?));
-        }
-        // No bound at all still may be some values between them.
-        let found = f64::max(found, 0.1) / known.bounds.len() as f64;
-        Some((part + others * found).clamp(1.0 / rows.max(1.0), 1.0))
+        kept_by(known, rows, col, conds)
     }
 
     /// A guess without trying values.
@@ -289,6 +263,21 @@ impl Estimator<'_> {
         (is_key || self.known(&get.table, ordinal).is_some()).then(|| self.distinct_together(get, &[ordinal]))
     }
 
+    /// How many rows have the most frequent values of some columns, at most; any number where nobody has counted.
+    pub(crate) fn most_of_a_key(&self, get: &Get, ordinals: &[usize]) -> f64 {
+        if is_unique(get, ordinals) {
+            return 1.0;
+        }
+        let rows = self.table_rows(&get.table);
+        let known =
+            ordinals.iter().filter(|o| **o < get.cols.len()).filter_map(|o| self.known(&get.table, *o));
+        let most = |known: &ColumnStatistics| match known.common.first() {
+            Some((_, frequency)) => frequency * rows,
+            None => rows / known.distinct_of(rows).max(1.0),
+        };
+        known.map(most).fold(f64::MAX, f64::min)
+    }
+
     /// Distinct values that some columns of a table have together, where no condition takes any away.
     pub(crate) fn distinct_together(&self, get: &Get, ordinals: &[usize]) -> f64 {
         let table = &get.table;
@@ -314,6 +303,40 @@ impl Estimator<'_> {
         };
         ordinals.iter().map(one).product::<f64>().min(rows).max(1.0)
     }
+}
+
+/// The part of a column's rows for which conditions on it are all true; `None` where that can't be told.
+pub(super) fn kept_by(known: &ColumnStatistics, rows: f64, col: ColId, conds: &[&Expr]) -> Option<f64> {
+    let compared: Option<Vec<Comparison<'_>>> = conds.iter().map(|c| Comparison::of(c)).collect();
+    if let Some(compared) = compared
+        && let Some(part) = within(known, rows, &compared)
+    {
+        return Some(part);
+    }
+    let eval = EvalContext::default();
+    let holds = |value: &Datum| -> Option<bool> {
+        for c in conds {
+            if evaluate(c, col, value, &eval)?.as_bool() != Some(true) {
+                return Some(false);
+            }
+        }
+        Some(true)
+    };
+    let mut part = if holds(&Datum::Null)? { known.null_fraction } else { 0.0 };
+    for (value, frequency) in &known.common {
+        part += if holds(value)? { *frequency } else { 0.0 };
+    }
+    let others = others(known);
+    if known.bounds.is_empty() {
+        return Some(part + if known.common.is_empty() { others * EQUALITY } else { 0.0 });
+    }
+    let mut found = 0.0;
+    for value in &known.bounds {
+        found += f64::from(u8::from(holds(value)?));
+    }
+    // No bound at all still may be some values between them.
+    let found = f64::max(found, 0.1) / known.bounds.len() as f64;
+    Some((part + others * found).clamp(1.0 / rows.max(1.0), 1.0))
 }
 
 /// Whether columns of a table have a whole unique key among them.

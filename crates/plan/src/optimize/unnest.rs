@@ -22,7 +22,10 @@ pub(super) struct SemiJoin {
 }
 
 /// Takes the conditions that can become joins.
-pub(super) fn take(conds: Vec<Expr>) -> (Vec<Expr>, Vec<SemiJoin>) {
+pub(super) fn take(conds: Vec<Expr>, est: &Estimator<'_>) -> (Vec<Expr>, Vec<SemiJoin>) {
+    if est.guide.off.has(crate::Way::SemiJoin) {
+        return (conds, Vec::new());
+    }
     let mut rest = Vec::with_capacity(conds.len());
     let mut semis = Vec::new();
     for c in conds {

@@ -135,6 +135,8 @@ pub struct ParsedStatement {
     pub(crate) position: u32,
     /// Planning it takes more stack than a task can be relied on to have.
     pub(crate) is_deep: bool,
+    /// What stands in a comment `/*+ ... */` before it, or behind one of its first words.
+    pub(crate) hints: Option<Arc<str>>,
 }
 
 /// What a statement is.
@@ -221,6 +223,7 @@ pub fn parse(sql: &str) -> Result<Vec<ParsedStatement>> {
     let mut tokens = lexer::tokens(sql)?.into_iter();
     let mut out = Vec::with_capacity(1);
     let offsets = Offsets::new(sql);
+    let (has_hints, mut end) = (sql.contains("/*+"), 0);
     while tokens.len() > 0 {
         // Moved, not cloned: each token owns its text.
         let length = routines::statement_length(tokens.as_slice());
@@ -229,11 +232,24 @@ pub fn parse(sql: &str) -> Result<Vec<ParsedStatement>> {
         let (Some(first), Some(last)) = (piece.first(), piece.last()) else { continue };
         let range = (offsets.byte(first.span.start.column), offsets.byte(last.span.end.column));
         let is_deep = limits::check(&piece)?;
+        let hints = has_hints
+            .then(|| hints_of(&piece, (sql, &offsets), std::mem::replace(&mut end, range.1)))
+            .flatten();
         let mut statement = parse_statement(piece, &source, range)?;
+        statement.hints = hints;
         statement.is_deep = is_deep;
         out.push(statement);
     }
     Ok(out)
+}
+
+/// The first comment with hints from a byte on, as far as EXPLAIN with its options may reach.
+fn hints_of(tokens: &[TokenWithSpan], (sql, offsets): (&str, &Offsets), mut from: usize) -> Option<Arc<str>> {
+    tokens.iter().take(24).find_map(|token| {
+        let (start, end) = (offsets.byte(token.span.start.column), offsets.byte(token.span.end.column));
+        let between = sql.get(std::mem::replace(&mut from, end)..start)?;
+        Some(between.split_once("/*+")?.1.split_once("*/")?.0.into())
+    })
 }
 
 /// Parses the text of a query that a descriptor keeps.
@@ -303,6 +319,7 @@ fn parse_statement(
         text: text.clone(),
         position,
         is_deep: true,
+        hints: None,
     };
     if let Some(command) = commands::read(&tokens, source, range)? {
         return Ok(done(Syntax::Command(command)));

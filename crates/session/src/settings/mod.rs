@@ -111,6 +111,10 @@ pub(crate) struct Effective {
     pub(crate) defers_schema_changes: bool,
     /// `serial_values` is `random`.
     pub(crate) random_serials: bool,
+    /// What the settings `enable_*` have switched off.
+    pub(crate) off: meridian_plan::Ways,
+    /// `plan_cache_mode`
+    pub(crate) plan_choice: crate::custom::Choice,
     /// `client_min_messages` lets NOTICE through.
     pub(crate) sends_notices: bool,
     /// `client_min_messages` lets WARNING through.
@@ -447,6 +451,12 @@ impl Settings {
             shards_per_table: self.value("shards_per_table").parse().unwrap_or(0),
             defers_schema_changes: &*self.value("schema_change_mode") == "async",
             random_serials: &*self.value("serial_values") == "random",
+            off: meridian_plan::Way::SETTINGS
+                .iter()
+                .filter(|(_, name)| &*self.value(name) == "off")
+                .map(|(way, _)| *way)
+                .collect(),
+            plan_choice: crate::custom::Choice::named(&self.value("plan_cache_mode")),
             sends_notices: !matches!(&*level, "warning" | "error" | "fatal" | "panic"),
             sends_warnings: !matches!(&*level, "error" | "fatal" | "panic"),
         });
@@ -491,6 +501,8 @@ impl Effective {
             shards_per_table: 0,
             defers_schema_changes: false,
             random_serials: false,
+            off: Default::default(),
+            plan_choice: crate::custom::Choice::Auto,
             sends_notices: true,
             sends_warnings: true,
         }

@@ -1,0 +1,212 @@
+//! Many new rows at once, for COPY and INSERT ... SELECT (docs/decisions/0063).
+//!
+//! ```text
+//!   batches --gathered, 8 MB--> entries, packed --KvTxn::begin_load--> the shards
+//!                    | the last ones, if they are few        | a row is refused, or is there already
+//!                    +-------------> given back <------------+
+//! ```
+//! The loader only tries. What it gives back, the caller inserts as any rows, which is how errors get their words and their
+//! order. While one lot is on its way the next one is gathered.
+
+use meridian_catalog::{IndexState, Object};
+use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
+use meridian_kv_api::{KvError, NewRows};
+
+use super::{TableRow, Target};
+use crate::run::Away;
+use crate::table::EntryBuffer;
+
+/// A lot has so many bytes or rows. Loads leave marks at their shards for as long as old versions are kept, so a statement with
+/// less than one lot is no load.
+const LOT_BYTES: usize = 8 << 20;
+const LOT_ROWS: usize = 1 << 16;
+
+/// The first rows are given back at once: most statements have no more, and lock them and fail on them as they come.
+const FIRST_ROWS: usize = 4_096;
+
+/// Row ids follow each other so many times, so that they are written in order and still spread over shards.
+const ROW_IDS_IN_A_RUN: u64 = 1 << 20;
+
+/// Rows of the table, in batches, each with what its caller knows of it.
+pub(crate) type Lot<T> = Vec<(Batch, T)>;
+
+/// See the module's documentation.
+pub(crate) struct Loader<T> {
+    /// `None` until it has seen its table. Once it has given rows back, it gives all back.
+    tries: Option<bool>,
+    /// Rows that it was given.
+    seen: usize,
+    gathered: Lot<T>,
+    bytes: usize,
+    rows: usize,
+    sent: Option<(Lot<T>, Away<Result<bool, KvError>>)>,
+    written: u64,
+    /// The first row id of the run, and how many were given in all.
+    row_ids: (u64, u64),
+}
+
+impl<T> Default for Loader<T> {
+    fn default() -> Self {
+        Loader {
+            tries: None,
+            seen: 0,
+            gathered: Vec::new(),
+            bytes: 0,
+            rows: 0,
+            sent: None,
+            written: 0,
+            row_ids: (0, 0),
+        }
+    }
+}
+
+impl Target<'_> {
+    /// Whether nothing looks at the table, or writes, between one new row and the next.
+    fn is_left_alone(&self) -> bool {
+        let (stmt, table) = (self.ctx.stmt, &self.plan.table);
+        let is_routine = |id| matches!(stmt.catalog.object(id), Some(Object::Routine(_)));
+        self.parts.is_none()
+            && self.triggers.is_none()
+            && self.plan.returning.is_none()
+            && self.plan.parent.is_none()
+            && self.writer.exclusions.is_empty()
+            && self
+                .writer
+                .secondary
+                .iter()
+                .all(|index| index.state == IndexState::Public && !index.is_of_successor())
+            && table.foreign_keys.iter().all(|key| key.parent != table.id)
+            && !stmt.planned.writes_apart
+            && !stmt.planned.uses.iter().copied().any(is_routine)
+    }
+}
+
+impl<T> Loader<T> {
+    /// One that gives all rows back.
+    pub(super) fn unused() -> Self {
+        Loader { tries: Some(false), ..Loader::default() }
+    }
+
+    /// How many rows it has written itself.
+    pub(crate) fn written(&self) -> u64 {
+        self.written
+    }
+
+    /// Takes rows, and gives back those that the caller has to insert now.
+    pub(crate) async fn push(&mut self, target: &Target<'_>, rows: Batch, origin: T) -> Result<Lot<T>> {
+        self.seen += rows.len();
+        if self.seen <= FIRST_ROWS || !*self.tries.get_or_insert_with(|| target.is_left_alone()) {
+            return Ok(vec![(rows, origin)]);
+        }
+        self.bytes += rows.heap_size();
+        self.rows += rows.len();
+        self.gathered.push((rows, origin));
+        if self.bytes < LOT_BYTES && self.rows < LOT_ROWS {
+            return Ok(Vec::new());
+        }
+        Box::pin(self.send(target)).await
+    }
+
+    /// Whether to finish before an error is told: earlier rows may have one, too, and a savepoint can't be returned to while rows
+    /// are on their way.
+    pub(crate) fn comes_before(&self, error: &SqlError) -> bool {
+        let is_of_rows = ![SqlState::QUERY_CANCELED, SqlState::SERIALIZATION_FAILURE].contains(&error.state);
+        is_of_rows && (self.sent.is_some() || !self.gathered.is_empty())
+    }
+
+    /// Writes what is left, or gives it back.
+    pub(crate) async fn finish(&mut self, target: &Target<'_>) -> Result<Lot<T>> {
+        let mut back = Vec::new();
+        if self.sent.is_some() && !self.gathered.is_empty() {
+            back = Box::pin(self.send(target)).await?;
+        }
+        back.extend(self.settle(target).await?);
+        back.append(&mut self.gathered);
+        Ok(back)
+    }
+
+    /// Waits for what is on its way, so that the transaction can go on without the statement.
+    pub(crate) async fn abandon(self) {
+        if let Some((_, loading)) = self.sent {
+            // The transaction knows how it went.
+            let _ = loading.await;
+        }
+    }
+
+    /// Sends what is gathered, once the lot before it is there.
+    async fn send(&mut self, target: &Target<'_>) -> Result<Lot<T>> {
+        let lot = std::mem::take(&mut self.gathered);
+        (self.bytes, self.rows) = (0, 0);
+        let entries = self.entries(target, lot.iter().map(|(batch, _)| batch).collect()).await;
+        let mut back = self.settle(target).await?;
+        let Some(entries) = entries?.filter(|_| back.is_empty()) else {
+            self.tries = Some(false);
+            back.extend(lot);
+            return Ok(back);
+        };
+        let stmt = target.ctx.stmt;
+        let loading = stmt.wait(stmt.txn.clone().begin_load(entries)).await?;
+        let loading = meridian_trace::scope(meridian_trace::current(), loading);
+        let threads = stmt.session.long_statements().cloned().unwrap_or_else(tokio::runtime::Handle::current);
+        self.sent = Some((lot, Away(threads.spawn(loading))));
+        Ok(back)
+    }
+
+    /// Waits for the lot that is on its way; gives it back if it was not written.
+    async fn settle(&mut self, target: &Target<'_>) -> Result<Lot<T>> {
+        let Some((lot, loading)) = self.sent.take() else { return Ok(Vec::new()) };
+        let (stmt, table) = (target.ctx.stmt, &target.plan.table);
+        if !stmt.wait(loading).await? {
+            self.tries = Some(false);
+            return Ok(lot);
+        }
+        let rows = lot.iter().map(|(batch, _)| batch.len()).sum();
+        stmt.note_rows(table, meridian_kv_api::Use::Inserted, rows);
+        stmt.session.note_written(table.id, rows as u64);
+        self.written += rows as u64;
+        Ok(Vec::new())
+    }
+
+    /// The entries of rows in all indexes; `None` where one of them is refused.
+    async fn entries(&mut self, target: &Target<'_>, batches: Vec<&Batch>) -> Result<Option<NewRows>> {
+        let (stmt, table, writer) = (target.ctx.stmt, &target.plan.table, &target.writer);
+        let row_id = table.key_ordinals().last().copied().filter(|_| table.has_row_id());
+        let (mut new, mut rows) = (NewRows::default(), Vec::<TableRow>::new());
+        for batch in batches {
+            stmt.checkpoint().await?;
+            rows.resize(batch.len(), vec![Datum::Null; batch.columns().len()]);
+            for (at, column) in batch.columns().iter().enumerate() {
+                rows.iter_mut().enumerate().for_each(|(row, values)| values[at] = column.get(row));
+            }
+            if let Some(at) = row_id {
+                rows.iter_mut().for_each(|row| row[at] = self.next_row_id(target));
+            }
+            if rows.iter_mut().any(|row| writer.complete(row).is_err())
+                || target.constraints.check(target.ctx, &rows).await.is_err()
+            {
+                return Ok(None);
+            }
+            for index in std::iter::once(&writer.primary).chain(&writer.secondary) {
+                let mut entries = EntryBuffer::default();
+                if rows.iter().any(|row| index.push_entries(row, &mut entries).is_err()) {
+                    return Ok(None);
+                }
+                // A row id is drawn fresh and cannot be there already.
+                let may_meet = index.unique && !(index.is_of_rows() && table.hides_key());
+                if may_meet { &mut new.unique } else { &mut new.others }.push(entries.finish());
+            }
+            target.added(&rows).await?;
+        }
+        Ok(Some(new))
+    }
+
+    fn next_row_id(&mut self, target: &Target<'_>) -> Datum {
+        let (first, count) = &mut self.row_ids;
+        let in_run = *count % ROW_IDS_IN_A_RUN;
+        if in_run == 0 {
+            *first = target.ctx.stmt.eval.next_random();
+        }
+        *count += 1;
+        Datum::Int((first.wrapping_add(in_run) & (u64::MAX >> 1)) as i64)
+    }
+}

@@ -1,0 +1,149 @@
+//! Hints in a comment, as the extension pg_hint_plan has them: `/*+ HashJoin(a b) IndexScan(a a_x) Leading(a b c) */`.
+//!
+//! Tables are named by their aliases. To PostgreSQL a hint is a comment, so one that is not understood is no error.
+
+use crate::steering::{Way, Ways};
+
+const SCANS: [Way; 2] = [Way::SeqScan, Way::IndexScan];
+const JOINS: [Way; 3] = [Way::HashJoin, Way::MergeJoin, Way::NestLoop];
+
+/// Parentheses within each other.
+const DEPTH_MAX: usize = 64;
+
+/// The hints of a statement.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Hints {
+    /// A table, what is off for it, and the only indexes to be used, if any are named.
+    scans: Vec<(String, Ways, Vec<String>)>,
+    /// The tables of a join, sorted, and what is off for it.
+    joins: Vec<(Vec<String>, Ways)>,
+    /// Tables that are joined before others, one group after the other.
+    pub(super) leading: Vec<Vec<String>>,
+    /// Hints that are not followed.
+    pub(crate) unknown: Vec<String>,
+}
+
+#[derive(Debug)]
+enum Item {
+    Name(String),
+    List(Vec<Item>),
+}
+
+impl Hints {
+    /// Reads what stands between `/*+` and `*/`.
+    pub(crate) fn parse(text: &str) -> Hints {
+        let mut hints = Hints::default();
+        let Some(items) = items(&mut text.chars().peekable(), 0) else {
+            hints.unknown.push(text.trim().to_owned());
+            return hints;
+        };
+        let mut items = items.into_iter().peekable();
+        while let Some(item) = items.next() {
+            let Item::Name(name) = item else { continue };
+            let args = items.next_if(|item| matches!(item, Item::List(_)));
+            if args.and_then(|args| hints.add(&name.to_lowercase(), &args)).is_none() {
+                hints.unknown.push(name);
+            }
+        }
+        hints
+    }
+
+    fn add(&mut self, name: &str, args: &Item) -> Option<()> {
+        let mut steps = Vec::new();
+        let mut names = names_of(args, &mut steps);
+        let (is_off, name) = name.strip_prefix("no").map_or((false, name), |name| (true, name));
+        let way = match name {
+            "leading" if !is_off => {
+                self.leading = steps;
+                return Some(());
+            }
+            "seqscan" => Way::SeqScan,
+            "indexscan" | "indexonlyscan" | "bitmapscan" => Way::IndexScan,
+            "hashjoin" => Way::HashJoin,
+            "mergejoin" => Way::MergeJoin,
+            "nestloop" => Way::NestLoop,
+            _ => return None,
+        };
+        let off = |kin: &[Way]| kin.iter().copied().filter(|other| (*other == way) == is_off).collect();
+        if SCANS.contains(&way) {
+            let (table, indexes) = names.split_first()?;
+            self.scans.push((table.clone(), off(&SCANS), indexes.to_vec()));
+        } else {
+            names.sort();
+            self.joins.push((names, off(&JOINS)));
+        }
+        Some(())
+    }
+
+    /// What is off for a table, and the indexes that are named for it.
+    pub(super) fn of_scan(&self, alias: &str) -> Option<(Ways, &[String])> {
+        let (_, off, indexes) = self.scans.iter().rfind(|(table, ..)| table == alias)?;
+        Some((*off, indexes))
+    }
+
+    /// What is off for the join of just these tables.
+    pub(super) fn of_join<'t>(&self, tables: impl FnOnce() -> Vec<&'t str>) -> Option<Ways> {
+        if self.joins.is_empty() {
+            return None;
+        }
+        let mut tables = tables();
+        tables.sort_unstable();
+        self.joins.iter().rfind(|(named, _)| *named == tables).map(|(_, off)| *off)
+    }
+}
+
+/// All names of an item. Those of a list are joined from left to right, and each join is a step.
+fn names_of(item: &Item, steps: &mut Vec<Vec<String>>) -> Vec<String> {
+    let items = match item {
+        Item::Name(name) => return vec![name.clone()],
+        Item::List(items) => items,
+    };
+    let mut names = Vec::new();
+    for (at, item) in items.iter().enumerate() {
+        names.extend(names_of(item, steps));
+        steps.extend((at > 0).then(|| names.clone()));
+    }
+    names
+}
+
+/// Items up to a closing parenthesis, or to the end of the text; `None` where that is not the one that should come.
+fn items(text: &mut std::iter::Peekable<std::str::Chars<'_>>, depth: usize) -> Option<Vec<Item>> {
+    let mut found = Vec::new();
+    loop {
+        match text.next() {
+            None => return (depth == 0).then_some(found),
+            Some(')') => return (depth > 0).then_some(found),
+            Some('(') if depth == DEPTH_MAX => return None,
+            Some('(') => found.push(Item::List(items(text, depth + 1)?)),
+            Some('"') => found.push(Item::Name(text.by_ref().take_while(|c| *c != '"').collect())),
+            Some(c) if c.is_whitespace() => {}
+            Some(c) => {
+                let rest = std::iter::from_fn(|| text.next_if(|c| !c.is_whitespace() && !"()".contains(*c)));
+                found.push(Item::Name(std::iter::once(c).chain(rest).collect()));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hints_say_what_is_off_for_whom() {
+        let hints =
+            Hints::parse(r#" indexscan(a a_x) NoHashJoin(b "A b") Leading(((a b) (c d))) Rows(a #1) x"#);
+        assert_eq!(hints.of_scan("a"), Some((Ways::from_iter([Way::SeqScan]), &["a_x".to_owned()][..])));
+        assert_eq!(hints.of_join(|| vec!["b", "A b"]), Some(Ways::from_iter([Way::HashJoin])));
+        assert_eq!(hints.of_join(|| vec!["b", "A b", "c"]), None);
+        assert_eq!(hints.leading.iter().map(|step| step.concat()).collect::<Vec<_>>(), ["ab", "cd", "abcd"]);
+        assert_eq!(hints.unknown, ["Rows", "x"]);
+    }
+
+    #[test]
+    fn what_cannot_be_read_is_not_followed() {
+        for text in ["SeqScan(a", "SeqScan(a))", &"(".repeat(100_000)] {
+            assert_eq!(Hints::parse(text), Hints { unknown: vec![text.to_owned()], ..Hints::default() });
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Plans of a prepared statement for the values of its parameters.
+//!
+//! A statement keeps a plan for each power of ten of rows that its [conditions](meridian_plan::Probe) have been seen to keep. Most
+//! statements have no condition that depends on values so much, and only their generic plan.
+
+use std::sync::Arc;
+
+use meridian_datum::{Datum, SqlError};
+use meridian_plan::StatementPlan;
+
+use crate::cache::CachedPlan;
+use crate::session::Session;
+
+/// Beyond so many, other values get the generic plan.
+const PLANS_MAX: usize = 8;
+
+/// `plan_cache_mode`
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Choice {
+    Auto,
+    Generic,
+    Custom,
+}
+
+impl Choice {
+    pub(crate) fn named(name: &str) -> Choice {
+        match name {
+            "force_generic_plan" => Choice::Generic,
+            "force_custom_plan" => Choice::Custom,
+            _ => Choice::Auto,
+        }
+    }
+}
+
+/// Plans by the magnitudes of their probes.
+pub(crate) type CustomPlans = Vec<(Vec<Option<u8>>, Arc<CachedPlan>)>;
+
+impl Session {
+    /// The plan for these values, of a statement whose generic plan is current.
+    pub(crate) fn plan_for(
+        &self,
+        generic: Arc<CachedPlan>,
+        values: &[Datum],
+    ) -> Result<Arc<CachedPlan>, SqlError> {
+        let is_query = matches!(generic.planned.plan, StatementPlan::Query(_) | StatementPlan::Explain(_));
+        let Some((parsed, types)) = generic.source.as_ref().filter(|_| is_query && !values.is_empty()) else {
+            return Ok(generic);
+        };
+        let choice = self.settings.lock().effective().plan_choice;
+        if choice == Choice::Generic || self.is_failed() {
+            return Ok(generic);
+        }
+        if choice == Choice::Custom {
+            return self.plan_with(parsed, types, values).map(Arc::new);
+        }
+        let snapshot = self.snapshot();
+        let magnitudes: Vec<_> =
+            generic.planned.probes.iter().map(|probe| probe.magnitude(&snapshot, values)).collect();
+        if magnitudes.iter().all(Option::is_none) {
+            return Ok(generic);
+        }
+        let mut plans = generic.custom.lock();
+        if let Some((_, plan)) = plans.iter().find(|(known, _)| *known == magnitudes) {
+            return Ok(plan.clone());
+        }
+        if plans.len() == PLANS_MAX {
+            return Ok(generic.clone());
+        }
+        let plan = Arc::new(self.plan_with(parsed, types, values)?);
+        // Settings may have changed what the text means since it was prepared.
+        if !plan.answers_like(&generic) {
+            return Ok(generic.clone());
+        }
+        plans.push((magnitudes, plan.clone()));
+        Ok(plan)
+    }
+}

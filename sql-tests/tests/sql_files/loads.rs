@@ -1,0 +1,59 @@
+//! Statements that bring so many rows that these pass the write buffer by: they end as small ones do.
+
+use std::ops::Range;
+use std::pin::pin;
+
+use bytes::Bytes;
+use futures::SinkExt;
+use meridian_sql_tests::{Cluster, ClusterKind, connect};
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, Error};
+
+use crate::retries::number;
+
+/// More than two lots.
+const ROWS: i64 = 150_000;
+
+fn lines(ids: Range<i64>) -> String {
+    ids.map(|id| format!("{id}\t{}\t{}\n", id * 7_919 % 1_000_003, id % 10)).collect()
+}
+
+async fn copy(client: &Client, text: String) -> Result<u64, Error> {
+    let mut sink = pin!(client.copy_in("COPY t FROM STDIN").await?);
+    for piece in text.as_bytes().chunks(60_000) {
+        sink.send(Bytes::copy_from_slice(piece)).await?;
+    }
+    sink.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_copies_and_inserts_are_all_or_nothing_and_name_the_row_that_fails() {
+    let cluster = Cluster::start(ClusterKind::Demo, "loads").await;
+    let client = connect(&cluster.url(1)).await.unwrap();
+    let tables = "CREATE TABLE kind (id int PRIMARY KEY); INSERT INTO kind SELECT generate_series(0, 9);
+                  CREATE TABLE t (id int PRIMARY KEY, code int UNIQUE CHECK (code >= 0), kind int REFERENCES kind);
+                  CREATE INDEX ON t (kind); CREATE TABLE keyless (id int)";
+    client.batch_execute(tables).await.unwrap();
+    client.batch_execute("INSERT INTO t VALUES (-1, 2000000, 0); BEGIN; SAVEPOINT s").await.unwrap();
+    for (line, state, place) in [
+        ("5000\t2000001\t0\n", SqlState::UNIQUE_VIOLATION, Some("line 80001")),
+        ("79999\t2000001\t0\n", SqlState::UNIQUE_VIOLATION, Some("line 80001")),
+        ("-2\t2000000\t0\n", SqlState::UNIQUE_VIOLATION, Some("line 80001")),
+        ("-2\t-1\t0\n", SqlState::CHECK_VIOLATION, Some("line 80001")),
+        ("-2\tx\t0\n", SqlState::INVALID_TEXT_REPRESENTATION, Some("line 80001, column code")),
+        ("-2\t2000001\t10\n", SqlState::FOREIGN_KEY_VIOLATION, None),
+    ] {
+        let error = copy(&client, lines(0..80_000) + line + &lines(80_000..82_000)).await.unwrap_err();
+        let error = error.as_db_error().unwrap();
+        assert_eq!(*error.code(), state, "{error}");
+        assert!(place.is_none_or(|place| error.where_().unwrap().contains(place)), "{error:?}");
+        client.batch_execute("ROLLBACK TO s").await.unwrap();
+    }
+    assert_eq!(copy(&client, lines(0..ROWS)).await.unwrap(), ROWS as u64);
+    assert_eq!(client.execute("INSERT INTO keyless SELECT id FROM t", &[]).await.unwrap(), ROWS as u64 + 1);
+    client.batch_execute("COMMIT; SELECT meridian.check_table('t')").await.unwrap();
+    for table in ["t", "keyless"] {
+        let sum = format!("SELECT sum(id) + count(*) FROM {table}");
+        assert_eq!(number(&client, &sum).await, ROWS * (ROWS + 1) / 2, "{table}");
+    }
+}
