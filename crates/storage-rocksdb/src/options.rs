@@ -268,7 +268,8 @@ impl Options {
 /// The name is kept in every file: files of another extractor are not asked.
 fn row_prefix_extractor() -> SliceTransform {
     fn prefix(key: &[u8]) -> &[u8] {
-        version::row_prefix(key).expect("only keys in the domain are transformed")
+        // RocksDB transforms the target of a seek without asking whether it is in the domain.
+        version::row_prefix(key).unwrap_or(key)
     }
     fn in_domain(key: &[u8]) -> bool {
         version::row_prefix(key).is_some()

@@ -455,3 +455,25 @@ fn rocksdb_has_checksums_computed_by_the_processor() {
         "add what .cargo/config.toml says to CXXFLAGS_x86_64_unknown_linux_gnu: {line:?}"
     );
 }
+
+#[test]
+fn the_history_of_a_short_key_with_many_versions_is_read() {
+    let store = Temporary::with(&all_families());
+    let (key, at) = (Key::new(b"k".to_vec()), Timestamp::from_nanos);
+    let mut batch = WriteBatch::new();
+    for commit in 1..=40 {
+        mvcc::put_version(&mut batch, key.as_bytes(), at(commit), b"v");
+    }
+    store.write(batch, Durability::Buffered).unwrap();
+    // It leaves the row by a seek to its end, which is too short to have a prefix.
+    let options = mvcc::HistoryOptions {
+        span: &Span::ALL,
+        after: meridian_types::ChangePosition::end_of(at(39)),
+        end: meridian_types::ChangePosition::end_of(at(40)),
+        max_bytes: 1 << 20,
+        keys: Some(&[key]),
+        marks: None,
+    };
+    let (page, _) = mvcc::history(&store.engine, &options).unwrap();
+    assert_eq!(page.changes.iter().map(|change| change.at).collect::<Vec<_>>(), [at(40)]);
+}
