@@ -66,6 +66,8 @@ struct Inner {
     state: Mutex<State>,
     /// Wakes everybody who waits for a lock, whenever one was released.
     released: Notify,
+    /// Publications of the catalog pass it. A test holds it to keep them back.
+    publications: tokio::sync::Mutex<()>,
 }
 
 /// A transaction that has begun and has not ended.
@@ -93,6 +95,7 @@ struct State {
     next_failure: Option<KvError>,
     next_confirmation: Option<KvError>,
     page_rows: usize,
+    is_lagging: bool,
 }
 
 impl Default for MemoryKv {
@@ -126,8 +129,11 @@ impl MemoryKv {
             next_failure: None,
             next_confirmation: None,
             page_rows: limits::SCAN_PAGE_ROWS,
+            is_lagging: false,
         };
-        MemoryKv { inner: Arc::new(Inner { state: Mutex::new(state), released: Notify::new() }) }
+        let inner =
+            Inner { state: Mutex::new(state), released: Notify::new(), publications: Default::default() };
+        MemoryKv { inner: Arc::new(inner) }
     }
 
     /// Moves time forward.
@@ -140,6 +146,16 @@ impl MemoryKv {
     pub fn set_page_rows(&self, rows: usize) {
         assert!(rows > 0, "a page without rows would never end a scan");
         self.inner.state.lock().page_rows = rows;
+    }
+
+    /// From here on, reads that accept old rows get the oldest that they accept, as from a replica that lags.
+    pub fn lag(&self) {
+        self.inner.state.lock().is_lagging = true;
+    }
+
+    /// Schema changes commit, and are not made known until the guard is dropped.
+    pub async fn hold_publications(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.inner.publications.lock().await
     }
 
     /// Snapshots below `horizon` are refused from here on, and what only they could reach of [`Kv::abandon`]ed spans is gone.

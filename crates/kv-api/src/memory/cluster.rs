@@ -163,6 +163,7 @@ impl Cluster for MemoryKv {
     }
 
     async fn publish_catalog(&self, _version: u64) -> Result<(), KvError> {
+        drop(self.inner.publications.lock().await);
         Ok(())
     }
 }

@@ -47,7 +47,7 @@ impl State {
             ReadBound::At(at) if at > now => Err(KvError::InFuture { at }),
             ReadBound::At(at) => Ok(at),
             ReadBound::AtLeast(at) if at > now => Err(KvError::InFuture { at }),
-            ReadBound::AtLeast(_) => Ok(now),
+            ReadBound::AtLeast(at) => Ok(if self.is_lagging { at } else { now }),
         }
     }
 }
