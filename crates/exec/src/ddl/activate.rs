@@ -288,7 +288,12 @@ impl DdlServices {
         // The statement may be cancelled, the change can't be any more.
         self.cluster.publish_catalog(version).await.map_err(sql_error)?;
         self.catalog.publish(version).await.map_err(catalog_error)?;
-        self.wait_until(at).await
+        // Nodes load the newest version. One that has found a later version skips this one, and shows the change only
+        // when the later one takes effect.
+        let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
+        let newest =
+            CatalogStore::version(&*self.kv.begin_read_only(options)).await.map_err(catalog_error)?;
+        self.wait_until(at.max(newest.valid_from)).await
     }
 
     pub(super) async fn wait_until(&self, at: Timestamp) -> Result<()> {

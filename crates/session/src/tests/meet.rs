@@ -1,6 +1,10 @@
 //! Schema changes that meet: each session sees its own at once, and each change is planned on a catalog that has what was
 //! made before it.
 
+use meridian_catalog::CatalogStore;
+use meridian_kv_api::{Kv, ReadBound, ReadOnlyOptions, ReadWriteOptions};
+use meridian_types::Duration;
+
 use super::{World, run_block};
 use crate::session::Session;
 
@@ -30,6 +34,33 @@ async fn a_session_sees_its_own_changes_while_others_make_theirs() {
         run(&mut a, "select count(*) from pg_class where relkind = 'r' and oid > 16384").await,
         "[count]\n0\nSELECT 1\n"
     );
+}
+
+/// A node loads the newest version only. Here another change is stored before the node has looked, and takes effect later.
+#[tokio::test]
+async fn a_new_table_is_there_although_a_later_change_has_yet_to_take_effect() {
+    let world = World::new().await;
+    let mut a = world.session().await;
+    let version = async || {
+        let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
+        CatalogStore::version(&*world.kv.begin_read_only(options)).await.unwrap().version
+    };
+    let (before, held) = (version().await, world.kv.hold_publications().await);
+    let later_change = async {
+        while version().await == before {
+            tokio::task::yield_now().await;
+        }
+        let now = world.kv.now().unwrap().earliest();
+        let at = now + Duration::from_millis(300);
+        let txn = world.kv.begin(ReadWriteOptions::default());
+        CatalogStore::announce(&*txn, at, now).await.unwrap();
+        CatalogStore::apply(&*txn, []).await.unwrap();
+        CatalogStore::activate_at(&*txn, at, now).await.unwrap();
+        txn.commit().await.unwrap();
+        drop(held);
+    };
+    tokio::join!(run(&mut a, "create table t (i int)"), later_change);
+    assert_eq!(run(&mut a, "insert into t values (1)").await, "INSERT 0 1\n");
 }
 
 #[tokio::test]
