@@ -201,6 +201,8 @@ impl Member {
         tokio::spawn(catalog.clone().run(shutdown.clone().cancelled_owned()));
         records::retry("load the catalog", || async { catalog.acquire().await.map(drop) }).await;
         let settings = Arc::new(ClusterSettings::new(self.jobs.clone(), self.version.clone()));
+        // No session may begin under defaults: it would miss the audit log, and get another isolation level.
+        records::retry("read the cluster's settings", || settings.load(&gateway)).await;
         let heed = records::heed_settings(settings.clone(), gateway.clone(), self.horizons.clone());
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(heed));
         let rising = versions.run(gateway.clone(), settings.clone());

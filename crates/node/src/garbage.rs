@@ -16,9 +16,6 @@ use meridian_mvcc::Garbage;
 use meridian_types::{Duration, Span, Timestamp};
 use parking_lot::RwLock;
 
-/// For how long old versions are kept where nobody says otherwise: a day, and an hour for whoever comes late.
-pub const RETENTION: Duration = Duration::from_secs(25 * 3_600);
-
 /// The horizons of a node's replicas, shared with the compactions of its data engine.
 #[derive(Debug)]
 pub struct Horizons {
@@ -29,9 +26,10 @@ pub struct Horizons {
 }
 
 impl Default for Horizons {
+    /// Keeps everything. A node may lead before it has read the cluster's settings, and what it lets go does not come back.
     fn default() -> Self {
         Horizons {
-            retention_ns: AtomicU64::new(RETENTION.as_nanos()),
+            retention_ns: AtomicU64::new(u64::MAX),
             dropped_retention_ns: AtomicU64::new(u64::MAX),
             spans: RwLock::new(Arc::from([])),
         }

@@ -68,7 +68,7 @@ pub use clock::{NodeClock, SimulatedMaster, TimeMaster, machine_time};
 pub use counters::{Counter, Counters};
 pub use damage::{Damage, forget as forget_damage, verify};
 pub use driven::DiskModel;
-pub use garbage::{Horizons, RETENTION, Sweep};
+pub use garbage::{Horizons, Sweep};
 pub use inner::RecoveryHandler;
 pub use local::{LocalNetwork, LocalTransport};
 pub use meridian_kernel::give_way;

@@ -454,6 +454,15 @@ impl ClusterSettings {
         }
     }
 
+    /// Reads them at a node's start, with all that was set before.
+    ///
+    /// # Errors
+    /// No replica of the system keyspace can be read.
+    pub async fn load(&self, kv: &dyn Kv) -> Result<(), KvError> {
+        self.values.write().last_set = kv.now()?.latest();
+        self.refresh(kv).await
+    }
+
     /// Reads them from the system keyspace.
     ///
     /// # Errors
@@ -629,6 +638,20 @@ mod tests {
         here.set(&kv, GC_TTL, None).await.unwrap();
         there.refresh(&kv).await.unwrap();
         assert_eq!(there.show(GC_TTL).unwrap(), "25h");
+    }
+
+    #[tokio::test]
+    async fn a_replica_that_lags_does_not_undo_a_setting() {
+        let kv = MemoryKv::manual(Timestamp::ZERO + Duration::from_secs(60));
+        kv.lag();
+        let (here, there) = (ClusterSettings::default(), ClusterSettings::default());
+        here.set(&kv, GC_TTL, Some("90s")).await.unwrap();
+        there.refresh(&kv).await.unwrap();
+        assert_eq!(there.show(GC_TTL).unwrap(), "25h", "the replica lags");
+        here.refresh(&kv).await.unwrap();
+        assert_eq!(here.show(GC_TTL).unwrap(), "90s");
+        there.load(&kv).await.unwrap();
+        assert_eq!(there.show(GC_TTL).unwrap(), "90s", "a node that starts has all that was set");
     }
 
     #[tokio::test]
