@@ -256,6 +256,8 @@ pub struct Unplanned {
     /// `condition` is equality, column by column, of equal types.
     pub(crate) is_equality: bool,
     pub(crate) ty: DataType,
+    /// Its text with the operator before it, in the clauses where it may be a key of a group or of an order.
+    pub(crate) written: Option<Box<str>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -25,17 +25,32 @@ pub fn same_value(a: &Datum, b: &Datum) -> bool {
 /// Whether two expressions are written alike, so that they have the same value. Volatile calls and subqueries are never
 /// the same as anything.
 pub(crate) fn same_expr(a: &Expr, b: &Expr) -> bool {
-    alike(a, b, false)
+    alike(a, b, Also::Nothing)
 }
 
 /// Whether two expressions are written alike, volatile calls included: they may have other values each time.
 pub(crate) fn same_form(a: &Expr, b: &Expr) -> bool {
-    alike(a, b, true)
+    alike(a, b, Also::VolatileCalls)
 }
 
-fn alike(a: &Expr, b: &Expr, volatile: bool) -> bool {
+/// Whether two expressions in the clauses of one SELECT are written alike, subqueries included. GROUP BY and ORDER BY find
+/// items of the select list so.
+pub(crate) fn same_item(a: &Expr, b: &Expr) -> bool {
+    alike(a, b, Also::Subqueries)
+}
+
+/// What counts as alike although its value may differ.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Also {
+    Nothing,
+    VolatileCalls,
+    Subqueries,
+}
+
+fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
     use Expr as E;
-    let same_expr = |a: &Expr, b: &Expr| alike(a, b, volatile);
+    let volatile = also == Also::VolatileCalls;
+    let same_expr = |a: &Expr, b: &Expr| alike(a, b, also);
     let list = |x: &[Expr], y: &[Expr]| x.len() == y.len() && x.iter().zip(y).all(|(p, q)| same_expr(p, q));
     match (a, b) {
         (E::Const(v, t), E::Const(w, u)) => t == u && same_value(v, w),
@@ -90,6 +105,9 @@ fn alike(a: &Expr, b: &Expr, volatile: bool) -> bool {
         ) => a == b && std::ptr::eq(f.def, g.def) && same_expr(l, m) && same_expr(r, s),
         (E::Subscript { array: a, subscripts: s, .. }, E::Subscript { array: b, subscripts: t, .. }) => {
             same_expr(a, b) && list(s, t)
+        }
+        (E::Unplanned(x), E::Unplanned(y)) if also == Also::Subqueries => {
+            x.written.is_some() && (x.kind, &x.written) == (y.kind, &y.written) && list(&x.left, &y.left)
         }
         _ => false,
     }

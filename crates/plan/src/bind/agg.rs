@@ -12,7 +12,7 @@ use super::{At, Binder};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet};
 use crate::physical::{AggregateCall, Aggregation, SortKey};
-use crate::same::same_expr;
+use crate::same::{same_expr, same_item};
 
 /// The aggregates of a query level.
 #[derive(Debug, Default)]
@@ -212,7 +212,7 @@ fn heeds_order(name: &str) -> bool {
 
 /// Replaces the outermost parts of an expression that equal a group key.
 fn replace_keys(e: &mut Expr, keys: &[(ColId, Expr)]) {
-    if let Some((id, key)) = keys.iter().find(|(_, k)| same_expr(k, e)) {
+    if let Some((id, key)) = keys.iter().find(|(_, k)| same_item(k, e)) {
         *e = Expr::column(*id, key.ty());
         return;
     }

@@ -13,7 +13,7 @@ use super::types::needs_equality;
 use super::{At, Binder, name_of, pos};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, LogicalAggregate, Rel};
-use crate::same::same_expr;
+use crate::same::same_item;
 
 /// PostgreSQL's limit.
 const GROUPING_SETS_MAX: usize = 4_096;
@@ -147,10 +147,10 @@ impl Binder<'_> {
             let (expr, item) = self.group_key(e, items, scope)?;
             needs_equality(&expr.ty(), position(e))?;
             // A key is the first item of the select list that equals it, so that two items are two keys.
-            let item = item.or_else(|| items.iter().position(|i| same_expr(&i.named.expr, &expr)));
+            let item = item.or_else(|| items.iter().position(|i| same_item(&i.named.expr, &expr)));
             let known = keys.iter().position(|k| match item {
                 Some(_) => k.item == item,
-                None => k.item.is_none() && same_expr(&k.expr, &expr),
+                None => k.item.is_none() && same_item(&k.expr, &expr),
             });
             set.push(match known {
                 Some(i) => i,
@@ -189,7 +189,7 @@ impl Binder<'_> {
             }
             let mut matches = items.iter().enumerate().filter(|(_, item)| item.named.name == name);
             if let Some((at, first)) = matches.next() {
-                if matches.any(|(_, m)| !same_expr(&m.named.expr, &first.named.expr)) {
+                if matches.any(|(_, m)| !same_item(&m.named.expr, &first.named.expr)) {
                     let message = format!("GROUP BY \"{name}\" is ambiguous");
                     return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message).at(pos(i.span)));
                 }

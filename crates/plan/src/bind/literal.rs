@@ -50,9 +50,14 @@ impl Binder<'_> {
 
     /// `-1` is a literal of its own, so that `-2147483648` is an integer.
     pub(super) fn negative_literal(&mut self, e: &ast::Expr) -> Result<Option<Expr>> {
+        let (mut e, mut is_negative) = (e, true);
+        while let ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } = e {
+            (e, is_negative) = (expr, !is_negative);
+        }
         let ast::Expr::Value(v) = e else { return Ok(None) };
         let Value::Number(n, _) = &v.value else { return Ok(None) };
-        self.number(&format!("-{n}"), pos(v.span)).map(Some)
+        let sign = if is_negative { "-" } else { "" };
+        self.number(&format!("{sign}{n}"), pos(v.span)).map(Some)
     }
 
     /// `DATE '2020-01-01'`.

@@ -24,7 +24,7 @@ use super::{At, Binder, BoundQuery, NamedExpr, name_of, names_of, pos, position_
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Order, Rel};
 use crate::parse::is_empty_list;
-use crate::same::same_expr;
+use crate::same::{same_expr, same_item};
 
 /// An entry of the select list.
 pub(super) struct Item {
@@ -430,7 +430,10 @@ impl Binder<'_> {
         let visible = exprs.len();
         let key_col = |b: &mut Self, exprs: &mut Vec<(ColId, Expr)>, key: OutputKey| match key {
             OutputKey::Item(i, _) => columns[i].col,
-            OutputKey::Own(e) => b.project_expr(exprs, e, &made),
+            OutputKey::Own(e) => match exprs.iter().find(|(_, known)| same_item(known, &e)) {
+                Some((col, _)) => *col,
+                None => b.project_expr(exprs, e, &made),
+            },
         };
         let mut keys: Vec<Order> = Vec::with_capacity(sort.len());
         for s in sort {

@@ -51,6 +51,14 @@ impl Binder<'_> {
         }
     }
 
+    /// The text by which a subquery is known again. In the body of a function the same text has other arguments at each call.
+    fn written(&self, operator: &str, q: &ast::Query, cx: &Cx<'_, '_>) -> Option<Box<str>> {
+        use super::expr::Clause as C;
+        let may_be_key =
+            matches!(cx.clause, C::Select | C::GroupBy | C::Having | C::OrderBy | C::WindowDefinition);
+        (may_be_key && self.inlining.is_empty()).then(|| format!("{operator}{q}").into())
+    }
+
     pub(super) fn scalar_subquery(&mut self, q: &ast::Query, cx: &mut Cx<'_, '_>) -> Result<Expr> {
         let bound = self.nested_query(q, cx)?;
         let [column] = bound.columns.as_slice() else {
@@ -58,7 +66,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(super::pos(ast::Spanned::span(q))));
         };
         let ty = column.ty.clone();
-        Ok(unplanned(UnplannedKind::Scalar, bound, ty))
+        Ok(unplanned(UnplannedKind::Scalar, bound, ty, self.written("", q, cx)))
     }
 
     /// `ARRAY(SELECT ...)`.
@@ -68,12 +76,12 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "subquery must return only one column"));
         };
         let ty = super::special::array_of(column.ty.clone())?;
-        Ok(unplanned(UnplannedKind::Array, bound, ty))
+        Ok(unplanned(UnplannedKind::Array, bound, ty, self.written("", q, cx)))
     }
 
     pub(super) fn exists(&mut self, q: &ast::Query, negated: bool, cx: &mut Cx<'_, '_>) -> Result<Expr> {
         let bound = self.nested_query(q, cx)?;
-        let e = unplanned(UnplannedKind::Exists, bound, DataType::Bool);
+        let e = unplanned(UnplannedKind::Exists, bound, DataType::Bool, self.written("", q, cx));
         Ok(if negated { negate(e) } else { e })
     }
 
@@ -144,6 +152,7 @@ impl Binder<'_> {
             condition: Some(condition),
             is_equality,
             ty: DataType::Bool,
+            written: self.written(symbol, q, cx),
         })))
     }
 
@@ -184,13 +193,13 @@ impl Binder<'_> {
             let (rel, cols) = self.refresh(&bound.rel, &cols);
             let ty = column.ty.clone();
             let column = super::query::OutCol { col: cols[i], ..column };
-            out.push(unplanned(UnplannedKind::Scalar, BoundQuery { rel, columns: vec![column] }, ty));
+            out.push(unplanned(UnplannedKind::Scalar, BoundQuery { rel, columns: vec![column] }, ty, None));
         }
         Ok(out)
     }
 }
 
-fn unplanned(kind: UnplannedKind, bound: BoundQuery, ty: DataType) -> Expr {
+fn unplanned(kind: UnplannedKind, bound: BoundQuery, ty: DataType, written: Option<Box<str>>) -> Expr {
     Expr::Unplanned(Box::new(Unplanned {
         kind,
         cols: bound.columns.iter().map(|c| c.col).collect(),
@@ -200,5 +209,6 @@ fn unplanned(kind: UnplannedKind, bound: BoundQuery, ty: DataType) -> Expr {
         condition: None,
         is_equality: false,
         ty,
+        written,
     }))
 }
