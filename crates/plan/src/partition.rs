@@ -20,6 +20,10 @@ pub const PARTITION_KEPT: &str = "\0partition kept";
 /// The same, of the rows of a default partition that another one is to have.
 pub const DEFAULT_PARTITION_CHECK: &str = "\0default partition";
 
+/// Begins the name of a check that no row refers into a partition that leaves. The partition's name follows, a zero byte, and
+/// the name of the foreign key.
+pub const UNREFERENCED_CHECK: &str = "\0unreferenced ";
+
 /// The partitions of a partitioned table, with all below them.
 #[derive(Clone, Debug)]
 pub struct Routing {

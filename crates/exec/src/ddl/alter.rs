@@ -10,7 +10,7 @@ use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError, SqlState}
 use meridian_plan::ddl::{
     AlterAction, Dropped, NewColumn, RenamedText, needs_transaction, only_unique, writers_wait,
 };
-use meridian_plan::partition::{DEFAULT_PARTITION_CHECK, PARTITION_CHECK};
+use meridian_plan::partition::{DEFAULT_PARTITION_CHECK, PARTITION_CHECK, UNREFERENCED_CHECK};
 use meridian_plan::{Expr, PlannedStatement};
 
 use super::{DdlServices, constrain, create, foreign_key, index, replace, rewrite, sequence};
@@ -207,6 +207,13 @@ pub(super) fn has_nulls(stmt: &Statement, table: &TableDesc, column: &str) -> Sq
 /// 23514 for rows that are there.
 #[cold]
 pub(super) fn is_violated(stmt: &Statement, table: &TableDesc, check: &str) -> SqlError {
+    if let Some((partition, key)) = check.strip_prefix(UNREFERENCED_CHECK).and_then(|c| c.split_once('\0')) {
+        let message = format!("removing partition \"{partition}\" violates foreign key constraint \"{key}\"");
+        return SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
+            .with_detail(format!("A key in it is still referenced from table \"{}\".", table.name))
+            .with_table(stmt.catalog.schema_name(table), table.name.clone())
+            .with_constraint(key);
+    }
     let own = match check {
         PARTITION_CHECK => {
             Some(format!("partition constraint of relation \"{}\" is violated by some row", table.name))

@@ -562,7 +562,7 @@ impl Binder<'_> {
         let mut next = 0;
         while let Some(parent) = all.get(next).cloned() {
             next += 1;
-            for (child, _) in self.ctx.snapshot.keys_to(parent.id) {
+            for (child, _) in self.ctx.snapshot.keys_to_rows(&parent) {
                 if all.iter().any(|t| t.id == child.id) {
                     continue;
                 }

@@ -248,6 +248,16 @@ impl Binder<'_> {
                 }
             }
         }
+        // A key to a partitioned table needs each of its partitions.
+        for table in gone.iter().filter_map(|id| snapshot.table(TableId(id.0))) {
+            for (child, key) in snapshot.keys_to_rows(table) {
+                let user = (child.id.into(), Part::Constraint(key.oid));
+                if !gone.contains(&user.0) && parts.insert(user) {
+                    let table = self.describe((table.id.into(), Part::Whole));
+                    needed.push(format!("{} depends on {table}", self.describe(user)));
+                }
+            }
+        }
         if !needed.is_empty() && !cascade {
             let what = match roots {
                 [one] => self.describe((*one, Part::Whole)),

@@ -49,8 +49,9 @@ impl Binder<'_> {
                     return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                         .with_detail("There's no pending concurrent detach."));
                 }
-                let actions = vec![AlterAction::Detach { parent }];
-                Ok(Ddl::Several(vec![Ddl::AlterTable { table, actions }]))
+                let mut changes = self.none_refers_to(&table)?;
+                changes.push(Ddl::AlterTable { table, actions: vec![AlterAction::Detach { parent }] });
+                Ok(Ddl::Several(changes))
             }
         }
     }

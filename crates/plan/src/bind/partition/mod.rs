@@ -5,11 +5,13 @@
 //! | [`define`] | `PARTITION BY`, `PARTITION OF`, bounds |
 //! | [`attach`] | `ATTACH PARTITION`, `DETACH PARTITION`, what a partition needs to be one |
 //! | [`alter`] | `ALTER TABLE`, indexes: changes of the parent that reach its partitions |
+//! | [`referred`] | foreign keys that refer to a partition that is detached |
 //! | [`rows`] | queries and writes |
 
 mod alter;
 mod attach;
 mod define;
+mod referred;
 mod rows;
 
 use meridian_catalog::TableRef;
