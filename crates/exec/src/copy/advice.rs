@@ -17,6 +17,8 @@ pub(super) struct Suspect<'a> {
     pub(super) table: &'a TableDesc,
     pub(super) columns: &'a [usize],
     pub(super) format: &'a CopyFormat,
+    /// The line that HEADER has skipped; empty without one.
+    pub(super) header: &'a [u8],
     pub(super) line: u64,
     pub(super) record: &'a [u8],
 }
@@ -64,8 +66,33 @@ impl Suspect<'_> {
             );
         }
         let is_alone = !record.contains(&self.format.delimiter);
-        (is_alone && wanted > 1 && self.line <= 10)
-            .then(|| format!("Line {} has one field. Remove titles and remarks above the data.", self.line))
+        if is_alone && wanted > 1 && self.line <= 10 {
+            return Some(format!(
+                "Line {} has one field. Remove titles and remarks above the data.",
+                self.line
+            ));
+        }
+        self.other_columns()
+    }
+
+    /// A header that names some of the columns, but not these in this order. HEADER only skips it.
+    fn other_columns(&self) -> Option<String> {
+        let header = String::from_utf8_lossy(self.header);
+        let fields = header.trim_start_matches('\u{feff}').split(char::from(self.format.delimiter));
+        let fields: Vec<&str> = fields.map(|f| f.trim().trim_matches('"')).collect();
+        let names: Vec<&str> = self.columns.iter().map(|o| self.table.columns[*o].name.as_str()).collect();
+        let place = |field: &str| names.iter().position(|name| name.eq_ignore_ascii_case(field));
+        let is_misplaced = fields.iter().enumerate().any(|(at, f)| place(f).is_some_and(|own| own != at));
+        let is_uneven = fields.len() != names.len() && fields.iter().any(|f| place(f).is_some());
+        (is_misplaced || is_uneven).then(|| {
+            format!(
+                "The header has {} fields ({}), and COPY reads {} columns in the order ({}). List the file's columns behind the table's name.",
+                fields.len(),
+                fields.join(", "),
+                names.len(),
+                names.join(", ")
+            )
+        })
     }
 
     /// Whether the fields are the columns' names, whatever separates them.

@@ -34,6 +34,8 @@ pub struct CopyIn {
     /// The triggers of the statement have been called.
     has_begun: bool,
     needs_header: bool,
+    /// The line that HEADER has skipped, for hints.
+    header: Vec<u8>,
     /// The lines of the batch's rows.
     origins: Origins,
     /// Pieces of another encoding, as UTF-8.
@@ -106,6 +108,7 @@ impl CopyIn {
             rows: 0,
             has_begun: false,
             needs_header,
+            header: Vec::new(),
             origins: Origins::default(),
             decoded: Vec::new(),
         })
@@ -206,7 +209,8 @@ impl CopyIn {
     fn explain(&self, e: SqlError, line: u64, record: &[u8]) -> SqlError {
         let p = parts(&self.statement);
         let table = &p.insert.table;
-        let suspect = Suspect { table, columns: p.columns, format: p.format, line, record };
+        let suspect =
+            Suspect { table, columns: p.columns, format: p.format, header: &self.header, line, record };
         suspect.advise(e).with_context(|| at_record(&table.name, line, record))
     }
 
@@ -214,6 +218,7 @@ impl CopyIn {
     fn take_header(&mut self, range: std::ops::Range<usize>) -> Result<()> {
         let p = parts(&self.statement);
         if p.format.header != CopyHeader::Match {
+            self.header = self.records.bytes(range).to_vec();
             return Ok(());
         }
         self.fields.split(self.records.bytes(range), p.format)?;

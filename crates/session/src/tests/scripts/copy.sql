@@ -91,3 +91,72 @@ select * from t
 [a | b | c]
 9 | nine | 9
 SELECT 1
+
+create table person (id int primary key, name text, born date)
+----
+CREATE TABLE
+
+copy person from stdin (format csv, header)
+\copy
+id;name;born
+1;Ada;1815-12-10
+----
+COPY IN 3
+ERROR 22P02: invalid input syntax for type integer: "1;Ada;1815-12-10"
+HINT: The line has semicolons between its fields. Use the option DELIMITER ';'.
+
+copy person from stdin (format csv, header)
+\copy
+People
+id,name,born
+1,Ada,1815-12-10
+----
+COPY IN 3
+ERROR 22P02: invalid input syntax for type integer: "id"
+HINT: Line 2 holds the names of the columns, and HEADER skips only line 1. Remove the lines above it.
+
+copy person from stdin (format csv, header)
+\copy
+id,name,born
+1,Ada,1815-12-10
+,,
+----
+COPY IN 3
+ERROR 23502: null value in column "id" of relation "person" violates not-null constraint
+DETAIL: Failing row contains (null, null, null).
+HINT: Line 3 is empty. Remove empty lines from the data.
+
+copy person from stdin (format csv, header)
+\copy
+born,id,name
+1815-12-10,1,Ada
+----
+COPY IN 3
+ERROR 22P02: invalid input syntax for type integer: "1815-12-10"
+HINT: The header has 3 fields (born, id, name), and COPY reads 3 columns in the order (id, name, born). List the file's columns behind the table's name.
+
+copy person from stdin (format csv, header)
+\copy
+id,name,born,
+1,Ada,1815-12-10,
+----
+COPY IN 3
+ERROR 22P04: extra data after last expected column
+HINT: The header has 4 fields (id, name, born, ), and COPY reads 3 columns in the order (id, name, born). List the file's columns behind the table's name.
+
+copy person from stdin (format csv, header)
+\copy
+id,born
+1,1815-12-10
+----
+COPY IN 3
+ERROR 22P04: missing data for column "born"
+HINT: The header has 2 fields (id, born), and COPY reads 3 columns in the order (id, name, born). List the file's columns behind the table's name.
+
+copy person from stdin (format csv, header)
+\copy
+id,name,born
+1,Ada,soon
+----
+COPY IN 3
+ERROR 22007: invalid input syntax for type date: "soon"
