@@ -1,7 +1,7 @@
 //! Sizes.
 //!
 //! The catalog does not know how many bytes the shards hold. What it answers is an estimate: the rows that ANALYZE
-//! counted times the width of their columns.
+//! counted times the widths that it found of their columns.
 
 use meridian_datum::{DataType, Datum, Decimal, Result, SqlError, SqlState};
 
@@ -26,7 +26,12 @@ fn rows(table: &TableDesc, scope: Scope<'_>) -> i64 {
 }
 
 fn table_bytes(table: &TableDesc, scope: Scope<'_>) -> i64 {
-    rows(table, scope) * (ROW_OVERHEAD + table.columns.iter().map(|c| width(&c.ty)).sum::<i64>())
+    let statistics = scope.snapshot.statistics(table.id);
+    let widths = table.columns.iter().map(|column| match statistics.and_then(|s| s.column(column)) {
+        Some(found) => (found.width * (1.0 - found.null_fraction)).ceil() as i64,
+        None => width(&column.ty),
+    });
+    rows(table, scope) * (ROW_OVERHEAD + widths.sum::<i64>())
 }
 
 fn index_bytes(table: &TableDesc, index: &IndexDesc, scope: Scope<'_>) -> i64 {
