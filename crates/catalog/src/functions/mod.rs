@@ -54,6 +54,7 @@ enum A {
     Name,
     Lsn,
     OidVector,
+    Int4Array,
     Class,
     /// An object by name or by oid, whichever the caller has.
     Object,
@@ -76,6 +77,7 @@ impl A {
             A::Name => DataType::Name,
             A::Lsn => lsn_type(),
             A::OidVector => DataType::OidVector,
+            A::Int4Array => R::Int4Array.data_type(),
             A::Class => DataType::RegClass,
             A::Object if actual.is_string() => DataType::Text,
             A::Object => DataType::Oid,
@@ -94,7 +96,7 @@ impl A {
             A::Lsn => *actual == lsn_type(),
             A::Text | A::Name => actual.is_string(),
             A::Oid | A::Class => actual.is_oid_like(),
-            A::Object | A::OidVector => true,
+            A::Object | A::OidVector | A::Int4Array => true,
         }
     }
 }
@@ -255,6 +257,8 @@ catalog_functions! {
     NoOid -> Oid: "pg_my_temp_schema"();
     /// The sessions that another one waits for.
     BlockingPids -> Int4Array: "pg_blocking_pids"(Int4);
+    /// True if a session waits for one of these. PostgreSQL's `isolationtester` asks it.
+    IsBlockedBy -> Bool: "pg_isolation_test_session_is_blocked"(Int4, Int4Array);
     /// No session waits for a safe snapshot.
     NoPids -> Int4Array: "pg_safe_snapshot_blocking_pids"(Int4);
     /// Cancels what a session runs.
@@ -530,7 +534,7 @@ impl CatalogFunction {
     pub fn is_awaited(self) -> bool {
         use CatalogFunction as F;
         self.is_about_sequences()
-            || matches!(self, F::BlockingPids | F::CancelBackend | F::TerminateBackend)
+            || matches!(self, F::BlockingPids | F::IsBlockedBy | F::CancelBackend | F::TerminateBackend)
             || matches!(self, F::Sleep | F::SleepFor | F::SleepUntil)
             || matches!(self, F::Notify | F::NotificationQueueUsage)
             || self.is_about_slots()
@@ -620,6 +624,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::SetValue
         | F::SequenceLastValue
         | F::BlockingPids
+        | F::IsBlockedBy
         | F::CancelBackend
         | F::TerminateBackend
         | F::Notify

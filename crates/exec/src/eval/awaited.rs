@@ -191,7 +191,7 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
             let counter = stmt.session.counter(&*of()?, &stmt.cancel).await?;
             return Ok(if counter.is_called { Datum::Int(counter.last) } else { Datum::Null });
         }
-        F::BlockingPids | F::CancelBackend | F::TerminateBackend => {
+        F::BlockingPids | F::IsBlockedBy | F::CancelBackend | F::TerminateBackend => {
             return sessions::call(stmt, function, args).await;
         }
         F::NotificationQueueUsage => return stmt.session.queue_usage().await.map(Datum::Float8),

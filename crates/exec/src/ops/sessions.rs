@@ -31,20 +31,24 @@ impl Locks {
         Ok(Locks { rows: stmt.wait(stmt.cluster.locks()).await?, advisory: advisory::requests(stmt).await? })
     }
 
-    /// The transactions whose locks are in the way of one that waits.
+    /// The transactions whose locks are in the way of one that waits. Where there are none, it waits in a queue behind
+    /// others that want a lock which conflicts with its own.
     fn in_the_way_of(&self, txn: &str) -> BTreeSet<&str> {
         let span = |lock: &LockInfo| Span::new(lock.start.clone(), lock.end.clone());
-        let waits = self.rows.iter().filter(|lock| !lock.granted && lock.txn == txn);
-        let others = || self.rows.iter().filter(|lock| lock.granted && lock.txn != txn);
-        waits
-            .flat_map(|wanted| {
-                others().filter(move |held| {
-                    (held.mode == "exclusive" || wanted.mode == "exclusive")
-                        && span(held).overlaps(&span(wanted))
+        let waits: Vec<&LockInfo> =
+            self.rows.iter().filter(|lock| !lock.granted && lock.txn == txn).collect();
+        let conflicting = |granted: bool| -> BTreeSet<&str> {
+            let conflicts = |other: &&LockInfo| {
+                waits.iter().any(|wanted| {
+                    (other.mode == "exclusive" || wanted.mode == "exclusive")
+                        && span(other).overlaps(&span(wanted))
                 })
-            })
-            .map(|held| &*held.txn)
-            .collect()
+            };
+            let others = self.rows.iter().filter(|lock| lock.granted == granted && lock.txn != txn);
+            others.filter(conflicts).map(|other| &*other.txn).collect()
+        };
+        let holders = conflicting(true);
+        if holders.is_empty() { conflicting(false) } else { holders }
     }
 
     /// The sessions that `session` waits for.
@@ -231,12 +235,15 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
     let all = sessions(stmt).await?;
     let session = all.iter().find(|s| s.pid == pid);
     let signal = match function {
-        CatalogFunction::BlockingPids => {
+        CatalogFunction::BlockingPids | CatalogFunction::IsBlockedBy => {
             let pids = match session {
                 Some(session) => Locks::read(stmt).await?.blocking(session, &all),
                 None => BTreeSet::new(),
             };
-            let pids = pids.into_iter().map(|pid| Datum::Int(i64::from(pid))).collect();
+            let pids: Vec<Datum> = pids.into_iter().map(|pid| Datum::Int(i64::from(pid))).collect();
+            if let Some(Datum::Array(among)) = args.get(1) {
+                return Ok(Datum::Bool(among.elements().iter().any(|pid| pids.contains(pid))));
+            }
             return Ok(Datum::Array(Arc::new(ArrayValue::new(DataType::Int4, pids))));
         }
         CatalogFunction::CancelBackend => Signal::Cancel,
