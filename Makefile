@@ -48,10 +48,14 @@ failover: release
 	$(CARGO) build --release --locked --workspace --bin chaos
 	$(TARGET)/release/chaos failover
 
-# On demand: the operator's pages of docs, followed in a fresh folder, and moves between Meridian and PostgreSQL under load.
+# On demand: the operator's pages of docs, followed in a fresh folder, moves between Meridian and PostgreSQL under load,
+# backups on an S3 server (needs minio), the console in a browser (needs chromium), and an upgrade from the release before.
 drills: release
 	./deploy/drills/manual
 	./deploy/drills/postgres
+	./deploy/drills/s3
+	./deploy/drills/console
+	./deploy/drills/upgrade "$$(./deploy/release-before)"
 
 # On demand: migration tools as they come, on a cluster and on PostgreSQL. Needs python3 with pip, and npm, and fetches the tools.
 migrations: release
