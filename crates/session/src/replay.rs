@@ -472,7 +472,11 @@ impl Session {
             let answer = rehearsal.finish(&result);
             let ending = Ending::of(&result);
             if let (Ending::Interrupted, Err(e)) = (ending, result) {
-                return Err(e);
+                // NOWAIT got its rows the first time. That it does not now is another answer, and no error of the
+                // statement at hand.
+                let is_refused = e.state == SqlState::LOCK_NOT_AVAILABLE
+                    && self.transaction.as_ref().is_some_and(|t| t.lock_timeout.is_none());
+                return if is_refused { Ok(false) } else { Err(e) };
             }
             if ending != step.ending || (answer != step.answer && !self.was_of_its_moment(step)) {
                 return Ok(false);
