@@ -17,7 +17,7 @@ fn reason(r: &RetryReason) -> &'static str {
 fn wounder(r: &RetryReason) -> Option<Wounder> {
     let RetryReason::Wounded(wound) = r else { return None };
     let key = wound.key.as_ref().map(|key| key.as_bytes().to_vec());
-    Some(Wounder { txn: wound.by.to_string(), node: wound.by.node.get(), key })
+    Some(Wounder { txn: meridian_kv_api::txn_name(wound.by), node: wound.by.node.get(), key })
 }
 
 /// What the client is told.

@@ -1,7 +1,7 @@
 //! What operators see and do, as SQL's `meridian` schema needs it.
 
 use async_trait::async_trait;
-use meridian_types::{Key, NodeId, Span, Timestamp};
+use meridian_types::{Key, NodeId, Span, Timestamp, TxnId};
 
 use crate::{KvError, SessionStatus, Signal};
 
@@ -149,6 +149,11 @@ pub struct LockInfo {
     pub mode: &'static str,
     /// False for a waiter.
     pub granted: bool,
+}
+
+/// What operators know a transaction by. It leaves out the age, which is settled only with the first lock.
+pub fn txn_name(id: TxnId) -> String {
+    format!("t{}-{}", id.node.get(), id.seq)
 }
 
 /// A transaction of some gateway.

@@ -26,7 +26,7 @@ mod view;
 pub use buffer::{TXN_BYTES_MAX, WriteBuffer, write_bytes};
 pub use cluster::{
     ClockInfo, ClockSourceInfo, Cluster, EpsilonInfo, HotRange, LeaseInfo, LoadShape, LockInfo, MoveInfo,
-    NodeInfo, ReplicaChange, ScrubInfo, ShardInfo, TransactionInfo,
+    NodeInfo, ReplicaChange, ScrubInfo, ShardInfo, TransactionInfo, txn_name,
 };
 pub use error::{KvError, RetryReason, Wound};
 pub use memory::{MemoryClock, MemoryKv};

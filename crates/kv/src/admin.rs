@@ -12,7 +12,7 @@ use meridian_keys::{Counter, SystemKey, meta_span};
 use meridian_kv_api::{
     ClockInfo, Cluster, HotRange, Kv, KvError, KvWrite, LeaseInfo, LoadShape, LockInfo, Locking, MoveInfo,
     NodeInfo, ReadBound, ReadOnlyOptions, ReplicaChange, ScanRequest, ScrubInfo, SessionStatus, ShardInfo,
-    Signal, TransactionInfo,
+    Signal, TransactionInfo, txn_name,
 };
 use meridian_shard::{LockMode, LockStatus, ReplicaStatus, Request, ShardDescriptor};
 use meridian_types::{GroupId, Key, NodeId, TxnId};
@@ -359,7 +359,7 @@ impl Cluster for ClusterAdmin {
             group: lock.group.get(),
             start: lock.span.start,
             end: lock.span.end,
-            txn: lock.txn.to_string(),
+            txn: txn_name(lock.txn),
             mode: if lock.mode == LockMode::Exclusive { "exclusive" } else { "shared" },
             granted: lock.granted,
         };
@@ -369,7 +369,7 @@ impl Cluster for ClusterAdmin {
     async fn transactions(&self) -> Result<Vec<TransactionInfo>, KvError> {
         let open = self.ask_all(|node| self.nodes.transactions(node, STATUS_ROWS as usize)).await?;
         let info = |(gateway, (id, buffered_bytes)): (NodeId, (TxnId, u64))| TransactionInfo {
-            txn: id.to_string(),
+            txn: txn_name(id),
             gateway,
             started: id.first_start,
             buffered_bytes,

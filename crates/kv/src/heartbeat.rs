@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use meridian_shard::Request;
 use meridian_types::{GroupId, TxnId, limits::TXN_HEARTBEAT};
@@ -23,14 +23,18 @@ use crate::waits::Waited;
 /// rarely meet in one mutex.
 const STRIPES: usize = 16;
 
-/// The registry of open transactions.
+/// The registry of open transactions by their sequence numbers, each with the id that it began with.
 #[derive(Default)]
 pub(crate) struct Live {
-    stripes: [Mutex<BTreeMap<TxnId, Arc<LiveTxn>>>; STRIPES],
+    stripes: [Stripe; STRIPES],
 }
+
+type Stripe = Mutex<BTreeMap<u64, (TxnId, Arc<LiveTxn>)>>;
 
 /// What others may see of an open transaction.
 pub(crate) struct LiveTxn {
+    /// The id that shards know it by, once its age is settled.
+    pub(crate) aged: OnceLock<TxnId>,
     pub(crate) state: Mutex<TxnState>,
     pub(crate) stop: Stop,
     pub(crate) waited: Waited,
@@ -40,32 +44,37 @@ pub(crate) struct LiveTxn {
 impl LiveTxn {
     pub(crate) fn new(state: TxnState) -> Arc<Self> {
         Arc::new(LiveTxn {
+            aged: OnceLock::new(),
             state: Mutex::new(state),
             stop: Stop::default(),
             waited: Waited::default(),
             was_seen: AtomicBool::new(false),
         })
     }
+
+    pub(crate) fn id(&self, begun: TxnId) -> TxnId {
+        self.aged.get().copied().unwrap_or(begun)
+    }
 }
 
 impl Live {
-    fn stripe(&self, id: TxnId) -> &Mutex<BTreeMap<TxnId, Arc<LiveTxn>>> {
+    fn stripe(&self, id: TxnId) -> &Stripe {
         &self.stripes[id.seq as usize % STRIPES]
     }
 
     pub(crate) fn add(&self, id: TxnId, txn: Arc<LiveTxn>) {
-        let other = self.stripe(id).lock().insert(id, txn);
+        let other = self.stripe(id).lock().insert(id.seq, (id, txn));
         assert!(other.is_none(), "two open transactions have the id {id}");
     }
 
     pub(crate) fn remove(&self, id: TxnId) {
-        self.stripe(id).lock().remove(&id);
+        self.stripe(id).lock().remove(&id.seq);
     }
 
     /// Adds a shard to those that are told of a transaction, if it is still open.
     pub(crate) fn touch(&self, id: TxnId, touched: Touched) {
-        let txn = self.stripe(id).lock().get(&id).cloned();
-        if let Some(txn) = txn {
+        let txn = self.stripe(id).lock().get(&id.seq).cloned();
+        if let Some((_, txn)) = txn {
             let mut state = txn.state.lock();
             if state.shards().all(|shard| shard.group() != touched.shard.group()) {
                 state.touched.push(touched);
@@ -79,7 +88,7 @@ impl Live {
             .iter()
             .flat_map(|stripe| {
                 let stripe = stripe.lock();
-                let info = stripe.iter().map(|(id, txn)| (*id, txn.state.lock().buffered_bytes()));
+                let info = stripe.values().map(|(id, txn)| (txn.id(*id), txn.state.lock().buffered_bytes()));
                 info.collect::<Vec<_>>()
             })
             .collect();
@@ -92,12 +101,15 @@ impl Live {
     fn due(&self) -> BTreeMap<GroupId, (Arc<Shard>, Vec<TxnId>)> {
         let mut due: BTreeMap<GroupId, (Arc<Shard>, Vec<TxnId>)> = BTreeMap::new();
         for stripe in &self.stripes {
-            for (id, txn) in stripe.lock().iter() {
+            for (id, txn) in stripe.lock().values() {
                 if !txn.was_seen.swap(true, Ordering::Relaxed) {
                     continue;
                 }
                 for shard in txn.state.lock().shards() {
-                    due.entry(shard.group()).or_insert_with(|| (Arc::clone(shard), Vec::new())).1.push(*id);
+                    due.entry(shard.group())
+                        .or_insert_with(|| (Arc::clone(shard), Vec::new()))
+                        .1
+                        .push(txn.id(*id));
                 }
             }
         }

@@ -129,7 +129,7 @@ impl TxnState {
 /// A read-write transaction.
 pub(crate) struct Txn {
     core: Arc<Core>,
-    /// `None` where the node never knew the time; such a transaction is born dead.
+    /// The id at its beginning. `None` where the node never knew the time; such a transaction is born dead.
     id: Option<TxnId>,
     live: Arc<LiveTxn>,
 }
@@ -149,7 +149,11 @@ impl Txn {
             phase: if id.is_some() { Phase::Open } else { Phase::Dead(unborn()) },
             is_listed: false,
         };
-        Txn { core, id, live: LiveTxn::new(state) }
+        let live = LiveTxn::new(state);
+        if let Some(id) = id.filter(|_| options.retry_of.is_some() || options.reads == Reads::Locked) {
+            live.aged.get_or_init(|| id);
+        }
+        Txn { core, id, live }
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {
@@ -160,8 +164,18 @@ impl Txn {
         &self.live
     }
 
-    pub(crate) fn open_id(&self) -> TxnId {
+    fn begun_id(&self) -> TxnId {
         self.id.expect("a transaction without an id is never open")
+    }
+
+    /// The id that shards are told. A first attempt is as old as its first request for a lock, however long it has read
+    /// before. So it waits for all that held locks by then, and wounds none of them.
+    pub(crate) fn open_id(&self) -> TxnId {
+        *self.live.aged.get_or_init(|| {
+            let begun = self.begun_id();
+            let now = self.core.next_id(None).unwrap_or(begun);
+            TxnId { first_start: now.first_start, ..begun }
+        })
     }
 
     /// The state of an open transaction. The first use lists it for heartbeats and status pages.
@@ -171,7 +185,7 @@ impl Txn {
         if !state.is_listed {
             state.is_listed = true;
             drop(state);
-            self.core.live.add(self.open_id(), Arc::clone(&self.live));
+            self.core.live.add(self.begun_id(), Arc::clone(&self.live));
             state = self.live.state.lock();
             state.check_open()?;
         }
@@ -303,14 +317,14 @@ impl Txn {
             std::mem::take(&mut state.touched)
         };
         self.unlist();
-        if let Some(id) = self.id {
+        if let Some(id) = self.id() {
             self.core.roll_back(id, touched);
         }
     }
 
     fn unlist(&self) {
         if std::mem::take(&mut self.live.state.lock().is_listed) {
-            self.core.live.remove(self.open_id());
+            self.core.live.remove(self.begun_id());
         }
     }
 }
@@ -422,7 +436,7 @@ impl Drop for Txn {
 #[async_trait]
 impl KvTxn for Txn {
     fn id(&self) -> Option<TxnId> {
-        self.id
+        self.id.map(|begun| self.live.id(begun))
     }
 
     fn read_timestamp(&self) -> Option<Timestamp> {

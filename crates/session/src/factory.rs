@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use meridian_catalog::{CatalogCache, CursorPlace, RoleDesc};
 use meridian_datum::{DataType, SqlError, SqlState};
 use meridian_exec::{CancelHandle, MemoryLimits, TemporaryFiles, sql_error};
-use meridian_kv_api::{Awaited, Cluster, Kv, SHOWN_BYTES, SessionStatus, Signal};
+use meridian_kv_api::{Awaited, Cluster, Kv, SHOWN_BYTES, SessionStatus, Signal, txn_name};
 use meridian_types::{NodeId, TxnId};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -169,7 +169,7 @@ impl SessionInfo {
             transaction_started: self.transaction_started,
             query_started: self.query_started,
             state_changed: self.state_changed,
-            txn: self.txn.map(|id| id.to_string()),
+            txn: self.txn.map(txn_name),
             awaits: self.awaits,
         }
     }

@@ -71,7 +71,7 @@ async fn messages_and_copies_that_lose_a_conflict_are_run_again_unnoticed() {
 
     // A COPY has locked the rows that it brings when an older transaction wants one of them.
     let before = metric(&cluster, "retried_blocks");
-    older.batch_execute("BEGIN; SELECT n FROM t WHERE id = 10").await.unwrap();
+    older.batch_execute("BEGIN; SELECT n FROM t WHERE id = 10 FOR SHARE").await.unwrap();
     let mut copy = pin!(client.copy_in("COPY t FROM STDIN").await.unwrap());
     let held = number(&watcher, LOCKS).await;
     for start in [10_000, 11_024] {

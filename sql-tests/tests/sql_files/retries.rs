@@ -32,7 +32,7 @@ struct Older(Client);
 impl Older {
     async fn begin(url: &str) -> Older {
         let client = connect(url).await.unwrap();
-        client.batch_execute("BEGIN; SELECT n FROM t WHERE id = 10").await.unwrap();
+        client.batch_execute("BEGIN; SELECT n FROM t WHERE id = 10 FOR SHARE").await.unwrap();
         Older(client)
     }
 

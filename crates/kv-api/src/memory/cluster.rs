@@ -6,7 +6,7 @@ use meridian_types::{Key, NodeId, Timestamp};
 use crate::memory::{MemoryKv, NODE};
 use crate::{
     ClockInfo, Cluster, EpsilonInfo, HotRange, KvError, LeaseInfo, LockInfo, MoveInfo, NodeInfo, ReadLock,
-    ReplicaChange, SessionStatus, ShardInfo, Signal, TransactionInfo,
+    ReplicaChange, SessionStatus, ShardInfo, Signal, TransactionInfo, txn_name,
 };
 
 #[async_trait]
@@ -75,7 +75,7 @@ impl Cluster for MemoryKv {
             group: 1 + state.splits.range(..=span.start.clone()).count() as u64,
             start: span.start,
             end: span.end,
-            txn: id.to_string(),
+            txn: txn_name(*id),
             mode: if mode == ReadLock::Exclusive { "exclusive" } else { "shared" },
             granted: true,
         });
@@ -85,7 +85,7 @@ impl Cluster for MemoryKv {
     async fn transactions(&self) -> Result<Vec<TransactionInfo>, KvError> {
         let state = self.inner.lock();
         let info = state.open.iter().map(|(id, open)| TransactionInfo {
-            txn: id.to_string(),
+            txn: txn_name(*id),
             gateway: NODE,
             started: id.first_start,
             buffered_bytes: open.buffered_bytes,

@@ -136,7 +136,8 @@ async fn a_wounded_transaction_is_told_by_which_one_and_over_which_key() {
         wound(&mut old, &mut young).await;
         let refused = young.simple_query("commit", &mut TextSink::default()).await.unwrap_err();
         let detail = refused.detail.as_deref().unwrap();
-        let by = format!("Transaction {} of process 11 at node 1 needed", old.attempt_id().unwrap());
+        let name = meridian_kv_api::txn_name(old.attempt_id().unwrap());
+        let by = format!("Transaction {name} of process 11 at node 1 needed");
         assert!(detail.contains(&by) && detail.ends_with(key), "{detail}");
         run_block(&mut old, "commit").await;
     }

@@ -51,6 +51,6 @@ impl Session {
             let sessions = self.shared.sessions.lock();
             sessions.values().map(|info| info.lock()).filter_map(|info| Some((info.txn?, info.pid))).collect()
         };
-        open.into_iter().find(|(id, _)| id.to_string() == txn).map(|(_, pid)| pid)
+        open.into_iter().find(|(id, _)| meridian_kv_api::txn_name(*id) == txn).map(|(_, pid)| pid)
     }
 }
