@@ -6,6 +6,10 @@
 mod console;
 #[path = "sql_files/features.rs"]
 mod features;
+#[path = "sql_files/levels.rs"]
+mod levels;
+#[path = "sql_files/locks.rs"]
+mod locks;
 #[path = "sql_files/messages.rs"]
 mod messages;
 #[path = "sql_files/reference.rs"]

@@ -1,0 +1,45 @@
+//! What each isolation level forbids, and what it lets pass.
+
+use meridian_sql_tests::isolation::{Conflicts, Spec, Verdict, run_spec};
+use meridian_sql_tests::{Cluster, ClusterKind, package_folder};
+
+/// The specs in which PostgreSQL 15 lets an interleaving pass that is not serializable. These are forms of write skew.
+const REPEATABLE_READ: [&str; 5] = ["g1c", "g1c-predicate", "g2", "g2-item", "g2-two-edges"];
+
+/// What it lets pass besides: lost updates, and reads of several moments. It also does so in `g0-predicate` and `pmp-write`,
+/// where Meridian runs the statement again.
+const READ_COMMITTED: [&str; 8] =
+    ["g-single", "g-single-predicate", "g-single-write", "g1b", "otv", "p4", "p4-predicate", "pmp"];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn weaker_levels_show_their_own_anomalies_and_no_others() {
+    let cluster = Cluster::start(ClusterKind::Demo, "levels").await;
+    let urls: Vec<String> = (0..3).map(|node| cluster.url(node)).collect();
+    let levels = [
+        ("READ COMMITTED", [&REPEATABLE_READ[..], &READ_COMMITTED[..]].concat()),
+        ("REPEATABLE READ", REPEATABLE_READ.to_vec()),
+    ];
+    for (level, mut allowed) in levels {
+        let mut shown = Vec::new();
+        for file in super::files_in(&package_folder().join("isolation"), "spec") {
+            let name = file.file_stem().unwrap().to_str().unwrap().to_owned();
+            let text = std::fs::read_to_string(&file).unwrap();
+            let spec =
+                Spec::parse(&text.replace("BEGIN;", &format!("BEGIN ISOLATION LEVEL {level};"))).unwrap();
+            let reports = run_spec(&urls, &spec, Conflicts::Hidden).await.unwrap();
+            assert_eq!(reports.len(), spec.interleavings(), "{name}: {:?}", reports[0].verdict);
+            for report in &reports {
+                assert!(report.committed + report.given_up > 0, "{name} at {level}:\n{}", report.trace);
+                // The specs of dirty reads write this value, and never commit it.
+                let is_dirty = name.starts_with("g1") && report.trace.contains("|101");
+                assert!(!is_dirty, "{name} at {level}:\n{}", report.trace);
+            }
+            if reports.iter().any(|report| report.verdict != Verdict::Serializable) {
+                shown.push(name);
+            }
+        }
+        shown.sort();
+        allowed.sort_unstable();
+        assert_eq!(shown, allowed, "{level}");
+    }
+}

@@ -1,0 +1,135 @@
+//! Row locks between sessions at different nodes: which waits for which, and queues of jobs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually};
+use tokio::sync::Barrier;
+use tokio::task::JoinHandle;
+use tokio_postgres::{Client, Error};
+
+const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A session at a node, with its process id.
+async fn session(cluster: &Cluster, node: usize) -> (Arc<Client>, i32) {
+    let client = connect(&cluster.url(node)).await.unwrap();
+    let pid = client.query_one("SELECT pg_backend_pid()", &[]).await.unwrap().get(0);
+    (Arc::new(client), pid)
+}
+
+async fn cluster(name: &str) -> (Cluster, Client) {
+    let cluster = Cluster::start(ClusterKind::Demo, name).await;
+    let admin = connect(&cluster.url(2)).await.unwrap();
+    let table = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)";
+    admin.batch_execute(table).await.unwrap();
+    (cluster, admin)
+}
+
+fn send(client: &Arc<Client>, sql: &'static str) -> JoinHandle<Result<(), Error>> {
+    let client = Arc::clone(client);
+    tokio::spawn(async move { client.batch_execute(sql).await })
+}
+
+async fn waits_for(admin: &Client, waiter: i32, holder: i32) {
+    let blocked = "SELECT pg_blocking_pids($1) = ARRAY[$2::int] AND pg_isolation_test_session_is_blocked($1, ARRAY[$2])";
+    eventually("one waits for the other", PATIENCE, || async {
+        admin.query_one(blocked, &[&waiter, &holder]).await.unwrap().get(0)
+    })
+    .await;
+}
+
+fn code(outcome: Result<(), Error>) -> String {
+    outcome.unwrap_err().code().unwrap().code().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_that_has_only_read_takes_no_lock_from_another() {
+    let (cluster, admin) = cluster("first-lock").await;
+    // Both are at one node, so that their ages are of one clock.
+    let ((early, early_pid), (holder, holder_pid)) = (session(&cluster, 1).await, session(&cluster, 1).await);
+    holder.batch_execute("SET transparent_retries = off").await.unwrap();
+    for level in LEVELS {
+        let begin = format!("BEGIN ISOLATION LEVEL {level}");
+        early.batch_execute(&format!("{begin}; SELECT n FROM t WHERE id = 2")).await.unwrap();
+        holder.batch_execute(&format!("{begin}; SELECT n FROM t WHERE id = 1 FOR UPDATE")).await.unwrap();
+        let waiting = send(&early, "UPDATE t SET n = n + 1 WHERE id = 1; COMMIT");
+        waits_for(&admin, early_pid, holder_pid).await;
+        holder.batch_execute("COMMIT").await.unwrap();
+        waiting.await.unwrap().unwrap();
+    }
+    assert_eq!(admin.query_one("SELECT n FROM t WHERE id = 1", &[]).await.unwrap().get::<_, i32>(0), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lock_that_was_lost_is_a_conflict_also_after_nowait() {
+    let (cluster, _) = cluster("lost-lock").await;
+    let ((older, _), (younger, _)) = (session(&cluster, 1).await, session(&cluster, 1).await);
+    older.batch_execute("BEGIN; UPDATE t SET n = 1 WHERE id = 2").await.unwrap();
+    younger.batch_execute("BEGIN; SELECT n FROM t WHERE id = 1 FOR UPDATE NOWAIT").await.unwrap();
+    older.batch_execute("UPDATE t SET n = 1 WHERE id = 1").await.unwrap();
+    assert_eq!(code(younger.batch_execute("COMMIT").await), "40001");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_third_node_shows_who_waits_for_whom_and_ends_it() {
+    let (cluster, admin) = cluster("blockers").await;
+    let (holder, holder_pid) = session(&cluster, 0).await;
+    let ((writer, writer_pid), (sharer, sharer_pid)) =
+        (session(&cluster, 1).await, session(&cluster, 1).await);
+    holder.batch_execute("BEGIN; SELECT n FROM t WHERE id = 1 FOR SHARE").await.unwrap();
+    // Ages are compared across clocks.
+    admin.batch_execute("SELECT pg_sleep(0.5)").await.unwrap();
+    let writing = send(&writer, "UPDATE t SET n = 1 WHERE id = 1");
+    waits_for(&admin, writer_pid, holder_pid).await;
+    let shown = "SELECT a.wait_event_type || ' ' || l.relation::regclass::text FROM pg_stat_activity a
+                 JOIN pg_locks l USING (pid) WHERE pid = $1 AND NOT l.granted";
+    assert_eq!(admin.query_one(shown, &[&writer_pid]).await.unwrap().get::<_, &str>(0), "Lock t");
+
+    // This lock fits the holder's. It waits behind the writer.
+    let sharing = send(&sharer, "SELECT n FROM t WHERE id = 1 FOR SHARE");
+    waits_for(&admin, sharer_pid, writer_pid).await;
+    admin.execute("SELECT pg_cancel_backend($1)", &[&writer_pid]).await.unwrap();
+    assert_eq!(code(writing.await.unwrap()), "57014");
+    sharing.await.unwrap().unwrap();
+
+    let writing = send(&writer, "UPDATE t SET n = 1 WHERE id = 1");
+    waits_for(&admin, writer_pid, holder_pid).await;
+    admin.execute("SELECT pg_terminate_backend($1)", &[&holder_pid]).await.unwrap();
+    writing.await.unwrap().unwrap();
+    assert!(holder.batch_execute("COMMIT").await.is_err());
+}
+
+/// Takes jobs until none is free, and returns them. It keeps its first one until all workers have one.
+async fn work(url: String, level: &str, all_have_one: &Barrier) -> Vec<i32> {
+    let client = connect(&url).await.unwrap();
+    let next = "SELECT id FROM job WHERE NOT done ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED";
+    let mut taken = Vec::new();
+    loop {
+        client.batch_execute(&format!("BEGIN ISOLATION LEVEL {level}")).await.unwrap();
+        let Some(row) = client.query_opt(next, &[]).await.unwrap() else { return taken };
+        if taken.is_empty() {
+            all_have_one.wait().await;
+        }
+        let id: i32 = row.get(0);
+        taken.push(id);
+        client.batch_execute(&format!("UPDATE job SET done = true WHERE id = {id}; COMMIT")).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_gives_each_job_to_one_of_32_workers() {
+    const WORKERS: usize = 32;
+    let (cluster, admin) = cluster("queue").await;
+    admin.batch_execute("CREATE TABLE job (id int PRIMARY KEY, done bool)").await.unwrap();
+    for level in LEVELS {
+        let jobs = "DELETE FROM job; INSERT INTO job SELECT g, false FROM generate_series(1, 200) g";
+        admin.batch_execute(jobs).await.unwrap();
+        let all_have_one = Barrier::new(WORKERS);
+        let workers = join_all((0..WORKERS).map(|i| work(cluster.url(i % 3), level, &all_have_one)));
+        let mut taken = tokio::time::timeout(3 * PATIENCE, workers).await.expect("each gets a job").concat();
+        taken.sort_unstable();
+        assert_eq!(taken, (1..=200).collect::<Vec<_>>(), "{level}");
+    }
+}
