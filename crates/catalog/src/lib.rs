@@ -77,7 +77,7 @@ pub use functions::{
     CatalogFunction, CursorPlace, SEQUENCE_PARAMETERS, SessionInfo, evaluate, lookup_catalog_function,
     parse_reg, quote_ident, reg_input, reg_output, reg_text,
 };
-pub use hint::{Hint, settings_in};
+pub use hint::{Hint, index_parameters_text, settings_in};
 pub use ids::{ColumnId, DatabaseId, FIRST_USER_OID, IndexId, ObjectId, SchemaId, TableId};
 pub use job::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, Transition};
 pub use memo::Memo;
@@ -111,7 +111,7 @@ pub use role::{
 pub use slot::{
     PGOUTPUT, SLOT_LEASE, Slot, SlotHold, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
 };
-pub use snapshot::{CatalogSnapshot, Relation, VIRTUAL_SCHEMAS};
+pub use snapshot::{CatalogSnapshot, Relation, RelationNames, VIRTUAL_SCHEMAS};
 pub use statistics::{ColumnStatistics, GroupStatistics, TableStatistics};
 pub use store::{
     CatalogChange, CatalogError, CatalogState, CatalogStore, CatalogVersion, DEFAULT_DATABASE, ObjectKind,
@@ -121,8 +121,8 @@ pub use subscription::{FOLLOW_LEASE, Followed, FollowedTable, Follower, Subscrip
 pub use successor::{Source, Successor};
 pub use temporary::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, OnCommit, Temporary};
 pub use transfer::{Carried, Landed, Landing, Wanted};
-pub use trigger::{TriggerDesc, TriggerEvent, TriggerTime};
-pub use trigger_function::{TRIGGER_ARGUMENTS_MIN, trigger_function, trigger_function_named};
+pub use trigger::{Enabled, TriggerDesc, TriggerEvent, TriggerTime};
+pub use trigger_function::{trigger_arguments_min, trigger_function, trigger_function_named};
 pub use types::readable;
 pub use virtual_table::{
     ClusterTable, SessionTable, VirtualColumn, VirtualSource, VirtualTable, secret, virtual_table,

@@ -1,17 +1,18 @@
 //! Who needs whom.
 //!
-//! References are read off the descriptors. The other direction is worked out for a snapshot when it is first asked for, and
-//! stored nowhere, so that the two can't disagree.
+//! References are read off the descriptors. The other direction is worked out when it is first asked for, and carried over to
+//! later snapshots. It is stored nowhere, so that the two can't disagree.
 
 use crate::object::routines_in;
 use std::collections::HashMap;
 
 use meridian_datum::DataType;
 use meridian_datum::inverted::Class;
+use rpds::HashTrieMapSync;
 
 use crate::descriptor::TableDesc;
 use crate::extensions::extensions_in;
-use crate::ids::ObjectId;
+use crate::ids::{ObjectId, TableId};
 use crate::notes::Part;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::CodecError;
@@ -139,7 +140,7 @@ impl TableDesc {
 
 /// The references of a catalog, by what they lead to.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Users(HashMap<ObjectId, Vec<Reference>>);
+pub(crate) struct Users(HashTrieMapSync<ObjectId, Vec<Reference>>);
 
 impl Users {
     pub(crate) fn of(snapshot: &CatalogSnapshot) -> Self {
@@ -157,10 +158,64 @@ impl Users {
         for reference in tables.chain(objects).chain(types) {
             users.entry(reference.to.0).or_default().push(reference);
         }
+        Users(users.into_iter().collect())
+    }
+
+    /// The references of `after`, which differs from `before` in these descriptors, in the order that [`Users::of`] gives.
+    pub(crate) fn changed(&self, before: &CatalogSnapshot, after: &CatalogSnapshot, ids: &[u32]) -> Self {
+        let stated = |snapshot: &CatalogSnapshot, id: u32| match snapshot.table(TableId(id)) {
+            Some(table) => table.references(),
+            None => snapshot.object(ObjectId(id)).map(|o| o.references()).unwrap_or_default(),
+        };
+        let place = |r: &Reference| {
+            (after.table(TableId(r.from.0.0)).is_none(), after.object(r.from.0).is_none(), r.from.0)
+        };
+        let mut users = self.0.clone();
+        for gone in ids.iter().flat_map(|id| stated(before, *id)) {
+            let Some(same) = users.get_mut(&gone.to.0) else { continue };
+            same.retain(|other| *other != gone);
+            if same.is_empty() {
+                users.remove_mut(&gone.to.0);
+            }
+        }
+        for new in ids.iter().flat_map(|id| stated(after, *id)) {
+            match users.get_mut(&new.to.0) {
+                Some(same) => same.insert(same.partition_point(|other| place(other) <= place(&new)), new),
+                None => users.insert_mut(new.to.0, vec![new]),
+            }
+        }
         Users(users)
     }
 
     pub(crate) fn get(&self, of: ObjectId) -> &[Reference] {
         self.0.get(&of).map_or(&[], Vec::as_slice)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{customers, log, orders, snapshot};
+    use crate::store::Descriptor;
+
+    #[test]
+    fn users_that_are_carried_over_are_those_that_are_worked_out_anew() {
+        let parent = customers().id;
+        let child = |id: u32| {
+            let table = TableDesc { id: TableId(id), name: format!("t{id}"), ..orders() };
+            (id, Some(Descriptor::Table(Box::new(table))), None)
+        };
+        let mut catalog = snapshot();
+        let at_first = catalog.users(parent.into()).len();
+        let steps = [
+            vec![child(90_002)],
+            vec![child(90_001), child(90_003)],
+            vec![(90_002, None, None), (log().id.0, None, None)],
+        ];
+        for (step, children) in steps.into_iter().zip([1, 3, 2]) {
+            catalog = catalog.changed(catalog.version() + 1, catalog.read_at(), step);
+            assert_eq!(catalog.users(parent.into()), Users::of(&catalog).get(parent.into()));
+            assert_eq!(catalog.users(parent.into()).len(), at_first + children);
+        }
     }
 }

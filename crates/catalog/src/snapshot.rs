@@ -2,12 +2,16 @@
 //!
 //! Immutable and shared: a statement that was planned on a snapshot keeps it by reference, whatever happens to the
 //! catalog meanwhile. Names are folded by the parser; look-ups here are exact.
+//!
+//! What grows with the number of tables lies in persistent maps. The next snapshot shares them with this one, so that a
+//! change costs what it changes.
 
 use crate::object::{CastDesc, OperatorDesc};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
 use meridian_types::Timestamp;
+use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::descriptor::{DatabaseDesc, IndexDesc, SchemaDesc, TableDesc, TableRef};
 use crate::ids::{ColumnId, DatabaseId, IndexId, ObjectId, SchemaId, TableId};
@@ -17,7 +21,7 @@ use crate::references::{Bond, Reference, Users};
 use crate::role::{RoleId, Roles};
 use crate::statistics::TableStatistics;
 use crate::store::Descriptor;
-use crate::types::{Types, has_user_type};
+use crate::types::{Types, has_user_type, names_user_type};
 use crate::virtual_table::{VirtualTable, virtual_table};
 
 /// What a name of the relations' name space means.
@@ -44,10 +48,21 @@ enum Named {
 /// The names of a schema. A snapshot shares them with the one that it was made of, unless they have changed.
 #[derive(Clone, Debug, Default)]
 struct Names {
-    relations: HashMap<String, Named>,
-    types: HashMap<String, ObjectId>,
+    relations: HashTrieMapSync<String, Named>,
+    types: HashTrieMapSync<String, ObjectId>,
     /// Those of one name, by id.
-    routines: HashMap<String, Vec<ObjectId>>,
+    routines: HashTrieMapSync<String, Vec<ObjectId>>,
+}
+
+/// The names of one schema's relations, apart from their snapshot.
+#[derive(Clone, Debug, Default)]
+pub struct RelationNames(HashTrieMapSync<String, Named>);
+
+impl RelationNames {
+    /// `true` if a table, an index, a view or a sequence has the name.
+    pub fn contains(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
 }
 
 /// The catalog at one timestamp: immutable and shared.
@@ -58,8 +73,10 @@ pub struct CatalogSnapshot {
     read_at: Timestamp,
     databases: BTreeMap<DatabaseId, Arc<DatabaseDesc>>,
     schemas: BTreeMap<SchemaId, Arc<SchemaDesc>>,
-    tables: BTreeMap<TableId, TableRef>,
-    objects: BTreeMap<ObjectId, Object>,
+    tables: RedBlackTreeMapSync<TableId, TableRef>,
+    /// Parents with the tables interleaved in them, dropped ones included: each read of a table asks for them.
+    interleaved: RedBlackTreeSetSync<(TableId, TableId)>,
+    objects: RedBlackTreeMapSync<ObjectId, Object>,
     /// Those that are publications: each write asks for them.
     publications: BTreeSet<ObjectId>,
     /// Those that are operators or casts: expressions ask for them, and most catalogs have none.
@@ -67,7 +84,7 @@ pub struct CatalogSnapshot {
     /// What users' types are. Wherever a table or a view names one, it is one of these.
     types: Types,
     names: HashMap<SchemaId, Arc<Names>>,
-    statistics: HashMap<TableId, Arc<TableStatistics>>,
+    statistics: HashTrieMapSync<TableId, Arc<TableStatistics>>,
     roles: Arc<Roles>,
     /// Who needs whom, once that was asked.
     users: OnceLock<Users>,
@@ -131,12 +148,15 @@ impl CatalogSnapshot {
                 snapshot.put(descriptor);
             }
             if let Some(statistics) = statistics {
-                snapshot.statistics.insert(TableId(id), statistics);
+                snapshot.statistics.insert_mut(TableId(id), statistics);
             }
         }
         // A type that has changed is another one in all tables; else only new descriptors name types that are not known yet.
         changes_types |= snapshot.has_type_among(&ids);
         snapshot.resolve_types((!changes_types).then_some(&*ids));
+        if let Some(users) = self.users.get().filter(|_| !changes_types) {
+            snapshot.users = users.changed(self, &snapshot, &ids).into();
+        }
         snapshot
     }
 
@@ -159,9 +179,10 @@ impl CatalogSnapshot {
     /// Whether the types have to be made anew for these descriptors: one is a type, or the schema of one, whose name is a part of
     /// the type's; or one is a relation whose row type a signature names, or names such a type for the first time.
     fn has_type_among(&self, ids: &[u32]) -> bool {
-        let is_named = |o: &Object| ids.contains(&o.id().0) || ids.contains(&o.head().schema.0);
+        let is_type = |id: u32| matches!(self.object(ObjectId(id)), Some(Object::Type(_)));
+        let has_types = |id: u32| self.names.get(&SchemaId(id)).is_some_and(|names| !names.types.is_empty());
         let names_new = |o: &Object| o.signature_types().into_iter().any(|oid| self.types.get(oid).is_none());
-        self.objects.values().any(|o| matches!(o, Object::Type(_)) && is_named(o))
+        ids.iter().any(|id| is_type(*id) || has_types(*id))
             || ids
                 .iter()
                 .any(|id| self.types.get(*id).is_some() || self.object(ObjectId(*id)).is_some_and(names_new))
@@ -170,12 +191,16 @@ impl CatalogSnapshot {
     /// Makes users' types those of this snapshot: in some descriptors, or in all of them, since the types have changed.
     fn resolve_types(&mut self, among: Option<&[u32]>) {
         let types = if among.is_some() { self.types.clone() } else { Types::of(self) };
-        let is_wanted = |id| among.is_none_or(|ids| ids.contains(&id));
-        for table in self.tables.values_mut().filter(|t| is_wanted(t.id.0) && has_user_type(t)) {
-            types.resolve_table(Arc::make_mut(table));
-        }
-        for object in self.objects.values_mut().filter(|o| is_wanted(o.id().0)) {
-            types.resolve_object(object);
+        let all = || self.tables.keys().map(|id| id.0).chain(self.objects.keys().map(|id| id.0)).collect();
+        for id in among.map_or_else(all, <[u32]>::to_vec) {
+            // `get_mut` copies the path to an entry, so it comes after the look at whether there is anything to do.
+            if self.tables.get(&TableId(id)).is_some_and(|table| has_user_type(table)) {
+                let table = self.tables.get_mut(&TableId(id)).expect("it was just seen");
+                types.resolve_table(Arc::make_mut(table));
+            }
+            if self.object(ObjectId(id)).is_some_and(names_user_type) {
+                types.resolve_object(self.objects.get_mut(&ObjectId(id)).expect("it was just seen"));
+            }
         }
         self.types = types;
     }
@@ -197,9 +222,12 @@ impl CatalogSnapshot {
                 t.assert_invariants();
                 if t.dropped_at.is_none() {
                     let names = &mut self.names_in(t.schema).relations;
-                    names.extend(names_of(&t).map(|(name, named)| (name.to_owned(), named)));
+                    names_of(&t).for_each(|(name, named)| names.insert_mut(name.to_owned(), named));
                 }
-                self.tables.insert(t.id, Arc::new(*t));
+                if let Some(interleave) = t.interleave {
+                    self.interleaved.insert_mut((interleave.parent, t.id));
+                }
+                self.tables.insert_mut(t.id, Arc::new(*t));
             }
             Descriptor::Object(o) => {
                 let head = o.head();
@@ -212,19 +240,20 @@ impl CatalogSnapshot {
                 let names = self.names_in(head.schema);
                 match o.space() {
                     Space::Relations => {
-                        names.relations.insert(head.name.clone(), Named::Object(head.id));
+                        names.relations.insert_mut(head.name.clone(), Named::Object(head.id));
                     }
                     Space::Types => {
-                        names.types.insert(head.name.clone(), head.id);
+                        names.types.insert_mut(head.name.clone(), head.id);
                     }
                     Space::Routines => {
-                        let same = names.routines.entry(head.name.clone()).or_default();
+                        let mut same = names.routines.get(&head.name).cloned().unwrap_or_default();
                         same.push(head.id);
                         same.sort_unstable();
+                        names.routines.insert_mut(head.name.clone(), same);
                     }
                     Space::Publications | Space::Operators | Space::Casts | Space::Statistics => {}
                 }
-                self.objects.insert(o.id(), o);
+                self.objects.insert_mut(o.id(), o);
             }
         }
     }
@@ -232,21 +261,28 @@ impl CatalogSnapshot {
     fn remove(&mut self, id: u32) {
         self.databases.remove(&DatabaseId(id));
         self.schemas.remove(&SchemaId(id));
-        self.statistics.remove(&TableId(id));
-        if let Some(table) = self.tables.remove(&TableId(id)).filter(|t| t.dropped_at.is_none()) {
-            let names = &mut self.names_in(table.schema).relations;
-            names_of(&table).for_each(|(name, _)| {
-                names.remove(name);
-            });
+        self.statistics.remove_mut(&TableId(id));
+        if let Some(table) = self.tables.get(&TableId(id)).cloned() {
+            self.tables.remove_mut(&table.id);
+            if let Some(interleave) = table.interleave {
+                self.interleaved.remove_mut(&(interleave.parent, table.id));
+            }
+            if table.dropped_at.is_none() {
+                let names = &mut self.names_in(table.schema).relations;
+                for (name, _) in names_of(&table) {
+                    names.remove_mut(name);
+                }
+            }
         }
-        if let Some(object) = self.objects.remove(&ObjectId(id)) {
+        if let Some(object) = self.object(ObjectId(id)).cloned() {
+            self.objects.remove_mut(&object.id());
             let names = self.names_in(object.head().schema);
             match object.space() {
                 Space::Relations => {
-                    names.relations.remove(&object.head().name);
+                    names.relations.remove_mut(&object.head().name);
                 }
                 Space::Types => {
-                    names.types.remove(&object.head().name);
+                    names.types.remove_mut(&object.head().name);
                 }
                 Space::Routines => {
                     if let Some(same) = names.routines.get_mut(&object.head().name) {
@@ -355,7 +391,19 @@ impl CatalogSnapshot {
 
     /// The tables interleaved in a table, in order of id.
     pub fn children(&self, parent: TableId) -> impl Iterator<Item = &TableRef> {
-        self.tables().filter(move |t| t.interleave.is_some_and(|i| i.parent == parent))
+        self.interleaved_in(parent).filter_map(|child| self.table(child))
+    }
+
+    /// `true` if rows of other tables may lie among a table's own. Those of a dropped child do until a job has removed them.
+    pub fn has_rows_of_children(&self, parent: TableId) -> bool {
+        self.interleaved_in(parent).next().is_some()
+    }
+
+    fn interleaved_in(&self, parent: TableId) -> impl Iterator<Item = TableId> {
+        // Most catalogs have none, and a range of the tree allocates.
+        let pairs = (parent, TableId(0))..=(parent, TableId(u32::MAX));
+        let found = (!self.interleaved.is_empty()).then(|| self.interleaved.range(pairs));
+        found.into_iter().flatten().map(|(_, child)| *child)
     }
 
     /// What is known of a table's contents.
@@ -476,6 +524,11 @@ impl CatalogSnapshot {
     /// A type in one schema.
     pub fn type_in(&self, schema: SchemaId, name: &str) -> Option<&Object> {
         self.object(*self.names.get(&schema)?.types.get(name)?)
+    }
+
+    /// The names of a schema's relations. Nothing is copied.
+    pub fn relation_names(&self, schema: SchemaId) -> RelationNames {
+        self.names.get(&schema).map(|names| RelationNames(names.relations.clone())).unwrap_or_default()
     }
 
     /// A relation in one schema.

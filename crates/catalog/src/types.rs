@@ -90,17 +90,18 @@ impl Types {
 
     /// The same for an object.
     pub(crate) fn resolve_object(&self, object: &mut Object) {
-        // Most objects name none, and stay shared with earlier snapshots.
-        let is_made_of_others = matches!(object, Object::Type(desc) if !desc.references().is_empty());
-        if !is_made_of_others && object.signature_types().is_empty() {
-            return;
-        }
         for ty in object.types_mut() {
             if let Some(resolved) = self.resolve(ty) {
                 *ty = resolved;
             }
         }
     }
+}
+
+/// Whether an object names a user's type. Most do not, and stay shared with earlier snapshots.
+pub(crate) fn names_user_type(object: &Object) -> bool {
+    matches!(object, Object::Type(desc) if !desc.references().is_empty())
+        || !object.signature_types().is_empty()
 }
 
 /// Whether a table names a user's type anywhere.
