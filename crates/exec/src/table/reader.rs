@@ -121,11 +121,7 @@ impl IndexReader {
         // Only behind all of its own columns it shows whether a key has a suffix.
         let parts_needed = if suffix.is_some() { own } else { last };
         let types = columns.iter().map(|&c| table.part_type(c).clone()).collect();
-        // The rows of a dropped child lie among these until a job has removed them.
-        let is_child =
-            |other: &meridian_catalog::TableRef| other.interleave.is_some_and(|i| i.parent == table.id);
-        let has_children = is_primary
-            && (prefix.is_interleaved() || catalog.tables().chain(catalog.dropped_tables()).any(is_child));
+        let has_children = is_primary && (prefix.is_interleaved() || catalog.has_rows_of_children(table.id));
         let needs_values = !in_values.is_empty();
         Ok(IndexReader {
             prefix,
