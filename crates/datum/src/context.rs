@@ -46,6 +46,8 @@ pub struct EvalContext {
     /// What [`Self::secret`] makes its bytes of.
     key: SecretKey,
     secrets: AtomicU64,
+    /// The session's next row id; `None` where there is no session.
+    pub row_ids: Option<Arc<AtomicU64>>,
 }
 
 /// 256 random bits, of which a statement makes values that must not be guessed. They come from the operating system,
@@ -125,6 +127,7 @@ impl EvalContext {
             random: AtomicU64::new(seed),
             step: STEP,
             key: SecretKey::of_seed(seed, 0),
+            row_ids: None,
             secrets: AtomicU64::new(0),
         }
     }
@@ -156,6 +159,7 @@ impl EvalContext {
             random: AtomicU64::new(self.next_random()),
             step: self.step,
             key,
+            row_ids: self.row_ids.clone(),
             secrets: AtomicU64::new(0),
         }
     }
@@ -167,6 +171,16 @@ impl EvalContext {
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         z ^ (z >> 31)
+    }
+
+    /// The key of a new row in a table without a primary key. A session counts up from a random number of 63 bits: its rows lie
+    /// in the order in which it made them, and those of other sessions elsewhere.
+    pub fn next_row_id(&self) -> i64 {
+        let id = self
+            .row_ids
+            .as_ref()
+            .map_or_else(|| self.next_random(), |next| next.fetch_add(1, Ordering::Relaxed));
+        (id & (u64::MAX >> 1)) as i64
     }
 
     /// Random bytes that can't be guessed from any others.

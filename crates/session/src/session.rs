@@ -14,8 +14,8 @@ use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlanContext, PlannedStatement, StatementPlan};
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
-use rand::SeedableRng;
 use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 
 use crate::advisory::SessionLocks;
 use crate::api::{Flow, ResultSink, SessionParams, Severity, TransactionStatus};
@@ -64,6 +64,8 @@ pub struct Session {
     pub(crate) statement_started: i64,
     /// Of pauses, and of what volatile functions start from.
     pub(crate) rng: Mutex<StdRng>,
+    /// The next key for a row of a table without a primary key.
+    row_ids: Arc<std::sync::atomic::AtomicU64>,
     pub(crate) transaction: Option<Transaction>,
     /// Its temporary tables, once it has had one.
     pub(crate) temporary: Option<Temporaries>,
@@ -167,6 +169,7 @@ impl Session {
             locks.clone(),
             sequences.clone(),
         ));
+        let mut rng = StdRng::from_seed(seed);
         Session {
             shared,
             id,
@@ -182,7 +185,8 @@ impl Session {
             locks,
             sequences,
             statement_started: now,
-            rng: Mutex::new(StdRng::from_seed(seed)),
+            row_ids: Arc::new(rng.random::<u64>().into()),
+            rng: Mutex::new(rng),
             transaction: None,
             temporary: None,
             statements: HashMap::new(),
@@ -434,6 +438,7 @@ impl Session {
         if let Some(t) = &self.transaction {
             eval.transaction_timestamp = t.started;
         }
+        eval.row_ids = Some(self.row_ids.clone());
         let clock = self.shared.clock.clone();
         eval.clock = Some(Clock::new(move || clock.now()));
         eval
