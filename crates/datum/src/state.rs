@@ -103,7 +103,9 @@ states! {
     SUBSTRING_ERROR = b"22011", "substring_error";
     DIVISION_BY_ZERO = b"22012", "division_by_zero";
     INVALID_PRECEDING_OR_FOLLOWING_SIZE = b"22013", "invalid_preceding_or_following_size";
+    INVALID_ARGUMENT_FOR_NTILE = b"22014", "invalid_argument_for_ntile_function";
     INTERVAL_FIELD_OVERFLOW = b"22015", "interval_field_overflow";
+    INVALID_ARGUMENT_FOR_NTH_VALUE = b"22016", "invalid_argument_for_nth_value_function";
     INVALID_ESCAPE_CHARACTER = b"22019", "invalid_escape_character";
     ZERO_LENGTH_CHARACTER_STRING = b"2200F", "zero_length_character_string";
     INVALID_USE_OF_ESCAPE_CHARACTER = b"2200C", "invalid_use_of_escape_character";

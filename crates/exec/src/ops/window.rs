@@ -432,7 +432,11 @@ impl<'a> WindowOp<'a> {
 fn positive(d: Datum, function: &str) -> Result<Option<i64>> {
     match d.as_int() {
         Some(n) if n <= 0 => Err(SqlError::new(
-            SqlState::INVALID_PARAMETER_VALUE,
+            if function == "ntile" {
+                SqlState::INVALID_ARGUMENT_FOR_NTILE
+            } else {
+                SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE
+            },
             format!("argument of {function} must be greater than zero"),
         )),
         n => Ok(n),
