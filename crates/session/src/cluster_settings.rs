@@ -73,6 +73,8 @@ const FOLLOW_CLIENTS: &str = "leaders.follow_clients";
 
 const REST: &str = "schema_changes.rest";
 
+const SMALL_TABLE_ROWS: &str = "schema_changes.small_table_rows";
+
 const WEAKEST: &str = "isolation.weakest";
 
 /// The cluster's version (`meridian_types::version`).
@@ -201,6 +203,12 @@ const KNOWN: &[Known] = &[
         default: "0s",
         range: Range::Durations(Duration::from_nanos(0), Duration::from_secs(10)),
         description: "How long jobs of schema changes rest after each page of rows, in favour of other work.",
+    },
+    Known {
+        name: SMALL_TABLE_ROWS,
+        default: "100",
+        range: Range::Counts(0, 1_000),
+        description: "A table with fewer rows than this is changed in one step, without a job. Its writers wait for that step.",
     },
     Known {
         name: TRANSACTION_BYTES_MAX,
@@ -440,6 +448,9 @@ impl ClusterSettings {
     /// Hands on what others look at without a lock.
     fn hand_on(&self) {
         self.pace.set(self.duration(REST));
+        if let Value::Count(rows) = self.parsed(SMALL_TABLE_ROWS) {
+            self.pace.set_small_table_rows(usize::try_from(rows).unwrap_or_default());
+        }
         if let Value::Kilobytes(n) = self.parsed(TRANSACTION_BYTES_MAX) {
             let bytes = usize::try_from(n).unwrap_or(usize::MAX).saturating_mul(1024);
             self.transaction_bytes_max.store(bytes, Ordering::Relaxed);

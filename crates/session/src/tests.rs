@@ -25,6 +25,7 @@ mod schema_time;
 mod sequences;
 mod several;
 mod slow;
+mod small_tables;
 mod streams;
 mod tokens;
 mod usage;
@@ -165,6 +166,9 @@ impl World {
         let kv = MemoryKv::new();
         let txn = kv.begin(ReadWriteOptions::default());
         CatalogStore::bootstrap(&*txn).await.unwrap();
+        // Tables of tests have few rows, and their changes are to take the steps of jobs all the same.
+        let key = meridian_keys::SystemKey::Setting("schema_changes.small_table_rows".to_owned()).encode();
+        txn.write(vec![meridian_kv_api::KvWrite { key, value: Some("0".into()) }]).await.unwrap();
         txn.commit().await.unwrap();
         World::node(kv).await
     }
@@ -182,7 +186,9 @@ impl World {
         let shared: Arc<MemoryKv> = Arc::new(kv.clone());
         let catalog = Arc::new(CatalogCache::new(shared.clone(), Duration::from_secs(3)));
         catalog.refresh().await.unwrap();
+        let cluster = settings.cluster.clone();
         let factory = SessionFactory::new(shared.clone(), shared, catalog, settings);
+        cluster.refresh(&kv).await.unwrap();
         World { kv, factory }
     }
 

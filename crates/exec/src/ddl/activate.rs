@@ -171,7 +171,7 @@ impl DdlServices {
 
     /// Announces an activation `ahead` of now, and more where that is too short. When it returns, every node has bounded
     /// its commits by the activation, or has lost its lease before it, and the activation is still to come.
-    async fn fence(&self, ahead: &mut Duration) -> Result<Activation> {
+    pub(super) async fn fence(&self, ahead: &mut Duration) -> Result<Activation> {
         let nodes = self.cluster.nodes().await.map_err(sql_error)?;
         let silent: Vec<String> =
             nodes.iter().filter(|n| !n.is_live).map(|n| n.node.get().to_string()).collect();
@@ -275,7 +275,7 @@ impl DdlServices {
     }
 
     /// The version that takes effect at `at`, if its commit has happened.
-    async fn find_change(&self, at: Timestamp) -> Result<Option<u64>> {
+    pub(super) async fn find_change(&self, at: Timestamp) -> Result<Option<u64>> {
         self.wait_until(at).await?;
         let options = ReadOnlyOptions { bound: ReadBound::At(at.prev()), single_operation: false };
         let txn = self.kv.begin_read_only(options);

@@ -362,6 +362,7 @@ impl Alteration {
                 let mut ids = self.ids();
                 ids.extend(index::expression_columns(&mut self.table, index));
                 let id = IndexId(self.table.next_index);
+                self.table.set_index_parameters(id, &index.parameters);
                 self.table.next_index += 1;
                 self.table.indexes.push(create::index(services, index, id, &ids, IndexState::Public).await?);
                 self.new_indexes.push(id);
@@ -428,7 +429,13 @@ impl Alteration {
             AlterAction::SetType { column, ty, using, text } => {
                 let desc = self.column_mut(*column)?;
                 (desc.ty, desc.missing) = (ty.clone(), None);
+                let id = desc.id;
+                self.table.set_collation(id, None);
                 self.slots[*column].using = Some((using.clone(), text.clone()));
+            }
+            AlterAction::SetCollation { column, collation } => {
+                let id = self.column_mut(*column)?.id;
+                self.table.set_collation(id, collation.clone());
             }
             AlterAction::SetExpressionType { expression, ty } => {
                 let expressions = self.table.indexes.iter_mut().flat_map(|i| &mut i.expressions);
@@ -473,6 +480,7 @@ impl Alteration {
     fn add_column(&mut self, new: &NewColumn, default: Option<&Expr>, missing: Option<Datum>) {
         let id = self.table.next_column;
         self.table.next_column += 1;
+        self.table.set_collation(ColumnId(id), new.collation.clone());
         // What is missing is not NULL.
         let may_be_null = missing.is_none();
         self.slots.push(Slot {

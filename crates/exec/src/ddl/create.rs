@@ -157,6 +157,12 @@ pub(super) async fn table(
         partition: new.partition.clone().map(|(parent, bound)| Box::new(PartitionOf { parent, bound })),
         partitioning: new.partitioning.as_ref().map(|p| Box::new(partitioning(p, &ids))),
     };
+    for (column, id) in new.columns.iter().zip(&ids) {
+        table.set_collation(*id, column.collation.clone());
+    }
+    for (index, id) in new.indexes.iter().zip(2..) {
+        table.set_index_parameters(IndexId(id), &index.parameters);
+    }
     foreign_key::add_finders(services, &mut table).await?;
     Ok((table, sequences))
 }
@@ -235,7 +241,7 @@ pub(super) async fn fill(
 
 /// A number for a hidden row id: random, so that rows of parallel writers spread and never meet.
 fn unique_row_id(eval: &meridian_datum::EvalContext) -> i64 {
-    (eval.next_random() >> 1) as i64
+    eval.next_row_id()
 }
 
 /// Integers that tables of several shards are split at: so many apart. Benchmarks and applications number rows from 1,

@@ -89,6 +89,7 @@ pub(super) fn name_finder(table: &mut TableDesc, new: &NewIndex) -> bool {
         && new.expressions.is_empty()
         && new.storing.is_empty()
         && new.predicate.is_none()
+        && new.parameters.is_empty()
         && new.buckets == 0;
     if !is_plain {
         return false;

@@ -45,6 +45,7 @@ async fn add(
     let mut index = create::index(services, new, id, &ids, state).await?;
     index.near = near::learn(services, desc, new).await?;
     desc.indexes.push(index);
+    desc.set_index_parameters(id, &new.parameters);
     Ok(Some(id))
 }
 

@@ -6,7 +6,7 @@
 //! node without them a job rests now and then, and longer where the node turns out to be busy.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use meridian_types::Timestamp;
@@ -32,6 +32,9 @@ const AHEAD_FACTOR: u64 = 2;
 /// and at least this far: what comes too late has to be announced again.
 const AHEAD_MIN: meridian_types::Duration = meridian_types::Duration::from_millis(8);
 
+/// The default of `schema_changes.small_table_rows`: so many rows are read and written in about a millisecond.
+const SMALL_TABLE_ROWS: usize = 100;
+
 /// The pace of a node's schema changes. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Pace(Arc<Shared>);
@@ -43,6 +46,8 @@ struct Shared {
     /// Nanoseconds that the slowest of the last activations needed from its announcement to its commit. Fades, so that
     /// one bad moment is not paid for forever.
     needed: AtomicU64,
+    /// A table with fewer rows is changed in one step.
+    small_table_rows: AtomicUsize,
     /// Where jobs run; `None` beside the statements.
     threads: Option<Handle>,
 }
@@ -69,7 +74,12 @@ impl Pace {
     /// The pace of jobs that run on these threads, or beside the statements.
     pub fn on(threads: Option<Handle>) -> Self {
         let needed = AtomicU64::new(NEEDED_AT_FIRST.as_nanos() as u64);
-        Pace(Arc::new(Shared { rest: AtomicU64::new(0), needed, threads }))
+        Pace(Arc::new(Shared {
+            rest: AtomicU64::new(0),
+            needed,
+            small_table_rows: AtomicUsize::new(SMALL_TABLE_ROWS),
+            threads,
+        }))
     }
 
     /// The threads for what nobody is held up by.
@@ -83,6 +93,15 @@ impl Pace {
     /// Sets the rest.
     pub fn set(&self, rest: meridian_types::Duration) {
         self.0.rest.store(rest.as_nanos(), Ordering::Relaxed);
+    }
+
+    /// Sets how many rows a table must have for its changes to become jobs.
+    pub fn set_small_table_rows(&self, rows: usize) {
+        self.0.small_table_rows.store(rows, Ordering::Relaxed);
+    }
+
+    pub(super) fn small_table_rows(&self) -> usize {
+        self.0.small_table_rows.load(Ordering::Relaxed)
     }
 
     /// How far ahead the next activation is announced.

@@ -1,7 +1,7 @@
 //! Rows in bulk: reading pages, removing ranges.
 
 use bytes::Bytes;
-use meridian_catalog::{IndexState, TableDesc, TableId, TableRef};
+use meridian_catalog::{CatalogSnapshot, IndexState, TableDesc, TableId, TableRef};
 use meridian_datum::{Batch, Result};
 use meridian_keys as keys;
 use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions, ScanRequest};
@@ -13,6 +13,12 @@ use crate::table::{Decoded, IndexReader};
 /// All keys of a table's storage.
 pub(super) fn table_span(storage: TableId) -> Span {
     keys::table_span(keys::TableId::new(u64::from(storage.0)))
+}
+
+/// The keys of a table's rows, without those of its indexes.
+pub(super) fn row_span(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<Span> {
+    let prefix = crate::table::Prefix::of(catalog, table, &table.primary)?;
+    Ok(Span::prefix(&prefix.start().finish()))
 }
 
 /// Reads a table's rows page after page.
@@ -28,8 +34,7 @@ impl<'a> RowPages<'a> {
     pub(super) fn new(statement: &'a Statement, table: &TableDesc, locking: Locking) -> Result<Self> {
         let all: Vec<usize> = (0..table.columns.len()).collect();
         let reader = IndexReader::new(&statement.catalog, table, &table.primary, &all)?;
-        let prefix = crate::table::Prefix::of(&statement.catalog, table, &table.primary)?;
-        Ok(RowPages { statement, reader, rest: Some(Span::prefix(&prefix.start().finish())), locking })
+        Ok(RowPages { statement, reader, rest: Some(row_span(&statement.catalog, table)?), locking })
     }
 
     /// The next page with its keys; `None` at the end.

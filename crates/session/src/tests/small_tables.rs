@@ -1,0 +1,73 @@
+//! Small tables are changed in one step, and all others by jobs.
+
+use meridian_catalog::JobWork;
+
+use super::{World, jobs, run_block};
+use crate::session::Session;
+
+async fn run(session: &mut Session, sql: &str) -> String {
+    let out = run_block(session, sql).await;
+    assert!(!out.contains("ERROR"), "{sql}: {out}");
+    out
+}
+
+/// Jobs that have worked on rows in use. Those that remove old rows do not count.
+async fn long_changes(world: &World) -> usize {
+    jobs::all(world).await.iter().filter(|job| !matches!(job.work, JobWork::Clean { .. })).count()
+}
+
+async fn with_table(world: &World, rows: usize) -> Session {
+    let mut session = world.session().await;
+    run(&mut session, "SET CLUSTER SETTING schema_changes.small_table_rows = 10").await;
+    run(&mut session, "CREATE TABLE t (id int PRIMARY KEY, a int, b int)").await;
+    run(&mut session, &format!("INSERT INTO t SELECT g, g, 1 FROM generate_series(1, {rows}) g")).await;
+    session
+}
+
+#[tokio::test]
+async fn a_table_below_the_setting_needs_no_job() {
+    let world = World::new().await;
+    let mut session = with_table(&world, 9).await;
+    for change in [
+        "CREATE UNIQUE INDEX ON t (a)",
+        "ALTER TABLE t ADD CHECK (a > 0), ALTER b SET NOT NULL",
+        "ALTER TABLE t ADD FOREIGN KEY (b) REFERENCES t",
+        "ALTER TABLE t ALTER a TYPE bigint",
+    ] {
+        run(&mut session, change).await;
+        run(&mut session, "SELECT meridian.check_table('t')").await;
+        assert_eq!(long_changes(&world).await, 0, "{change}");
+    }
+    for (row, state) in
+        [("20, 1, 1", "23505"), ("20, 0, 1", "23514"), ("20, 20, NULL", "23502"), ("20, 20, 99", "23503")]
+    {
+        let out = run_block(&mut session, &format!("INSERT INTO t VALUES ({row})")).await;
+        assert!(out.contains(state), "{row}: {out}");
+    }
+    run(&mut session, "INSERT INTO t VALUES (10, 10, 1)").await;
+    run(&mut session, "CREATE INDEX ON t (a, b)").await;
+    assert_eq!(long_changes(&world).await, 1, "ten rows are not fewer than ten");
+}
+
+#[tokio::test]
+async fn rows_that_break_the_change_leave_the_table_as_it_was() {
+    let world = World::new().await;
+    let mut session = with_table(&world, 2).await;
+    assert!(run_block(&mut session, "CREATE UNIQUE INDEX ON t (b)").await.contains("23505"));
+    assert!(run_block(&mut session, "ALTER TABLE t ADD CHECK (a > 1)").await.contains("23514"));
+    run(&mut session, "INSERT INTO t VALUES (3, 0, 1)").await;
+}
+
+#[tokio::test]
+async fn an_open_writer_does_not_hold_the_change_up() {
+    let world = World::new().await;
+    let mut session = with_table(&world, 2).await;
+    let mut writer = world.session().await;
+    run(&mut writer, "BEGIN").await;
+    run(&mut writer, "UPDATE t SET a = 7 WHERE id = 1").await;
+    run(&mut session, "CREATE INDEX ON t (a)").await;
+    assert_eq!(long_changes(&world).await, 1, "the row's lock makes a job of it");
+    run(&mut writer, "COMMIT").await;
+    run(&mut session, "SELECT meridian.check_table('t')").await;
+    assert_eq!(run(&mut session, "SELECT id FROM t WHERE a = 7").await, "[id]\n1\nSELECT 1\n");
+}
