@@ -12,7 +12,6 @@ use crate::functions::pretty::pretty;
 use crate::functions::quote_ident;
 use crate::ids::{ColumnId, ObjectId};
 use crate::memo::Memo;
-use crate::object::Object;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::CodecError;
 use crate::trigger_function::trigger_function_name;
@@ -39,6 +38,36 @@ pub enum TriggerEvent {
     Update = 16,
     /// `TRUNCATE`
     Truncate = 32,
+}
+
+/// In which sessions a trigger is called, by their `session_replication_role`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Enabled {
+    /// `ENABLE TRIGGER`: in those that are no replicas.
+    AtOrigin,
+    /// `ENABLE REPLICA TRIGGER`
+    AtReplica,
+    /// `ENABLE ALWAYS TRIGGER`
+    Always,
+    /// `DISABLE TRIGGER`
+    Never,
+}
+
+impl Enabled {
+    /// `true` if the trigger is called in a session that is a replica, or is none.
+    pub fn holds_for(self, is_replica: bool) -> bool {
+        self == Enabled::Always || self == if is_replica { Enabled::AtReplica } else { Enabled::AtOrigin }
+    }
+
+    /// `pg_trigger.tgenabled`
+    pub(crate) fn letter(self) -> &'static str {
+        match self {
+            Enabled::AtOrigin => "O",
+            Enabled::AtReplica => "R",
+            Enabled::Always => "A",
+            Enabled::Never => "D",
+        }
+    }
 }
 
 /// A trigger of a table.
@@ -68,8 +97,8 @@ pub struct TriggerDesc {
     pub new_table: Option<String>,
     /// `CREATE CONSTRAINT TRIGGER`: when it is called, as a constraint is looked at.
     pub constraint: Option<Timing>,
-    /// `DISABLE TRIGGER`
-    pub is_disabled: bool,
+    /// In which sessions it is called.
+    pub enabled: Enabled,
     /// What was made of the condition.
     pub memo: Memo,
 }
@@ -115,8 +144,14 @@ impl TriggerDesc {
         u32::from(self.is_of_rows) | time | self.events
     }
 
-    /// The statement that makes it.
-    pub(crate) fn definition(&self, table: &TableDesc, catalog: &CatalogSnapshot, is_pretty: bool) -> String {
+    /// The statement that makes it. `function` is the name of a user's function, as the session has to write it.
+    pub(crate) fn definition(
+        &self,
+        table: &TableDesc,
+        catalog: &CatalogSnapshot,
+        function: Option<String>,
+        is_pretty: bool,
+    ) -> String {
         let time = match self.time {
             TriggerTime::Before => "BEFORE",
             TriggerTime::After => "AFTER",
@@ -170,18 +205,7 @@ impl TriggerDesc {
             let condition = if is_pretty { pretty(condition) } else { condition.clone() };
             let _ = write!(out, "WHEN ({condition}) ");
         }
-        let function = match catalog.object(self.function) {
-            Some(Object::Routine(routine)) => {
-                let name = quote_ident(&routine.head.name);
-                match catalog.schema_by_id(routine.head.schema) {
-                    Some(schema) if schema.name != "public" => {
-                        format!("{}.{name}", quote_ident(&schema.name))
-                    }
-                    _ => name,
-                }
-            }
-            _ => trigger_function_name(self.function).unwrap_or("-").to_owned(),
-        };
+        let function = function.as_deref().or(trigger_function_name(self.function)).unwrap_or("-");
         let arguments: Vec<String> =
             self.arguments.iter().map(|a| format!("'{}'", a.replace('\'', "''"))).collect();
         let _ = write!(out, "EXECUTE FUNCTION {function}({})", arguments.join(", "));
@@ -229,6 +253,9 @@ pub(crate) struct TriggerRecord {
     /// Of a constraint: 1 not deferrable, 2 deferrable, 3 deferred.
     #[prost(uint32, tag = "13")]
     constraint: u32,
+    /// It is called in sessions that are replicas, whatever `is_disabled` says of the others.
+    #[prost(bool, tag = "14")]
+    at_replica: bool,
 }
 
 impl TriggerRecord {
@@ -243,7 +270,8 @@ impl TriggerRecord {
             is_of_rows: t.is_of_rows,
             condition: t.condition.clone(),
             arguments: t.arguments.clone(),
-            is_disabled: t.is_disabled,
+            is_disabled: !t.enabled.holds_for(false),
+            at_replica: t.enabled.holds_for(true),
             old_table: t.old_table.clone(),
             new_table: t.new_table.clone(),
             constraint: match t.constraint {
@@ -281,7 +309,12 @@ impl TriggerRecord {
             is_of_rows: self.is_of_rows,
             condition: self.condition,
             arguments: self.arguments,
-            is_disabled: self.is_disabled,
+            enabled: match (self.is_disabled, self.at_replica) {
+                (false, false) => Enabled::AtOrigin,
+                (false, true) => Enabled::Always,
+                (true, true) => Enabled::AtReplica,
+                (true, false) => Enabled::Never,
+            },
             old_table: self.old_table,
             new_table: self.new_table,
             constraint,

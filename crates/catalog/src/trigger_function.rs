@@ -1,4 +1,5 @@
-//! Functions that triggers may call without anybody having written them: those that keep a `tsvector` up to date.
+//! Functions that triggers may call without anybody having written them: two keep a `tsvector` up to date, one skips
+//! updates that change nothing.
 //!
 //! Each becomes a function in PL/pgSQL whose text has the columns of the trigger's arguments.
 
@@ -10,8 +11,22 @@ use crate::object::{Head, Language, Planning, Returns, RoutineDesc, RoutineVolat
 use crate::trigger::TriggerDesc;
 
 /// Their oids and names.
-const ALL: [(ObjectId, &str); 2] =
-    [(ObjectId(3752), "tsvector_update_trigger"), (ObjectId(3753), "tsvector_update_trigger_column")];
+const ALL: [(ObjectId, &str); 3] = [
+    (SUPPRESS, "suppress_redundant_updates_trigger"),
+    (ObjectId(3752), "tsvector_update_trigger"),
+    (ObjectId(3753), "tsvector_update_trigger_column"),
+];
+
+const SUPPRESS: ObjectId = ObjectId(1291);
+
+/// Rows are compared as texts: not all types have `=`, and `1.0` is no redundant update of `1.00`.
+const SUPPRESS_BODY: &str = "BEGIN
+    IF (TG_OP, TG_WHEN, TG_LEVEL) <> ('UPDATE', 'BEFORE', 'ROW') THEN
+        RAISE 'suppress_redundant_updates_trigger: must be called before update for each row' USING ERRCODE = '39P01';
+    END IF;
+    IF NEW::pg_catalog.text = OLD::pg_catalog.text THEN RETURN NULL; END IF;
+    RETURN NEW;
+END";
 
 /// The function of this name.
 pub fn trigger_function_named(name: &str) -> Option<ObjectId> {
@@ -23,8 +38,11 @@ pub(crate) fn trigger_function_name(id: ObjectId) -> Option<&'static str> {
     ALL.into_iter().find(|(known, _)| *known == id).map(|(_, name)| name)
 }
 
-/// Fewest arguments: the column to write, a configuration or the column that has one, and a column to read.
-pub const TRIGGER_ARGUMENTS_MIN: usize = 3;
+/// Fewest arguments of a function. For a `tsvector` they are the column to write, a configuration or the column that has one, and
+/// a column to read.
+pub fn trigger_arguments_min(function: ObjectId) -> usize {
+    if function == SUPPRESS { 0 } else { 3 }
+}
 
 /// The function that a trigger calls. `None` for those of users.
 ///
@@ -32,20 +50,7 @@ pub const TRIGGER_ARGUMENTS_MIN: usize = 3;
 /// When the trigger has too few arguments, which CREATE TRIGGER refuses.
 pub fn trigger_function(trigger: &TriggerDesc) -> Option<RoutineDesc> {
     let name = trigger_function_name(trigger.function)?;
-    let [result, config, texts @ ..] = trigger.arguments.as_slice() else {
-        panic!("trigger {} has too few arguments", trigger.name);
-    };
-    let column = |name: &String| format!("NEW.{}", quote_ident(name));
-    let config = match trigger.function {
-        ObjectId(3752) => format!("'{}'::pg_catalog.regconfig", config.replace('\'', "''")),
-        _ => column(config),
-    };
-    let texts: Vec<String> = texts.iter().map(column).collect();
-    let body = format!(
-        "BEGIN {} := pg_catalog.to_tsvector({config}, pg_catalog.concat_ws(' ', {})); RETURN NEW; END",
-        column(result),
-        texts.join(", ")
-    );
+    let body = if trigger.function == SUPPRESS { SUPPRESS_BODY.to_owned() } else { tsvector_body(trigger) };
     let head = Head {
         id: trigger.function,
         schema: SchemaId(0),
@@ -70,4 +75,21 @@ pub fn trigger_function(trigger: &TriggerDesc) -> Option<RoutineDesc> {
         atomic: None,
         memo: Memo::default(),
     })
+}
+
+fn tsvector_body(trigger: &TriggerDesc) -> String {
+    let [result, config, texts @ ..] = trigger.arguments.as_slice() else {
+        panic!("trigger {} has too few arguments", trigger.name);
+    };
+    let column = |name: &String| format!("NEW.{}", quote_ident(name));
+    let config = match trigger.function {
+        ObjectId(3752) => format!("'{}'::pg_catalog.regconfig", config.replace('\'', "''")),
+        _ => column(config),
+    };
+    let texts: Vec<String> = texts.iter().map(column).collect();
+    format!(
+        "BEGIN {} := pg_catalog.to_tsvector({config}, pg_catalog.concat_ws(' ', {})); RETURN NEW; END",
+        column(result),
+        texts.join(", ")
+    )
 }

@@ -115,7 +115,7 @@ fn not_null_violation(stmt: &Statement, table: &TableDesc, column: usize, row: &
 }
 
 #[cold]
-fn check_violation(stmt: &Statement, table: &TableDesc, check: &str, row: &[Datum]) -> SqlError {
+pub(super) fn check_violation(stmt: &Statement, table: &TableDesc, check: &str, row: &[Datum]) -> SqlError {
     if check == POLICY_CHECK {
         // The row is not shown: it may have what the role must not see.
         let message = format!("new row violates row-level security policy for table \"{}\"", table.name);

@@ -38,7 +38,7 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, clauses: &[MergeClaus
     }
     drop(op);
     let mut touched = HashSet::new();
-    if target.triggers.is_some() {
+    if target.triggers.is_some() || target.parts.as_ref().is_some_and(|parts| parts.have_triggers()) {
         let mut affected = 0;
         for (clause, deed) in deeds {
             ctx.stmt.checkpoint().await?;

@@ -11,6 +11,7 @@ mod delete;
 mod insert;
 mod instead;
 mod merge;
+mod partition_triggers;
 mod partitioned;
 mod triggers;
 mod update;
@@ -168,16 +169,23 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Rows of partitions were written, of which the table's own triggers want to know.
+    /// Rows of partitions were written, as rows of the table.
     async fn wrote_parts(&self, event: TriggerEvent, old: &[TableRow], new: &[TableRow]) -> Result<()> {
-        let Some(triggers) = &self.triggers else { return Ok(()) };
-        let (_, assigned) = self.deeds();
-        Box::pin(triggers.after(self.ctx.stmt, event, old, new, &assigned)).await
+        if let Some(triggers) = &self.triggers {
+            triggers.keep(self.ctx.stmt, event, old, new)?;
+        }
+        match self.parts.as_ref().filter(|parts| parts.have_triggers()) {
+            Some(parts) => Box::pin(parts.after(event, old, new, &self.deeds().1)).await,
+            None => Ok(()),
+        }
     }
 
     /// Whether rows are looked at by triggers before they are written.
     pub(crate) fn is_looked_at(&self, event: TriggerEvent) -> bool {
-        self.triggers.as_ref().is_some_and(|triggers| triggers.come_before(event))
+        match &self.parts {
+            Some(parts) => parts.are_looked_at(event),
+            None => self.triggers.as_ref().is_some_and(|triggers| triggers.come_before(event)),
+        }
     }
 
     /// A row as its triggers want it written; `None` where they do not.
@@ -188,6 +196,9 @@ impl<'a> Target<'a> {
         new: Option<TableRow>,
         changed: &[usize],
     ) -> Result<Option<TableRow>> {
+        if let Some(parts) = &self.parts {
+            return Box::pin(parts.before(event, old, new, changed)).await;
+        }
         let Some(triggers) = &self.triggers else { return Ok(new.or_else(|| old.cloned())) };
         let mut row = triggers.before(self.ctx.stmt, event, old, new, changed).await?;
         if event != TriggerEvent::Delete

@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 
 use meridian_datum::{Datum, Result, SqlError, SqlState, to_text};
 use meridian_plan::Expr;
-use meridian_plan::modify::{ConflictAction, ModifyAction, OnConflict};
+use meridian_plan::modify::{ModifyAction, OnConflict};
 use meridian_plan::partition::{Below, Leaf, Level, Routing};
 use meridian_types::Key;
 
@@ -23,8 +23,10 @@ use crate::eval::Row;
 
 /// The partitions of a table that is written.
 pub(crate) struct Parts<'a> {
-    ctx: Ctx<'a>,
-    routing: &'a Routing,
+    pub(super) ctx: Ctx<'a>,
+    pub(super) routing: &'a Routing,
+    /// The row triggers of each partition; empty where none has any.
+    pub(super) triggers: Vec<Option<Triggers>>,
     /// Those that have been written to.
     targets: Vec<OnceLock<Box<Target<'a>>>>,
 }
@@ -34,7 +36,14 @@ pub(super) type Failed = (Option<FailedRow>, SqlError);
 
 impl<'a> Parts<'a> {
     pub(super) fn new(ctx: Ctx<'a>, routing: &'a Routing) -> Self {
-        Parts { ctx, routing, targets: routing.leaves.iter().map(|_| OnceLock::new()).collect() }
+        let leaves = routing.leaves.iter();
+        // Triggers are among the reasons for `has_keys`, which the plan has worked out once.
+        let of = |leaf: &Leaf| {
+            leaf.write.has_keys.then(|| Triggers::of_rows(ctx.stmt, &leaf.write.table)).flatten()
+        };
+        let triggers =
+            if leaves.clone().any(|leaf| of(leaf).is_some()) { leaves.map(of).collect() } else { Vec::new() };
+        Parts { ctx, routing, triggers, targets: routing.leaves.iter().map(|_| OnceLock::new()).collect() }
     }
 
     fn target(&self, leaf: usize) -> Result<&Target<'a>> {
@@ -42,13 +51,14 @@ impl<'a> Parts<'a> {
             return Ok(known);
         }
         let mut target = Box::new(Target::new(self.ctx, &self.routing.leaves[leaf].write)?);
-        // The table that the statement names calls its triggers.
-        target.triggers = None;
+        // Only ON CONFLICT leaves it to the partition to find out whether a row is added or changed.
+        let upserts = conflict_of(&self.routing.leaves[leaf]).is_some();
+        target.triggers = upserts.then(|| Triggers::of_rows(self.ctx.stmt, &target.plan.table)).flatten();
         Ok(self.targets[leaf].get_or_init(|| target))
     }
 
     /// The partition where a row that was read lies.
-    fn home(&self, row: &[Datum]) -> Result<usize> {
+    pub(super) fn home(&self, row: &[Datum]) -> Result<usize> {
         let oid = row[row.len() - 2].as_int();
         let is_home = |leaf: &Leaf| Some(i64::from(leaf.write.table.id.0)) == oid;
         let found = self.routing.leaves.iter().position(is_home);
@@ -56,7 +66,7 @@ impl<'a> Parts<'a> {
     }
 
     /// The partition where a row belongs.
-    fn place(&self, row: &[Datum]) -> Result<usize> {
+    pub(super) fn place(&self, row: &[Datum]) -> Result<usize> {
         let mut level = &self.routing.root;
         loop {
             let scope = self.ctx.scope();
@@ -93,14 +103,14 @@ impl<'a> Parts<'a> {
     }
 
     /// A row as one of a partition.
-    fn lower(&self, leaf: usize, row: &[Datum]) -> Result<TableRow> {
+    pub(super) fn lower(&self, leaf: usize, row: &[Datum]) -> Result<TableRow> {
         let Leaf { write, columns } = &self.routing.leaves[leaf];
         let mut own: TableRow =
             columns.iter().map(|at| at.and_then(|at| row.get(at)).cloned().unwrap_or_default()).collect();
         if write.table.has_row_id() {
             let at = write.table.key_ordinals()[0];
             if own[at].is_null() {
-                own[at] = Datum::Int((self.ctx.stmt.eval.next_random() >> 1) as i64);
+                own[at] = Datum::Int(self.ctx.stmt.eval.next_row_id());
             }
         }
         self.target(leaf)?.writer.complete(&mut own)?;
@@ -108,7 +118,7 @@ impl<'a> Parts<'a> {
     }
 
     /// Puts values that the partition has given back into the row.
-    fn raise(&self, leaf: usize, own: &[Datum], row: &mut TableRow) {
+    pub(super) fn raise(&self, leaf: usize, own: &[Datum], row: &mut TableRow) {
         let Leaf { write, columns } = &self.routing.leaves[leaf];
         row.resize(self.routing.root.table.columns.len() + 2, Datum::Null);
         for (value, at) in own.iter().zip(columns) {
@@ -143,13 +153,6 @@ pub(super) async fn insert(
     }
     let conflicts = parts.routing.leaves.first().is_some_and(|leaf| conflict_of(leaf).is_some());
     if conflicts {
-        let updates = parts.routing.leaves.iter().any(|leaf| {
-            matches!(conflict_of(leaf), Some(OnConflict { action: ConflictAction::Update { .. }, .. }))
-        });
-        if updates && target.triggers.as_ref().is_some_and(Triggers::are_of_rows) {
-            let what = "ON CONFLICT DO UPDATE of a partitioned table with triggers FOR EACH ROW";
-            return Err(other(SqlError::unsupported(what)));
-        }
         return upsert_all(parts, rows, &places, touched).await.map_err(other);
     }
     let mut by_leaf: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
@@ -181,7 +184,7 @@ pub(super) async fn insert(
     Ok(rows)
 }
 
-fn conflict_of(leaf: &Leaf) -> Option<&OnConflict> {
+pub(super) fn conflict_of(leaf: &Leaf) -> Option<&OnConflict> {
     match &leaf.write.action {
         ModifyAction::Insert { on_conflict, .. } => on_conflict.as_ref(),
         _ => None,
@@ -273,11 +276,7 @@ pub(super) async fn change(
     for (leaf, (old, new)) in &stay {
         let target = parts.target(*leaf)?;
         target.constraints.check(target.ctx, new).await.map_err(|(_, e)| e)?;
-        let columns = &parts.routing.leaves[*leaf].columns;
-        let assigned =
-            columns.iter().enumerate().filter(|(_, at)| at.is_some_and(|at| changed.contains(&at)));
-        let assigned = assigned.map(|(own, _)| own).collect();
-        super::write(target, old, new, &target.writer.changed(assigned)).await?;
+        super::write(target, old, new, &target.writer.changed(parts.lower_columns(*leaf, changed))).await?;
     }
     for (&(_, to), (_, new, _)) in &moving {
         let target = parts.target(to)?;

@@ -49,11 +49,26 @@ pub(crate) struct Fired {
 impl Triggers {
     /// Those of a table; `None` where there are none.
     pub(crate) fn of(stmt: &Statement, table: &TableRef) -> Option<Triggers> {
+        // Those of a partitioned table's rows are called by its partitions.
+        Self::among(stmt, table, |t| table.partitioning.is_none() || !t.is_of_rows)
+    }
+
+    /// Those that a partition calls when a statement names a table above it.
+    pub(super) fn of_rows(stmt: &Statement, partition: &TableRef) -> Option<Triggers> {
+        Self::among(stmt, partition, |t| t.is_of_rows)
+    }
+
+    fn among(
+        stmt: &Statement,
+        table: &TableRef,
+        is_wanted: impl Fn(&TriggerDesc) -> bool,
+    ) -> Option<Triggers> {
         let all = stmt.catalog.triggers(table);
-        if all.is_empty() || stmt.session.is_replica() {
+        if all.is_empty() {
             return None;
         }
-        let enabled = all.iter().filter(|t| !t.is_disabled);
+        let is_replica = stmt.session.is_replica();
+        let enabled = all.iter().filter(|t| t.enabled.holds_for(is_replica) && is_wanted(t));
         let all = enabled.filter_map(|desc| {
             let function = match stmt.catalog.object(desc.function) {
                 Some(Object::Routine(function)) => function.clone(),
@@ -62,7 +77,8 @@ impl Triggers {
             let routine = Arc::new(Routine::of_trigger(function));
             Some(Arc::new(Trigger { desc: desc.clone(), routine }))
         });
-        Some(Triggers { table: table.clone(), all: all.collect() })
+        let all: Vec<_> = all.collect();
+        (!all.is_empty()).then(|| Triggers { table: table.clone(), all })
     }
 
     fn meant(
@@ -74,11 +90,6 @@ impl Triggers {
         self.all
             .iter()
             .filter(move |t| t.desc.time == time && t.desc.is_of_rows == is_of_rows && t.desc.is_about(event))
-    }
-
-    /// Whether something is called for each row.
-    pub(crate) fn are_of_rows(&self) -> bool {
-        self.all.iter().any(|t| t.desc.is_of_rows)
     }
 
     /// Whether rows are looked at before they are written.
@@ -262,7 +273,7 @@ impl Triggers {
         })?;
         let width = self.table.columns.len();
         let none = vec![Datum::Null; width];
-        // Rows of partitions know more than their table's columns.
+        // Rows of ON CONFLICT know more than their table's columns.
         let values = |row: Option<&'_ TableRow>| row.unwrap_or(&none)[..width].to_vec();
         let row = [values(new), values(old)].concat();
         let value = stmt.ctx().value(&planned.expr, Row::Values(&row)).await?;

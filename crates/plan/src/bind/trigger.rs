@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Memo, Object, ObjectId, Part, Privileges, Relation, Returns, TRIGGER_ARGUMENTS_MIN, TableRef,
-    TriggerDesc, TriggerEvent, TriggerTime, must_be_owner, permission_denied, quote_ident,
+    Enabled, Memo, Object, ObjectId, Part, Privileges, Relation, Returns, TableRef, TriggerDesc,
+    TriggerEvent, TriggerTime, must_be_owner, permission_denied, quote_ident, trigger_arguments_min,
     trigger_function_named,
 };
 use meridian_datum::{Result, SqlError, SqlState};
@@ -30,8 +30,11 @@ pub fn trigger_rows(table: &TableRef) -> Variables {
         ty: c.ty.clone(),
         is_bare: false,
     };
-    let row =
-        |name: &str| VariableRow { name: name.into(), values: table.columns.iter().map(column).collect() };
+    let row = |name: &str| VariableRow {
+        name: name.into(),
+        values: table.columns.iter().map(column).collect(),
+        is_absent: false,
+    };
     Variables(vec![row("new"), row("old")])
 }
 
@@ -77,6 +80,7 @@ impl Binder<'_> {
                 if triggers.iter().any(|t| t.name == *to) {
                     return Err(taken(to, &table));
                 }
+                self.check_free_in_partitions(to, triggers[at].is_of_rows, &table)?;
                 triggers[at].name.clone_from(to);
             }
             TriggerAction::Drop { name, if_exists } => {
@@ -96,7 +100,7 @@ impl Binder<'_> {
                 }
             }
             TriggerAction::Enable { enabled, .. } if kind == "view" => {
-                let action = if *enabled { "ENABLE" } else { "DISABLE" };
+                let action = if *enabled == Enabled::Never { "DISABLE" } else { "ENABLE" };
                 let message = format!(
                     "ALTER action {action} TRIGGER cannot be performed on relation \"{}\"",
                     table.name
@@ -111,10 +115,31 @@ impl Binder<'_> {
                     return Err(undefined(name, &table));
                 }
                 let meant = triggers.iter_mut().filter(|t| name.as_ref().is_none_or(|name| t.name == *name));
-                meant.for_each(|t| t.is_disabled = !enabled);
+                meant.for_each(|t| t.enabled = *enabled);
             }
         }
         Ok(changed(&table, triggers))
+    }
+
+    /// Partitions call the row triggers of the tables above them as their own, so that they share one set of names.
+    pub(super) fn check_free_in_partitions(
+        &self,
+        name: &str,
+        is_of_rows: bool,
+        table: &TableRef,
+    ) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let inherited =
+            |above: &&TableRef| above.notes.triggers.iter().any(|t| t.is_of_rows && t.name == name);
+        if snapshot.partition_ancestors(table).iter().any(inherited) {
+            return Err(taken(name, table));
+        }
+        let has_it = |below: &&TableRef| is_of_rows && below.notes.triggers.iter().any(|t| t.name == name);
+        snapshot
+            .partition_tree(table.id)
+            .into_iter()
+            .find(has_it)
+            .map_or(Ok(()), |below| Err(taken(name, below)))
     }
 
     /// The function that a trigger names.
@@ -126,7 +151,7 @@ impl Binder<'_> {
             _ => None,
         };
         if let Some(function) = built_in {
-            if new.arguments.len() < TRIGGER_ARGUMENTS_MIN {
+            if new.arguments.len() < trigger_arguments_min(function) {
                 let message =
                     format!("function {} needs a column, a configuration and columns", name.parts.join("."));
                 return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
@@ -143,9 +168,7 @@ impl Binder<'_> {
     }
 
     fn create_trigger(&mut self, new: &CreateTrigger, table: &TableRef) -> Result<Ddl> {
-        if new.is_of_rows && table.partition.is_some() {
-            return Err(SqlError::unsupported("FOR EACH ROW in triggers of partitions"));
-        }
+        self.check_free_in_partitions(&new.name, new.is_of_rows, table)?;
         let function = self.called_by_trigger(new)?;
         let mut columns = Vec::with_capacity(new.columns.len());
         for name in &new.columns {
@@ -237,7 +260,7 @@ impl Binder<'_> {
             is_of_rows: new.is_of_rows,
             condition,
             arguments: new.arguments.clone(),
-            is_disabled: false,
+            enabled: Enabled::AtOrigin,
             old_table: named(false),
             new_table: named(true),
             constraint: new.constraint,
@@ -334,7 +357,7 @@ fn refuse_form(new: &CreateTrigger, table: &TableRef, kind: &str) -> Result<()> 
     Ok(())
 }
 
-fn taken(name: &str, table: &TableRef) -> SqlError {
+pub(super) fn taken(name: &str, table: &TableRef) -> SqlError {
     let message = format!("trigger \"{name}\" for relation \"{}\" already exists", table.name);
     SqlError::new(SqlState::DUPLICATE_OBJECT, message)
 }

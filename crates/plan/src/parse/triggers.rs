@@ -1,6 +1,6 @@
 //! `CREATE`, `ALTER` and `DROP TRIGGER`, and `ALTER TABLE ... ENABLE TRIGGER`.
 
-use meridian_catalog::{Timing, TriggerEvent, TriggerTime};
+use meridian_catalog::{Enabled, Timing, TriggerEvent, TriggerTime};
 use meridian_datum::{Result, SqlError};
 use sqlparser::ast;
 use sqlparser::tokenizer::Token;
@@ -31,7 +31,7 @@ pub(crate) enum TriggerAction {
     /// `ENABLE`, `DISABLE`; of all where there is no name.
     Enable {
         name: Option<String>,
-        enabled: bool,
+        enabled: Enabled,
     },
 }
 
@@ -96,9 +96,13 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
 /// `ENABLE TRIGGER` and `DISABLE TRIGGER`, behind `ALTER TABLE name`. The place stays as it was for anything else.
 pub(super) fn of_table(table: &TableName, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let enabled = if c.words(&["ENABLE", "TRIGGER"]) {
-        true
+        Enabled::AtOrigin
+    } else if c.words(&["ENABLE", "REPLICA", "TRIGGER"]) {
+        Enabled::AtReplica
+    } else if c.words(&["ENABLE", "ALWAYS", "TRIGGER"]) {
+        Enabled::Always
     } else if c.words(&["DISABLE", "TRIGGER"]) {
-        false
+        Enabled::Never
     } else {
         return Ok(None);
     };

@@ -1,11 +1,12 @@
 //! `ATTACH PARTITION` and `DETACH PARTITION`.
 
-use meridian_catalog::{ColumnId, IndexId, Reader, Relation, TableDesc, TableRef, ValueBound};
+use meridian_catalog::{ColumnId, IndexId, Reader, Relation, TableDesc, TableRef, TriggerDesc, ValueBound};
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::super::ddl::definition_of;
 use super::super::{At, Binder, undefined_table};
 use super::{invalid, not_partitioned};
+use crate::bind::trigger::taken;
 use crate::ddl::{AlterAction, Ddl, NewForeignKey};
 use crate::expr::Expr;
 use crate::parse::{BoundSyntax, PartitionAction, TableName};
@@ -76,11 +77,22 @@ impl Binder<'_> {
         if table.hides_key() && !table.has_row_id() {
             return Err(SqlError::unsupported("a partition that is REGIONAL BY ROW"));
         }
-        if let Some(trigger) = table.notes.triggers.iter().find(|t| t.is_of_rows) {
-            let name = &trigger.name;
-            return Err(SqlError::unsupported(format!(
-                "a partition with the trigger \"{name}\" FOR EACH ROW"
-            )));
+        let has_transitions =
+            |t: &&TriggerDesc| t.is_of_rows && (t.old_table.is_some() || t.new_table.is_some());
+        if let Some(trigger) = table.notes.triggers.iter().find(has_transitions) {
+            let message = format!(
+                "trigger \"{}\" prevents table \"{}\" from becoming a partition",
+                trigger.name, table.name
+            );
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_detail("ROW triggers with transition tables are not supported on partitions."));
+        }
+        for inherited in self.ctx.snapshot.triggers(parent).iter().filter(|t| t.is_of_rows) {
+            let own = table.notes.triggers.iter().any(|t| t.name == inherited.name);
+            if own {
+                return Err(taken(&inherited.name, table));
+            }
+            self.check_free_in_partitions(&inherited.name, true, table)?;
         }
         let above = self.ctx.snapshot.partition_ancestors(parent);
         if table.id == parent.id || above.iter().any(|t| t.id == table.id) {
@@ -157,7 +169,7 @@ impl Binder<'_> {
                 Some(_) => {}
             }
         }
-        let mut d = definition_of(snapshot, table, self.relation_names(table.schema));
+        let mut d = definition_of(snapshot, table);
         let place = |c: &meridian_catalog::ColumnDesc| -> Option<(ColumnId, usize)> {
             Some((c.id, table.column_by_name(&c.name)?.0))
         };
@@ -171,7 +183,7 @@ impl Binder<'_> {
                 let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
                 return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
             }
-            self.like_index((index, parent.is_key(index)), &places, &mut d)?;
+            self.like_index((parent, index), &places, &mut d)?;
         }
         for index in d.indexes.drain(..) {
             if index.is_constraint {

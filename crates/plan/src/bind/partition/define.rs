@@ -198,6 +198,7 @@ impl Binder<'_> {
                 // Values of an identity are drawn through the parent alone.
                 default: column.default.clone().filter(|_| column.identity.is_none()),
                 generated: column.generated,
+                collation: parent.collation(column.id),
                 ..NewColumn::plain(column.name.clone(), column.ty.clone())
             });
         }
@@ -235,7 +236,7 @@ impl Binder<'_> {
             self.check(Some(check.name.clone()), &ast, false, d)?;
         }
         for index in parent.all_indexes().filter(|i| parent.is_named(i)) {
-            self.like_index((index, parent.is_key(index)), &places, d)?;
+            self.like_index((parent, index), &places, d)?;
         }
         for key in self.inherited_keys(parent, &d.columns) {
             d.constraints.push(key.name.clone());

@@ -208,7 +208,7 @@ impl Binder<'_> {
         leaves: &mut Vec<Leaf>,
     ) -> Result<Level> {
         let snapshot = self.ctx.snapshot;
-        let d = super::super::ddl::definition_of(snapshot, root, Vec::new());
+        let d = super::super::ddl::definition_of(snapshot, root);
         let texts = table.partitioning.as_ref().map(|p| p.texts(table)).unwrap_or_default();
         let keys = texts.iter().map(|text| bind_text(snapshot, &d, text, Clause::IndexExpression));
         let keys = keys.collect::<Result<_>>()?;
@@ -251,7 +251,7 @@ impl Binder<'_> {
             returning: None,
             parent: None,
             children: Vec::new(),
-            has_keys: !concerned.is_empty(),
+            has_keys: !concerned.is_empty() || !snapshot.triggers(table).is_empty(),
             routing: None,
         };
         Ok(Leaf { write, columns: places(root, table) })
