@@ -170,20 +170,24 @@ impl<'h, 'b> Run<'h, 'b> {
             let open = cursors.open.get_mut(&name)?;
             let count = open.read.rows.rows.len() as i64;
             let to = match direction {
-                Direction::Relative(by) => (open.at as i64).saturating_add(by),
+                Direction::Relative(by) | Direction::Counted(by) => (open.at as i64).saturating_add(by),
                 Direction::Absolute(n @ 0..) => n,
                 Direction::Absolute(n) => count + 1 + n,
             };
-            open.at = to.clamp(0, count + 1) as usize;
-            Some(open.clone())
+            let from = std::mem::replace(&mut open.at, to.clamp(0, count + 1) as usize);
+            Some((from, open.clone()))
         });
-        let Cursor { read, at } = moved.ok_or_else(|| no_cursor(&name))?;
+        let (from, Cursor { read, at }) = moved.ok_or_else(|| no_cursor(&name))?;
         let row = at.checked_sub(1).and_then(|at| read.rows.rows.get(at)).cloned();
         let fields = read.rows.fields.clone();
         let key = read.keys.as_ref().map(|keys| keys.at(row.is_some().then(|| at - 1)));
         self.stand_on(&cursor.path.join("."), key);
-        self.row_count = u64::from(row.is_some());
-        self.set_found(row.is_some())?;
+        self.row_count = match direction {
+            // The places before the first row and behind the last one have no row.
+            Direction::Counted(_) if at != from => (at.abs_diff(from) - usize::from(row.is_none())) as u64,
+            _ => u64::from(row.is_some()),
+        };
+        self.set_found(self.row_count > 0)?;
         if let Some(into) = into {
             let values = row.unwrap_or_else(|| vec![Datum::Null; fields.len()]);
             self.put_row(&into.targets, RowValue { fields, values }).await?;

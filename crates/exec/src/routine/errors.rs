@@ -45,6 +45,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 state
             }
             None if raise.level == Level::Exception => SqlState::RAISE_EXCEPTION,
+            None if raise.level == Level::Warning => SqlState::WARNING,
             None => SqlState::SUCCESSFUL_COMPLETION,
         };
         let mut parts = Vec::with_capacity(raise.options.len());

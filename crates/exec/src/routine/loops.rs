@@ -95,9 +95,30 @@ impl<'h, 'b> Run<'h, 'b> {
                     let message = "FOREACH expression must not be null";
                     return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
                 };
+                let rows = slices(array, *slice as usize)?;
+                if *slice == 0 && targets.len() > 1 && element.is_composite() {
+                    // Several variables take an element apart.
+                    let fields: Arc<[_]> =
+                        element.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
+                    let row = |element: &Datum| match element {
+                        Datum::Record(values) => RowValue { fields: fields.clone(), values: values.to_vec() },
+                        _ => RowValue { fields: fields.clone(), values: vec![Datum::Null; fields.len()] },
+                    };
+                    return self
+                        .rows(label, targets, array.elements().iter().map(row).collect(), None, steps)
+                        .await;
+                }
+                let takes_arrays =
+                    self.frame.type_at(self.frame.place(&targets[0])?).is_some_and(|ty| ty.is_array());
+                if takes_arrays != (*slice > 0) {
+                    let message = match takes_arrays {
+                        true => "FOREACH loop variable must not be of an array type",
+                        false => "FOREACH ... SLICE loop variable must be of an array type",
+                    };
+                    return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+                }
                 let ty = if *slice == 0 { element.clone() } else { DataType::array(element) };
                 let fields: Arc<[_]> = Arc::from([(Arc::from("element"), ty)]);
-                let rows = slices(array, *slice as usize)?;
                 let rows = rows.into_iter().map(|v| RowValue { fields: fields.clone(), values: vec![v] });
                 self.rows(label, targets, rows.collect(), None, steps).await
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meridian_catalog::{Authority, Mode, Returns};
+use meridian_catalog::{Authority, Mode, Parameter, Returns};
 use meridian_datum::func::parts;
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
@@ -181,15 +181,16 @@ impl<'h, 'b> Run<'h, 'b> {
     /// The parameters that go out, as they are now.
     fn outputs(&self) -> Vec<Datum> {
         let Some(routine) = &self.routine else { return Vec::new() };
-        // They are the outermost variables of their names.
-        let value = |name: &str| {
-            let target = Target {
-                path: vec![routine.desc.head.name.clone(), name.to_owned()],
-                subscripts: Vec::new(),
+        let value = |(p, number): (&Parameter, usize)| {
+            // They are the outermost variables of their names.
+            let path = match p.name.is_empty() {
+                true => vec![format!("${number}")],
+                false => vec![routine.desc.head.name.clone(), p.name.clone()],
             };
+            let target = Target { path, subscripts: Vec::new() };
             self.frame.place(&target).map_or(Datum::Null, |place| self.frame.value_at(place))
         };
-        routine.desc.outputs().map(|p| value(&p.name)).collect()
+        routine.desc.parameters.iter().zip(1..).filter(|(p, _)| p.mode.is_output()).map(value).collect()
     }
 
     pub(super) fn set_found(&mut self, found: bool) -> Result<()> {

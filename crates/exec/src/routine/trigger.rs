@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{Language, TableId, TableRef, TriggerEvent, TriggerTime};
+use meridian_catalog::{Language, TableRef, TriggerEvent, TriggerTime};
 use meridian_datum::{ArrayValue, DataType, Datum, Dimension, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::{Block, Sql};
 use meridian_plan::routine::{Variables, given_table};
@@ -74,7 +74,7 @@ impl<'b> Run<'_, 'b> {
             visible(table).map(|(_, c)| (Arc::from(c.name.as_str()), c.ty.of_values())).collect();
         self.frame.enter(&self.function_name());
         for (name, row) in [("new", call.new), ("old", call.old)] {
-            self.frame.declare(Slot::new(name, VariableType::Record));
+            self.frame.declare(Slot { is_absent: row.is_none(), ..Slot::new(name, VariableType::Record) });
             // Columns of a row that there is none of are NULL.
             let values = match row {
                 Some(row) => visible(table).map(|(at, _)| row[at].clone()).collect(),
@@ -100,24 +100,20 @@ impl<'b> Run<'_, 'b> {
             TriggerTime::After => "AFTER",
             TriggerTime::Instead => "INSTEAD OF",
         };
-        // A row of a partitioned table knows its partition, unless it is yet to be added.
-        let catalog = self.host.statement().catalog.clone();
-        let partition = call.new.or(call.old).and_then(|row| row.get(table.columns.len())?.as_int());
-        let home = partition.and_then(|oid| catalog.table(TableId(oid as u32))).unwrap_or(table);
-        let schema = catalog.schema_name(home).to_owned();
+        let schema = self.host.statement().catalog.schema_name(table).to_owned();
         let texts = [
             ("tg_name", desc.name.as_str()),
             ("tg_when", when),
             ("tg_level", if desc.is_of_rows { "ROW" } else { "STATEMENT" }),
             ("tg_op", op),
-            ("tg_table_name", &home.name),
-            ("tg_relname", &home.name),
+            ("tg_table_name", &table.name),
+            ("tg_relname", &table.name),
             ("tg_table_schema", &schema),
         ];
         for (name, value) in texts {
             self.frame.declare(Slot::value(name, DataType::Text, Datum::from(value)));
         }
-        self.frame.declare(Slot::value("tg_relid", DataType::Oid, Datum::Int(i64::from(home.id.0))));
+        self.frame.declare(Slot::value("tg_relid", DataType::Oid, Datum::Int(i64::from(table.id.0))));
         let count = desc.arguments.len();
         self.frame.declare(Slot::value("tg_nargs", DataType::Int4, Datum::Int(count as i64)));
         let arguments = desc.arguments.iter().map(|a| Datum::from(a.as_str())).collect();

@@ -34,6 +34,8 @@ pub(super) struct Slot<'b> {
     pub(super) held: Held,
     pub(super) is_constant: bool,
     pub(super) not_null: bool,
+    /// The row of a trigger that its event does not have.
+    pub(super) is_absent: bool,
     /// The cursor that it stands for.
     pub(super) cursor: Option<&'b Declaration>,
 }
@@ -70,6 +72,7 @@ impl<'b> Slot<'b> {
             held: Held::Value(value),
             is_constant: false,
             not_null: false,
+            is_absent: false,
             cursor: None,
         }
     }
@@ -84,7 +87,15 @@ impl<'b> Slot<'b> {
             }
             VariableType::Record => Held::Row(None),
         };
-        Slot { name: name.into(), ty, held, is_constant: false, not_null: false, cursor: None }
+        Slot {
+            name: name.into(),
+            ty,
+            held,
+            is_constant: false,
+            not_null: false,
+            is_absent: false,
+            cursor: None,
+        }
     }
 
     fn data_type(&self) -> DataType {
@@ -284,12 +295,16 @@ impl<'b> Frame<'b> {
                             is_bare: false,
                         };
                         let values = row.fields.iter().map(field).collect();
-                        records.push(VariableRow { name: slot.name.clone(), values });
+                        records.push(VariableRow {
+                            name: slot.name.clone(),
+                            values,
+                            is_absent: slot.is_absent,
+                        });
                     }
                     Held::Row(_) | Held::Alias(_) => {}
                 }
             }
-            rows.push(VariableRow { name: level.label.clone(), values });
+            rows.push(VariableRow { name: level.label.clone(), values, is_absent: false });
         }
         // Nearer ones come first.
         records.reverse();

@@ -51,7 +51,7 @@ pub(crate) fn variables_scope(variables: &Variables) -> FromScope {
             schema: None,
             columns,
             invisible: false,
-            is_optional: false,
+            is_optional: row.is_absent,
         });
     }
     scope
@@ -67,7 +67,7 @@ fn shown_call(name: &str, given: &[(Option<String>, DataType)]) -> String {
 struct Fit {
     desc: Arc<RoutineDesc>,
     /// Arguments that are of their parameters' types; literals that go to texts; and whether no default is needed.
-    score: (usize, usize, bool),
+    score: (usize, usize, bool, bool),
     /// Whether every argument is of its type.
     is_exact: bool,
 }
@@ -87,6 +87,7 @@ impl Binder<'_> {
             return vec![routine.clone()];
         }
         let Some(database) = snapshot.database(self.ctx.database) else { return Vec::new() };
+        let is_qualified = name.contains('.');
         let (schemas, name): (Vec<&str>, &str) = match name.split_once('.') {
             Some((schema, name)) => (vec![schema], name),
             None => {
@@ -95,7 +96,12 @@ impl Binder<'_> {
             }
         };
         let mut found: Vec<Arc<RoutineDesc>> = Vec::new();
-        for schema in schemas.into_iter().filter_map(|s| snapshot.schema(database.id, s)) {
+        let schema_named = |schema: &str| match schema {
+            // Temporary functions are never found by the search path, so that they can't stand in for others.
+            "pg_temp" if is_qualified => snapshot.schema_by_id(SchemaId::TEMPORARY),
+            _ => snapshot.schema(database.id, schema),
+        };
+        for schema in schemas.into_iter().filter_map(schema_named) {
             for routine in snapshot.routines_in(schema.id, name) {
                 if !found.iter().any(|other| other.signature() == routine.signature()) {
                     found.push(routine.clone());
@@ -308,7 +314,7 @@ impl Binder<'_> {
         let args = self.routine_arguments(&routine, given.collect(), false, at)?;
         let short = name.rsplit('.').next().unwrap_or(name);
         let outputs = match routine.columns.as_slice() {
-            [] => vec![(Arc::from(short), routine.result.clone())],
+            [] => vec![(Arc::from(routine.output_name().unwrap_or(short)), routine.result.clone())],
             columns => columns.to_vec(),
         };
         Ok(Some((SetFunction::Routine(Arc::new(routine)), args, outputs)))
@@ -530,7 +536,8 @@ impl Binder<'_> {
             ));
         }
         if language == Language::PlPgSql {
-            crate::routine::parse_body(&desc.body)?;
+            let block = crate::routine::parse_body(&desc.body)?;
+            crate::routine::check_body(&block, &desc)?;
         } else if desc.returns == Returns::Trigger {
             return Err(invalid("SQL functions cannot return type trigger"));
         }
@@ -787,7 +794,7 @@ fn fit(
     }
     let needs_none = (0..inputs.len()).all(|at| places.contains(&at));
     let is_exact = exact == given.len() && needs_none;
-    Ok(Some(Fit { desc, score: (exact, texts, needs_none), is_exact }))
+    Ok(Some(Fit { desc, score: (exact, texts, needs_none, !takes_rest), is_exact }))
 }
 
 /// For each argument the place of its parameter; `None` where they can't be these.

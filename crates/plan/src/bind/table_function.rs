@@ -33,6 +33,7 @@ pub(super) fn is_set_returning(name: &str) -> bool {
             | "string_to_table"
             | "pg_get_keywords"
             | "aclexplode"
+            | "information_schema._pg_expandarray"
             | "pg_partition_ancestors"
             | "pg_partition_tree"
             | "pg_get_publication_tables"
@@ -151,7 +152,8 @@ impl Binder<'_> {
         }
         let cols = self.new_cols(outputs.len());
         // A function's only column takes the alias of the table.
-        let is_named = matches!(&function, SetFunction::Rows(def) if def.columns[0].0 != def.name);
+        let is_named = matches!(&function, SetFunction::Rows(def) if def.columns[0].0 != def.name)
+            || matches!(&function, SetFunction::Routine(r) if r.output_name().is_some());
         let has_fields = matches!(&function, SetFunction::Given(_))
             || matches!(&function, SetFunction::Routine(r) if r.gives_rows());
         let single = outputs.len() == 1 + usize::from(ordinality) && !is_named && !has_fields;
@@ -366,6 +368,16 @@ impl Binder<'_> {
                     cast.push(self.coerce(a, t, CastContext::Implicit, p)?);
                 }
                 Ok((SetFunction::UnnestCall(Arc::new(function)), cast, vec![(name.into(), DataType::Text)]))
+            }
+            // Drivers find the columns of keys by it.
+            "information_schema._pg_expandarray" if args.len() == 1 => {
+                let Some(element) = args[0].0.ty().element() else { return Err(undefined(&args)) };
+                let (array, _) = args.into_iter().next().expect("one");
+                let one = Expr::Const(Datum::Int(1), DataType::Int4);
+                let count = self.call_named("array_length", vec![array.clone(), one.clone()], at)?;
+                let both = vec![(SetFunction::Unnest, 1), (SetFunction::GenerateSeries(DataType::Int4), 3)];
+                let outputs = vec![("x".into(), element), ("n".into(), DataType::Int4)];
+                Ok((SetFunction::Lockstep(both), vec![array, one.clone(), count, one], outputs))
             }
             "aclexplode" => {
                 let [(list, p)] = <[_; 1]>::try_from(args).map_err(|args| undefined(&args))?;

@@ -3,7 +3,10 @@
 //! The planner reads a body ([`parse_body`]) and finds out what a call means ([`Routine`]). What runs it is the executor's
 //! matter, which has SQL of the body planned with the routine's variables among the names ([`Variables`]).
 
+mod check;
 pub mod syntax;
+
+pub(crate) use check::check_body;
 
 use std::sync::Arc;
 
@@ -23,6 +26,8 @@ pub struct VariableRow {
     pub name: Arc<str>,
     /// Them.
     pub values: Vec<Variable>,
+    /// A record that is NULL as a whole while all its fields are: `OLD` of an INSERT, `NEW` of a DELETE.
+    pub is_absent: bool,
 }
 
 /// A variable.
@@ -71,7 +76,11 @@ pub struct Routine {
 impl Routine {
     /// A routine, with the row type of the relation whose rows it gives.
     pub(crate) fn new(desc: Arc<RoutineDesc>, row: Option<DataType>) -> Self {
-        let outputs: Vec<_> = desc.outputs().map(|p| (Arc::from(p.name.as_str()), p.ty.clone())).collect();
+        let column = |(p, number): (&meridian_catalog::Parameter, u32)| {
+            let name = if p.name.is_empty() { format!("column{number}") } else { p.name.clone() };
+            (Arc::from(name), p.ty.clone())
+        };
+        let outputs: Vec<_> = desc.outputs().zip(1..).map(column).collect();
         let result = match &desc.returns {
             Returns::RowOf(_) => row.expect("the caller knows the relation"),
             Returns::Value(DataType::Record) if !outputs.is_empty() => {
@@ -82,6 +91,12 @@ impl Routine {
         };
         let columns = result.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
         Routine { desc, result, columns }
+    }
+
+    /// The name of its only parameter that goes out, which names its column in FROM.
+    pub(crate) fn output_name(&self) -> Option<&str> {
+        let name = self.desc.outputs().next().filter(|_| !self.gives_rows())?.name.as_str();
+        (!name.is_empty()).then_some(name)
     }
 
     /// Whether its rows have fields.

@@ -240,6 +240,8 @@ pub enum Action {
 pub enum Direction {
     /// The next one, the one before, and so on.
     Relative(i64),
+    /// `FORWARD n`, `BACKWARD n`: the same, but all rows on the way are counted.
+    Counted(i64),
     /// By number; negative ones count from the end.
     Absolute(i64),
 }

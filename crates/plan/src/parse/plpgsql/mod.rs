@@ -41,7 +41,7 @@ fn options(source: &str) -> Result<String> {
             return Ok(text);
         }
         let end = text[start..].find('\n').map_or(text.len(), |len| start + len);
-        let line = text[start..end].trim().to_ascii_lowercase();
+        let line = text[start..end].split("--").next().unwrap_or_default().trim().to_ascii_lowercase();
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
             ["#variable_conflict", "error" | "use_column"] | ["#print_strict_params", "off"] => {}

@@ -413,9 +413,26 @@ impl Parser<'_> {
             let next = p.c.tokens.get(p.c.at + 1).map(|t| &t.token);
             next.is_none_or(|t| *t == Token::SemiColon || is_word(t, "INTO"))
         };
-        let direction = if is_cursor(self) || self.c.word("NEXT") || self.c.word("FORWARD") {
+        // MOVE passes any number of rows, FETCH takes one.
+        let count = |p: &mut Self| match p.c.peek() {
+            Some(Token::Number(..) | Token::Minus) if !takes => number(p),
+            Some(all) if !takes && is_word(all, "ALL") => {
+                p.c.at += 1;
+                Ok(i64::MAX)
+            }
+            Some(other) if matches!(other, Token::Number(..)) || is_word(other, "ALL") => {
+                let message = "FETCH statement cannot return multiple rows";
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+            }
+            _ => Ok(1),
+        };
+        let direction = if is_cursor(self) || self.c.word("NEXT") {
             Direction::Relative(1)
-        } else if self.c.word("PRIOR") || self.c.word("BACKWARD") {
+        } else if self.c.word("FORWARD") {
+            Direction::Counted(count(self)?)
+        } else if self.c.word("BACKWARD") {
+            Direction::Counted(-count(self)?)
+        } else if self.c.word("PRIOR") {
             Direction::Relative(-1)
         } else if self.c.word("FIRST") {
             Direction::Absolute(1)
@@ -426,7 +443,7 @@ impl Parser<'_> {
         } else if self.c.word("RELATIVE") {
             Direction::Relative(number(self)?)
         } else {
-            Direction::Relative(1)
+            Direction::Counted(count(self)?)
         };
         let _ = self.c.word("FROM") || self.c.word("IN");
         let cursor = self.target()?;
