@@ -97,8 +97,12 @@ pub fn lookup_operator(symbol: &str, left: Option<&DataType>, right: &DataType) 
     if let [l, r] = args.as_slice()
         && (*l == DataType::Unknown) != (*r == DataType::Unknown)
     {
-        let known = if *l == DataType::Unknown { r } else { l };
-        let both = [known.clone(), known.clone()];
+        // It gets no length or scale: a literal that is compared must not be cut or rounded first.
+        let or_other = |own: &DataType, other: &DataType| match own {
+            DataType::Unknown => other.without_modifier(),
+            known => known.clone(),
+        };
+        let both = [or_other(l, r), or_other(r, l)];
         if let Some(def) = all.iter().find(|d| is_exact(d, &both)) {
             return resolve_comparable(def, &both);
         }
@@ -318,12 +322,11 @@ fn resolve_comparable(def: &'static FunctionDef, args: &[DataType]) -> Result<Re
 }
 
 fn resolve(def: &'static FunctionDef, args: &[DataType]) -> ResolvedFunction {
-    let element = element_type(def, args).expect("the candidate was applicable");
+    // One argument's length or scale says nothing of the others, nor of the result.
+    let element =
+        element_type(def, args).expect("the candidate was applicable").map(|ty| ty.without_modifier());
     let of = |ty: Ty, actual: Option<&DataType>| match ty.data_type() {
-        Some(t) => match actual {
-            Some(a) if a.same_type(&t) => a.clone(),
-            _ => t,
-        },
+        Some(t) => t,
         None => match ty {
             Ty::AnyElement | Ty::AnyNonArray | Ty::AnyEnum => {
                 element.clone().expect("a polymorphic signature has an element type")
@@ -338,9 +341,13 @@ fn resolve(def: &'static FunctionDef, args: &[DataType]) -> ResolvedFunction {
             },
         },
     };
+    let of_argument = |(i, actual): (usize, &DataType)| {
+        let wanted = of(formal(def, i), Some(actual));
+        if actual.same_type(&wanted) { actual.clone() } else { wanted }
+    };
     ResolvedFunction {
         def,
-        arg_types: args.iter().enumerate().map(|(i, t)| of(formal(def, i), Some(t))).collect(),
+        arg_types: args.iter().enumerate().map(of_argument).collect(),
         result_type: of(def.result, None),
     }
 }

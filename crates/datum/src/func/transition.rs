@@ -17,7 +17,7 @@ fn state<T, const N: usize>(value: &Datum, read: fn(&Datum) -> T) -> Result<[T; 
     let array = array(value);
     let elements = array.elements();
     if array.dimensions().len() != 1 || elements.len() != N || elements.iter().any(Datum::is_null) {
-        return Err(SqlError::internal(format!(
+        return Err(SqlError::invalid_parameter(format!(
             "expected {N}-element {} array",
             array.element_type().pg_name()
         )));

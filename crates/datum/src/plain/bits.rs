@@ -214,7 +214,7 @@ fn with_bit(a: &[Datum]) -> Result<Datum> {
 }
 
 fn position(a: &[Datum]) -> Datum {
-    let (part, all) = (digits(&a[0]), digits(&a[1]));
+    let (all, part) = (digits(&a[0]), digits(&a[1]));
     if part.is_empty() {
         return Datum::Int(i64::from(!all.is_empty()));
     }

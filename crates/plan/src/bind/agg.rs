@@ -132,6 +132,8 @@ impl Binder<'_> {
         if call.distinct {
             args.iter().try_for_each(|(a, p)| needs_equality(&a.ty(), *p))?;
         }
+        // ORDER BY names arguments as they were written, before they got the aggregate's types.
+        let written: Vec<Expr> = args.iter().filter(|_| call.distinct).map(|(a, _)| a.clone()).collect();
         let (function, cast) = self.aggregation(call, args)?;
         let mut order_args: Vec<Expr> = Vec::new();
         let mut order_by = Vec::new();
@@ -140,7 +142,8 @@ impl Binder<'_> {
             needs_order(&e.ty(), position(&key.expr))?;
             let (descending, nulls_first) = super::order::direction(&key.options);
             let column = order_args.len();
-            order_args.push(e);
+            let argument = written.iter().position(|a| same_expr(a, &e)).and_then(|at| cast.get(at));
+            order_args.push(argument.cloned().unwrap_or(e));
             order_by.push(SortKey { column, descending, nulls_first });
         }
         if call.distinct && !order_args.iter().all(|o| cast.iter().any(|a| same_expr(a, o))) {

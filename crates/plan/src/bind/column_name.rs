@@ -40,10 +40,13 @@ fn strong_name(e: &ast::Expr) -> Option<String> {
         }
         A::CompoundIdentifier(parts) => name_of(parts.last()?),
         A::Collate { expr: inner, .. } => return column_name(inner),
-        A::CompoundFieldAccess { root, access_chain } => match access_chain.last() {
-            Some(ast::AccessExpr::Dot(A::Identifier(field))) => name_of(field),
-            _ => return column_name(root),
-        },
+        A::CompoundFieldAccess { root, access_chain } => {
+            // Subscripts behind the last name leave it the name.
+            match access_chain.iter().rfind(|access| matches!(access, ast::AccessExpr::Dot(_))) {
+                Some(ast::AccessExpr::Dot(A::Identifier(field))) => name_of(field),
+                _ => return column_name(root),
+            }
+        }
         A::Function(f) => {
             let names = function_names(&f.name).ok()?;
             names.last()?.clone()

@@ -346,7 +346,24 @@ impl Binder<'_> {
     }
 }
 
-/// `unique_rowid()`: the default of serial and identity columns and of hidden row ids. Random, so that the rows of
+/// What an INSERT gives the hidden key of a table.
+pub(super) fn next_row_id() -> Expr {
+    static NEXT_ROW_ID: FunctionDef = FunctionDef {
+        name: "unique_rowid",
+        args: &[],
+        variadic: false,
+        result: Ty::Int8,
+        strict: false,
+        volatility: Volatility::Volatile,
+        eval: |ctx, _| Ok(Datum::Int(ctx.next_row_id())),
+        kernel: None,
+        extension: "",
+    };
+    let function = ResolvedFunction { def: &NEXT_ROW_ID, arg_types: Vec::new(), result_type: DataType::Int8 };
+    Expr::Call { function: std::sync::Arc::new(function), args: Vec::new() }
+}
+
+/// `unique_rowid()`: the default of random serial and identity columns. Random, so that the rows of
 /// parallel writers spread over a table's shards; 63 bits, so that a second drawing of a number is not to be expected.
 static UNIQUE_ROWID: FunctionDef = FunctionDef {
     name: "unique_rowid",

@@ -18,10 +18,7 @@ impl Binder<'_> {
         with: &[ast::Expr],
     ) -> Result<Option<NewNear>> {
         if !matches!(method, AccessMethod::Hnsw | AccessMethod::Ivfflat) {
-            return match with.is_empty() {
-                true => Ok(None),
-                false => Err(SqlError::unsupported("a storage parameter of an index")),
-            };
+            return Ok(None);
         }
         let ([part], [ty]) = (parts, types) else {
             let message = format!("access method \"{}\" does not support multicolumn indexes", method.name());

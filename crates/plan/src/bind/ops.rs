@@ -421,7 +421,8 @@ impl Binder<'_> {
         let mut array = self.expr(right, cx)?;
         if array.ty() == DataType::Unknown {
             // An untyped literal or parameter is an array of the left side's type.
-            let element = if l.ty() == DataType::Unknown { DataType::Text } else { l.ty() };
+            let element =
+                if l.ty() == DataType::Unknown { DataType::Text } else { l.ty().without_modifier() };
             array = self.coerce(array, &DataType::array(element), CastContext::Implicit, position(right))?;
         }
         let Some(element) = array.ty().element() else {

@@ -27,27 +27,19 @@ impl Binder<'_> {
         let (TableSampleKind::BeforeTableAlias(sample) | TableSampleKind::AfterTableAlias(sample)) = sample;
         let parts = names_of(name)?;
         let is_named = matches!(parts.as_slice(), [single] if parent.cte(single).is_some());
-        let table = match self.find_relation(&parts)? {
-            Some(Relation::Table(table)) if !is_named => table,
+        // The key tells rows apart; those of partitions and of the catalog are told apart by all columns.
+        let key = match self.find_relation(&parts)? {
+            Some(Relation::Table(table)) if !is_named && table.partitioning.is_none() => {
+                table.key_ordinals().to_vec()
+            }
+            Some(Relation::Table(_)) if !is_named => Vec::new(),
+            Some(Relation::Virtual(table)) if !is_named && !table.is_view => Vec::new(),
             _ => {
                 let message = "TABLESAMPLE clause can only be applied to tables and materialized views";
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
             }
         };
-        let quantity = sample.quantity.as_ref().filter(|q| q.unit.is_none() && sample.offset.is_none());
-        let Some(quantity) = quantity else {
-            return Err(SqlError::unsupported("this form of TABLESAMPLE").at(at));
-        };
-        // What sqlparser does not take for a method's name is a function to it.
-        let (method, args) = match (&sample.name, &quantity.value) {
-            (None, ast::Expr::Function(f)) => {
-                let call = super::func::call_syntax(f)?;
-                (call.name.clone(), call.args.into_iter().cloned().collect())
-            }
-            (Some(TableSampleMethod::System), value) => ("system".to_owned(), vec![value.clone()]),
-            (Some(TableSampleMethod::Bernoulli), value) => ("bernoulli".to_owned(), vec![value.clone()]),
-            _ => return Err(SqlError::unsupported("this form of TABLESAMPLE").at(at)),
-        };
+        let (method, args) = method_of(sample).at(at)?;
         if !matches!(method.as_str(), "system" | "bernoulli") {
             let message = format!("tablesample method {method} does not exist");
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(at));
@@ -64,8 +56,6 @@ impl Binder<'_> {
         if let Some(seed) = &sample.seed {
             let number = self.literal(&seed.value)?;
             args.push(self.coerce(number, &DataType::Float8, CastContext::Assignment, here)?);
-            // The key tells rows apart; those of partitions are told apart by all columns.
-            let key = if table.partitioning.is_some() { Vec::new() } else { table.key_ordinals().to_vec() };
             let columns = item.scope.tables.iter().flat_map(|t| &t.columns).enumerate();
             let own = columns.filter(|(ordinal, _)| key.is_empty() || key.contains(ordinal));
             args.extend(own.map(|(_, column)| column.expr.clone()));
@@ -77,5 +67,19 @@ impl Binder<'_> {
         let rel = std::mem::replace(&mut item.rel, Rel::single_row());
         item.rel = rel.filter(vec![taken]);
         Ok(item)
+    }
+}
+
+/// The name of the method, and its arguments.
+pub(super) fn method_of(sample: &ast::TableSample) -> Result<(String, Vec<&ast::Expr>)> {
+    let quantity = sample.quantity.as_ref().filter(|q| q.unit.is_none() && sample.offset.is_none());
+    // What sqlparser does not take for a method's name is a function to it.
+    match (&sample.name, quantity.map(|quantity| &quantity.value)) {
+        (None, Some(ast::Expr::Function(f))) => {
+            super::func::call_syntax(f).map(|call| (call.name, call.args))
+        }
+        (Some(TableSampleMethod::System), Some(value)) => Ok(("system".to_owned(), vec![value])),
+        (Some(TableSampleMethod::Bernoulli), Some(value)) => Ok(("bernoulli".to_owned(), vec![value])),
+        _ => Err(SqlError::unsupported("this form of TABLESAMPLE")),
     }
 }

@@ -549,13 +549,13 @@ fn unsupported_clauses(s: &ast::Select) -> Result<()> {
     Err(SqlError::unsupported(what))
 }
 
+/// A name behind `t.*` is allowed, and names nothing, as in PostgreSQL.
 fn plain_wildcard(o: &ast::WildcardAdditionalOptions) -> Result<()> {
     if o.opt_ilike.is_some()
         || o.opt_exclude.is_some()
         || o.opt_except.is_some()
         || o.opt_replace.is_some()
         || o.opt_rename.is_some()
-        || o.opt_alias.is_some()
     {
         return Err(SqlError::unsupported("an option of *"));
     }

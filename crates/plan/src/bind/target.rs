@@ -117,6 +117,9 @@ impl Binder<'_> {
         let Some(text) = column.default.clone().or_else(|| self.domain_default(&column.ty)) else {
             return self.coerce(Expr::null(DataType::Unknown), &column.ty, CastContext::Assignment, 0);
         };
+        if column.hidden && text == super::definition::ROW_ID {
+            return Ok(super::func::next_row_id());
+        }
         let ast = crate::parse::parse_expression(&text)?;
         self.default_expr(&ast, column)
     }

@@ -342,6 +342,14 @@ impl Binder<'_> {
         })
     }
 
+    /// A user's type, or the array over one by the name that it has in `pg_type`: `_mood`.
+    fn user_type_or_array(&self, parts: &[String]) -> Result<Option<DataType>> {
+        let found = self.user_type(parts)?;
+        let element = parts.split_last().and_then(|(last, schema)| Some((schema, last.strip_prefix('_')?)));
+        let Some((schema, element)) = element.filter(|_| found.is_none()) else { return Ok(found) };
+        Ok(self.user_type(&[schema, &[element.to_owned()]].concat())?.map(DataType::array))
+    }
+
     fn named_type(&self, name: &ast::ObjectName, modifiers: &[String]) -> Result<DataType> {
         let parts = names_of(name)?;
         let last = parts.last().map_or("", String::as_str);
@@ -362,11 +370,11 @@ impl Binder<'_> {
             }
             _ if !builtin => match of_extension() {
                 Some(ty) => ty,
-                None => return self.user_type(&parts)?.ok_or_else(missing),
+                None => return self.user_type_or_array(&parts)?.ok_or_else(missing),
             },
             _ => match DataType::from_name(last).filter(|ty| self.has_type(ty, None)) {
                 Some(ty) => ty,
-                None => self.user_type(&parts)?.ok_or_else(missing)?,
+                None => self.user_type_or_array(&parts)?.ok_or_else(missing)?,
             },
         };
         let number = |i: usize| -> Result<i64> {

@@ -12,7 +12,7 @@ use super::expr::{Clause, Cx, position};
 use super::func::{CallSyntax, is_window_function};
 use super::order::direction;
 use super::scope::Scope;
-use super::types::{needs_equality, needs_order};
+use super::types::{common_type, needs_equality, needs_order};
 use super::{At, Binder, COUNT, name_of, pos};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Order, Rel};
@@ -111,12 +111,22 @@ fn range_types(key: &DataType) -> Result<(DataType, DataType)> {
         T::Float4 | T::Float8 => (T::Float8, T::Float8),
         T::Date | T::Timestamp => (T::Timestamp, T::Interval),
         T::TimestampTz => (T::TimestampTz, T::Interval),
-        T::Interval => (T::Interval, T::Interval),
+        // As intervals, times do not go round at midnight.
+        T::Interval | T::Time => (T::Interval, T::Interval),
         other => {
             let message =
                 format!("RANGE with offset PRECEDING/FOLLOWING is not supported for column type {other}");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
+    })
+}
+
+fn is_infinite(distance: &Expr) -> bool {
+    distance.any(&mut |e| match e {
+        Expr::Const(Datum::Float4(value), _) => value.is_infinite(),
+        Expr::Const(Datum::Float8(value), _) => value.is_infinite(),
+        Expr::Const(Datum::Numeric(value), _) => value.parts().is_none() && !value.is_nan(),
+        _ => false,
     })
 }
 
@@ -261,7 +271,10 @@ impl Binder<'_> {
         for a in &call.args {
             let mut acx = Cx::new(cx.scope, cx.clause);
             acx.aggregates = cx.aggregates.as_deref_mut();
-            args.push((self.typed_expr(a, &mut acx)?, position(a)));
+            // Counts and defaults get their types below.
+            let is_value = args.is_empty() && call.name != "ntile";
+            let bound = if is_value { self.typed_expr(a, &mut acx)? } else { self.expr(a, &mut acx)? };
+            args.push((bound, position(a)));
         }
         let expect = |low: usize, high: usize| -> Result<()> {
             if (low..=high).contains(&args.len()) {
@@ -299,7 +312,8 @@ impl Binder<'_> {
             _ => {
                 expect(1, 3)?;
                 let w = if call.name == "lag" { W::Lag } else { W::Lead };
-                (w, first.clone().unwrap_or(DataType::Text))
+                let types: Vec<DataType> = args.iter().step_by(2).map(|(a, _)| a.ty()).collect();
+                (w, common_type(&call.name, &types).at(at)?.without_modifier())
             }
         };
         let args = self.window_args(&function, args, &ty)?;
@@ -318,6 +332,7 @@ impl Binder<'_> {
         for (i, (a, p)) in args.into_iter().enumerate() {
             out.push(match i {
                 0 if counts => self.coerce(a, &DataType::Int4, CastContext::Implicit, p)?,
+                0 if shifts => self.coerce(a, ty, CastContext::Implicit, p)?,
                 0 => a,
                 1 => self.coerce(a, &DataType::Int4, CastContext::Implicit, p)?,
                 _ => self.coerce(a, ty, CastContext::Implicit, p)?,
@@ -344,6 +359,10 @@ impl Binder<'_> {
             let mut acx = Cx::new(cx.scope, cx.clause);
             acx.aggregates = cx.aggregates.as_deref_mut();
             args.push((self.expr(a, &mut acx)?, position(a)));
+        }
+        if args.is_empty() && !call.star {
+            let message = format!("{}(*) must be used to call a parameterless aggregate function", call.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(call.position));
         }
         let (function, args) = self.aggregation(call, args)?;
         let ty = function.result_type();
@@ -440,12 +459,14 @@ impl Binder<'_> {
 
     /// What a frame with distances compares: the ORDER BY value, and the values at which it starts and ends.
     fn range_values(&mut self, frame: &WindowFrame, order: &[OrderKey]) -> Result<Vec<Expr>> {
-        let edges = [&frame.start, &frame.end].into_iter().filter_map(|bound| match bound {
-            FrameBound::Preceding(distance) => Some((distance, true)),
-            FrameBound::Following(distance) => Some((distance, false)),
-            _ => None,
-        });
-        let edges: Vec<(&Expr, bool)> = edges.collect();
+        let edges = [(&frame.start, true), (&frame.end, false)].into_iter().filter_map(
+            |(bound, is_start)| match bound {
+                FrameBound::Preceding(distance) => Some((distance, true, is_start)),
+                FrameBound::Following(distance) => Some((distance, false, is_start)),
+                _ => None,
+            },
+        );
+        let edges: Vec<(&Expr, bool, bool)> = edges.collect();
         if frame.unit != FrameUnit::Range || edges.is_empty() {
             return Ok(Vec::new());
         }
@@ -455,11 +476,24 @@ impl Binder<'_> {
         let (compared, distance_type) = range_types(&key.ty())?;
         let key = self.coerce(key.clone(), &compared, CastContext::Explicit, 0)?;
         let mut out = vec![key.clone()];
-        for (distance, preceding) in edges {
+        for (distance, preceding, is_start) in edges {
             let symbol = if preceding == *descending { "+" } else { "-" };
             let distance = self.coerce(distance.clone(), &distance_type, CastContext::Explicit, 0)?;
+            let is_endless = is_infinite(&distance);
             let edge = self.operator(symbol, key.clone(), distance, 0)?;
-            out.push(self.coerce(edge, &compared, CastContext::Explicit, 0)?);
+            let mut edge = self.coerce(edge, &compared, CastContext::Explicit, 0)?;
+            if is_endless {
+                // Infinity minus infinity is NaN. As in PostgreSQL, such an edge leaves no number out.
+                let infinity = |b: &mut Self, is_positive: bool| {
+                    let value = Datum::Float8(if is_positive { f64::INFINITY } else { f64::NEG_INFINITY });
+                    b.coerce(Expr::Const(value, DataType::Float8), &compared, CastContext::Explicit, 0)
+                };
+                let (opposite, outermost) =
+                    (infinity(self, symbol == "-")?, infinity(self, is_start == *descending)?);
+                let branches = vec![(self.operator("=", key.clone(), opposite, 0)?, outermost)];
+                edge = Expr::Case { branches, otherwise: Box::new(edge), ty: compared.clone() };
+            }
+            out.push(edge);
         }
         Ok(out)
     }

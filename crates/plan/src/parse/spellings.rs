@@ -99,15 +99,15 @@ pub(super) fn join_alias(tokens: &mut [TokenWithSpan], at: usize) {
     }
 }
 
-/// `'1 day'::interval PRECEDING`, at the last word: sqlparser takes a bound that begins with a string for an interval, and
-/// reads no cast behind it.
+/// `'1 day'::interval PRECEDING` and `'inf' PRECEDING`, at the last word: sqlparser takes a bound that begins with a string
+/// for an interval, and reads no cast behind it.
 pub(super) fn frame_bound(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     let begins = |t: &TokenWithSpan| {
         ["RANGE", "ROWS", "GROUPS", "BETWEEN", "AND"].iter().any(|w| is_word(&t.token, w))
     };
     let Some(first) = tokens[..at].iter().rposition(begins).map(|before| before + 1) else { return };
     if matches!(tokens[first].token, Token::SingleQuotedString(_))
-        && has_at(tokens, first + 1, &Token::DoubleColon)
+        && (first + 1 == at || has_at(tokens, first + 1, &Token::DoubleColon))
     {
         let span = tokens[first].span;
         tokens.insert(first + 1, TokenWithSpan { token: Token::RParen, span });
@@ -133,5 +133,43 @@ pub(super) fn explain_options(tokens: &mut [TokenWithSpan]) {
         let options =
             tokens.iter_mut().take_while(|t| t.token != Token::RParen && !is_word(&t.token, "SELECT"));
         options.filter(|t| is_word(&t.token, "ON")).for_each(|t| t.token = Token::make_keyword("TRUE"));
+    }
+}
+
+/// `SUBSTRING(text FOR length FROM start)`, at the first word: sqlparser wants the start first.
+pub(super) fn start_before_length(tokens: &mut [TokenWithSpan], at: usize) {
+    let (mut depth, mut length, mut start) = (0usize, None, None);
+    for end in at + 1..tokens.len() {
+        match &tokens[end].token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.saturating_sub(1),
+            word if depth == 1 && is_word(word, "FOR") => length = Some(end),
+            word if depth == 1 && is_word(word, "FROM") => start = Some(end),
+            _ => {}
+        }
+        if depth == 0 {
+            if let Some((length, start)) = length.zip(start).filter(|(length, start)| length < start) {
+                tokens[length..end].rotate_left(start - length);
+            }
+            return;
+        }
+    }
+}
+
+/// `FROM t *` and `UPDATE t *`, at the first word. The star asks for the tables below `t`, which a name does by itself.
+pub(super) fn with_descendants(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    // Within parentheses, as in `extract(day FROM a * 2)`, and behind DISTINCT a star may multiply.
+    let depth = |depth: i32, t: &TokenWithSpan| {
+        depth + i32::from(t.token == Token::LParen) - i32::from(t.token == Token::RParen)
+    };
+    let is_name = matches!(tokens.get(at + 1).map(|t| &t.token), Some(Token::Word(_)));
+    if is_name
+        && has_at(tokens, at + 2, &Token::Mul)
+        && !(at > 0 && is_at(tokens, at - 1, "DISTINCT"))
+        && ["SELECT", "UPDATE", "DELETE", "INSERT"].iter().any(|word| is_at(tokens, 0, word))
+        && tokens[..at].iter().fold(0, depth) == 0
+        && !["SELECT", "RETURNING"].iter().any(|word| is_at(tokens, at + 1, word))
+    {
+        tokens.remove(at + 2);
     }
 }

@@ -858,6 +858,23 @@ impl<'q> Writer<'_, 'q> {
                 self.text(&names);
             }
         }
+        match factor {
+            TableFactor::Table { sample: Some(sample), .. } => self.sample(sample),
+            _ => Ok(()),
+        }
+    }
+
+    fn sample(&mut self, sample: &'q ast::TableSampleKind) -> Result<()> {
+        let (ast::TableSampleKind::BeforeTableAlias(sample) | ast::TableSampleKind::AfterTableAlias(sample)) =
+            sample;
+        let (method, args) = super::sample::method_of(sample)?;
+        self.texts(&[" TABLESAMPLE ", &method, " ("]);
+        let share = self.expr(args.first().expect("the binder has found one argument"))?;
+        self.node(&share, false)?;
+        self.text(")");
+        if let Some(seed) = &sample.seed {
+            self.texts(&[" REPEATABLE (", &seed.value.to_string(), ")"]);
+        }
         Ok(())
     }
 
