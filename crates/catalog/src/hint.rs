@@ -2,6 +2,8 @@
 
 use prost::Message;
 
+use crate::descriptor::TableDesc;
+use crate::ids::{ColumnId, IndexId};
 use crate::notes::{Part, PartRecord};
 use crate::store::CodecError;
 
@@ -24,10 +26,14 @@ pub enum Hint {
     Connections = 7,
     /// Of a database: the settings that its sessions begin with, `name=value`, each ended by a zero byte.
     Settings = 8,
+    /// Of an index: its storage parameters, in the form of the settings.
+    Parameters = 9,
+    /// Of a column: the name behind COLLATE. All collations order by bytes.
+    Collation = 10,
 }
 
 impl Hint {
-    const ALL: [Hint; 8] = [
+    const ALL: [Hint; 10] = [
         Hint::Statistics,
         Hint::Storage,
         Hint::Compression,
@@ -36,6 +42,8 @@ impl Hint {
         Hint::Unlogged,
         Hint::Connections,
         Hint::Settings,
+        Hint::Parameters,
+        Hint::Collation,
     ];
 }
 
@@ -64,11 +72,43 @@ impl HintRecord {
 
 /// The names and values in a [`Hint::Settings`].
 pub fn settings_in(hints: &std::collections::BTreeMap<(crate::Part, Hint), String>) -> Vec<(String, String)> {
-    let all = hints
-        .get(&(crate::Part::Whole, Hint::Settings))
-        .into_iter()
-        .flat_map(|text| text.split_terminator('\0'));
-    all.filter_map(|setting| setting.split_once('='))
+    pairs(hints.get(&(Part::Whole, Hint::Settings)))
+}
+
+/// The value of a [`Hint::Parameters`]; `None` where there are none.
+pub fn index_parameters_text(parameters: &[(String, String)]) -> Option<String> {
+    (!parameters.is_empty())
+        .then(|| parameters.iter().map(|(name, value)| format!("{name}={value}\0")).collect())
+}
+
+impl TableDesc {
+    /// The storage parameters of one of its indexes.
+    pub fn index_parameters(&self, index: IndexId) -> Vec<(String, String)> {
+        pairs(self.notes.hints.get(&(Part::Index(index), Hint::Parameters)))
+    }
+
+    /// The collation that one of its columns names.
+    pub fn collation(&self, column: ColumnId) -> Option<String> {
+        self.notes.hints.get(&(Part::Column(column), Hint::Collation)).cloned()
+    }
+
+    /// Keeps the storage parameters of a new index.
+    pub fn set_index_parameters(&mut self, index: IndexId, parameters: &[(String, String)]) {
+        let key = (Part::Index(index), Hint::Parameters);
+        self.notes.hints.extend(index_parameters_text(parameters).map(|text| (key, text)));
+    }
+
+    /// Gives a column a collation, or the default one.
+    pub fn set_collation(&mut self, column: ColumnId, name: Option<String>) {
+        let key = (Part::Column(column), Hint::Collation);
+        self.notes.hints.remove(&key);
+        self.notes.hints.extend(name.map(|name| (key, name)));
+    }
+}
+
+fn pairs(text: Option<&String>) -> Vec<(String, String)> {
+    let all = text.into_iter().flat_map(|text| text.split_terminator('\0'));
+    all.filter_map(|pair| pair.split_once('='))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect()
 }

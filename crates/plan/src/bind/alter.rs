@@ -1,28 +1,31 @@
-//! ALTER TABLE and ALTER INDEX.
+//! ALTER TABLE.
 
-use meridian_catalog::{
-    CatalogSnapshot, CheckDesc, ColumnDesc, Direction, Identity, IndexDesc, IndexId, IndexState, Relation,
-    TableDesc, TableRef, quote_ident,
-};
+use meridian_catalog::{CheckDesc, Identity, IndexId, TableDesc, TableRef, quote_ident};
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState};
 use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation};
 
 use super::access_method::check_retyped;
-use super::ddl::{check_parameter, definition_of, hidden_key};
-use super::definition::{Definition, refuse_deferrable};
+use super::alter_rename::{generated_over, renamed_checks, renamed_generated, renamed_texts};
+use super::ddl::{definition_of, hidden_key};
+use super::definition::Definition;
 use super::expr::Clause;
+use super::parameters::check_parameter;
 use super::schema::undefined_schema;
 use super::stored::{plain_ident, reads_column, unqualified};
 use super::target::no_column;
-use super::{At, Binder, name_of, names_of, pos, position_of, undefined_table};
+use super::{At, Binder, name_of, names_of, position_of, undefined_table};
 use crate::ddl::{AlterAction, Ddl, NewColumn, RenamedText};
 use crate::expr::Expr;
-use crate::parse::{AlterSyntax, Category, TableName, identity_change};
+use crate::parse::{AlterSyntax, Category, TableName, identity_change, new_collation};
 
 impl Binder<'_> {
     pub(super) fn alter_table(&mut self, a: &ast::AlterTable) -> Result<Ddl> {
         let parts = names_of(&a.name)?;
-        let Some(table) = self.altered(&parts, position_of(&a.name), a.if_exists)? else {
+        let name = TableName { parts, position: position_of(&a.name) };
+        if let Some(other) = self.alter_other(&name, &a.operations)? {
+            return Ok(other);
+        }
+        let Some(table) = self.altered(&name.parts, name.position, a.if_exists)? else {
             return Ok(Ddl::Nothing);
         };
         if table.partition.is_some() || table.partitioning.is_some() {
@@ -39,8 +42,7 @@ impl Binder<'_> {
         table: &TableRef,
         operations: &[AlterTableOperation],
     ) -> Result<Vec<AlterAction>> {
-        let taken = self.relation_names(table.schema);
-        let mut d = definition_of(self.ctx.snapshot, table, taken);
+        let mut d = definition_of(self.ctx.snapshot, table);
         if table.materialized.is_some() {
             operations.iter().try_for_each(|op| super::materialized::check_action(table, op))?;
         }
@@ -72,6 +74,9 @@ impl Binder<'_> {
         if_exists: bool,
         action: &AlterSyntax,
     ) -> Result<Ddl> {
+        if let Some(other) = self.alter_other_by_command(name, action)? {
+            return Ok(other);
+        }
         let Some(table) = self.altered(&name.parts, name.position, if_exists)? else {
             return Ok(Ddl::Nothing);
         };
@@ -94,8 +99,7 @@ impl Binder<'_> {
             }
             AlterSyntax::SetTiming(name, timing) => {
                 if !table.foreign_keys.iter().any(|k| k.name == *name) {
-                    let is_other =
-                        definition_of(self.ctx.snapshot, &table, Vec::new()).constraints.contains(name);
+                    let is_other = definition_of(self.ctx.snapshot, &table).constraints.contains(name);
                     if !is_other {
                         return Err(no_constraint(&table, name));
                     }
@@ -133,9 +137,20 @@ impl Binder<'_> {
                 Ok(())
             }
             O::AddConstraint { constraint: ast::TableConstraint::UniqueUsingIndex(u), .. } => {
-                let adopted = self.adopt_index(table, u, d, out)?;
-                out.push(adopted);
+                let (index, name) = self.adopted_index(table, u, d, out)?;
+                let name = self.constraint_name(Some(name), &[], "key", d)?;
+                out.push(AlterAction::AdoptIndex { index: index.id, name });
                 Ok(())
+            }
+            O::AddConstraint { constraint: ast::TableConstraint::PrimaryKeyUsingIndex(u), .. } => {
+                // Rows lie in the order of their primary key, so that they move, and the index is no longer needed.
+                let (index, name) = self.adopted_index(table, u, d, out)?;
+                let key: Vec<_> =
+                    index.columns.iter().map(|c| (table.ordinal(c.column), c.direction)).collect();
+                let storing: Vec<usize> = index.storing.iter().map(|id| table.ordinal(*id)).collect();
+                self.primary_key(Some(name), &key, &storing, d)?;
+                out.push(AlterAction::DropUnique { index: index.id });
+                add_constraints(table, d, out)
             }
             O::AddConstraint { constraint, not_valid } => {
                 self.constraint(constraint, *not_valid, d)?;
@@ -313,7 +328,8 @@ impl Binder<'_> {
         let column = &table.columns[ordinal];
         self.drop_keys_of_column(table, column, cascade, d, out)?;
         // The key goes with any of its columns.
-        if table.primary.columns.iter().any(|c| c.column == column.id) && !drops_primary_key(out) {
+        let mut of_key = table.primary.columns.iter().map(|c| &c.column).chain(&table.primary.storing);
+        if of_key.any(|id| *id == column.id) && !drops_primary_key(out) {
             out.extend(self.drop_constraint(table, &table.primary.name, false, d)?);
         }
         let (indexes, checks) = self.users_of_column(table, ordinal)?;
@@ -343,7 +359,7 @@ impl Binder<'_> {
             }
         }
         let mut checks = Vec::new();
-        let before = definition_of(self.ctx.snapshot, table, Vec::new());
+        let before = definition_of(self.ctx.snapshot, table);
         for k in &table.checks {
             let ast = crate::parse::parse_expression(&k.expr)?;
             let (_, used) = self.row_condition(&ast, &before)?;
@@ -407,7 +423,18 @@ impl Binder<'_> {
                 d.columns[column].nullable = false;
                 out.push(AlterAction::SetNullable { column, nullable: false });
             }
+            AlterColumnOperation::SetDefault { value } if new_collation(value).is_some() => {
+                let name = new_collation(value).expect("it was just seen");
+                let collation = super::collation::of_column(name, &d.columns[column].ty)?;
+                out.push(AlterAction::SetCollation { column, collation });
+            }
             AlterColumnOperation::DropNotNull => {
+                if d.columns[column].identity.is_some() {
+                    let name = &d.columns[column].name;
+                    let message =
+                        format!("column \"{name}\" of relation \"{}\" is an identity column", table.name);
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+                }
                 if is_in_primary_key(table, column, out) {
                     let message = format!("column \"{}\" is in a primary key", d.columns[column].name);
                     return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
@@ -462,6 +489,7 @@ impl Binder<'_> {
             }
             AlterColumnOperation::SetDataType { data_type, using, .. } => {
                 out.push(self.set_type(table, column, data_type, using.as_ref(), d)?);
+                out.extend(self.retype_identity(table, column, &d.columns[column].ty)?);
             }
             AlterColumnOperation::AddGenerated { generated_as, sequence_options } => {
                 let always = *generated_as == Some(ast::GeneratedAs::Always);
@@ -523,7 +551,7 @@ impl Binder<'_> {
         if retyped.is_empty() {
             return Ok(());
         }
-        let before = definition_of(self.ctx.snapshot, table, Vec::new());
+        let before = definition_of(self.ctx.snapshot, table);
         for check in &table.checks {
             if out.iter().any(|a| a.drops_check(&check.name)) {
                 continue;
@@ -587,93 +615,6 @@ impl Binder<'_> {
             SqlError::new(SqlState::DATATYPE_MISMATCH, message)
         })
     }
-
-    /// `ADD UNIQUE USING INDEX`.
-    fn adopt_index(
-        &mut self,
-        table: &TableRef,
-        u: &ast::ConstraintUsingIndex,
-        d: &mut Definition,
-        out: &[AlterAction],
-    ) -> Result<AlterAction> {
-        refuse_deferrable(u.characteristics.as_ref())?;
-        let index_name = name_of(&u.index_name);
-        let is_gone = |id: IndexId| {
-            let has_other_name = |action: &AlterAction| match action {
-                AlterAction::AdoptIndex { index, .. } => *index == id,
-                _ => false,
-            };
-            out.iter().any(|action| action.drops_index(id) || has_other_name(action))
-        };
-        let named = |i: &&IndexDesc| i.name == index_name && !i.is_internal && !is_gone(i.id);
-        let Some(index) = table.indexes.iter().find(named) else {
-            let message = format!("index \"{index_name}\" does not exist");
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(pos(u.index_name.span)));
-        };
-        let not_ready = |what: &str| {
-            let message = format!("index \"{index_name}\" is {what}");
-            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-        };
-        if index.constraint_oid.is_some() {
-            return Err(not_ready("already associated with a constraint"));
-        }
-        if index.state != IndexState::Public {
-            return Err(not_ready("not valid"));
-        }
-        if let Some(message) = unfit(index) {
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
-                .with_detail("Cannot create a primary key or unique constraint using such an index."));
-        }
-        d.free_relation(&index_name);
-        let name = u.name.as_ref().map_or_else(|| index_name.clone(), name_of);
-        let name = self.constraint_name(Some(name), &[], "key", d)?;
-        if name != index_name {
-            self.notices.push(format!(
-                "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{index_name}\" to \"{name}\""
-            ));
-        }
-        Ok(AlterAction::AdoptIndex { index: index.id, name })
-    }
-
-    pub(super) fn alter_index(
-        &mut self,
-        name: &ast::ObjectName,
-        if_exists: bool,
-        op: &ast::AlterIndexOperation,
-    ) -> Result<Ddl> {
-        let parts = names_of(name)?;
-        let (table, index) = match self.find_relation(&parts)? {
-            Some(Relation::Index(table, index)) => (table, index),
-            None if if_exists => {
-                self.notices.push(format!("relation \"{}\" does not exist, skipping", parts.join(".")));
-                return Ok(Ddl::Nothing);
-            }
-            _ => return Err(undefined_table(&parts).at(position_of(name))),
-        };
-        let ast::AlterIndexOperation::RenameIndex { index_name } = op;
-        let name = names_of(index_name)?.pop().unwrap_or_default();
-        if self.ctx.snapshot.relation_in(table.schema, &name).is_some() {
-            let message = format!("relation \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-        }
-        Ok(Ddl::RenameIndex { table, index, name })
-    }
-}
-
-/// What keeps an index from being a constraint's: that is one of columns in ascending order, and holds for all rows.
-fn unfit(index: &IndexDesc) -> Option<String> {
-    let name = &index.name;
-    if !index.unique {
-        return Some(format!("\"{name}\" is not a unique index"));
-    }
-    if !index.expressions.is_empty() {
-        return Some(format!("index \"{name}\" contains expressions"));
-    }
-    if index.predicate.is_some() {
-        return Some(format!("\"{name}\" is a partial index"));
-    }
-    let at = index.columns.iter().position(|c| c.direction == Direction::Descending)?;
-    Some(format!("index \"{name}\" column number {} does not have default sorting behavior", at + 1))
 }
 
 /// The name of a column that the statement drops, whose place others keep counting. No client can write it, since text holds
@@ -745,66 +686,4 @@ fn drops_primary_key(actions: &[AlterAction]) -> bool {
 fn no_constraint(table: &TableRef, name: &str) -> SqlError {
     let message = format!("constraint \"{name}\" of relation \"{}\" does not exist", table.name);
     SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-}
-
-/// The checks that mention a column, with its name replaced.
-fn renamed_checks(table: &TableRef, from: &str, to: &str) -> Result<Vec<(String, String)>> {
-    let renamed = |k: &CheckDesc| Ok(renamed(&k.expr, from, to)?.map(|text| (k.name.clone(), text)));
-    table.checks.iter().filter_map(|k| renamed(k).transpose()).collect()
-}
-
-/// The generated columns that mention a column, with its name replaced.
-fn renamed_generated(table: &TableRef, from: &str, to: &str) -> Result<Vec<(usize, String)>> {
-    let generated = table.columns.iter().enumerate().filter(|(_, c)| c.generated);
-    let renamed = |(at, c): (usize, &ColumnDesc)| {
-        Ok(renamed(c.default.as_deref().unwrap_or_default(), from, to)?.map(|text| (at, text)))
-    };
-    generated.filter_map(|c| renamed(c).transpose()).collect()
-}
-
-/// The generated columns that read a column: ordinals and names.
-pub(super) fn generated_over(
-    snapshot: &CatalogSnapshot,
-    table: &TableRef,
-    column: &str,
-) -> Result<Vec<(usize, String)>> {
-    let Some((read, _)) = table.column_by_name(column) else { return Ok(Vec::new()) };
-    let reads = |e: &Expr| e.any(&mut |e| matches!(e, Expr::Column { index, .. } if *index == read));
-    let readers = super::stored::generated_columns(snapshot, table)?.into_iter().filter(|(_, e)| reads(e));
-    Ok(readers.map(|(ordinal, _)| (ordinal, table.columns[ordinal].name.clone())).collect())
-}
-
-/// The same of the predicates and the expressions of indexes.
-fn renamed_texts(table: &TableRef, from: &str, to: &str) -> Result<Vec<RenamedText>> {
-    let mut out = Vec::new();
-    for i in &table.indexes {
-        if let Some(text) = i.predicate.as_deref().and_then(|t| renamed(t, from, to).transpose()) {
-            out.push(RenamedText::Predicate(i.id, text?));
-        }
-        for e in &i.expressions {
-            out.extend(renamed(&e.text, from, to)?.map(|text| RenamedText::Expression(e.id, text)));
-        }
-    }
-    Ok(out)
-}
-
-/// An expression's text with a column's name replaced; `None` where it does not mention the column.
-fn renamed(text: &str, from: &str, to: &str) -> Result<Option<String>> {
-    let mut ast = crate::parse::parse_expression(text)?;
-    let mut changed = false;
-    let _ = ast::visit_expressions_mut(&mut ast, |e| {
-        let ident = match e {
-            ast::Expr::Identifier(i) => Some(i),
-            ast::Expr::CompoundIdentifier(parts) => parts.last_mut(),
-            _ => None,
-        };
-        if let Some(i) = ident
-            && name_of(i) == from
-        {
-            *i = plain_ident(to);
-            changed = true;
-        }
-        std::ops::ControlFlow::<()>::Continue(())
-    });
-    Ok(changed.then(|| ast.to_string()))
 }

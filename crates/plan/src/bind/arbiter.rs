@@ -70,7 +70,9 @@ impl Binder<'_> {
         wanted.columns.sort_unstable();
         wanted.columns.dedup();
         let mut found = Vec::new();
-        for index in table.all_indexes().filter(|i| i.unique && i.state != IndexState::DeleteOnly) {
+        // A deferrable constraint is found, too, and refused for what it is.
+        for index in table.all_indexes().filter(|i| i.is_shown_unique() && i.state != IndexState::DeleteOnly)
+        {
             if self.is_meant(row, index, &wanted)? {
                 found.push(index.id);
             }
@@ -103,7 +105,9 @@ impl Binder<'_> {
 
 fn conflict_column(table: &TableRef, name: &ast::Ident) -> Result<usize> {
     let text = name_of(name);
-    let found = table.column_by_name(&text);
+    let found = table
+        .column_by_name(&text)
+        .filter(|(_, column)| !column.hidden || column.name == meridian_catalog::ROW_REGION);
     found.map(|(ordinal, _)| ordinal).ok_or_else(|| {
         let message = format!("column \"{text}\" does not exist");
         SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos(name.span))

@@ -4,8 +4,9 @@
 //! at the operator, function or list that they are operands of.
 
 use meridian_datum::{DataType, Result, SqlError, SqlState};
+use sqlparser::ast;
 
-use super::{At, Binder};
+use super::{At, Binder, names_of, position_of};
 use crate::expr::Expr;
 
 /// What the operands of an expression that have been bound so far name.
@@ -50,4 +51,23 @@ fn takes_part(ty: DataType) -> bool {
         DataType::Array(element) => element.is_collatable(),
         other => other.is_collatable(),
     }
+}
+
+/// The collation that a column of a type is given; `None` for the default.
+pub(super) fn of_column(name: &ast::ObjectName, ty: &DataType) -> Result<Option<String>> {
+    let last = names_of(name)?.pop().unwrap_or_default();
+    let kept = match last.to_ascii_lowercase().as_str() {
+        "c" => Some("C"),
+        "posix" => Some("POSIX"),
+        "default" | "ucs_basic" => None,
+        _ => {
+            let message = format!("collation \"{last}\" for encoding \"UTF8\" does not exist");
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+        }
+    };
+    if !takes_part(ty.clone()) {
+        let message = format!("collations are not supported by type {}", ty.without_modifier());
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(position_of(name)));
+    }
+    Ok(kept.map(str::to_owned))
 }

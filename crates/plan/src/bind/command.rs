@@ -95,6 +95,9 @@ impl Binder<'_> {
             Command::AttachIndex { index, partition } => {
                 return Ok(BoundCommand::Ddl(self.attach_index(index, partition)?, "ALTER INDEX"));
             }
+            Command::IndexParameters { index, parameters } => {
+                return Ok(BoundCommand::Ddl(self.set_index_parameters(index, parameters)?, "ALTER INDEX"));
+            }
             Command::Hint(s) => return Ok(BoundCommand::Ddl(self.hint(s)?, "ALTER TABLE")),
             Command::AlterSequence { name, if_exists, change } => {
                 return Ok(BoundCommand::Ddl(

@@ -4,11 +4,12 @@ use meridian_catalog::{
     AccessMethod, CatalogSnapshot, Direction, Locality, OnCommit, Relation, SchemaId, TableDesc, TableRef,
 };
 use meridian_datum::{DataType, Result, SqlError, SqlState};
-use sqlparser::ast::{self, CreateTableOptions, ObjectType, SqlOption, Statement};
+use sqlparser::ast::{self, ObjectType, Statement};
 
 use super::access_method::{access_method, check_key_type};
-use super::definition::{Definition, ROW_ID, choose_name, key_parts, plain_columns};
+use super::definition::{Definition, ROW_ID, Taken, choose_name, key_parts, plain_columns};
 use super::hint::connection_hint;
+use super::parameters::{index_parameters, storage_parameters};
 use super::region::{lie_by_region, new_regions};
 use super::schema::undefined_schema;
 use super::scope::Scope;
@@ -120,7 +121,7 @@ impl Binder<'_> {
         let mut d = Definition {
             schema: self.ctx.snapshot.schema_by_id(schema).map_or_else(String::new, |s| s.name.clone()),
             table: name.clone(),
-            taken: self.relation_names(schema),
+            taken: Taken::of(self.ctx.snapshot, schema),
             is_temporary: schema == SchemaId::TEMPORARY,
             ..Definition::default()
         };
@@ -312,13 +313,6 @@ impl Binder<'_> {
         Lowerer::new(self.ctx.snapshot).query(bound.rel, &cols)
     }
 
-    /// The names of a schema's relations.
-    pub(super) fn relation_names(&self, schema: SchemaId) -> Vec<String> {
-        let tables = self.ctx.snapshot.tables().filter(|t| t.schema == schema);
-        let objects = self.ctx.snapshot.objects().filter(|o| o.head().schema == schema);
-        tables.flat_map(|t| relation_names_of(t)).chain(objects.map(|o| o.head().name.clone())).collect()
-    }
-
     fn interleave(
         &mut self,
         i: &crate::parse::InterleaveClause,
@@ -370,7 +364,7 @@ impl Binder<'_> {
         if !c.index_options.is_empty() || !c.alter_options.is_empty() {
             return Err(SqlError::unsupported("a storage parameter of an index"));
         }
-        let d = definition_of(self.ctx.snapshot, table, self.relation_names(table.schema));
+        let d = definition_of(self.ctx.snapshot, table);
         let (columns, expressions) = self.index_key(&c.columns, &d)?;
         let types: Vec<DataType> = columns
             .iter()
@@ -398,7 +392,7 @@ impl Binder<'_> {
                         None => d.columns[o].name.clone(),
                     })
                     .collect();
-                choose_name(&table.name, &names, "idx", &|n| d.taken.iter().any(|t| t == n))
+                choose_name(&table.name, &names, "idx", &|n| d.taken.contains(n))
             }
         };
         if self.ctx.snapshot.relation_in(table.schema, &name).is_some() {
@@ -418,6 +412,7 @@ impl Binder<'_> {
             predicate,
             buckets: self.buckets.first().map_or(0, |clause| clause.buckets),
             excluded: None,
+            parameters: if near.is_some() { Vec::new() } else { index_parameters(method, &c.with)? },
             near,
         };
         let table = table.clone();
@@ -630,12 +625,6 @@ impl Binder<'_> {
     }
 }
 
-/// The names that a table takes among those of its schema's relations.
-pub(super) fn relation_names_of(table: &TableDesc) -> impl Iterator<Item = String> + '_ {
-    let indexes = table.all_indexes().filter(|i| !i.is_internal);
-    std::iter::once(table.name.clone()).chain(indexes.map(|i| i.name.clone()))
-}
-
 /// The columns of a stored table, as if they were to be made.
 pub(super) fn new_columns(table: &TableDesc) -> Vec<NewColumn> {
     table
@@ -649,13 +638,14 @@ pub(super) fn new_columns(table: &TableDesc) -> Vec<NewColumn> {
             identity: c.identity,
             generated: c.generated,
             hidden: c.hidden,
+            collation: table.collation(c.id),
             sequence: None,
         })
         .collect()
 }
 
 /// What a stored table is, as a definition that can be added to.
-pub(super) fn definition_of(snapshot: &CatalogSnapshot, table: &TableDesc, taken: Vec<String>) -> Definition {
+pub(super) fn definition_of(snapshot: &CatalogSnapshot, table: &TableDesc) -> Definition {
     let columns = new_columns(table);
     let (keys, has_primary) = super::foreign_key::unique_keys(table);
     let checks = table.checks.iter().map(|c| c.name.clone());
@@ -668,7 +658,7 @@ pub(super) fn definition_of(snapshot: &CatalogSnapshot, table: &TableDesc, taken
         schema,
         table: table.name.clone(),
         columns,
-        taken,
+        taken: Taken::of(snapshot, table.schema),
         constraints,
         keys,
         has_primary,
@@ -689,7 +679,7 @@ pub(super) fn hidden_key(d: &mut Definition) -> NewIndex {
         hidden: true,
         ..NewColumn::plain(name, DataType::Int8)
     });
-    let taken = |n: &str| d.taken.iter().any(|t| t == n);
+    let taken = |n: &str| d.taken.contains(n);
     NewIndex {
         name: choose_name(&d.table, &[], "rowid", &taken),
         method: AccessMethod::Btree,
@@ -703,6 +693,7 @@ pub(super) fn hidden_key(d: &mut Definition) -> NewIndex {
         buckets: 0,
         excluded: None,
         near: None,
+        parameters: Vec::new(),
         nulls_equal: false,
     }
 }
@@ -726,52 +717,4 @@ fn refuse_table_options(c: &ast::CreateTable) -> Result<()> {
         return Ok(());
     };
     Err(SqlError::unsupported(what))
-}
-
-/// `WITH (fillfactor = 100)`: kept for the catalog's listings; the store lays rows out by itself.
-fn storage_parameters(options: &CreateTableOptions) -> Result<Vec<(String, String)>> {
-    let list = match options {
-        CreateTableOptions::None => return Ok(Vec::new()),
-        CreateTableOptions::With(list) => list,
-        _ => return Err(SqlError::unsupported("table options other than WITH")),
-    };
-    let mut out = Vec::with_capacity(list.len());
-    for o in list {
-        let SqlOption::KeyValue { key, value } = o else {
-            return Err(SqlError::unsupported(format!("storage parameter {o}")));
-        };
-        let name = name_of(key);
-        let text = value.to_string().trim_matches('\'').to_owned();
-        check_parameter(&name, Some(&text))?;
-        out.push((name, text));
-    }
-    Ok(out)
-}
-
-/// The storage parameters that are accepted: those of PostgreSQL's tables that say how rows are laid out and cleaned up.
-pub(super) fn check_parameter(name: &str, value: Option<&str>) -> Result<()> {
-    let known = name == "fillfactor"
-        || name == "parallel_workers"
-        || name == "toast_tuple_target"
-        || name == "vacuum_truncate"
-        || name.starts_with("autovacuum_")
-        || name.starts_with("toast.autovacuum_");
-    if !known {
-        let message = format!("unrecognized parameter \"{name}\"");
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-    }
-    if name == "fillfactor"
-        && let Some(v) = value
-    {
-        let n: i64 = v.parse().map_err(|_| {
-            SqlError::invalid_parameter(format!("invalid value for integer option \"fillfactor\": {v}"))
-        })?;
-        if !(10..=100).contains(&n) {
-            return Err(SqlError::invalid_parameter(format!(
-                "value {v} out of bounds for option \"fillfactor\""
-            ))
-            .with_detail("Valid values are between \"10\" and \"100\"."));
-        }
-    }
-    Ok(())
 }

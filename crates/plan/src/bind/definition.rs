@@ -1,6 +1,8 @@
 //! Column and constraint definitions of CREATE TABLE and ALTER TABLE.
 
-use meridian_catalog::{AccessMethod, Bond, ColumnDesc, ColumnId, Direction, Identity};
+use meridian_catalog::{
+    AccessMethod, Bond, CatalogSnapshot, ColumnDesc, ColumnId, Direction, Identity, RelationNames, SchemaId,
+};
 use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, SqlState, TimeZone, to_text};
 use sqlparser::ast::{self, ColumnOption, GeneratedAs};
 
@@ -31,7 +33,7 @@ pub(super) struct Definition {
     /// Its rows belong to a session.
     pub(super) is_temporary: bool,
     /// Names of relations that are taken: by the schema, and by this definition.
-    pub(super) taken: Vec<String>,
+    pub(super) taken: Taken,
     /// Names of constraints that are taken.
     pub(super) constraints: Vec<String>,
     /// What is said of columns, by ordinal.
@@ -41,8 +43,35 @@ pub(super) struct Definition {
 impl Definition {
     /// The constraint of this name goes, and its index with it: others may have the name.
     pub(super) fn free_relation(&mut self, name: &str) {
-        self.taken.retain(|taken| taken != name);
+        self.taken.free(name);
         self.constraints.retain(|taken| taken != name);
+    }
+}
+
+/// The names of a schema's relations, as a statement leaves them.
+#[derive(Debug, Default)]
+pub(super) struct Taken {
+    stored: RelationNames,
+    /// What the statement has taken (`true`) or freed. The last entry of a name counts.
+    changes: Vec<(String, bool)>,
+}
+
+impl Taken {
+    pub(super) fn of(snapshot: &CatalogSnapshot, schema: SchemaId) -> Self {
+        Taken { stored: snapshot.relation_names(schema), changes: Vec::new() }
+    }
+
+    pub(super) fn contains(&self, name: &str) -> bool {
+        let changed = self.changes.iter().rfind(|(other, _)| other == name);
+        changed.map_or_else(|| self.stored.contains(name), |(_, is_taken)| *is_taken)
+    }
+
+    pub(super) fn push(&mut self, name: String) {
+        self.changes.push((name, true));
+    }
+
+    fn free(&mut self, name: &str) {
+        self.changes.push((name.to_owned(), false));
     }
 }
 
@@ -168,16 +197,7 @@ impl Binder<'_> {
                 d.columns[ordinal] = column;
             }
             ColumnOption::Collation(c) => {
-                let last = names_of(c)?.pop().unwrap_or_default();
-                if !matches!(last.to_ascii_lowercase().as_str(), "c" | "posix" | "default" | "ucs_basic") {
-                    let message = format!("collation \"{last}\" for encoding \"UTF8\" does not exist");
-                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-                }
-                let ty = &d.columns[ordinal].ty;
-                if !ty.element().as_ref().unwrap_or(ty).is_collatable() {
-                    let message = format!("collations are not supported by type {}", ty.without_modifier());
-                    return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(position_of(c)));
-                }
+                d.columns[ordinal].collation = super::collation::of_column(c, &d.columns[ordinal].ty)?;
             }
             other => return Err(SqlError::unsupported(format!("column option {other}"))),
         }
@@ -370,9 +390,6 @@ impl Binder<'_> {
             let message = format!("multiple primary keys for table \"{}\" are not allowed", d.table);
             return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
-        if !storing.is_empty() {
-            return Err(SqlError::unsupported("INCLUDE in a primary key"));
-        }
         for (o, _) in columns {
             d.columns[*o].nullable = false;
             key_type(&d.columns[*o].ty)?;
@@ -387,13 +404,15 @@ impl Binder<'_> {
             nulls_equal: false,
             is_constraint: true,
             columns: columns.to_vec(),
-            storing: Vec::new(),
+            // Rows lie with their primary key, so these are only shown.
+            storing: storing.to_vec(),
             predicate: None,
             parts: Vec::new(),
             expressions: Vec::new(),
             buckets: 0,
             excluded: None,
             near: None,
+            parameters: Vec::new(),
         });
         Ok(())
     }
@@ -408,7 +427,8 @@ impl Binder<'_> {
         for (o, _) in columns {
             key_type(&d.columns[*o].ty)?;
         }
-        let names: Vec<String> = columns.iter().map(|(o, _)| d.columns[*o].name.clone()).collect();
+        let named = columns.iter().map(|(o, _)| o).chain(storing);
+        let names: Vec<String> = named.map(|o| d.columns[*o].name.clone()).collect();
         let name = self.constraint_name(name, &names, "key", d)?;
         d.keys.push(columns.iter().map(|(o, _)| *o).collect());
         d.indexes.push(NewIndex {
@@ -425,6 +445,7 @@ impl Binder<'_> {
             buckets: 0,
             excluded: None,
             near: None,
+            parameters: Vec::new(),
         });
         Ok(())
     }
@@ -449,7 +470,7 @@ impl Binder<'_> {
                 }
                 n
             }
-            None => choose_name(&d.table, columns, label, &|n| d.taken.iter().any(|t| t == n)),
+            None => choose_name(&d.table, columns, label, &|n| d.taken.contains(n)),
         };
         d.taken.push(name.clone());
         d.constraints.push(name.clone());

@@ -296,7 +296,7 @@ impl Binder<'_> {
             return Err(SqlError::unsupported(what));
         }
         let name = &table.columns[table.ordinal(column)].name;
-        for (reader, _) in super::alter::generated_over(self.ctx.snapshot, table, name)? {
+        for (reader, _) in super::alter_rename::generated_over(self.ctx.snapshot, table, name)? {
             parts.extend(self.with_column(id, table.columns[reader].id)?);
         }
         let keys = table.foreign_keys.iter().filter(|k| k.columns.contains(&column));

@@ -98,6 +98,7 @@ impl Binder<'_> {
             predicate,
             buckets: 0,
             near: None,
+            parameters: Vec::new(),
             excluded: Some(if overlapping.is_some() {
                 Excluded::Overlapping(timing)
             } else {

@@ -69,6 +69,17 @@ impl Binder<'_> {
         let is_key =
             |key: &Vec<usize>| key.len() == referenced.len() && key.iter().all(|o| referenced.contains(o));
         if !keys.iter().any(is_key) {
+            if let Parent::Other(table) = &parent
+                && table
+                    .indexes
+                    .iter()
+                    .any(|i| i.is_shown_unique() && !i.unique && is_key(&table.index_ordinals(i)))
+            {
+                let message = format!(
+                    "cannot use a deferrable unique constraint for referenced table \"{parent_name}\""
+                );
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
             let message = "there is no unique constraint matching given keys for referenced table";
             return Err(invalid(format!("{message} \"{parent_name}\"")));
         }

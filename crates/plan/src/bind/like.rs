@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{Bond, ColumnDesc, ColumnId, IndexDesc, Part, TableRef};
+use meridian_catalog::{Bond, ColumnDesc, ColumnId, IndexDesc, Part, TableDesc, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::Binder;
@@ -62,6 +62,7 @@ impl Binder<'_> {
             identity: column.identity.filter(|_| is_taken),
             generated: column.generated && is_taken,
             hidden: false,
+            collation: table.collation(column.id),
             sequence: None,
         };
         let own = self.ctx.snapshot.sequences_of(table.id, column.id).next();
@@ -86,14 +87,14 @@ impl Binder<'_> {
         }
         let indexes = table.all_indexes().filter(|i| table.is_named(i));
         for index in indexes.filter(|_| clause.indexes) {
-            self.like_index((index, table.is_key(index)), places, d)?;
+            self.like_index((table, index), places, d)?;
         }
         Ok(())
     }
 
     pub(super) fn like_index(
         &mut self,
-        (index, is_key): (&IndexDesc, bool),
+        (table, index): (&TableDesc, &IndexDesc),
         places: &[(ColumnId, usize)],
         d: &mut Definition,
     ) -> Result<()> {
@@ -107,7 +108,7 @@ impl Binder<'_> {
         let key = index.columns.iter().map(|c| Ok((place(c.column)?, c.direction)));
         let columns = key.collect::<Result<Vec<_>>>()?;
         let storing = index.storing.iter().map(|id| place(*id)).collect::<Result<Vec<_>>>()?;
-        if is_key {
+        if table.is_key(index) {
             self.primary_key(None, &columns, &storing, d)?;
             d.primary.as_mut().expect("it was just defined").buckets = index.buckets;
             return Ok(());
@@ -131,7 +132,7 @@ impl Binder<'_> {
         let name = if is_constraint {
             self.constraint_name(None, &names, "excl", d)?
         } else {
-            let name = choose_name(&d.table, &names, "idx", &|n| d.taken.iter().any(|t| t == n));
+            let name = choose_name(&d.table, &names, "idx", &|n| d.taken.contains(n));
             d.taken.push(name.clone());
             name
         };
@@ -162,6 +163,7 @@ impl Binder<'_> {
             predicate: index.predicate.clone(),
             buckets: index.buckets,
             excluded: index.excluded,
+            parameters: table.index_parameters(index.id),
             near: index.near.as_ref().map(|near| NewNear {
                 distance: near.lists.distance(),
                 dimensions,

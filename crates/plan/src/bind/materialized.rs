@@ -4,8 +4,9 @@ use meridian_catalog::{Materialized, OnCommit, Relation, Sql, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, AlterTableOperation};
 
-use super::ddl::{check_parameter, hidden_key};
-use super::definition::{Definition, room_for_column};
+use super::ddl::hidden_key;
+use super::definition::{Definition, Taken, room_for_column};
+use super::parameters::check_parameter;
 use super::{At, Binder, names_of, undefined_table};
 use crate::ddl::{CreateTable, Ddl, NewColumn};
 use crate::lower::Lowerer;
@@ -27,8 +28,11 @@ impl Binder<'_> {
             let message = "materialized views must not use temporary tables or views";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        let mut d =
-            Definition { table: name.clone(), taken: self.relation_names(schema), ..Definition::default() };
+        let mut d = Definition {
+            table: name.clone(),
+            taken: Taken::of(self.ctx.snapshot, schema),
+            ..Definition::default()
+        };
         d.taken.push(name.clone());
         for (i, c) in columns.into_iter().enumerate() {
             room_for_column(i)?;

@@ -30,6 +30,8 @@
 mod access_method;
 mod agg;
 mod alter;
+mod alter_other;
+mod alter_rename;
 mod arbiter;
 mod arguments;
 mod builtin;
@@ -72,6 +74,7 @@ mod ops;
 mod order;
 mod ordered_set;
 mod owner;
+mod parameters;
 mod part;
 mod partition;
 mod permission;

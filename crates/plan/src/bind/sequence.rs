@@ -97,6 +97,7 @@ fn define(mut s: SequenceDesc, is_new: bool, options: &SequenceOptions) -> Resul
     s.max = match max {
         Some(Some(n)) => n,
         None if !resets_max => s.max,
+        None if !is_new => greatest,
         _ => {
             if ascends {
                 greatest
@@ -109,6 +110,7 @@ fn define(mut s: SequenceDesc, is_new: bool, options: &SequenceOptions) -> Resul
     s.min = match min {
         Some(Some(n)) => n,
         None if !resets_min => s.min,
+        None if !is_new => least,
         _ => {
             if ascends {
                 1
@@ -275,7 +277,7 @@ impl Binder<'_> {
     ) -> Result<Box<SequenceDesc>> {
         let given =
             options.iter().find_map(|(o, _)| if let SequenceOption::Name(n) = o { n.last() } else { None });
-        let taken = |n: &str| d.taken.iter().any(|t| t == n);
+        let taken = |n: &str| d.taken.contains(n);
         let name = match given {
             Some(name) if taken(name) => {
                 let message = format!("relation \"{name}\" already exists");
@@ -371,6 +373,27 @@ impl Binder<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The sequence of an identity column follows the column to its new type.
+    pub(super) fn retype_identity(
+        &self,
+        table: &TableRef,
+        column: usize,
+        ty: &DataType,
+    ) -> Result<Option<AlterAction>> {
+        let column = &table.columns[column];
+        let Some(own) =
+            self.ctx.snapshot.sequences_of(table.id, column.id).find(|_| column.identity.is_some())
+        else {
+            return Ok(None);
+        };
+        if !ty.is_integer() {
+            return Err(invalid("identity column type must be smallint, integer, or bigint".to_owned()));
+        }
+        let options = vec![(SequenceOption::As(ty.to_string()), 0)];
+        let Defined { sequence, restart } = define(SequenceDesc::clone(own), false, &options)?;
+        Ok(Some(AlterAction::AlterSequence { sequence: Box::new(sequence), restart }))
     }
 
     /// `ALTER COLUMN ADD GENERATED ... AS IDENTITY`.

@@ -156,7 +156,7 @@ pub fn index_predicate(
     index: &IndexDesc,
 ) -> Result<Option<Expr>> {
     let Some(text) = &index.predicate else { return Ok(None) };
-    let d = definition_of(snapshot, table, Vec::new());
+    let d = definition_of(snapshot, table);
     bind_text(snapshot, &d, text, Clause::IndexPredicate).map(Some)
 }
 
@@ -172,7 +172,7 @@ pub fn index_expressions(
     if index.expressions.is_empty() {
         return Ok(Vec::new());
     }
-    let d = definition_of(snapshot, table, Vec::new());
+    let d = definition_of(snapshot, table);
     let bind = |text: &str| bind_text(snapshot, &d, text, Clause::IndexExpression);
     index.expressions.iter().map(|e| bind(&e.text)).collect()
 }
@@ -182,7 +182,7 @@ pub fn index_expressions(
 /// # Errors
 /// None that is not a bug: the texts were bound when they were stored.
 pub fn generated_columns(snapshot: &CatalogSnapshot, table: &TableDesc) -> Result<Vec<(usize, Expr)>> {
-    let d = definition_of(snapshot, table, Vec::new());
+    let d = definition_of(snapshot, table);
     let generated = d.columns.iter().enumerate().filter(|(_, c)| c.generated);
     let eval = EvalContext::new(TimeZone::Utc, 0, 0);
     let ctx = PlanContext::fixed(snapshot, &eval);

@@ -34,7 +34,7 @@ pub fn plan_successor(
 ) -> Result<SuccessorExprs> {
     let ctx = PlanContext::fixed(snapshot, eval);
     let mut binder = Binder::new(&ctx, "");
-    let after = definition_of(snapshot, &successor.table, Vec::new());
+    let after = definition_of(snapshot, &successor.table);
     let mut values = Vec::with_capacity(after.columns.len());
     for ((column, new), source) in successor.table.columns.iter().zip(&after.columns).zip(&successor.sources)
     {
@@ -71,7 +71,7 @@ impl Binder<'_> {
         using: &ast::Expr,
         ty: &DataType,
     ) -> Result<Expr> {
-        let before = definition_of(self.ctx.snapshot, table, Vec::new());
+        let before = definition_of(self.ctx.snapshot, table);
         let cols = self.new_cols(before.columns.len());
         let scope = row_scope(&before, &cols);
         let bound = self.expr(using, &mut Cx::new(&scope, Clause::Transform))?;

@@ -35,6 +35,8 @@ pub(crate) enum Command {
     Partition { table: TableName, if_exists: bool, action: Box<PartitionAction> },
     /// `ALTER INDEX ... ATTACH PARTITION`
     AttachIndex { index: TableName, partition: TableName },
+    /// `ALTER INDEX ... SET/RESET (...)`
+    IndexParameters { index: TableName, parameters: Vec<(String, Option<String>)> },
     /// `PREPARE`
     Prepare { name: String, types: Vec<sqlparser::ast::DataType>, statement: Arc<ParsedStatement> },
     /// `DECLARE`
@@ -591,8 +593,14 @@ fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
             c.expect_end()?;
             return Ok(Some(Command::AttachIndex { index: index.clone(), partition }));
         }
+        if let Ok(index) = &index
+            && let Some(parameters) = parameter_changes(c)?
+        {
+            c.expect_end()?;
+            return Ok(Some(Command::IndexParameters { index: index.clone(), parameters }));
+        }
         let is_unknown = index.is_ok() && !c.word("RENAME");
-        return Ok(is_unknown.then(|| Command::Unsupported("ALTER INDEX other than RENAME TO", c.position())));
+        return Ok(is_unknown.then(|| Command::Unsupported("this form of ALTER INDEX", c.position())));
     }
     if !c.word("TABLE") {
         return Ok(None);
@@ -619,33 +627,37 @@ fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
         AlterSyntax::SetSchema(c.ident()?)
     } else if c.words(&["ALTER", "CONSTRAINT"]) {
         references::alter_constraint(c)?
-    } else if c.word("SET") && c.token(&Token::LParen) {
-        let mut parameters = Vec::new();
-        loop {
-            let name = c.dotted()?.join(".");
-            let value = if c.token(&Token::Eq) { setting_parameter(c)? } else { "true".to_owned() };
-            parameters.push((name, Some(value)));
-            if !c.token(&Token::Comma) {
-                break;
-            }
-        }
-        c.expect(&Token::RParen)?;
+    } else if let Some(parameters) = parameter_changes(c)? {
         AlterSyntax::SetParameters(parameters)
-    } else if c.word("RESET") && c.token(&Token::LParen) {
-        let mut parameters = Vec::new();
-        loop {
-            parameters.push((c.dotted()?.join("."), None));
-            if !c.token(&Token::Comma) {
-                break;
-            }
-        }
-        c.expect(&Token::RParen)?;
-        AlterSyntax::SetParameters(parameters)
+    } else if c.words(&["SET", "WITHOUT", "OIDS"]) {
+        // No table has any.
+        AlterSyntax::SetParameters(Vec::new())
     } else {
         return Ok(unsupported_of_column(c));
     };
     c.expect_end()?;
     Ok(Some(Command::AlterTable { table, if_exists, action }))
+}
+
+/// `SET (a = 1, b)` or `RESET (a, b)`, if one of them follows. What is reset has no value.
+fn parameter_changes(c: &mut Cursor<'_>) -> Result<Option<Vec<(String, Option<String>)>>> {
+    let start = c.at;
+    let sets = c.word("SET");
+    if !((sets || c.word("RESET")) && c.token(&Token::LParen)) {
+        c.at = start;
+        return Ok(None);
+    }
+    let mut parameters = Vec::new();
+    loop {
+        let name = c.dotted()?.join(".");
+        let value = if sets && c.token(&Token::Eq) { setting_parameter(c)? } else { "true".to_owned() };
+        parameters.push((name, sets.then_some(value)));
+        if !c.token(&Token::Comma) {
+            break;
+        }
+    }
+    c.expect(&Token::RParen)?;
+    Ok(Some(parameters))
 }
 
 /// An action behind `ALTER [COLUMN] name` that neither sqlparser nor the database knows.
@@ -662,6 +674,9 @@ fn unsupported_of_column(c: &mut Cursor<'_>) -> Option<Command> {
         let found = ACTIONS.iter().find(|action| c.words(&action.split(' ').collect::<Vec<_>>()));
         if let Some(action) = found {
             return Some(Command::Unsupported(action, position));
+        }
+        if (c.word("SET") || c.word("RESET")) && c.token(&Token::LParen) {
+            return Some(Command::Unsupported("an option of a column", position));
         }
     }
     None

@@ -16,7 +16,10 @@
 
 use std::any::TypeId;
 
-use sqlparser::ast::{BinaryOperator, Expr, Ident, TypedString, UnaryOperator};
+use sqlparser::ast::{
+    BinaryOperator, ColumnOption, Expr, Ident, KeyOrIndexDisplay, NullsDistinctOption, TypedString,
+    UnaryOperator, UniqueConstraint,
+};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -178,6 +181,34 @@ impl Dialect for Postgres {
         supports_string_escape_constant
         supports_unicode_string_literal
         supports_xml_expressions
+    }
+
+    fn parse_column_option(
+        &self,
+        parser: &mut Parser,
+    ) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
+        // sqlparser reads `NULLS [NOT] DISTINCT` only in a table constraint.
+        if !parser.parse_keywords(&[Keyword::UNIQUE, Keyword::NULLS]) {
+            return Ok(None);
+        }
+        let is_negated = parser.parse_keyword(Keyword::NOT);
+        parser.expect_keyword_is(Keyword::DISTINCT)?;
+        let unique = UniqueConstraint {
+            name: None,
+            index_name: None,
+            index_type_display: KeyOrIndexDisplay::None,
+            index_type: None,
+            columns: Vec::new(),
+            include: Vec::new(),
+            index_options: Vec::new(),
+            characteristics: parser.parse_constraint_characteristics()?,
+            nulls_distinct: if is_negated {
+                NullsDistinctOption::NotDistinct
+            } else {
+                NullsDistinctOption::Distinct
+            },
+        };
+        Ok(Some(Ok(Some(unique.into()))))
     }
 
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {

@@ -93,6 +93,7 @@ pub(super) fn apply(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Hoo
     expand_table(tokens);
     spellings::select_into(tokens);
     spellings::explain_options(tokens);
+    super::table_forms::apply(tokens, source)?;
     begin_options_of_extension(tokens);
     super::search_cycle::expand(tokens, source)?;
     // Nobody waits for the removal of an index anyway; sqlparser does not know the word here.
@@ -156,7 +157,11 @@ pub(super) fn apply(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Hoo
             }
             Keyword::ON => references::take(tokens, i, &mut hooks.set_columns)?,
             Keyword::SELECT => name_empty_list(tokens, i),
-            Keyword::SUBSTRING => read_similar_as_from(tokens, i),
+            Keyword::SUBSTRING => {
+                read_similar_as_from(tokens, i);
+                spellings::start_before_length(tokens, i);
+            }
+            Keyword::FROM | Keyword::JOIN | Keyword::UPDATE => spellings::with_descendants(tokens, i),
             Keyword::TRIM => shorten_trim(tokens, i),
             Keyword::ONLY => hooks.only.extend(drop_only(tokens, i)),
             Keyword::TABLESPACE if i > 0 && tokens[i - 1].token == Token::RParen => {
@@ -408,7 +413,7 @@ pub(crate) fn is_mere_name(c: &ast::ColumnDef) -> bool {
 
 /// `CREATE TABLE t (a, b) AS SELECT ...`: sqlparser wants columns to have types.
 fn type_columns_of_query(tokens: &mut Vec<TokenWithSpan>) {
-    if !tokens.first().is_some_and(|t| is_word(&t.token, "CREATE")) || !words(tokens, 1, &["TABLE"]) {
+    if !words(tokens, 0, &["CREATE"]) || !(1..4).any(|at| words(tokens, at, &["TABLE"])) {
         return;
     }
     let Some(open) = tokens.iter().position(|t| t.token == Token::LParen) else { return };

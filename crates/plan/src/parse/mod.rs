@@ -57,6 +57,7 @@ mod spellings;
 mod strings;
 mod subject;
 mod subscriptions;
+mod table_forms;
 mod triggers;
 mod types;
 mod utility;
@@ -109,6 +110,7 @@ pub(crate) use sequences::{
 };
 pub(crate) use spellings::{JOIN_ALIAS, ROWS_FROM};
 pub(crate) use subject::Subject;
+pub(crate) use table_forms::new_collation;
 pub(crate) use triggers::{CreateTrigger, TriggerAction, TriggerSyntax};
 pub(crate) use types::{Beside, TypeChange, TypeSyntax};
 pub(crate) use views::{AlterView, CreateMaterialized, CreateView, Refresh, ViewAction};

@@ -79,7 +79,13 @@ impl Parts<'_> {
     fn columns(&mut self, mut at: usize) -> Result<()> {
         if self.is(at, "INTO") {
             at += 1;
+            let name = at;
             while matches!(self.token(at), Some(Token::Word(_) | Token::Period)) {
+                // `VALUES (a[1])` and `SELECT f(a[1])` have no targets in their parentheses.
+                let is_source = ["SELECT", "VALUES", "WITH"].iter().any(|word| self.is(at, word));
+                if is_source && at > name && self.token(at - 1) != Some(&Token::Period) {
+                    return Ok(());
+                }
                 at += 1;
             }
         }

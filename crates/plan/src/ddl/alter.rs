@@ -1,0 +1,369 @@
+//! The actions of ALTER TABLE, and what they ask of rows and of writers.
+
+use meridian_catalog::{
+    Bound, ColumnId, Identity, IndexId, SchemaId, SequenceDesc, TableDesc, TableId, TableRef, Timing,
+};
+use meridian_datum::DataType;
+
+use super::{Dropped, NewCheck, NewColumn, NewForeignKey, NewIndex};
+use crate::expr::Expr;
+
+/// One action of `ALTER TABLE`. Ordinals count in the table as it was before the statement, with columns that earlier
+/// actions of the same statement added at the end.
+#[derive(Clone, Debug)]
+pub enum AlterAction {
+    /// `ADD COLUMN`. With a default, existing rows have it, too.
+    AddColumn {
+        /// The column.
+        column: NewColumn,
+        /// The default, over no row, of the column's type.
+        default: Option<Expr>,
+    },
+    /// `DROP COLUMN`, with the indexes and checks that need it.
+    DropColumn {
+        /// Which.
+        column: usize,
+        /// Indexes that go with it.
+        indexes: Vec<IndexId>,
+        /// Checks that go with it, by name.
+        checks: Vec<String>,
+    },
+    /// What needs a dropped column and goes with it.
+    DropUsers(Dropped),
+    /// `ADD PRIMARY KEY`: rows move to the keys that it gives them; the hidden row id is dropped.
+    AddPrimaryKey {
+        /// The key.
+        index: NewIndex,
+    },
+    /// `DROP CONSTRAINT` of the primary key: rows get an id that nobody sees, and move to it.
+    DropPrimaryKey {
+        /// The column, which comes last so far.
+        row_id: NewColumn,
+        /// Its default.
+        default: Expr,
+        /// The key.
+        index: NewIndex,
+    },
+    /// `ADD UNIQUE`
+    AddUnique {
+        /// The index.
+        index: NewIndex,
+    },
+    /// `ADD UNIQUE USING INDEX`: an index becomes a constraint, and has its name.
+    AdoptIndex {
+        /// Which.
+        index: IndexId,
+        /// The name to be.
+        name: String,
+    },
+    /// `ADD CHECK`
+    AddCheck(NewCheck),
+    /// `VALIDATE CONSTRAINT`
+    ValidateCheck {
+        /// Which.
+        name: String,
+        /// The condition over all columns of the table.
+        condition: Expr,
+    },
+    /// `DROP CONSTRAINT` of a check.
+    DropCheck {
+        /// Which.
+        name: String,
+    },
+    /// `ADD FOREIGN KEY`
+    AddForeignKey(NewForeignKey),
+    /// `VALIDATE CONSTRAINT` of a foreign key.
+    ValidateForeignKey {
+        /// Which.
+        name: String,
+    },
+    /// `ALTER CONSTRAINT`: when a foreign key is looked at.
+    SetTiming {
+        /// Which.
+        name: String,
+        /// When.
+        timing: Timing,
+    },
+    /// A foreign key goes: by `DROP CONSTRAINT`, or with a column or a unique constraint that it needs.
+    DropForeignKey {
+        /// Its table, which may be another one.
+        table: TableId,
+        /// Which.
+        oid: u32,
+    },
+    /// `DROP CONSTRAINT` of a unique constraint.
+    DropUnique {
+        /// Which.
+        index: IndexId,
+    },
+    /// `RENAME TO`
+    RenameTable {
+        /// The name to be.
+        name: String,
+    },
+    /// `RENAME COLUMN`. Texts of checks and indexes that mention the column come with it.
+    RenameColumn {
+        /// Which.
+        column: usize,
+        /// The name to be.
+        name: String,
+        /// Texts of generated columns as they will be, by ordinal.
+        generated: Vec<(usize, String)>,
+        /// Check texts as they will be: name and text.
+        checks: Vec<(String, String)>,
+        /// Texts of indexes as they will be.
+        indexes: Vec<RenamedText>,
+    },
+    /// `RENAME CONSTRAINT`
+    RenameConstraint {
+        /// Which.
+        from: String,
+        /// The name to be.
+        to: String,
+    },
+    /// `ALTER COLUMN SET DEFAULT`, `DROP DEFAULT`
+    SetDefault {
+        /// Which.
+        column: usize,
+        /// The default as SQL text.
+        default: Option<String>,
+    },
+    /// `DROP EXPRESSION`: a generated column keeps its values, and takes any from then on.
+    DropExpression {
+        /// Which.
+        column: usize,
+    },
+    /// `ADD GENERATED AS IDENTITY` with a new sequence, `SET GENERATED`, `DROP IDENTITY`
+    SetIdentity {
+        /// Which.
+        column: usize,
+        /// What it is from then on.
+        identity: Option<Identity>,
+        /// As that of a new column.
+        sequence: Option<Box<SequenceDesc>>,
+    },
+    /// Options of the sequence of an identity.
+    AlterSequence {
+        /// As it is to be.
+        sequence: Box<SequenceDesc>,
+        /// What it gives next, if it begins anew.
+        restart: Option<i64>,
+    },
+    /// `ALTER COLUMN SET NOT NULL` (rows are checked), `DROP NOT NULL`
+    SetNullable {
+        /// Which.
+        column: usize,
+        /// Whether NULL is allowed.
+        nullable: bool,
+    },
+    /// `ALTER COLUMN TYPE`: every row is rewritten. These come before all other actions.
+    SetType {
+        /// Which.
+        column: usize,
+        /// The type to be.
+        ty: DataType,
+        /// The value over all columns of the table as they were before the statement.
+        using: Expr,
+        /// The same as SQL text.
+        text: String,
+    },
+    /// The COLLATE of `ALTER COLUMN ... TYPE`.
+    SetCollation {
+        /// Its ordinal.
+        column: usize,
+        /// `None` is the default.
+        collation: Option<String>,
+    },
+    /// The type of an index's expression, which reads a column that has another type now.
+    SetExpressionType {
+        /// Which.
+        expression: ColumnId,
+        /// The type to be.
+        ty: DataType,
+    },
+    /// `SET (...)`, `RESET (...)`: storage parameters.
+    SetStorageParameters(Vec<(String, Option<String>)>),
+    /// `SET SCHEMA`
+    SetSchema {
+        /// Where to.
+        schema: SchemaId,
+    },
+    /// `ATTACH PARTITION`: the table becomes a partition. Its rows are looked at by an action of its own.
+    Attach {
+        /// Of which table.
+        parent: TableRef,
+        /// Which rows it has.
+        bound: Bound<Vec<u8>>,
+    },
+    /// `DETACH PARTITION`
+    Detach {
+        /// Of which table.
+        parent: TableRef,
+    },
+    /// Every row must meet a condition, of which nothing is kept.
+    LookAtRows {
+        /// What errors call it.
+        name: String,
+        /// Over all columns of the table.
+        condition: Expr,
+        /// The same as SQL text.
+        text: String,
+    },
+}
+
+/// A text of an index in which a column has another name.
+#[derive(Clone, Debug)]
+pub enum RenamedText {
+    /// The index's predicate.
+    Predicate(IndexId, String),
+    /// One of its expressions.
+    Expression(ColumnId, String),
+}
+
+impl AlterAction {
+    /// `true` if the table's rows may have to be read: to be checked, indexed or written anew.
+    pub fn reads_rows(&self) -> bool {
+        match self {
+            AlterAction::AddColumn { column, default } if default.is_none() && !column.nullable => true,
+            AlterAction::AddCheck(check) => !check.not_valid,
+            AlterAction::SetNullable { nullable, .. } => !nullable,
+            AlterAction::AddUnique { .. }
+            | AlterAction::AddForeignKey(_)
+            | AlterAction::ValidateCheck { .. }
+            | AlterAction::ValidateForeignKey { .. } => true,
+            _ => self.rewrites(),
+        }
+    }
+
+    /// Whether every row is written anew. A row lacks a column that was added later and reads there as the value that the
+    /// default had then, unless it has another value for each row.
+    pub fn rewrites(&self) -> bool {
+        match self {
+            AlterAction::AddColumn { column, default } => {
+                column.generated || default.as_ref().is_some_and(Expr::is_volatile)
+            }
+            AlterAction::AddPrimaryKey { .. }
+            | AlterAction::DropPrimaryKey { .. }
+            | AlterAction::SetType { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// Whether it is a part of ATTACH PARTITION.
+    pub(super) fn prepares_partition(&self) -> bool {
+        matches!(
+            self,
+            AlterAction::Attach { .. }
+                | AlterAction::LookAtRows { .. }
+                | AlterAction::AddUnique { .. }
+                | AlterAction::AddForeignKey(_)
+                | AlterAction::AddPrimaryKey { .. }
+        )
+    }
+
+    /// Whether it adds the column of this name, with a value for each row.
+    pub(crate) fn gives_each_row_its_own(&self, name: &str) -> bool {
+        matches!(self, AlterAction::AddColumn { column, .. } if column.name == name) && self.rewrites()
+    }
+
+    /// Whether a check goes with it.
+    pub(crate) fn drops_check(&self, check: &str) -> bool {
+        match self {
+            AlterAction::DropCheck { name } => name == check,
+            AlterAction::DropColumn { checks, .. } => checks.iter().any(|name| name == check),
+            _ => false,
+        }
+    }
+
+    /// Whether an index goes with it, or is made anew.
+    pub(crate) fn drops_index(&self, id: IndexId) -> bool {
+        match self {
+            AlterAction::DropUnique { index } => *index == id,
+            AlterAction::DropColumn { indexes, .. } => indexes.contains(&id),
+            AlterAction::AddPrimaryKey { .. } | AlterAction::DropPrimaryKey { .. } => id == IndexId::PRIMARY,
+            _ => false,
+        }
+    }
+
+    /// Whether it asks something of the session that runs it, so that other writers could not tell what becomes of a row.
+    fn is_of_session(&self) -> bool {
+        match self {
+            AlterAction::AddColumn { default: Some(e), .. } => e.is_volatile() && is_of_session(e),
+            AlterAction::SetType { using, .. } => is_of_session(using),
+            AlterAction::AddCheck(NewCheck { condition, not_valid: false, .. })
+            | AlterAction::LookAtRows { condition, .. }
+            | AlterAction::ValidateCheck { condition, .. } => is_of_session(condition),
+            _ => false,
+        }
+    }
+}
+
+/// Whether a value depends on more than the row, the time, what is random, and the settings by which text is read. Names of
+/// objects depend on the search path.
+fn is_of_session(e: &Expr) -> bool {
+    e.any(&mut |e| match e {
+        Expr::Session { .. }
+        | Expr::Routine { .. }
+        | Expr::Param { .. }
+        | Expr::Subquery(_)
+        | Expr::Unplanned(_) => true,
+        Expr::Const(_, ty) => ty.is_oid_like() && *ty != DataType::Oid,
+        _ => false,
+    })
+}
+
+/// Whether writers wait while rows are looked at or rewritten. Otherwise they heed new constraints and maintain new indexes
+/// and what rows become, before any of it is relied on; that needs columns to keep their names, and what is done to rows to
+/// be no matter of the session.
+pub fn writers_wait(table: &TableDesc, actions: &[AlterAction]) -> bool {
+    let rewrites = actions.iter().any(AlterAction::rewrites);
+    let dropped = actions.iter().filter_map(|action| match action {
+        AlterAction::DropColumn { column, .. } => Some(&table.columns[*column].name),
+        _ => None,
+    });
+    let dropped: Vec<&String> = dropped.collect();
+    let takes_name = |action: &AlterAction| match action {
+        AlterAction::AddColumn { column, .. } => dropped.contains(&&column.name),
+        _ => false,
+    };
+    let renames = |action: &AlterAction| {
+        matches!(
+            action,
+            AlterAction::RenameTable { .. }
+                | AlterAction::RenameColumn { .. }
+                | AlterAction::RenameConstraint { .. }
+        )
+    };
+    // Sequences change together with the table, which is once its rows have been looked at.
+    let counts = |action: &AlterAction| {
+        matches!(action, AlterAction::SetIdentity { .. } | AlterAction::AlterSequence { .. })
+    };
+    let waits = |action| renames(action) || takes_name(action) || counts(action);
+    actions.iter().any(|action| waits(action) || rewrites && action.is_of_session())
+}
+
+/// Whether the parents of a table's rows can be looked for only within one transaction with the other actions. Online, that is
+/// done in rows that stay as they are, while writers heed the foreign key: its parent's index has to be readable by then.
+pub fn needs_transaction(table: &TableDesc, actions: &[AlterAction]) -> bool {
+    let makes_index_of = |key: &NewForeignKey| {
+        let is_its_key = |index: &NewIndex| index.columns.iter().all(|(c, _)| key.referenced.contains(c));
+        key.parent.is_none()
+            && actions.iter().any(|a| matches!(a, AlterAction::AddUnique { index } if is_its_key(index)))
+    };
+    let moves_rows = || actions.iter().any(AlterAction::rewrites) || writers_wait(table, actions);
+    actions.iter().any(|action| match action {
+        AlterAction::AddForeignKey(key) => makes_index_of(key) || moves_rows(),
+        AlterAction::ValidateForeignKey { .. } => moves_rows(),
+        _ => false,
+    })
+}
+
+/// The indexes that the actions make, where that is all they do.
+pub fn only_unique(actions: &[AlterAction]) -> Option<Vec<&NewIndex>> {
+    let mut indexes = Vec::with_capacity(actions.len());
+    for action in actions {
+        let AlterAction::AddUnique { index } = action else { return None };
+        indexes.push(index);
+    }
+    Some(indexes)
+}

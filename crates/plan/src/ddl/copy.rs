@@ -1,0 +1,121 @@
+//! COPY: its direction and the format of its data.
+
+use meridian_catalog::TableRef;
+
+use crate::expr::Expr;
+use crate::modify::Modify;
+use crate::physical::Plan;
+
+/// `COPY`.
+#[derive(Clone, Debug)]
+pub struct Copy {
+    /// What it does.
+    pub direction: CopyDirection,
+    /// How fields are written.
+    pub format: CopyFormat,
+}
+
+/// Into or out of the database.
+#[derive(Clone, Debug)]
+pub enum CopyDirection {
+    /// `FROM STDIN`.
+    From {
+        /// The table.
+        table: TableRef,
+        /// Which columns come, as ordinals, with their types.
+        columns: Vec<usize>,
+        /// The write: an INSERT whose input is one text field per column of `columns`, already parsed as the column's
+        /// type (`InsertSource::Query` over the received rows; its `input` is an empty `Values` of those types).
+        insert: Box<Modify>,
+        /// `WHERE`: over the new row; only rows for which it is true are added.
+        filter: Option<Expr>,
+    },
+    /// `TO STDOUT`.
+    To {
+        /// The rows.
+        query: Box<Plan>,
+        /// The column names, for HEADER.
+        names: Vec<String>,
+    },
+}
+
+/// Options of `COPY`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CopyFormat {
+    /// Text, CSV or binary.
+    pub kind: CopyKind,
+    /// `DELIMITER`
+    pub delimiter: u8,
+    /// `NULL`
+    pub null: String,
+    /// `HEADER`
+    pub header: CopyHeader,
+    /// `QUOTE`
+    pub quote: u8,
+    /// `ESCAPE`
+    pub escape: u8,
+    /// `ENCODING`
+    pub encoding: CopyEncoding,
+    /// `FORCE_QUOTE`: for each column whether all its values are quoted. Empty where none is, here and below.
+    pub force_quote: Vec<bool>,
+    /// `FORCE_NOT_NULL`: for each column whether an unquoted text is never NULL.
+    pub force_not_null: Vec<bool>,
+    /// `FORCE_NULL`: for each column whether a quoted text can be NULL.
+    pub force_null: Vec<bool>,
+}
+
+impl CopyFormat {
+    /// A format without options.
+    pub fn of(kind: CopyKind) -> Self {
+        let csv = kind == CopyKind::Csv;
+        CopyFormat {
+            kind,
+            delimiter: if csv { b',' } else { b'\t' },
+            null: if csv { "" } else { "\\N" }.to_owned(),
+            header: CopyHeader::Absent,
+            quote: b'"',
+            escape: b'"',
+            encoding: CopyEncoding::Utf8,
+            force_quote: Vec::new(),
+            force_not_null: Vec::new(),
+            force_null: Vec::new(),
+        }
+    }
+}
+
+/// Whether the first line of a `COPY` stream holds the columns' names.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum CopyHeader {
+    /// It is a row.
+    #[default]
+    Absent,
+    /// It does.
+    Present,
+    /// It does, and they must be those of the columns that are copied.
+    Match,
+}
+
+/// How the characters of a `COPY` stream are written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum CopyEncoding {
+    /// `UTF8`
+    #[default]
+    Utf8,
+    /// `LATIN1`, ISO 8859-1
+    Latin1,
+    /// `LATIN9`, ISO 8859-15
+    Latin9,
+    /// `WIN1252`
+    Windows1252,
+}
+
+/// The form of a `COPY` stream.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CopyKind {
+    /// Tab-separated with backslash escapes.
+    Text,
+    /// Comma-separated values.
+    Csv,
+    /// PostgreSQL's binary format.
+    Binary,
+}

@@ -1,0 +1,361 @@
+//! Schema changes, with names resolved and definitions checked as far as the catalog snapshot can tell.
+//!
+//! Ids and oids are not assigned here: the executor draws them from the cluster when it applies the change, and it
+//! repeats the checks that depend on the catalog inside its transaction.
+
+mod alter;
+mod copy;
+mod table;
+
+pub use alter::{AlterAction, RenamedText, needs_transaction, only_unique, writers_wait};
+pub use copy::{Copy, CopyDirection, CopyEncoding, CopyFormat, CopyHeader, CopyKind};
+pub use table::{
+    CreateTable, KeyPart, NewCheck, NewColumn, NewExpression, NewForeignKey, NewIndex, NewInterleave,
+    NewNear, NewPartitionKey, NewPartitioning,
+};
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use meridian_catalog::{
+    CatalogSnapshot, DatabaseId, GrantChange, Hint, IndexId, Locality, Object, ObjectId, Part, Regions,
+    RoleId, RowSecurity, SchemaDesc, SchemaId, Securable, SequenceDesc, TableRef, TriggerDesc,
+};
+
+use crate::expr::Expr;
+use crate::physical::Plan;
+use crate::role::RoleChange;
+
+/// A schema change.
+#[derive(Clone, Debug)]
+pub enum Ddl {
+    /// `CREATE DATABASE`
+    CreateDatabase {
+        /// Its name.
+        name: String,
+        /// Its owner, where that is not the current role.
+        owner: Option<String>,
+        /// Its regions.
+        regions: Option<Regions>,
+        /// `CONNECTION LIMIT`, if it has one.
+        hints: BTreeMap<(Part, Hint), String>,
+    },
+    /// `ALTER DATABASE ... ADD REGION` and the like: the regions that a database is to have.
+    Regions {
+        /// The database.
+        database: DatabaseId,
+        /// All of them.
+        regions: Option<Regions>,
+    },
+    /// `ALTER TABLE ... SET LOCALITY`
+    Locality {
+        /// The table.
+        table: ObjectId,
+        /// Its locality.
+        locality: Locality,
+    },
+    /// `DROP DATABASE`
+    DropDatabase {
+        /// Which.
+        database: DatabaseId,
+    },
+    /// `CREATE SCHEMA`
+    CreateSchema {
+        /// Where.
+        database: DatabaseId,
+        /// Its name.
+        name: String,
+        /// Its owner (`AUTHORIZATION`), where that is not the current role.
+        owner: Option<String>,
+    },
+    /// `ALTER SCHEMA ... RENAME TO`
+    RenameSchema {
+        /// The schema as it is.
+        schema: SchemaDesc,
+        /// The name to be.
+        name: String,
+    },
+    /// `COMMENT ON`
+    Comment {
+        /// What it is about, of whatever kind.
+        object: ObjectId,
+        /// The part of it.
+        part: Part,
+        /// What is said; `None` takes away what was.
+        text: Option<String>,
+    },
+    /// `GRANT`, `REVOKE`, `ALTER DEFAULT PRIVILEGES`
+    Grant(Vec<Granted>),
+    /// `ALTER ... OWNER TO`, `REASSIGN OWNED`
+    ChangeOwner {
+        /// Of what.
+        objects: Vec<ObjectId>,
+        /// The owner to be.
+        owner: String,
+    },
+    /// `DROP OWNED`
+    DropOwned {
+        /// What goes.
+        dropped: Dropped,
+        /// The roles whose privileges go.
+        roles: Vec<RoleId>,
+        /// Something of it is temporary.
+        is_temporary: bool,
+    },
+    /// `CREATE POLICY` and the like: the row-level security that a table is to have.
+    Secure {
+        /// The table.
+        table: ObjectId,
+        /// All of it; new policies have no oid yet.
+        security: RowSecurity,
+    },
+    /// `ALTER TABLE` with what PostgreSQL is told of how to keep the table, `ALTER DATABASE ... CONNECTION LIMIT`.
+    Hint {
+        /// The table or the database.
+        table: ObjectId,
+        /// All that it is to be told.
+        hints: BTreeMap<(Part, Hint), String>,
+    },
+    /// `CREATE EXTENSION`, `DROP EXTENSION`: those that a database is to have been given.
+    Extensions {
+        /// The database.
+        database: DatabaseId,
+        /// All of them, with their schemas.
+        extensions: BTreeMap<String, SchemaId>,
+    },
+    /// `CREATE TRIGGER` and the like: the triggers that a table is to have.
+    Triggers {
+        /// The table.
+        table: ObjectId,
+        /// All of them, by name; new ones have no oid yet.
+        triggers: Vec<TriggerDesc>,
+    },
+    /// `CREATE ROLE`, `ALTER ROLE`, `DROP ROLE`, and memberships.
+    Roles(Vec<RoleChange>),
+    /// DROP of tables, views, schemas and so on, with all that goes with them.
+    Drop(Dropped),
+    /// A new view, sequence or the like, whose id is yet to be chosen.
+    CreateObject(Object),
+    /// The same object, changed.
+    ReplaceObject(Object),
+    /// `ALTER DOMAIN`, where it asks more of the values that are there.
+    AlterDomain(Box<AlteredDomain>),
+    /// `ALTER SEQUENCE` with options.
+    AlterSequence {
+        /// As it is to be.
+        sequence: Box<SequenceDesc>,
+        /// What it gives next, if it begins anew.
+        restart: Option<i64>,
+    },
+    /// `CREATE TABLE`
+    CreateTable(Box<CreateTable>),
+    /// `CREATE TABLE AS`
+    CreateTableAs {
+        /// The table.
+        table: Box<CreateTable>,
+        /// Its rows.
+        query: Box<Plan>,
+        /// `WITH NO DATA`
+        with_data: bool,
+    },
+    /// `REFRESH MATERIALIZED VIEW`
+    Refresh {
+        /// Which.
+        table: TableRef,
+        /// Its rows, as they are now.
+        query: Box<Plan>,
+        /// `WITH NO DATA` leaves it without rows.
+        with_data: bool,
+    },
+    /// `TRUNCATE`
+    Truncate {
+        /// Which.
+        tables: Vec<TableRef>,
+        /// The sequences that begin anew (`RESTART IDENTITY`).
+        restart: Vec<Arc<SequenceDesc>>,
+    },
+    /// `CREATE INDEX`
+    CreateIndex {
+        /// On which table.
+        table: TableRef,
+        /// The index.
+        index: NewIndex,
+        /// Those of the statements that follow, where they are made together. The planner sees one statement and leaves it
+        /// empty.
+        more: Vec<NewIndex>,
+        /// Do nothing where the name is taken.
+        if_not_exists: bool,
+    },
+    /// `DROP INDEX`
+    DropIndex {
+        /// Which.
+        indexes: Vec<(TableRef, IndexId)>,
+    },
+    /// `ALTER INDEX ... RENAME TO`
+    RenameIndex {
+        /// Its table.
+        table: TableRef,
+        /// Which.
+        index: IndexId,
+        /// The name to be.
+        name: String,
+    },
+    /// `ALTER TABLE`: actions in order, as one change.
+    AlterTable {
+        /// Which table.
+        table: TableRef,
+        /// What.
+        actions: Vec<AlterAction>,
+    },
+    /// Changes of several tables that take effect together, in this order.
+    Several(Vec<Ddl>),
+    /// A statement that would have changed something, had it existed or not existed (`IF EXISTS`).
+    Nothing,
+}
+
+impl Ddl {
+    /// Whether it is about temporary objects, which only their session knows of.
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            Ddl::CreateTable(table) | Ddl::CreateTableAs { table, .. } => table.schema == SchemaId::TEMPORARY,
+            Ddl::CreateIndex { table, .. } | Ddl::RenameIndex { table, .. } | Ddl::Refresh { table, .. } => {
+                table.id.is_temporary()
+            }
+            Ddl::AlterTable { table, actions } => {
+                let drops_one = |action: &AlterAction| matches!(action, AlterAction::DropUsers(users) if users.has_temporary());
+                table.id.is_temporary() || actions.iter().any(drops_one)
+            }
+            Ddl::DropIndex { indexes } => indexes.iter().any(|(table, _)| table.id.is_temporary()),
+            Ddl::AlterSequence { sequence, .. } => sequence.head.schema == SchemaId::TEMPORARY,
+            Ddl::Truncate { tables, .. } => tables.iter().any(|table| table.id.is_temporary()),
+            Ddl::Drop(dropped) => dropped.has_temporary(),
+            Ddl::Comment { object, .. }
+            | Ddl::Locality { table: object, .. }
+            | Ddl::Hint { table: object, .. }
+            | Ddl::Triggers { table: object, .. }
+            | Ddl::Secure { table: object, .. } => object.is_temporary(),
+            Ddl::DropOwned { is_temporary, .. } => *is_temporary,
+            Ddl::Grant(granted) => granted.iter().any(|g| g.object.is_temporary()),
+            Ddl::ChangeOwner { objects, .. } => objects.iter().any(|id| id.is_temporary()),
+            Ddl::CreateObject(object) | Ddl::ReplaceObject(object) => {
+                object.head().schema == SchemaId::TEMPORARY
+            }
+            Ddl::Several(changes) => changes.iter().any(Ddl::is_temporary),
+            Ddl::CreateDatabase { .. }
+            | Ddl::DropDatabase { .. }
+            | Ddl::CreateSchema { .. }
+            | Ddl::RenameSchema { .. }
+            | Ddl::AlterDomain(_)
+            | Ddl::Extensions { .. }
+            | Ddl::Regions { .. }
+            | Ddl::Roles(_)
+            | Ddl::Nothing => false,
+        }
+    }
+
+    /// Whether changes of several tables can be made one by one while the tables are in use: indexes of partitions before that of
+    /// their parent, and what a table needs before it becomes a partition.
+    pub fn is_made_in_steps(&self) -> bool {
+        let Ddl::Several(changes) = self else { return false };
+        let Some((last, before)) = changes.split_last() else { return false };
+        let is_index = |change: &Ddl| matches!(change, Ddl::CreateIndex { .. });
+        let is_attached = match last {
+            Ddl::AlterTable { table, actions } => {
+                table.partitioning.is_none()
+                    && matches!(actions.last(), Some(AlterAction::Attach { .. }))
+                    && actions.iter().all(AlterAction::prepares_partition)
+            }
+            other => is_index(other),
+        };
+        is_attached && before.iter().all(is_index)
+    }
+
+    /// The same change on a catalog in which those before it are made: its tables have other versions there, and nothing else that
+    /// it speaks of.
+    pub fn on(&self, catalog: &CatalogSnapshot) -> Ddl {
+        let mut change = self.clone();
+        let renew = |table: &mut TableRef| {
+            if let Some(now) = catalog.table(table.id) {
+                *table = now.clone();
+            }
+        };
+        match &mut change {
+            Ddl::CreateIndex { table, .. } => renew(table),
+            Ddl::AlterTable { table, actions } => {
+                renew(table);
+                for action in actions {
+                    if let AlterAction::Attach { parent, .. } | AlterAction::Detach { parent } = action {
+                        renew(parent);
+                    }
+                }
+            }
+            Ddl::DropIndex { indexes } => indexes.iter_mut().for_each(|(table, _)| renew(table)),
+            _ => {}
+        }
+        change
+    }
+}
+
+/// A domain that asks more of its values. Writers heed that before those that are there are looked at.
+#[derive(Clone, Debug)]
+pub struct AlteredDomain {
+    /// The domain as it was.
+    pub before: Object,
+    /// As it is to be.
+    pub after: Object,
+    /// What is new, over a row that is the value.
+    pub condition: Expr,
+    /// Where there are values.
+    pub columns: Vec<DomainColumn>,
+}
+
+/// A column of a domain.
+#[derive(Clone, Debug)]
+pub struct DomainColumn {
+    /// The table.
+    pub table: TableRef,
+    /// The column's ordinal.
+    pub column: usize,
+}
+
+/// A change of an access list.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Granted {
+    /// The object; of what is to come, the schema or the database where it will be made.
+    pub object: ObjectId,
+    /// The list.
+    pub list: GrantList,
+    /// What becomes of it.
+    pub change: GrantChange,
+}
+
+/// An access list of an object.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum GrantList {
+    /// That of the object, or of a column of it.
+    Of(Part),
+    /// That of what a role will make there, by kind.
+    ToCome(RoleId, Securable),
+}
+
+/// What a DROP takes away.
+#[derive(Clone, Debug, Default)]
+pub struct Dropped {
+    /// Schemas, which are empty afterwards.
+    pub schemas: Vec<SchemaId>,
+    /// Tables, those before others that are interleaved in these.
+    pub tables: Vec<TableRef>,
+    /// Views, sequences and the like.
+    pub objects: Vec<Object>,
+    /// Parts of tables that stay.
+    pub parts: Vec<(ObjectId, Part)>,
+}
+
+impl Dropped {
+    /// `true` if a temporary object goes, or a part of one.
+    fn has_temporary(&self) -> bool {
+        self.tables.iter().any(|table| table.id.is_temporary())
+            || self.objects.iter().any(|object| object.id().is_temporary())
+            || self.parts.iter().any(|(id, _)| id.is_temporary())
+    }
+}
