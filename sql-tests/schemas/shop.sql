@@ -179,3 +179,83 @@ COMMENT ON DOMAIN positive IS 'At least one.';
 COMMENT ON CONSTRAINT email_form ON DOMAIN email IS 'An at sign between two words.';
 COMMENT ON SEQUENCE invoice_numbers IS 'Without gaps, as far as possible.';
 COMMENT ON MATERIALIZED VIEW sales_by_product IS 'Refreshed at night.';
+
+-- Buying.
+CREATE TABLE currencies (code character(3) PRIMARY KEY, digits smallint DEFAULT 2 NOT NULL);
+CREATE TABLE exchange_rates (
+    currency character(3) NOT NULL REFERENCES currencies,
+    days daterange NOT NULL,
+    rate numeric(12, 6) NOT NULL CHECK (rate > 0)
+);
+CREATE TABLE purchases (
+    id bigint GENERATED ALWAYS AS IDENTITY (CACHE 20) PRIMARY KEY,
+    supplier_id integer NOT NULL REFERENCES suppliers,
+    currency character(3) DEFAULT 'EUR' NOT NULL REFERENCES currencies ON UPDATE CASCADE,
+    last_delivery bigint,
+    ordered date DEFAULT CURRENT_DATE NOT NULL
+) WITH (fillfactor = 80, autovacuum_enabled = false);
+CREATE TABLE purchase_lines (
+    purchase_id bigint REFERENCES purchases ON DELETE CASCADE,
+    place smallint NOT NULL,
+    sku varchar(20) NOT NULL REFERENCES products,
+    pieces positive,
+    PRIMARY KEY (purchase_id, sku) INCLUDE (pieces),
+    UNIQUE (purchase_id, place) DEFERRABLE INITIALLY DEFERRED
+);
+CREATE TABLE deliveries (id bigserial PRIMARY KEY, purchase_id bigint NOT NULL REFERENCES purchases, arrived date);
+ALTER TABLE purchases ADD FOREIGN KEY (last_delivery) REFERENCES deliveries DEFERRABLE;
+CREATE TABLE delivery_faults (
+    purchase_id bigint,
+    sku varchar(20),
+    words text NOT NULL,
+    FOREIGN KEY (purchase_id, sku) REFERENCES purchase_lines MATCH FULL ON DELETE SET NULL
+);
+
+-- Sending.
+CREATE TABLE carriers (code text COLLATE "C" PRIMARY KEY, name text NOT NULL, tracking_url text);
+CREATE TABLE tariffs (carrier text COLLATE "C" REFERENCES carriers, grams integer, price money_amount NOT NULL, PRIMARY KEY (carrier, grams));
+CREATE TABLE docks (id smallserial PRIMARY KEY, warehouse character(4) NOT NULL REFERENCES warehouses);
+CREATE TABLE dock_bookings (hours tstzrange NOT NULL, carrier text REFERENCES carriers, EXCLUDE USING gist (hours WITH &&));
+CREATE TABLE parcels (
+    id bigserial PRIMARY KEY,
+    order_id bigint NOT NULL REFERENCES orders,
+    tracking text,
+    grams integer,
+    UNIQUE NULLS NOT DISTINCT (order_id, tracking)
+);
+ALTER TABLE parcels ADD CONSTRAINT has_weight CHECK (grams > 0) NOT VALID;
+CREATE TABLE parcel_scans (parcel_id bigint NOT NULL REFERENCES parcels, at date NOT NULL, place text, PRIMARY KEY (parcel_id, at))
+    PARTITION BY RANGE (at);
+CREATE TABLE parcel_scans_old PARTITION OF parcel_scans FOR VALUES FROM (MINVALUE) TO ('2025-01-01');
+CREATE TABLE parcel_scans_2025 PARTITION OF parcel_scans FOR VALUES FROM ('2025-01-01') TO ('2026-01-01');
+CREATE TABLE parcel_scans_later PARTITION OF parcel_scans DEFAULT;
+CREATE INDEX parcel_scans_place ON parcel_scans (place);
+
+-- What the pages show.
+CREATE TABLE brands (id serial PRIMARY KEY, name text NOT NULL UNIQUE, logo bytea);
+CREATE TABLE pictures (sku varchar(20) REFERENCES products ON DELETE CASCADE, place smallint, url text NOT NULL, PRIMARY KEY (sku, place));
+CREATE TABLE descriptions (
+    sku varchar(20) PRIMARY KEY REFERENCES products ON DELETE CASCADE,
+    body text NOT NULL,
+    facts jsonb DEFAULT '{}' NOT NULL,
+    words tsvector GENERATED ALWAYS AS (to_tsvector('english', body)) STORED,
+    changed timestamp with time zone
+);
+CREATE INDEX descriptions_words ON descriptions USING gin (words) WITH (fastupdate = off);
+CREATE INDEX descriptions_facts ON descriptions USING gin (facts jsonb_path_ops);
+CREATE TABLE price_history (sku varchar(20) NOT NULL, price numeric(10, 2) NOT NULL, until timestamp with time zone DEFAULT now() NOT NULL);
+CREATE INDEX price_history_sku ON price_history (sku, until DESC) WITH (fillfactor = 100);
+CREATE TABLE bundles (whole varchar(20) REFERENCES products, part varchar(20) REFERENCES products, PRIMARY KEY (whole, part), CHECK (whole <> part));
+CREATE TABLE newsletters (id serial PRIMARY KEY, subject text NOT NULL, sent timestamp(0) with time zone);
+CREATE TABLE newsletter_readers (mail email PRIMARY KEY, confirmed_from inet);
+CREATE TABLE gift_cards (code uuid DEFAULT gen_random_uuid() PRIMARY KEY, worth money_amount NOT NULL, lasts interval DEFAULT '3 years');
+
+CREATE FUNCTION keep_price() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO shop.price_history (sku, price) VALUES (OLD.sku, OLD.price);
+    RETURN NULL;
+END $$;
+CREATE TRIGGER keep_price AFTER UPDATE OF price ON products FOR EACH ROW WHEN (OLD.price <> NEW.price) EXECUTE FUNCTION keep_price();
+ALTER TABLE products ENABLE ALWAYS TRIGGER keep_price;
+CREATE TRIGGER only_changes BEFORE UPDATE ON descriptions FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
+CREATE FUNCTION net(gross numeric, tax numeric DEFAULT 19) RETURNS numeric LANGUAGE sql IMMUTABLE AS 'SELECT gross / (1 + tax / 100)';

@@ -129,3 +129,78 @@ ALTER TABLE saas.notes FORCE ROW LEVEL SECURITY;
 CREATE POLICY of_shared ON saas.notes AS RESTRICTIVE FOR SELECT TO tenants_report
     USING (document_id > 0 AND EXISTS (SELECT 1 FROM saas.shares s WHERE s.document_id = notes.document_id AND s.until > CURRENT_DATE));
 COMMENT ON POLICY of_shared ON saas.notes IS 'Reports show what is shared.';
+
+-- Signing in.
+CREATE TABLE saas.providers (name text PRIMARY KEY, issuer text NOT NULL UNIQUE);
+CREATE TABLE saas.domains (name text PRIMARY KEY CHECK (name = lower(name)), tenant_id uuid NOT NULL REFERENCES saas.tenants, proven boolean);
+CREATE TABLE saas.identities (
+    provider text REFERENCES saas.providers ON UPDATE CASCADE,
+    subject text,
+    tenant_id uuid NOT NULL,
+    member integer NOT NULL,
+    PRIMARY KEY (provider, subject),
+    FOREIGN KEY (tenant_id, member) REFERENCES saas.members MATCH FULL ON DELETE CASCADE
+);
+CREATE UNLOGGED TABLE saas.sessions (token bytea PRIMARY KEY, tenant_id uuid NOT NULL, member integer NOT NULL, address inet, until timestamptz);
+CREATE TABLE saas.allowed_networks (tenant_id uuid REFERENCES saas.tenants, network cidr, PRIMARY KEY (tenant_id, network));
+CREATE TABLE saas.teams (tenant_id uuid REFERENCES saas.tenants, name saas.slug, above saas.slug, PRIMARY KEY (tenant_id, name));
+ALTER TABLE saas.teams ADD FOREIGN KEY (tenant_id, above) REFERENCES saas.teams DEFERRABLE INITIALLY DEFERRED;
+CREATE TABLE saas.team_members (
+    tenant_id uuid,
+    team saas.slug,
+    member integer,
+    PRIMARY KEY (tenant_id, team, member),
+    FOREIGN KEY (tenant_id, team) REFERENCES saas.teams ON UPDATE CASCADE,
+    FOREIGN KEY (tenant_id, member) REFERENCES saas.members ON DELETE CASCADE
+);
+
+-- Billing.
+CREATE TYPE saas.address AS (street text, city text, country character(2));
+CREATE TABLE saas.prices (plan saas.plan PRIMARY KEY, cents_a_seat integer NOT NULL);
+CREATE TABLE saas.features (name text PRIMARY KEY, plans saas.plan[] DEFAULT '{company}' NOT NULL);
+CREATE TABLE saas.feature_flags (tenant_id uuid REFERENCES saas.tenants, feature text REFERENCES saas.features, is_on boolean NOT NULL, PRIMARY KEY (tenant_id, feature));
+CREATE TABLE saas.payers (tenant_id uuid PRIMARY KEY REFERENCES saas.tenants, address saas.address, tax_number text);
+CREATE TABLE saas.subscriptions (tenant_id uuid NOT NULL REFERENCES saas.tenants, plan saas.plan NOT NULL REFERENCES saas.prices, days daterange NOT NULL);
+CREATE TABLE saas.invoice_lines (invoice integer REFERENCES saas.invoices ON DELETE CASCADE, line smallint, words text, cents bigint, PRIMARY KEY (invoice, line));
+CREATE SEQUENCE saas.credit_numbers AS integer INCREMENT BY -1 MINVALUE -99999 CYCLE;
+CREATE TABLE saas.credits (number integer DEFAULT nextval('saas.credit_numbers') PRIMARY KEY, invoice integer, cents bigint NOT NULL);
+ALTER SEQUENCE saas.credit_numbers OWNED BY saas.credits.number;
+ALTER TABLE saas.credits ADD FOREIGN KEY (invoice) REFERENCES saas.invoices NOT VALID;
+CREATE MATERIALIZED VIEW saas.revenue AS SELECT month, sum(cents) AS cents FROM saas.invoices GROUP BY month WITH NO DATA;
+CREATE UNIQUE INDEX revenue_month ON saas.revenue (month);
+
+-- What is large lies in partitions.
+CREATE TABLE saas.meters (tenant_id uuid NOT NULL REFERENCES saas.tenants, day date NOT NULL, calls bigint DEFAULT 0 NOT NULL, PRIMARY KEY (tenant_id, day))
+    PARTITION BY HASH (tenant_id);
+CREATE TABLE saas.meters_0 PARTITION OF saas.meters FOR VALUES WITH (MODULUS 4, REMAINDER 0);
+CREATE TABLE saas.meters_2 PARTITION OF saas.meters FOR VALUES WITH (MODULUS 4, REMAINDER 2);
+CREATE TABLE saas.meters_odd PARTITION OF saas.meters FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+CREATE TABLE saas.audit (region text NOT NULL, at date NOT NULL, tenant_id uuid, deed jsonb) PARTITION BY LIST (region);
+CREATE TABLE saas.audit_us PARTITION OF saas.audit FOR VALUES IN ('us-east', 'us-west');
+CREATE TABLE saas.audit_eu PARTITION OF saas.audit FOR VALUES IN ('eu') PARTITION BY RANGE (at);
+CREATE TABLE saas.audit_eu_2025 PARTITION OF saas.audit_eu FOR VALUES FROM ('2025-01-01') TO (MAXVALUE);
+ALTER TABLE saas.audit ENABLE ROW LEVEL SECURITY;
+CREATE POLICY appends ON saas.audit FOR INSERT TO tenants_app WITH CHECK (tenant_id IS NOT NULL);
+
+-- Work in the background.
+CREATE TABLE saas.jobs (id bigserial PRIMARY KEY, queue text DEFAULT 'default' NOT NULL, arguments jsonb NOT NULL, due timestamptz, tries smallint DEFAULT 0);
+CREATE INDEX jobs_due ON saas.jobs (queue, due NULLS FIRST) WHERE tries < 5;
+CREATE TABLE saas.dead_jobs (LIKE saas.jobs INCLUDING DEFAULTS INCLUDING INDEXES, error text);
+CREATE TABLE saas.schedules (name text PRIMARY KEY, every interval NOT NULL, at time);
+CREATE TABLE saas.webhook_calls (tenant_id uuid, webhook integer, status smallint, FOREIGN KEY (tenant_id, webhook) REFERENCES saas.webhooks ON DELETE CASCADE);
+CREATE TABLE saas.exports (id uuid DEFAULT gen_random_uuid() PRIMARY KEY, tenant_id uuid NOT NULL REFERENCES saas.tenants, bytes bigint);
+CREATE TABLE saas.versions (tenant_id uuid, document_id bigint, number integer, body text, PRIMARY KEY (tenant_id, document_id, number));
+CREATE TABLE saas.templates (name text PRIMARY KEY, body text NOT NULL);
+CREATE TABLE saas.quotas (plan saas.plan REFERENCES saas.prices, kind text, allowed int8range NOT NULL, PRIMARY KEY (plan, kind));
+
+CREATE FUNCTION saas.tenant() RETURNS uuid LANGUAGE sql STABLE SECURITY DEFINER SET search_path = saas
+    AS $$ SELECT current_setting('saas.tenant', true)::uuid $$;
+REVOKE ALL ON FUNCTION saas.tenant() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION saas.tenant() TO tenants_app;
+ALTER TABLE saas.exports ENABLE ROW LEVEL SECURITY;
+CREATE POLICY own_exports ON saas.exports USING (tenant_id = saas.tenant());
+CREATE FUNCTION saas.stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.tenant_id := saas.tenant(); RETURN NEW; END';
+CREATE TRIGGER stamp BEFORE INSERT ON saas.audit FOR EACH ROW EXECUTE FUNCTION saas.stamp();
+CREATE TRIGGER stamp_again BEFORE UPDATE ON saas.audit_us FOR EACH ROW EXECUTE FUNCTION saas.stamp();
+CREATE PROCEDURE saas.bury(IN most smallint) LANGUAGE sql AS 'DELETE FROM saas.jobs WHERE tries > most';
+GRANT USAGE ON SEQUENCE saas.jobs_id_seq TO tenants_app;

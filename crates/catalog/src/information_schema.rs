@@ -150,6 +150,7 @@ struct Column<'a> {
     ty: &'a DataType,
     /// Of a table with storage.
     desc: Option<&'a ColumnDesc>,
+    collation: Option<String>,
     /// Of a view: its default, and whether it can be written.
     of_view: Option<(Option<&'a str>, bool)>,
     /// An identity's.
@@ -176,6 +177,7 @@ fn all_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 number,
                 ty: &c.ty,
                 desc: Some(c),
+                collation: t.collation(c.id),
                 of_view: None,
                 sequence: ctx.scope.snapshot.sequences_of(t.id, c.id).find(|_| c.identity.is_some()),
             };
@@ -194,6 +196,7 @@ fn all_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 number,
                 ty: &c.ty,
                 desc: None,
+                collation: None,
                 of_view,
                 sequence: None,
             };
@@ -211,6 +214,7 @@ fn all_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 number,
                 ty: &c.ty,
                 desc: None,
+                collation: None,
                 of_view: None,
                 sequence: None,
             };
@@ -227,7 +231,7 @@ fn push_column(rows: &mut Maker, ctx: Context<'_>, c: &Column<'_>) {
     let shape = shape(&base);
     let if_domain = |d: Datum| if domain { d } else { Datum::Null };
     // Only a collation that is not the default shows; `name` has one.
-    let collated = *c.ty == DataType::Name;
+    let collated = *c.ty == DataType::Name || c.collation.is_some();
     let if_collated = |d: Datum| if collated { d } else { Datum::Null };
     let identity = c.desc.and_then(|d| d.identity);
     let default = c.desc.and_then(shown_default).or_else(|| c.of_view?.0);
@@ -256,7 +260,7 @@ fn push_column(rows: &mut Maker, ctx: Context<'_>, c: &Column<'_>) {
         shape.fields,
         if_collated(catalog(ctx)),
         if_collated(text("pg_catalog")),
-        if_collated(text("C")),
+        if_collated(text(c.collation.as_deref().unwrap_or("C"))),
         catalog(ctx),
         text(type_schema(ctx, &base)),
         text(&*base.pg_name()),

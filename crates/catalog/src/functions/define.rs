@@ -63,7 +63,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             }
             let qualify = !is_pretty || !is_visible(&RelationRef::Table(table), scope);
             let schema = qualify.then(|| scope.snapshot.schema_name(table));
-            Ok(Datum::from(index_def(table, index, schema, is_pretty)))
+            Ok(Datum::from(index_def(table, index, schema, is_pretty, scope)))
         }
         F::GetConstraintdef => {
             let is_pretty = is_pretty(1);
@@ -100,6 +100,7 @@ pub(crate) fn index_def(
     index: &IndexDesc,
     schema: Option<&str>,
     is_pretty: bool,
+    scope: Scope<'_>,
 ) -> String {
     let unique = if index.is_shown_unique() { "UNIQUE " } else { "" };
     // Partitions have indexes of their own.
@@ -118,7 +119,7 @@ pub(crate) fn index_def(
                 (Direction::Descending, false) => " DESC",
                 (Direction::Descending, true) => " DESC NULLS LAST",
             };
-            let class = c.class.map_or_else(String::new, |class| format!(" {}", opclass_name(class)));
+            let class = c.class.map_or_else(String::new, |class| format!(" {}", class_text(class, scope)));
             format!("{}{class}{order}", column_name(table, c.column, is_pretty))
         })
         .collect();
@@ -131,11 +132,31 @@ pub(crate) fn index_def(
     if let Some(lists) = index.near.as_ref().and_then(|near| near.said) {
         let _ = write!(out, " WITH (lists='{lists}')");
     }
+    let shown = |(name, value): (String, String)| match quote_ident(&value) == value {
+        true => format!("{name}={value}"),
+        false => format!("{name}='{value}'"),
+    };
+    let parameters: Vec<String> = table.index_parameters(index.id).into_iter().map(shown).collect();
+    if !parameters.is_empty() {
+        let _ = write!(out, " WITH ({})", parameters.join(", "));
+    }
     if let Some(predicate) = &index.predicate {
         let predicate = if is_pretty { pretty(predicate) } else { predicate.clone() };
         let _ = write!(out, " WHERE {predicate}");
     }
     out
+}
+
+/// The name of an operator class, with the schema of its extension where the search path does not have it.
+fn class_text(class: u32, scope: Scope<'_>) -> String {
+    // The objects of an extension are numbered from a multiple of ten on.
+    let extension = crate::extensions::needed_extension(crate::ids::ObjectId(class));
+    let schema = extension.and_then(|e| scope.snapshot.extension_schema(scope.session.database(), e));
+    let schema = schema.and_then(|id| scope.snapshot.schema_by_id(id));
+    match schema.filter(|schema| !super::reg::search_schemas(scope).contains(&schema.name)) {
+        Some(schema) => format!("{}.{}", quote_ident(&schema.name), opclass_name(class)),
+        None => opclass_name(class).to_owned(),
+    }
 }
 
 fn include(table: &TableDesc, index: &IndexDesc) -> String {

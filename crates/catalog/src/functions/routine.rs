@@ -45,7 +45,13 @@ fn list<'p>(parameters: impl Iterator<Item = &'p Parameter>, scope: Scope<'_>, h
 }
 
 fn arguments(r: &RoutineDesc, scope: Scope<'_>, has_defaults: bool) -> String {
-    list(r.parameters.iter().filter(|p| p.mode != Mode::Table), scope, has_defaults)
+    // PostgreSQL spells out the modes of a procedure, which tells its list from the one of the SQL standard in a DROP.
+    let mode = |p: &Parameter| if r.is_procedure && p.mode == Mode::In { "IN " } else { "" };
+    let parameters = r.parameters.iter().filter(|p| p.mode != Mode::Table);
+    parameters
+        .map(|p| format!("{}{}", mode(p), parameter(p, scope, has_defaults)))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// What it returns; `None` of a procedure.
@@ -160,7 +166,8 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         let is_pretty = args.get(1).and_then(Datum::as_bool).unwrap_or(false);
         let find = |t: &crate::descriptor::TableRef| {
             let trigger = t.notes.triggers.iter().find(|trigger| trigger.oid == oid)?;
-            Some(trigger.definition(t, scope.snapshot, is_pretty))
+            let function = routine(scope, trigger.function.0).map(|r| super::reg::routine_text(r, scope));
+            Some(trigger.definition(t, scope.snapshot, function, is_pretty))
         };
         let views = || {
             let object = |object: &Object| match object {

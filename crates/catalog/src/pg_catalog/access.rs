@@ -27,6 +27,7 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
         "pg_namespace" => ("oid", "nspacl"),
         "pg_database" => ("oid", "datacl"),
         "pg_type" => ("oid", "typacl"),
+        "pg_proc" => ("oid", "proacl"),
         _ => return rows,
     };
     let at = |name: &str| {
@@ -37,11 +38,12 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
     let secured = (table.name == "pg_class").then(|| (at("relrowsecurity"), at("relforcerowsecurity")));
     let number = (table.name == "pg_attribute").then(|| at("attnum"));
     let hinted: &[(Hint, &str)] = match table.name {
-        "pg_class" => &[(Hint::Identity, "relreplident"), (Hint::Unlogged, "relpersistence")],
+        "pg_class" => &[(Hint::Identity, "relreplident")],
         "pg_attribute" => &[
             (Hint::Statistics, "attstattarget"),
             (Hint::Storage, "attstorage"),
             (Hint::Compression, "attcompression"),
+            (Hint::Collation, "attcollation"),
         ],
         _ => &[],
     };
@@ -72,7 +74,10 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
             if let Some(value) = value {
                 row[*column] = match hint {
                     Hint::Statistics => Datum::Int(value.parse().unwrap_or(-1)),
-                    Hint::Unlogged => text("u"),
+                    Hint::Collation => {
+                        let known = super::COLLATIONS.iter().find(|(_, name)| name == value);
+                        known.map_or(row[*column].clone(), |(oid, _)| Datum::Int(i64::from(*oid)))
+                    }
                     _ => text(&**value),
                 };
             }

@@ -15,6 +15,7 @@ use crate::ids::{ColumnId, ObjectId, SchemaId, TableId};
 use crate::notes::{Notes, Part};
 use crate::object::{Object, Space};
 use crate::objects::identity_sequences;
+use crate::procs;
 use crate::references::{Bond, Reference};
 use crate::role::RoleId;
 use crate::snapshot::{CatalogSnapshot, VIRTUAL_SCHEMAS};
@@ -212,12 +213,28 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     };
     for (extension, id, _) in extensions(ctx) {
         types_of(extension).for_each(|ty| belongs_to(id, TYPE, ty.oid()));
+        let is_its = |p: &&procs::Proc| {
+            procs::extension_of_types(p.args.iter().copied().chain([p.result])) == Some(extension.object)
+        };
+        procs::all().iter().filter(is_its).for_each(|p| belongs_to(id, super::descriptions::PROC, p.oid));
     }
     let mut belongs = |class: u32, id: u32| belongs_to(OWN, class, id);
     for (_, id) in VIRTUAL_SCHEMAS.iter().filter(|(name, _)| *name == "meridian") {
         belongs(NAMESPACE, *id);
     }
     virtual_tables().filter(|v| v.schema == "meridian").for_each(|v| belongs(CLASS_OID, v.oid));
+    // Dumps make the index of a partitioned table before those of its partitions by these.
+    for (t, _) in ctx.tables().filter(|(t, _)| t.partition.is_some()) {
+        for index in listed(t) {
+            let Some((_, whole)) = snapshot.index_of_parent(t, index.id) else { continue };
+            let constraints =
+                index.constraint_oid.zip(whole.constraint_oid).map(|(own, whole)| (CONSTRAINT, own, whole));
+            for (class, own, whole) in [(CLASS_OID, index.oid, whole.oid)].into_iter().chain(constraints) {
+                rows.push([oid(class), oid(own), int(0), oid(class), oid(whole), int(0), text("P")]);
+                rows.push([oid(class), oid(own), int(0), oid(CLASS_OID), oid(t.id.0), int(0), text("S")]);
+            }
+        }
+    }
     rows.finish()
 }
 

@@ -115,6 +115,8 @@ fn classes(ctx: Context<'_>) -> Changes {
         if t.partitioning.is_some() {
             let tree = snapshot.partition_tree(t.id).into_iter().filter(|t| t.partitioning.is_none());
             let rows: Option<f64> = tree.map(|t| Some(snapshot.statistics(t.id)?.rows)).sum();
+            // The sum of no floats is -0.
+            let rows = rows.map(f64::abs);
             own.extend([
                 ("relkind", text("p")),
                 ("reltuples", Datum::Float4(rows.map_or(-1.0, |rows| rows as f32))),

@@ -45,9 +45,21 @@ pub(super) fn default_oid(relation: ObjectId, column: ColumnId) -> u32 {
     derived_oid("default", &[&relation.0.to_be_bytes(), &column.0.to_be_bytes()])
 }
 
-/// Permanent, or temporary.
+/// Permanent, unlogged or temporary. Indexes are like their table.
 fn persistence(table: &TableDesc) -> Datum {
-    text(if table.id.is_temporary() { "t" } else { "p" })
+    let is_unlogged = table.notes.hints.contains_key(&(Part::Whole, Hint::Unlogged));
+    text(match table.id.is_temporary() {
+        true => "t",
+        false if is_unlogged => "u",
+        false => "p",
+    })
+}
+
+/// `reloptions`. Those that begin with `toast.` belong to another relation, which PostgreSQL does not list here either.
+fn options(parameters: &[(String, String)]) -> Datum {
+    let own = parameters.iter().filter(|(name, _)| !name.starts_with("toast."));
+    let own: Vec<String> = own.map(|(name, value)| format!("{name}={value}")).collect();
+    if own.is_empty() { Datum::Null } else { texts(own) }
 }
 
 /// Whether a table refers to others, or is referred to. PostgreSQL has triggers then, and `psql` asks for keys only where there
@@ -68,7 +80,6 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for (t, schema) in ctx.tables() {
         let estimate = ctx.scope.snapshot.statistics(t.id).map_or(-1.0, |s| s.rows as f32);
         let owner = ctx.scope.snapshot.roles().id_of(&t.owner).0;
-        let options: Vec<String> = t.storage_parameters.iter().map(|(k, v)| format!("{k}={v}")).collect();
         rows.push([
             oid(t.id.oid()),
             text(&*t.name),
@@ -86,7 +97,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             flag(has_foreign_keys(ctx.scope.snapshot, t) || !t.notes.triggers.is_empty()),
             flag(t.materialized.as_ref().is_none_or(|m| m.is_populated)),
             text("d"),
-            if options.is_empty() { Datum::Null } else { texts(options) },
+            options(&t.storage_parameters),
         ]);
         for i in listed(t) {
             rows.push([
@@ -105,7 +116,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 flag(false),
                 flag(true),
                 text("n"),
-                Datum::Null,
+                options(&t.index_parameters(i.id)),
             ]);
         }
     }
@@ -413,7 +424,7 @@ pub(super) fn pg_indexes(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "schemaname tablename indexname indexdef");
     for (t, schema) in ctx.tables() {
         for i in listed(t) {
-            let def = index_def(t, i, Some(&schema.name), false);
+            let def = index_def(t, i, Some(&schema.name), false, ctx.scope);
             rows.push([text(&*schema.name), text(&*t.name), text(&*i.name), text(def)]);
         }
     }

@@ -153,7 +153,7 @@ pub(super) fn pg_trigger(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 text(&*trigger.name),
                 oid(trigger.function.0),
                 int(trigger.kind()),
-                text(if trigger.is_disabled { "D" } else { "O" }),
+                text(trigger.enabled.letter()),
                 int(trigger.arguments.len()),
                 vector(DataType::Int2, trigger.columns.iter().map(|c| i64::from(c.0))),
                 trigger.argument_bytes(),
