@@ -93,21 +93,34 @@ async fn write(url: String, seed: u64, shared: Arc<Shared>) {
     }
 }
 
-/// One of the changes, and what it may be refused with.
-fn draw(rng: &mut SmallRng) -> (String, &'static [&'static str]) {
+const DELETE_ORPHANS: &str =
+    "DELETE FROM child c WHERE NOT EXISTS (SELECT 1 FROM parent p WHERE p.id = c.parent)";
+
+fn add_key(action: &str) -> String {
+    format!(
+        "ALTER TABLE child ADD CONSTRAINT of_parent FOREIGN KEY (parent) REFERENCES parent ON DELETE {action}"
+    )
+}
+
+/// How a key comes to tables in use: writers heed it, the old rows are mended, and then it is valid.
+fn add_key_in_steps(action: &str) -> Vec<String> {
+    vec![
+        "ALTER TABLE child DROP CONSTRAINT IF EXISTS of_parent".to_owned(),
+        format!("{} NOT VALID", add_key(action)),
+        DELETE_ORPHANS.to_owned(),
+        "ALTER TABLE child VALIDATE CONSTRAINT of_parent".to_owned(),
+    ]
+}
+
+/// One of the changes as messages to the server, and what it may be refused with.
+fn draw(rng: &mut SmallRng) -> (Vec<String>, &'static [&'static str]) {
     let action = ["CASCADE", "SET NULL", "RESTRICT", "NO ACTION"][rng.random_range(0..4)];
-    let later = if rng.random() { " NOT VALID" } else { "" };
-    match rng.random_range(0..12) {
-        0..=2 => (
-            // Atomic, so that no child without a parent comes in between.
-            format!(
-                "BEGIN; DELETE FROM child c WHERE NOT EXISTS (SELECT 1 FROM parent p WHERE p.id = c.parent);
-                 ALTER TABLE child ADD CONSTRAINT of_parent FOREIGN KEY (parent) REFERENCES parent \
-                 ON DELETE {action}{later}; COMMIT"
-            ),
-            &["42710", "23503"],
-        ),
-        3 => ("ALTER TABLE child VALIDATE CONSTRAINT of_parent".to_owned(), &["42704", "23503"]),
+    let (sql, refusals): (String, &[&str]) = match rng.random_range(0..12) {
+        0..=1 => return (add_key_in_steps(action), &["42704", "42710"]),
+        // One transaction, so that no child without a parent comes in between.
+        2 => (format!("LOCK TABLE parent, child; {DELETE_ORPHANS}; {}", add_key(action)), &["42710"]),
+        // It has to notice the children that have none.
+        3 => (add_key(action), &["42710", "23503"]),
         4..=5 => ("ALTER TABLE child DROP CONSTRAINT of_parent".to_owned(), &["42704"]),
         6 => {
             let by = ["name", "id"][rng.random_range(0..2)];
@@ -122,11 +135,13 @@ fn draw(rng: &mut SmallRng) -> (String, &'static [&'static str]) {
         9 => ("CREATE ROLE clerk".to_owned(), &["42710"]),
         10 => ("GRANT SELECT, INSERT ON child, parent TO clerk".to_owned(), &["42704"]),
         _ => ("DROP OWNED BY clerk; DROP ROLE clerk".to_owned(), &["42704"]),
-    }
+    };
+    (vec![sql], refusals)
 }
 
-/// In one read-only transaction: a valid key holds, and indexes agree with their tables.
-async fn check(client: &Client) -> Result<Vec<String>, Error> {
+/// Looks at the tables in one read-only transaction; indexes must agree with them. Where the key is valid, gives the number of
+/// children without a parent.
+async fn check(client: &Client) -> Result<Option<String>, Error> {
     client.batch_execute("BEGIN READ ONLY").await?;
     let key = "SELECT count(*) FROM pg_constraint WHERE conname = 'of_parent' AND convalidated";
     let is_valid = texts(client, key).await?[0][0] == "1";
@@ -137,8 +152,7 @@ async fn check(client: &Client) -> Result<Vec<String>, Error> {
         texts(client, &format!("SELECT meridian.check_table('{table}')")).await?;
     }
     client.batch_execute("COMMIT").await?;
-    let is_wrong = is_valid && orphans != "0";
-    Ok(is_wrong.then(|| format!("{orphans} children have no parent under a valid key")).into_iter().collect())
+    Ok(is_valid.then_some(orphans))
 }
 
 /// Makes so many changes under load, and answers what is wrong.
@@ -149,15 +163,27 @@ pub async fn objects(cluster: &mut Cluster, seed: u64, changes: u64) -> Vec<Stri
         .map(|n| tokio::spawn(write(cluster.url(n % 3), seed.wrapping_add(n as u64), shared.clone())))
         .collect();
     let mut rng = SmallRng::seed_from_u64(seed);
+    let mut checks_of_key = 0;
     for serial in 0..changes {
-        let (sql, refusals) = draw(&mut rng);
+        // A run in which the key was never valid would show nothing about it.
+        let (messages, refusals) = match checks_of_key {
+            0 => (add_key_in_steps("CASCADE"), &["42704", "42710"][..]),
+            _ => draw(&mut rng),
+        };
+        let sql = messages.join(" / ");
         let node: usize = rng.random_range(0..3);
         let victim = (rng.random_range(0..4) == 0).then(|| rng.random_range(0..3));
         let pause = Duration::from_millis(rng.random_range(0..300));
         let url = cluster.url(node);
         let change = async {
             let Some(client) = connect_within(&url).await else { return Ok(()) };
-            let done = tokio::time::timeout(PATIENCE, client.batch_execute(&sql)).await;
+            let all = async {
+                for message in &messages {
+                    client.batch_execute(message).await?;
+                }
+                Ok::<(), Error>(())
+            };
+            let done = tokio::time::timeout(PATIENCE, all).await;
             let done = done.unwrap_or_else(|_| panic!("{sql} does not end"));
             // A block that has failed.
             let _ = client.batch_execute("ROLLBACK").await;
@@ -175,8 +201,11 @@ pub async fn objects(cluster: &mut Cluster, seed: u64, changes: u64) -> Vec<Stri
                 ended
             }
         };
+        let outcome = ended
+            .as_ref()
+            .map_or_else(|e| e.code().map_or("connection lost", |code| code.code()), |()| "done");
         println!(
-            "#{serial:<4} {sql}{}: {ended:?}",
+            "#{serial:<4} {sql}{}: {outcome}",
             victim.map_or(String::new(), |v| format!(", node {} killed", v + 1))
         );
         if let Err(e) = ended
@@ -190,8 +219,11 @@ pub async fn objects(cluster: &mut Cluster, seed: u64, changes: u64) -> Vec<Stri
         for at in node.. {
             let Some(client) = connect_within(&cluster.url(at % 3)).await else { continue };
             match check(&client).await {
-                Ok(wrong) => {
-                    wrong.into_iter().for_each(|w| shared.complain(w));
+                Ok(orphans) => {
+                    checks_of_key += u64::from(orphans.is_some());
+                    if let Some(orphans) = orphans.filter(|orphans| orphans != "0") {
+                        shared.complain(format!("{orphans} children have no parent under a valid key"));
+                    }
                     break;
                 }
                 Err(e) if begun.elapsed() < PATIENCE && may_pass(&e) => {
@@ -210,6 +242,10 @@ pub async fn objects(cluster: &mut Cluster, seed: u64, changes: u64) -> Vec<Stri
     shared.is_over.store(true, Ordering::Relaxed);
     for writer in writers {
         writer.await.unwrap();
+    }
+    println!("the key was valid at {checks_of_key} checks");
+    if checks_of_key == 0 {
+        shared.complain("the key was never valid".to_owned());
     }
     if shared.drawn.lock().unwrap().is_empty() {
         shared.complain("nobody drew a value".to_owned());
