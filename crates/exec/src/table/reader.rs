@@ -127,11 +127,7 @@ impl IndexReader {
         let source =
             |&c: &usize| Source::new(table.part_id(c).0, table.part_type(c), missing(table.part_id(c).0));
         let sources = columns.iter().map(source).collect();
-        // The rows of a dropped child lie among these until a job has removed them.
-        let is_child =
-            |other: &meridian_catalog::TableRef| other.interleave.is_some_and(|i| i.parent == table.id);
-        let has_children = is_primary
-            && (prefix.is_interleaved() || catalog.tables().chain(catalog.dropped_tables()).any(is_child));
+        let has_children = is_primary && (prefix.is_interleaved() || catalog.has_rows_of_children(table.id));
         let needs_values = !in_values.is_empty();
         Ok(IndexReader {
             prefix,
