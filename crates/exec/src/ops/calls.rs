@@ -97,6 +97,8 @@ pub(super) struct CallState<'a> {
     distinct: Option<DistinctArgs<'a>>,
     /// Rows to be sorted before they are fed: order arguments, arguments, group.
     ordered: Option<Sorter<'a>>,
+    /// Bytes of the arguments that each group has kept, where the call collects them into one value.
+    collected: Option<Vec<usize>>,
 }
 
 /// The function of a call with its state for each group.
@@ -168,6 +170,7 @@ impl<'a> CallState<'a> {
         let group = call.args.len() + call.order_args.len();
         let keys = || [group].into_iter().chain(0..call.args.len()).map(key).collect();
         let new = || DistinctArgs { seen: HashSet::new(), late: None, is_closed: false, keys: keys() };
+        let collects = matches!(call.function, Aggregation::BuiltIn(_)) && call.name.contains("_agg");
         CallState {
             call,
             states: match &call.function {
@@ -180,10 +183,14 @@ impl<'a> CallState<'a> {
             },
             distinct: call.distinct.then(new),
             ordered: (!call.order_by.is_empty()).then(|| Sorter::new(ctx.stmt, &call.order_by)),
+            collected: collects.then(Vec::new),
         }
     }
 
     pub(super) fn add_group(&mut self) {
+        if let Some(collected) = &mut self.collected {
+            collected.push(0);
+        }
         match &mut self.states {
             States::BuiltIn(function, states) => states.push(function.init()),
             States::Defined(folding, states, _) => states.push(Folded::new(folding)),
@@ -208,8 +215,7 @@ impl<'a> CallState<'a> {
             }
         };
         let Some(distinct) = &mut self.distinct else {
-            self.take(ctx, &input.args, &input.order_args, groups).await?;
-            return Ok(0);
+            return self.take(ctx, &input.args, &input.order_args, groups).await;
         };
         let (mut rows, mut late, mut grown) = (Vec::new(), Vec::new(), 0);
         for (row, &group) in groups.iter().enumerate() {
@@ -238,24 +244,48 @@ impl<'a> CallState<'a> {
         }
         if !rows.is_empty() {
             let (args, order_args) = (gather(&input.args, &rows), gather(&input.order_args, &rows));
-            self.take(ctx, &args, &order_args, &groups_of(&rows)).await?;
+            grown += self.take(ctx, &args, &order_args, &groups_of(&rows)).await?;
         }
         Ok(grown)
     }
 
-    /// Feeds the states, or keeps the rows until all can be fed in their order.
+    /// Counts arguments that the states will keep, and returns their bytes.
+    ///
+    /// # Errors
+    /// 53200 when the value of one group outgrows the statement's memory: it can't go into files.
+    fn collect(&mut self, ctx: Ctx<'_>, args: &[Column], groups: &[u32]) -> Result<usize> {
+        let Some(collected) = &mut self.collected else { return Ok(0) };
+        let size = |value: Datum| match value {
+            Datum::Text(text) | Datum::Char(text) => text.len(),
+            other => size_of::<Datum>() + other.heap_size(),
+        };
+        let mut all = 0;
+        for (row, &group) in groups.iter().enumerate() {
+            let bytes: usize = args.iter().map(|column| size(column.get(row))).sum();
+            all += bytes;
+            collected[group as usize] += bytes;
+            ctx.stmt.memory.check(collected[group as usize])?;
+        }
+        Ok(all)
+    }
+
+    /// Feeds the states, or keeps the rows until all can be fed in their order. Returns the bytes that the states keep.
     async fn take(
         &mut self,
         ctx: Ctx<'_>,
         args: &[Column],
         order_args: &[Column],
         groups: &[u32],
-    ) -> Result<()> {
-        if let Some(ordered) = &mut self.ordered {
-            let columns = order_args.iter().chain(args).cloned();
-            return ordered.push(ctx.stmt, with_groups(columns, groups)).await;
+    ) -> Result<usize> {
+        let kept = self.collect(ctx, args, groups)?;
+        match &mut self.ordered {
+            Some(ordered) => {
+                let columns = order_args.iter().chain(args).cloned();
+                ordered.push(ctx.stmt, with_groups(columns, groups)).await?;
+            }
+            None => self.states.update(ctx, groups, args).await?,
         }
-        self.states.update(ctx, groups, args).await
+        Ok(kept)
     }
 
     /// Feeds distinct arguments that had no room before.
