@@ -32,7 +32,10 @@ async fn workloads_under_partitions_are_strictly_serializable() {
     let mut wrong = Vec::new();
     for (i, fault) in chaos::NETWORK_FAULTS.into_iter().enumerate() {
         let name = meridian_workload::NAMES[i % meridian_workload::NAMES.len()];
-        wrong.extend(chaos::run(&mut cluster, name, &[fault], 1).await);
+        // Seeds choose the level: SERIALIZABLE, and one of the weaker ones in turn.
+        for seed in [1, 2 + i as u64 % 2] {
+            wrong.extend(chaos::run(&mut cluster, name, &[fault], seed).await);
+        }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
