@@ -24,9 +24,6 @@ const LOT_ROWS: usize = 1 << 16;
 /// The first rows are given back at once: most statements have no more, and lock them and fail on them as they come.
 const FIRST_ROWS: usize = 4_096;
 
-/// Row ids follow each other so many times, so that they are written in order and still spread over shards.
-const ROW_IDS_IN_A_RUN: u64 = 1 << 20;
-
 /// Rows of the table, in batches, each with what its caller knows of it.
 pub(crate) type Lot<T> = Vec<(Batch, T)>;
 
@@ -41,22 +38,11 @@ pub(crate) struct Loader<T> {
     rows: usize,
     sent: Option<(Lot<T>, Away<Result<bool, KvError>>)>,
     written: u64,
-    /// The first row id of the run, and how many were given in all.
-    row_ids: (u64, u64),
 }
 
 impl<T> Default for Loader<T> {
     fn default() -> Self {
-        Loader {
-            tries: None,
-            seen: 0,
-            gathered: Vec::new(),
-            bytes: 0,
-            rows: 0,
-            sent: None,
-            written: 0,
-            row_ids: (0, 0),
-        }
+        Loader { tries: None, seen: 0, gathered: Vec::new(), bytes: 0, rows: 0, sent: None, written: 0 }
     }
 }
 
@@ -137,7 +123,7 @@ impl<T> Loader<T> {
     async fn send(&mut self, target: &Target<'_>) -> Result<Lot<T>> {
         let lot = std::mem::take(&mut self.gathered);
         (self.bytes, self.rows) = (0, 0);
-        let entries = self.entries(target, lot.iter().map(|(batch, _)| batch).collect()).await;
+        let entries = Self::entries(target, lot.iter().map(|(batch, _)| batch).collect()).await;
         let mut back = self.settle(target).await?;
         let Some(entries) = entries?.filter(|_| back.is_empty()) else {
             self.tries = Some(false);
@@ -168,7 +154,7 @@ impl<T> Loader<T> {
     }
 
     /// The entries of rows in all indexes; `None` where one of them is refused.
-    async fn entries(&mut self, target: &Target<'_>, batches: Vec<&Batch>) -> Result<Option<NewRows>> {
+    async fn entries(target: &Target<'_>, batches: Vec<&Batch>) -> Result<Option<NewRows>> {
         let (stmt, table, writer) = (target.ctx.stmt, &target.plan.table, &target.writer);
         let row_id = table.key_ordinals().last().copied().filter(|_| table.has_row_id());
         let (mut new, mut rows) = (NewRows::default(), Vec::<TableRow>::new());
@@ -179,7 +165,7 @@ impl<T> Loader<T> {
                 rows.iter_mut().enumerate().for_each(|(row, values)| values[at] = column.get(row));
             }
             if let Some(at) = row_id {
-                rows.iter_mut().for_each(|row| row[at] = self.next_row_id(target));
+                rows.iter_mut().for_each(|row| row[at] = Datum::Int(stmt.eval.next_row_id()));
             }
             if rows.iter_mut().any(|row| writer.complete(row).is_err())
                 || target.constraints.check(target.ctx, &rows).await.is_err()
@@ -198,15 +184,5 @@ impl<T> Loader<T> {
             target.added(&rows).await?;
         }
         Ok(Some(new))
-    }
-
-    fn next_row_id(&mut self, target: &Target<'_>) -> Datum {
-        let (first, count) = &mut self.row_ids;
-        let in_run = *count % ROW_IDS_IN_A_RUN;
-        if in_run == 0 {
-            *first = target.ctx.stmt.eval.next_random();
-        }
-        *count += 1;
-        Datum::Int((first.wrapping_add(in_run) & (u64::MAX >> 1)) as i64)
     }
 }
