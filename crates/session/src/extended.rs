@@ -224,7 +224,6 @@ impl Session {
         }
         let params = if types.is_empty() { Vec::new() } else { self.decode_params(types, bind)? };
         let rows = plan.rows_as(bind.result_formats);
-        let plan = self.plan_for(plan, &params)?;
         self.portals.insert(portal, Portal::new(prepared, plan, params, rows));
         Ok(())
     }
@@ -343,7 +342,7 @@ impl Session {
                 }
                 self.look_back(parsed).await?;
             }
-            portal.plan = self.current_plan(&portal.prepared)?;
+            portal.plan = self.plan_for(self.current_plan(&portal.prepared)?, &portal.params)?;
             let can_suspend = max_rows > 0 && matches!(portal.plan.planned.plan, StatementPlan::Query(_));
             if !can_suspend {
                 return self.execute_whole(name, portal, sink).await;

@@ -52,7 +52,9 @@ impl Packed {
 
     /// The pairs among which a key has its place: all before them are less, all behind them greater.
     fn around(&self, key: &[u8]) -> Range<usize> {
-        let Some(Kept { common, numbers, .. }) = self.kept.as_ref().filter(|kept| key.starts_with(&self.keys[..kept.common])) else {
+        let Some(Kept { common, numbers, .. }) =
+            self.kept.as_ref().filter(|kept| key.starts_with(&self.keys[..kept.common]))
+        else {
             return 0..self.ends.len();
         };
         let number = number_at(key, *common);
@@ -89,7 +91,10 @@ impl KeyValues {
         let (first, last) = (packed.key(0), packed.key(packed.ends.len() - 1));
         let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
         let numbers: Vec<u64> = (0..packed.ends.len()).map(|at| number_at(packed.key(at), common)).collect();
-        let bytes = packed.keys.len() + packed.values.len() + size_of_val(&packed.ends[..]) + size_of_val(&numbers[..]);
+        let bytes = packed.keys.len()
+            + packed.values.len()
+            + size_of_val(&packed.ends[..])
+            + size_of_val(&numbers[..]);
         packed.kept = Some(Kept { derived: Derived::new(bytes, held), common, numbers });
         Self::of(packed)
     }

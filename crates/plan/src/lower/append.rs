@@ -58,8 +58,13 @@ impl Lowerer<'_> {
         let limit = ask.limit.clone().filter(|_| order.is_some());
         let mut needed = ColSet::from_cols(own.iter().copied());
         needed.extend(order.iter().flatten().map(|o| o.col));
-        let below =
-            Ask { needed, order: order.unwrap_or_default(), must_sort: ask.must_sort, limit, ..Ask::default() };
+        let below = Ask {
+            needed,
+            order: order.unwrap_or_default(),
+            must_sort: ask.must_sort,
+            limit,
+            ..Ask::default()
+        };
         let lowered = self.rel(input, below)?;
         arrange(lowered, &own)
     }

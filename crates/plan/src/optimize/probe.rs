@@ -7,7 +7,7 @@ use meridian_catalog::{CatalogSnapshot, ColumnStatistics, TableRef};
 use meridian_datum::Datum;
 
 use super::guide::Guide;
-use super::selectivity::kept_by;
+use super::selectivity::{kept_by, others};
 use crate::expr::Expr;
 use crate::logical::ColId;
 use crate::same::same_expr;
@@ -15,7 +15,7 @@ use crate::same::same_expr;
 /// With fewer rows one plan is as good as another.
 const ROWS_MIN: f64 = 1_000.0;
 
-/// Equality is worth a look where a value is so many times as frequent as the average one, or as another common one.
+/// Equality is worth a look where a value is so many times as frequent as one that is not common, or as another common one.
 const SKEW: f64 = 4.0;
 
 /// The conditions on one column of a table, some of which have parameters.
@@ -69,8 +69,10 @@ impl Guide {
         let part = kept_with(known, rows, col, &conds, &self.values);
         let is_equality = |c: &Expr| matches!(c, Expr::Call { function, .. } if function.def.name == "=");
         let distinct = known.distinct_of(rows);
+        let rare = others(known) / (distinct - known.common.len() as f64).max(1.0);
         let is_skewed = match (known.common.first(), known.common.last()) {
-            (Some((_, most)), Some((_, least))) => *most > SKEW * least.min(1.0 / distinct),
+            (Some((_, most)), Some(_)) if distinct > known.common.len() as f64 => *most > SKEW * rare,
+            (Some((_, most)), Some((_, least))) => *most > SKEW * least,
             _ => false,
         };
         if rows >= ROWS_MIN

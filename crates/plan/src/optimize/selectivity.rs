@@ -346,7 +346,7 @@ pub(super) fn is_unique(get: &Get, ordinals: &[usize]) -> bool {
 }
 
 /// The part of the rows that have neither NULL nor a common value.
-fn others(known: &ColumnStatistics) -> f64 {
+pub(super) fn others(known: &ColumnStatistics) -> f64 {
     let common: f64 = known.common.iter().map(|(_, frequency)| frequency).sum();
     (1.0 - known.null_fraction - common).max(0.0)
 }
