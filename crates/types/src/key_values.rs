@@ -434,7 +434,7 @@ mod tests {
         ) {
             let mut end = 0;
             let ends = keys.iter().map(|key| { end += key.len(); (end, 0) }).collect();
-            let all = keys.iter().flat_map(String::bytes).collect();
+            let all = keys.iter().flat_map(|key| key.bytes()).collect();
             let kept = KeyValues::kept((all, Vec::new()), ends, HeldBytes::default());
             prop_assert_eq!(kept.count_before(sought.as_bytes()), keys.iter().filter(|key| **key < sought).count());
         }
