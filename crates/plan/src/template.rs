@@ -20,12 +20,11 @@
 //! found for both.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use meridian_datum::DataType;
 use sqlparser::ast::{self, Value, ValueWithSpan, VisitMut, VisitorMut};
 
-use crate::parse::{ParsedStatement, Syntax};
+use crate::parse::{Opaque, ParsedStatement, Syntax};
 use crate::planner::DEEP_STACK;
 
 /// Bytes of a text that is looked at: longer ones hold lists of values, of which no two are alike.
@@ -97,7 +96,7 @@ impl Template {
             whole.then_some(syntax)
         };
         let syntax = if statement.is_deep { stacker::grow(DEEP_STACK, replace) } else { replace() }?;
-        Some(ParsedStatement { syntax: Arc::new(Syntax::Ast(syntax)), ..statement.clone() })
+        Some(ParsedStatement { syntax: Opaque::new(Syntax::Ast(syntax)), ..statement.clone() })
     }
 
     fn push(&mut self, literal: Literal, ty: DataType, mark: char, position: u64) {

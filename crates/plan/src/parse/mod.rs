@@ -39,6 +39,7 @@ mod masked;
 mod merge;
 mod nested;
 mod objects;
+mod opaque;
 mod owner;
 mod partitions;
 mod parts;
@@ -90,6 +91,7 @@ pub(crate) use like::{LikeClause, like_number};
 pub(crate) use limits::too_complex;
 pub use masked::masked;
 pub(crate) use merge::inserts_defaults;
+pub(crate) use opaque::Opaque;
 pub(crate) use owner::OwnerSyntax;
 pub(crate) use partitions::{BoundSyntax, KeySyntax, PartitionAction};
 pub(crate) use parts::part_number;
@@ -125,8 +127,8 @@ pub const SQL_BYTES_MAX: usize = 64 << 20;
 /// A statement of a query string.
 #[derive(Clone, Debug)]
 pub struct ParsedStatement {
-    pub(crate) syntax: Arc<Syntax>,
-    pub(crate) hooks: Hooks,
+    pub(crate) syntax: Opaque<Syntax>,
+    pub(crate) hooks: Opaque<Hooks>,
     /// The whole query string; positions of errors count in it.
     pub(crate) source: Arc<str>,
     /// The statement's text, without its terminator.
@@ -190,7 +192,7 @@ impl ParsedStatement {
     /// The same as the query of a cursor, which gives the keys of its rows behind its columns where it can.
     #[must_use]
     pub fn with_keys(mut self) -> Self {
-        self.hooks.keeps_keys = true;
+        self.hooks = Opaque::new(Hooks { keeps_keys: true, ..(*self.hooks).clone() });
         self
     }
 
@@ -313,9 +315,10 @@ fn parse_statement(
         Some(clause) => Arc::from(source[range.0..Offsets::new(source).byte(clause.start)].trim()),
         None => text.clone(),
     };
+    let hooks = Opaque::new(hooks);
     let done = |syntax| ParsedStatement {
         change: change.clone(),
-        syntax: Arc::new(syntax),
+        syntax: Opaque::new(syntax),
         hooks: hooks.clone(),
         source: source.clone(),
         text: text.clone(),
