@@ -92,6 +92,16 @@ pub struct AggregateFn {
     pub(super) order: Vec<KeyOrder>,
 }
 
+impl AggregateFn {
+    /// Whether its result is made of all its arguments, and so grows with each row.
+    pub fn collects(&self) -> bool {
+        matches!(
+            self.kind,
+            Kind::StringAgg | Kind::ByteaAgg | Kind::ArrayAgg | Kind::RangeAgg | Kind::JsonAgg(_)
+        )
+    }
+}
+
 const NAMES: &[&str] = &[
     "count",
     "sum",

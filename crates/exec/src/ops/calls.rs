@@ -170,7 +170,7 @@ impl<'a> CallState<'a> {
         let group = call.args.len() + call.order_args.len();
         let keys = || [group].into_iter().chain(0..call.args.len()).map(key).collect();
         let new = || DistinctArgs { seen: HashSet::new(), late: None, is_closed: false, keys: keys() };
-        let collects = matches!(call.function, Aggregation::BuiltIn(_)) && call.name.contains("_agg");
+        let collects = matches!(&call.function, Aggregation::BuiltIn(function) if function.collects());
         CallState {
             call,
             states: match &call.function {
