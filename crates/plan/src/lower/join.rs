@@ -118,6 +118,7 @@ impl Lowerer<'_> {
         if let Some(merging) = merging.filter(|_| must_sort || (l.ordered && r.ordered)) {
             return self.merge(merging, (l, r), &rest, (&ask.order, rows));
         }
+        let (l, r) = (l.in_any_order(), r.in_any_order());
         if pairs.is_empty() || (is_forced && !matches!(kind, JoinKind::Right | JoinKind::Full)) {
             return self.nested_loop(kind, l, r, on, rows);
         }

@@ -37,6 +37,21 @@ impl Merging {
     }
 }
 
+impl Lowered {
+    /// A side that was asked for an order which the other one does not have.
+    pub(super) fn in_any_order(mut self) -> Lowered {
+        fn forget(op: &mut Operator) {
+            match op {
+                Operator::Filter { input, .. } | Operator::Project { input, .. } => forget(&mut input.op),
+                Operator::Scan(scan) => scan.ordered = false,
+                _ => {}
+            }
+        }
+        forget(&mut self.plan.op);
+        Lowered { ordered: false, ..self }
+    }
+}
+
 impl Lowerer<'_> {
     /// The merge join to be tried, if any.
     pub(super) fn merging(

@@ -146,7 +146,7 @@ SELECT 2
 explain select * from t where a = 1
 ----
 [QUERY PLAN]
-Point Select on t  (rows=1)
+Point Select on t  (cost=0.00..0.16 rows=1 width=0)
   Key: (a = 1)
 EXPLAIN
 
