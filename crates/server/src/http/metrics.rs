@@ -5,6 +5,10 @@ use std::time::SystemTime;
 
 use meridian_rpc::admin::NodeStatus;
 use meridian_session::Distribution;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, text};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::registry::Registry;
 
 /// The metrics of this node, whose certificate ends then.
 pub(crate) fn render(status: &NodeStatus, certificate_ends: Option<SystemTime>) -> String {
@@ -103,24 +107,34 @@ pub(crate) fn render(status: &NodeStatus, certificate_ends: Option<SystemTime>) 
     out
 }
 
-/// The histograms of the latencies of statements, by class and part.
-pub(crate) fn latencies(all: &[(&str, &str, Distribution)]) -> String {
-    const NAME: &str = "meridian_statement_seconds";
-    let mut out = String::new();
-    let mut line = |text: std::fmt::Arguments<'_>| {
-        out.write_fmt(text).and_then(|()| out.write_char('\n')).expect("a string takes any text");
-    };
-    line(format_args!(
-        "# HELP {NAME} What the parts of statements' latencies took.\n# TYPE {NAME} histogram"
-    ));
-    for (class, part, Distribution { buckets, count, seconds }) in all {
-        let labels = format!("class=\"{class}\",part=\"{part}\"");
-        for (bound, upto) in buckets {
-            line(format_args!("{NAME}_bucket{{{labels},le=\"{bound}\"}} {upto}"));
+/// The histograms of the latencies of statements, by class and part, at one moment. Sessions count them without locks.
+#[derive(Debug)]
+struct Latencies(Vec<(&'static str, &'static str, Distribution)>);
+
+impl Collector for Latencies {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
+        let (name, help) = ("meridian_statement_seconds", "What the parts of statements' latencies took.");
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
+        for (class, part, Distribution { buckets, count, seconds }) in &self.0 {
+            // The encoder adds the buckets up, and writes the greatest bound as +Inf.
+            let mut below = 0;
+            let all = buckets.iter().copied().chain([(f64::MAX, *count)]);
+            let each: Vec<_> = all
+                .map(|(bound, upto)| (bound, upto.saturating_sub(std::mem::replace(&mut below, upto))))
+                .collect();
+            let labels = [("class", *class), ("part", *part)];
+            family.encode_family(&labels)?.encode_histogram::<NoLabelSet>(*seconds, *count, &each, None)?;
         }
-        line(format_args!("{NAME}_bucket{{{labels},le=\"+Inf\"}} {count}"));
-        line(format_args!("{NAME}_sum{{{labels}}} {seconds}\n{NAME}_count{{{labels}}} {count}"));
+        Ok(())
     }
+}
+
+/// The text of those histograms.
+pub(crate) fn latencies(all: Vec<(&'static str, &'static str, Distribution)>) -> String {
+    let mut registry = Registry::default();
+    registry.register_collector(Box::new(Latencies(all)));
+    let mut out = String::new();
+    text::encode_registry(&mut out, &registry).expect("a string takes any text");
     out
 }
 
@@ -131,14 +145,34 @@ mod tests {
     #[test]
     fn histograms_have_the_form_that_prometheus_reads() {
         let buckets = vec![(0.000016, 1), (0.000032, 3)];
-        let text = latencies(&[("write", "locks", Distribution { buckets, count: 4, seconds: 1.5 })]);
+        let text = latencies(vec![("write", "locks", Distribution { buckets, count: 4, seconds: 1.5 })]);
         let labels = "class=\"write\",part=\"locks\"";
-        assert!(text.contains(&format!("_bucket{{{labels},le=\"0.000032\"}} 3\n")), "{text}");
+        for line in [
+            format!(
+                "_bucket{{le=\"0.000032\",{labels}}} 3
+"
+            ),
+            format!(
+                "_bucket{{le=\"+Inf\",{labels}}} 4
+"
+            ),
+            format!(
+                "_sum{{{labels}}} 1.5
+"
+            ),
+            format!(
+                "_count{{{labels}}} 4
+"
+            ),
+        ] {
+            assert!(text.contains(&line), "{line} is not in {text}");
+        }
         assert!(
-            text.ends_with(&format!(
-                "_sum{{{labels}}} 1.5\nmeridian_statement_seconds_count{{{labels}}} 4\n"
-            ))
+            latencies(Vec::new()).ends_with(
+                "histogram
+"
+            ),
+            "its name is known before the first statement"
         );
-        assert!(latencies(&[]).ends_with("histogram\n"), "its name is known before the first statement");
     }
 }

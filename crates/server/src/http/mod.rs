@@ -107,7 +107,7 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
             let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4")];
             let latencies = pages.sessions.get().map(SessionFactory::latencies).unwrap_or_default();
             let status = metrics::render(&status, pages.peers.certificate_ends());
-            (kind, status + &metrics::latencies(&latencies)).into_response()
+            (kind, status + &metrics::latencies(latencies)).into_response()
         }
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),
     }
