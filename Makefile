@@ -37,12 +37,13 @@ test: setup
 	$(TARGET)/release/meridian sim --for 60s
 
 # On demand: every workload under every fault on real processes and on the network between them, the drill of
-# backups, and the time without writes after SIGKILL of a leader.
+# backups, a cluster that grows to 5 GB (needs 30 GB of disk), and the time without writes after SIGKILL of a leader.
 chaos: release
 	$(CARGO) build --release --locked --workspace --bin chaos
 	$(TARGET)/release/chaos run
 	$(TARGET)/release/chaos network
 	$(TARGET)/release/chaos backup
+	$(TARGET)/release/chaos growth
 
 failover: release
 	$(CARGO) build --release --locked --workspace --bin chaos

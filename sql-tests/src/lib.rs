@@ -10,6 +10,7 @@ mod client;
 mod cluster;
 pub mod differential;
 pub mod floor;
+pub mod growth;
 pub mod isolation;
 mod network;
 mod processes;

@@ -41,6 +41,7 @@ mod objects;
 mod operator_functions;
 mod partition;
 mod pg_catalog;
+mod placement;
 mod policy;
 mod privilege;
 mod procs;
@@ -97,6 +98,7 @@ pub use partition::{
     is_empty_range,
 };
 pub use pg_catalog::{Rows, SEQUENCE_COLUMNS, operator_class, sequence_rows, virtual_rows};
+pub use placement::Placement;
 pub use policy::{PolicyCommand, PolicyDesc, RowSecurity};
 pub use privilege::{
     AccessList, Authority, Grant, GrantChange, HasDependents, Privileges, Securable, explode, must_be_owner,

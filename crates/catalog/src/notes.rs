@@ -7,6 +7,7 @@ use prost::Message;
 use crate::descriptor::{DatabaseDesc, SchemaDesc, TableDesc};
 use crate::hint::{Hint, HintRecord};
 use crate::ids::{ColumnId, DatabaseId, IndexId, ObjectId, SchemaId, TableId};
+use crate::placement::{Placement, PlacementRecord};
 use crate::policy::{RowSecurity, SecurityRecord};
 use crate::privilege::{AccessList, Grant, Privileges, Securable};
 use crate::region::{Locality, LocalityRecord, Regions, RegionsRecord};
@@ -57,6 +58,8 @@ pub struct Notes {
     pub regions: Option<Regions>,
     /// Of a table: where its rows are to be, if that was said.
     pub locality: Option<Locality>,
+    /// Of a database, a table and its indexes: which replicas they are to have, if that was said.
+    pub placements: BTreeMap<Part, Placement>,
     /// Counts what was taken from roles. Transactions under way must not go on past that as if they still had it.
     pub revocations: u64,
 }
@@ -75,6 +78,7 @@ impl Notes {
         self.comments.retain(|part, _| is_there(*part));
         self.grants.retain(|part, _| is_there(*part));
         self.hints.retain(|(part, _), _| is_there(*part));
+        self.placements.retain(|part, _| is_there(*part));
     }
 
     /// Whether a role is mentioned by a list.
@@ -198,6 +202,8 @@ pub(crate) struct NotesRecord {
     regions: Option<RegionsRecord>,
     #[prost(message, optional, tag = "10")]
     locality: Option<LocalityRecord>,
+    #[prost(message, repeated, tag = "11")]
+    placements: Vec<PlacementRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -296,6 +302,7 @@ impl NotesRecord {
             security: SecurityRecord::of(&notes.security),
             regions: notes.regions.as_ref().map(RegionsRecord::of),
             locality: notes.locality.as_ref().map(LocalityRecord::of),
+            placements: notes.placements.iter().map(PlacementRecord::of).collect(),
         })
     }
 
@@ -315,7 +322,7 @@ impl NotesRecord {
         };
         let record = record.unwrap_or_default();
         let NotesRecord { comments, grants, defaults, revocations, security, .. } = record;
-        let NotesRecord { extensions, triggers, hints, regions, locality, .. } = record;
+        let NotesRecord { extensions, triggers, hints, regions, locality, placements, .. } = record;
         Ok(Notes {
             comments: comments.into_iter().map(comment).collect::<Result<_, CodecError>>()?,
             grants: grants.into_iter().map(grant).collect::<Result<_, CodecError>>()?,
@@ -327,6 +334,7 @@ impl NotesRecord {
             security: security.map(SecurityRecord::security).transpose()?.unwrap_or_default(),
             regions: regions.map(RegionsRecord::regions).transpose()?,
             locality: locality.map(LocalityRecord::locality).transpose()?,
+            placements: placements.into_iter().map(PlacementRecord::placement).collect::<Result<_, _>>()?,
         })
     }
 }

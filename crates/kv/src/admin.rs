@@ -102,6 +102,8 @@ pub struct ClusterAdmin {
     schema_lease: Duration,
     /// Ids taken from a counter and not given out yet. Held while a block is fetched, so that one block is fetched.
     blocks: tokio::sync::Mutex<BTreeMap<Counter, std::ops::Range<u64>>>,
+    /// The first key of each group when the whole map was last read. A group keeps it for as long as it is there.
+    pub(crate) starts: parking_lot::Mutex<BTreeMap<GroupId, Key>>,
     /// In bytes a second.
     scrub_rate: AtomicU64,
 }
@@ -132,12 +134,25 @@ pub(crate) fn decode_counter(stored: Option<&Bytes>, counter: Counter) -> Result
     bytes.map(u64::from_be_bytes).map_err(malformed)
 }
 
+/// The record of each group that has the greatest generation.
+pub(crate) fn newest(records: &[ShardDescriptor]) -> BTreeMap<GroupId, &ShardDescriptor> {
+    let mut newest = BTreeMap::new();
+    for record in records {
+        let known: &mut &ShardDescriptor = newest.entry(record.group).or_insert(record);
+        if record.generation > known.generation {
+            *known = record;
+        }
+    }
+    newest
+}
+
 impl ClusterAdmin {
     /// The view through a gateway. Also gives the gateway the means to repair the shard map.
     pub fn new(gateway: Gateway, nodes: Arc<dyn NodeAdmin>, schema_lease: Duration) -> Self {
         gateway.set_node_admin(Arc::clone(&nodes));
         let scrub_rate = AtomicU64::new(SCRUB_RATE);
-        ClusterAdmin { gateway, nodes, schema_lease, blocks: tokio::sync::Mutex::default(), scrub_rate }
+        let (blocks, starts) = Default::default();
+        ClusterAdmin { gateway, nodes, schema_lease, blocks, starts, scrub_rate }
     }
 
     async fn allocate(&self, counter: Counter) -> Result<u64, KvError> {
@@ -204,9 +219,8 @@ impl ClusterAdmin {
         let mut tries = Tries::new();
         loop {
             let all = self.descriptors().await?;
-            let newer = |d: &ShardDescriptor| {
-                all.iter().find(|other| other.group == d.group && other.generation > d.generation)
-            };
+            let newest = newest(&all);
+            let newer = |d: &ShardDescriptor| Some(newest[&d.group]).filter(|n| n.generation > d.generation);
             let Some((stale, newer)) = all.iter().find_map(|d| Some((d, newer(d)?))) else { return Ok(all) };
             // What a shard has lost lies behind it.
             if let Some(end) = &newer.span.end {

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::admin::NodeAdmin;
+use crate::ahead::Splitter;
 use crate::heartbeat::Live;
 use crate::hedge::Hedging;
 use crate::ids::IdSource;
@@ -48,6 +49,7 @@ pub(crate) struct Core {
     pub(crate) live: Live,
     pub(crate) hedging: Hedging,
     pub(crate) admin: OnceLock<Arc<dyn NodeAdmin>>,
+    pub(crate) splitter: Mutex<Option<Splitter>>,
     ids: IdSource,
     rng: Mutex<SeededRng>,
     #[cfg(feature = "planted-bugs")]
@@ -70,6 +72,7 @@ impl Gateway {
             live: Live::default(),
             hedging: Hedging::default(),
             admin: OnceLock::new(),
+            splitter: Mutex::default(),
             ids: IdSource::new(node),
             rng: Mutex::new(SeededRng::new(config.seed)),
             #[cfg(feature = "planted-bugs")]

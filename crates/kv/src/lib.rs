@@ -35,6 +35,7 @@
 
 mod admin;
 mod admission;
+mod ahead;
 mod call;
 mod changes;
 mod commit;

@@ -31,6 +31,7 @@ use meridian_kv_api::{KvError, KvTxn, KvWrite, Loading, Locking, NewRows, RetryR
 use meridian_shard::{Registration, Request, Response, ShardError, TxnRef, Write};
 use meridian_types::{GroupId, Key, KeyValues, TxnId, limits};
 
+use crate::ahead::Fills;
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::commit::{Part, Sent, cut};
 use crate::fill::sorted;
@@ -57,6 +58,7 @@ pub(crate) struct Load {
     layer: u32,
     /// A hidden key of each shard that has some.
     keys: BTreeMap<GroupId, Key>,
+    pub(crate) fills: Fills,
     savepoints: Vec<Place>,
     /// Some of the buffer may be at the shards, and not all of it is known to be.
     is_torn: bool,
@@ -76,10 +78,24 @@ enum Keys {
 /// How hiding has ended.
 enum Hidden {
     All,
-    /// The keys are elsewhere, and nothing was done.
+    /// The keys of these writes are elsewhere. All others are hidden.
     Moved(Vec<Write>),
     /// A key that had to be new is not.
     Met,
+}
+
+impl Hidden {
+    /// The end of two chunks together.
+    fn and(self, other: Hidden) -> Hidden {
+        match (self, other) {
+            (Hidden::Met, _) | (_, Hidden::Met) => Hidden::Met,
+            (Hidden::All, one) | (one, Hidden::All) => one,
+            (Hidden::Moved(mut writes), Hidden::Moved(more)) => {
+                writes.extend(more);
+                Hidden::Moved(writes)
+            }
+        }
+    }
 }
 
 impl Load {
@@ -203,6 +219,11 @@ impl Txn {
         while !writes.is_empty() {
             let touched = self.open()?.touched.clone();
             let parts = core.parts(std::mem::take(&mut writes), &touched, &mut tries).await?;
+            if Box::pin(self.split_ahead(&parts)).await {
+                writes = parts.into_iter().flat_map(|part| part.writes).collect();
+                writes.sort_by(|a, b| a.key.cmp(&b.key));
+                continue;
+            }
             let parts = parts.into_iter().filter(|part| part.key.is_some());
             let hidden = join_all(parts.map(|part| {
                 // Before it is asked: should nobody wait for the answer, it is told of the end.
@@ -228,8 +249,8 @@ impl Txn {
         Ok(true)
     }
 
-    /// Hides the writes of one shard. The first chunk goes alone where the shard does not know the transaction yet. If the keys
-    /// are elsewhere by then, nothing was there to be lost, and the writes come back.
+    /// Hides the writes of one shard. The first chunk goes alone where the shard does not know the transaction yet. A chunk whose
+    /// keys are elsewhere by then comes back. Nothing of it was hidden, since no shard splits where a load has been.
     async fn hide_part(
         &self,
         layer: u32,
@@ -237,39 +258,41 @@ impl Txn {
         keys: Keys,
         patience: &Patience,
     ) -> Result<Hidden, Failure> {
-        let Part { shard, mut registration, writes, key, .. } = part;
-        let note = |given| {
-            let mut state = self.live().state.lock();
-            state.load.keys.insert(shard.group(), key.clone().expect("a part with writes has a key"));
-            state.register(shard.group(), given).map_err(Failure::GaveUp)
+        let Part { shard, mut registration, writes, .. } = part;
+        let group = shard.group();
+        let hide = |registration, (writes, chunk): (Vec<Write>, u32)| {
+            let part = Part::new(shard.clone(), registration);
+            async move {
+                match self.hide_checked(&part, (layer, chunk), &writes, keys, patience).await {
+                    Ok(Some(given)) => {
+                        let mut state = self.live().state.lock();
+                        state.load.keys.insert(group, writes[0].key.clone());
+                        state.load.fills.note(group, &writes);
+                        state.register(group, given).map_err(Failure::GaveUp)?;
+                        Ok((Hidden::All, Some(given)))
+                    }
+                    Ok(None) => Ok((Hidden::Met, None)),
+                    Err(Failure::Moved) => Ok((Hidden::Moved(writes), None)),
+                    Err(failure) => Err(failure),
+                }
+            }
         };
         let chunks = cut(writes);
         let first = self.number_chunks(chunks.len());
         let mut chunks = chunks.into_iter().zip(first..);
         if registration.is_none()
-            && let Some((writes, chunk)) = chunks.next()
+            && let Some(chunk) = chunks.next()
         {
-            let part = Part::new(shard.clone(), None);
-            match self.hide_checked(&part, (layer, chunk), &writes, keys, patience).await {
-                Ok(Some(given)) => {
-                    note(given)?;
-                    registration = Some(given);
-                }
-                Ok(None) => return Ok(Hidden::Met),
-                Err(Failure::Moved) => {
-                    let rest = std::iter::once(writes).chain(chunks.map(|(writes, _)| writes));
-                    return Ok(Hidden::Moved(rest.flatten().collect()));
-                }
-                Err(failure) => return Err(failure),
+            let (hidden, given) = hide(None, chunk).await?;
+            if given.is_none() {
+                return Ok(hidden.and(Hidden::Moved(chunks.flat_map(|(writes, _)| writes).collect())));
             }
+            registration = given;
         }
-        let (part, note) = (&Part::new(shard.clone(), registration), &note);
-        let hidden = chunks.map(|(writes, chunk)| async move {
-            self.hide_checked(part, (layer, chunk), &writes, keys, patience).await?.map(note).transpose()
-        });
         // To the end of all, so that none comes behind what withdraws them.
-        let hidden = stream::iter(hidden).buffer_unordered(STAGES_IN_FLIGHT);
-        hidden.try_fold(Hidden::All, async |all, one| Ok(if one.is_some() { all } else { Hidden::Met })).await
+        let hidden =
+            stream::iter(chunks.map(|chunk| hide(registration, chunk))).buffer_unordered(STAGES_IN_FLIGHT);
+        hidden.try_fold(Hidden::All, |all, (one, _)| std::future::ready(Ok(all.and(one)))).await
     }
 
     /// Hides one chunk; `None` where a key that had to be new is not.

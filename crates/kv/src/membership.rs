@@ -18,9 +18,9 @@ use std::time::Duration;
 use meridian_kv_api::{KvError, ReplicaChange};
 use meridian_paxos::MemberKind;
 use meridian_shard::{Request, Response, ShardDescriptor, ShardError};
-use meridian_types::NodeId;
+use meridian_types::{GroupId, NodeId};
 
-use crate::admin::ClusterAdmin;
+use crate::admin::{ClusterAdmin, newest};
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::news::News;
 use crate::router::Shard;
@@ -37,12 +37,22 @@ fn kind_of(descriptor: &ShardDescriptor, node: NodeId) -> Option<MemberKind> {
 }
 
 impl ClusterAdmin {
-    /// The shard of a group, by the shard map.
+    /// The shard of a group, by the shard map. That is ordered by keys, so all of it is read for a group that is not known yet.
     pub(crate) async fn shard_of(&self, group: u64) -> Result<Shard, KvError> {
+        let group = GroupId::new(group);
+        let start = self.starts.lock().get(&group).cloned();
+        if let Some(start) = start
+            && let Some(mapped) = self.gateway.core.mapped(&start, &mut Tries::new()).await?
+            && mapped.descriptor().group == group
+        {
+            return Ok(Shard::new(mapped.descriptor().clone(), None));
+        }
         let all = self.descriptors().await?;
-        let of_group = all.into_iter().filter(|d| d.group.get() == group);
-        match of_group.max_by_key(|d| d.generation) {
-            Some(descriptor) => Ok(Shard::new(descriptor, None)),
+        let newest = newest(&all);
+        *self.starts.lock() =
+            newest.iter().map(|(group, shard)| (*group, shard.span.start.clone())).collect();
+        match newest.get(&group) {
+            Some(&descriptor) => Ok(Shard::new(descriptor.clone(), None)),
             None => refuse(format!("there is no group {group}")),
         }
     }

@@ -51,6 +51,10 @@ impl Gateway {
                     return self.publish(&halves).await.map(|()| None);
                 }
                 Ok(other) => return Err(unexpected("Split", &other)),
+                Err(Failure::Refused(ShardError::WouldBlock)) => {
+                    let detail = "a large transaction writes behind the key: the shard can be split there when it has ended";
+                    return Err(KvError::Unavailable { detail: detail.into() });
+                }
                 Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
                     if let Some(news) = News::of_refusal(&error) {
                         self.core.router.learn(&news);

@@ -24,7 +24,7 @@ impl Global {
             let led: BTreeSet<GroupId> = node.led_groups().into_iter().collect();
             let here = node.descriptors().into_iter().filter(|shard| led.contains(&shard.group));
             let is_global =
-                |span: &Span| matches!(policies.look(span), Found::One(policy) if !policy.readers.is_empty());
+                |span: &Span| matches!(policies.look(span), Found::One(policy) if policy.is_global);
             wanted.extend(here.filter(|shard| is_global(&shard.span)).map(|shard| shard.group));
         }
         for group in self.ahead.difference(&wanted) {

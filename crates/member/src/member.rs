@@ -307,12 +307,11 @@ impl Member {
     /// their clients to this node any more, until it starts again.
     pub async fn drain(&self) -> u64 {
         self.drained.store(true, Ordering::Release);
-        let all = self.node.descriptors();
-        for group in self.node.led_groups() {
-            let Some(descriptor) = all.iter().find(|d| d.group == group) else { continue };
+        let led: BTreeSet<GroupId> = self.node.led_groups().into_iter().collect();
+        for descriptor in self.node.descriptors().iter().filter(|shard| led.contains(&shard.group)) {
             let successors = descriptor.replicas.iter().map(|(node, _)| *node).filter(|n| *n != self.me.node);
             for successor in successors {
-                if self.cluster.transfer_leader(group.get(), successor).await.is_ok() {
+                if self.cluster.transfer_leader(descriptor.group.get(), successor).await.is_ok() {
                     break;
                 }
             }

@@ -19,6 +19,7 @@ use meridian_catalog::CatalogCache;
 use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, NodeReport, ROOT_GROUP, VOTERS, moves};
 use meridian_kv_api::{Cluster as _, Kv, KvError, MoveInfo, ReplicaChange};
 use meridian_node::Node;
+use meridian_paxos::MemberKind;
 use meridian_placement::{Away, Cluster, Move, NodeState, NodeView, Place, ShardView};
 use meridian_session::ClusterSettings;
 use meridian_types::{GroupId, NodeId, Timestamp};
@@ -54,6 +55,7 @@ const MERGES_MAX: usize = 64;
 /// Splits what has grown too large, for as long as the node runs.
 pub(crate) async fn split_large(node: Arc<Node>, cluster: Arc<ClusterAdmin>, settings: Arc<ClusterSettings>) {
     loop {
+        cluster.split_ahead_of_loads(settings.shard_bytes_max());
         tokio::time::sleep(SPLIT_EVERY).await;
         for (group, key) in node.oversized(settings.shard_bytes_max()) {
             match cluster.split_by_itself(key).await {
@@ -199,8 +201,7 @@ impl Placing {
                 let size = sizes.entry(group).or_default();
                 *size = replica.bytes.max(*size);
                 if replica.is_leader {
-                    let work = &replica.work;
-                    leaders.insert(group, (report.node, work.reads + work.writes, work.is_shared));
+                    leaders.insert(group, (report.node, &replica.work));
                 }
             }
         }
@@ -233,19 +234,25 @@ impl Placing {
                 }
             };
             let voters = members.iter().filter(|(_, kind)| kind.votes()).count();
-            lacks_voters |= voters < VOTERS && voters < reports.len();
+            lacks_voters |= policy.votes.is_none() && voters < VOTERS && voters < reports.len();
             let led = leaders.get(&group).copied();
             let bytes = sizes.get(&group).copied().unwrap_or_default();
             if !placer.stops.contains_key(&group) {
-                measured.push(Measured { group, span, bytes, work: led.map(|(_, work, _)| work) });
+                measured.push(Measured {
+                    group,
+                    span,
+                    bytes,
+                    work: led.map(|(_, work)| work.reads + work.writes),
+                });
             }
             placer.known.note_shard(ShardView {
                 group,
                 members,
                 leader: led.map(|(leader, ..)| leader),
                 policy,
-                work: led.map_or(0, |(_, work, _)| work),
-                is_shared: led.is_some_and(|(.., is_shared)| is_shared),
+                work: led.map_or(0, |(_, work)| work.reads + work.writes),
+                is_shared: led.is_some_and(|(_, work)| work.is_shared),
+                is_loading: led.is_some_and(|(_, work)| work.is_loading),
                 is_steady: now.since(since.1) >= STEADY_AFTER,
                 bytes,
                 rests_until: Timestamp::ZERO,
@@ -350,7 +357,17 @@ impl Placing {
         let group = step.group.get();
         match (step.from, step.to) {
             (Some(from), Some(to)) => self.cluster.move_replica(group, from, to).await,
-            (None, Some(to)) => self.cluster.change_replica(group, to, ReplicaChange::Add).await,
+            (None, Some(to)) => {
+                let changes: &[ReplicaChange] = match step.kind {
+                    MemberKind::Voter => &[ReplicaChange::Add, ReplicaChange::Promote],
+                    MemberKind::Witness | MemberKind::Observer => &[ReplicaChange::AddWitness],
+                    MemberKind::ReadOnly => &[ReplicaChange::Add],
+                };
+                for change in changes {
+                    self.cluster.change_replica(group, to, *change).await?;
+                }
+                Ok(())
+            }
             (Some(from), None) => self.cluster.change_replica(group, from, ReplicaChange::Remove).await,
             (None, None) => panic!("a move of group {group} has no end"),
         }

@@ -9,9 +9,9 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, Locality, Regions, Survival, TableDesc};
+use meridian_catalog::{CatalogSnapshot, Locality, Part, Placement, Regions, Survival, TableDesc};
 use meridian_keys::{Direction, IndexId, KeyBuilder, TableId, index_span, table_span};
-use meridian_placement::Policy;
+use meridian_placement::{Policy, Votes};
 use meridian_types::{Key, Span};
 
 /// The policies of all tables, in the order of their keys.
@@ -38,43 +38,82 @@ fn policy(regions: &Regions, locality: &Locality) -> Policy {
         Survival::Zone => Default::default(),
         Survival::Region => regions.all.clone(),
     };
-    Policy { home: Some(home.clone()), spread, readers }
+    Policy { home: Some(home.clone()), is_global: !readers.is_empty(), spread, readers, votes: None }
+}
+
+/// A policy with what a placement says in the place of its own.
+fn placed(mut policy: Policy, placement: Placement) -> Policy {
+    let Placement { votes, regions, readers, leader } = placement;
+    if let Some(regions) = regions {
+        let kept = policy.home.filter(|home| regions.contains(home));
+        policy.home = kept.or_else(|| regions.first().cloned());
+        policy.spread = regions.into_iter().collect();
+    }
+    if let Some(leader) = leader {
+        policy.spread.extend((!policy.spread.is_empty()).then(|| leader.clone()));
+        policy.home = Some(leader);
+    }
+    if policy.spread.len() == 1 {
+        policy.spread.clear();
+    }
+    policy.readers.extend(readers.into_iter().flatten());
+    let count = |(all, witnesses): (u8, u8)| Votes {
+        voters: usize::from(all - witnesses),
+        witnesses: witnesses.into(),
+    };
+    Policy { votes: votes.map(count), ..policy }
 }
 
 /// The parts of a table that have a policy each. Rows that each have a region lie in its order, and the indexes of such a
 /// table are read everywhere.
-fn parts(table: &TableDesc, regions: Option<&Regions>, locality: &Locality) -> Vec<(Span, Policy)> {
+fn parts(catalog: &CatalogSnapshot, table: &TableDesc) -> Vec<(Span, Policy)> {
     let id = TableId::new(table.storage.0.into());
-    // Its first row is where the table begins, so that the border has its name.
-    let whole = Span::new(index_span(id, IndexId::PRIMARY).start, table_span(id).end);
-    let Some(regions) = regions else { return vec![(whole, Policy::default())] };
-    if *locality != Locality::ByRow || !table.hides_key() {
-        return vec![(whole, policy(regions, locality))];
-    }
-    let rows = |region: &String| {
-        let mut key = KeyBuilder::index(id, IndexId::PRIMARY);
-        key.push_bytes(region.as_bytes(), Direction::Ascending);
-        let home = Locality::Regional(Some(region.clone()));
-        (Span::prefix(&key.finish()), policy(regions, &home))
+    let (regions, locality) = (catalog.regions_of(table), catalog.locality_of(table));
+    let of = |part, locality: &Locality| {
+        placed(
+            regions.map(|regions| policy(regions, locality)).unwrap_or_default(),
+            catalog.placement_of(table, part),
+        )
     };
-    let indexes = table
-        .indexes
-        .iter()
-        .map(|index| (index_span(id, IndexId::new(index.id.0)), policy(regions, locality)));
-    regions.all.iter().map(rows).chain(indexes).collect()
+    let rows = index_span(id, IndexId::PRIMARY);
+    let by_row = regions.filter(|_| locality == Locality::ByRow && table.hides_key());
+    let mut parts = match by_row {
+        Some(regions) => {
+            let of_region = |region: &String| {
+                let mut key = KeyBuilder::index(id, IndexId::PRIMARY);
+                key.push_bytes(region.as_bytes(), Direction::Ascending);
+                (Span::prefix(&key.finish()), of(Part::Whole, &Locality::Regional(Some(region.clone()))))
+            };
+            regions.all.iter().map(of_region).collect()
+        }
+        // Its first row is where the table begins, so that the border has its name.
+        None if table.notes.placements.keys().all(|part| *part == Part::Whole) => {
+            return vec![(Span::new(rows.start, table_span(id).end), of(Part::Whole, &locality))];
+        }
+        None => vec![(rows, of(Part::Whole, &locality))],
+    };
+    let indexes = table.indexes.iter().map(|index| index.id);
+    parts.extend(
+        indexes.map(|index| (index_span(id, IndexId::new(index.0)), of(Part::Index(index), &locality))),
+    );
+    parts
 }
 
 impl Policies {
     pub(crate) fn new(catalog: &CatalogSnapshot) -> Self {
-        // Most clusters have no regions, and tables may be many.
-        if catalog.databases().all(|database| database.notes.regions.is_none()) {
+        // Most clusters have none, and tables may be many.
+        if catalog
+            .databases()
+            .all(|database| database.notes.regions.is_none() && database.notes.placements.is_empty())
+            && catalog.tables().all(|table| table.notes.placements.is_empty())
+        {
             return Policies::default();
         }
         // Tables share policies, of which there are few.
         let mut known = vec![Arc::new(Policy::default())];
         let mut tables = Vec::new();
         for table in catalog.tables().filter(|table| table.partitioning.is_none()) {
-            for (span, wanted) in parts(table, catalog.regions_of(table), &catalog.locality_of(table)) {
+            for (span, wanted) in parts(catalog, table) {
                 let shared = known.iter().find(|policy| ***policy == wanted).cloned().unwrap_or_else(|| {
                     known.push(Arc::new(wanted));
                     known[known.len() - 1].clone()
@@ -88,7 +127,7 @@ impl Policies {
 
     /// Whether any table has a policy.
     pub(crate) fn is_empty(&self) -> bool {
-        self.tables.iter().all(|(_, policy)| policy.home.is_none())
+        self.tables.iter().all(|(_, policy)| **policy == Policy::default())
     }
 
     /// What holds for the keys of a shard.
@@ -116,7 +155,7 @@ mod tests {
     #[test]
     fn localities_become_policies() {
         let told = |survival, locality| {
-            let Policy { home, spread, readers } = policy(&regions(survival), &locality);
+            let Policy { home, spread, readers, .. } = policy(&regions(survival), &locality);
             (home.unwrap_or_default(), spread.len(), readers.len())
         };
         let at_home = Locality::Regional(None);
@@ -124,6 +163,24 @@ mod tests {
         assert_eq!(told(Survival::Region, at_home), ("a".into(), 3, 0));
         assert_eq!(told(Survival::Zone, Locality::Regional(Some("c".into()))), ("c".into(), 0, 0));
         assert_eq!(told(Survival::Zone, Locality::Global), ("a".into(), 0, 3));
+    }
+
+    #[test]
+    fn a_placement_goes_before_the_locality() {
+        let names = |list: &[&str]| Some(list.iter().map(|name| (*name).to_owned()).collect());
+        let told = |placement| {
+            let Policy { home, spread, readers, votes, is_global } =
+                placed(policy(&regions(Survival::Zone), &Locality::Regional(None)), placement);
+            assert!(!is_global);
+            format!("{} {spread:?} {readers:?} {:?}", home.unwrap(), votes.map(|v| (v.voters, v.witnesses)))
+        };
+        let none = Placement::default;
+        assert_eq!(told(Placement { votes: Some((5, 1)), ..none() }), "a {} {} Some((4, 1))");
+        assert_eq!(told(Placement { regions: names(&["c"]), ..none() }), "c {} {} None");
+        assert_eq!(told(Placement { regions: names(&["c", "a"]), ..none() }), r#"a {"a", "c"} {} None"#);
+        assert_eq!(told(Placement { regions: names(&["c", "b"]), ..none() }), r#"c {"b", "c"} {} None"#);
+        let elsewhere = Placement { leader: Some("b".into()), readers: names(&["c"]), ..none() };
+        assert_eq!(told(elsewhere), r#"b {} {"c"} None"#);
     }
 
     #[test]

@@ -125,6 +125,7 @@ pub(crate) async fn heed_settings(
         horizons.set_retention(settings.gc_ttl());
         horizons.set_dropped_retention(settings.dropped_ttl());
         node.keep_pages(settings.cache_percent());
+        node.limit_copies(settings.copy_rate());
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }

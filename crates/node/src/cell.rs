@@ -81,7 +81,8 @@ impl Core {
         if !self.is_leading {
             return ShardWork::default();
         }
-        self.heat.work(&self.replica.descriptor().span, self.demand.is_shared())
+        let work = self.heat.work(&self.replica.descriptor().span, self.demand.is_shared());
+        ShardWork { is_loading: self.replica.has_loads(), ..work }
     }
 }
 

@@ -103,7 +103,8 @@ impl Heat {
     pub(crate) fn work(&self, shard: &Span, is_shared: bool) -> ShardWork {
         let (reads, writes) = self.rates;
         let shape = || self.shape(&self.busiest_index(shard)).or_else(|| self.shape(shard));
-        ShardWork { reads, writes, is_shared, shape: if reads + writes >= BUSY { shape() } else { None } }
+        let shape = if reads + writes >= BUSY { shape() } else { None };
+        ShardWork { reads, writes, is_shared, shape, ..ShardWork::default() }
     }
 
     /// The part of the shard that is of the index with most samples.

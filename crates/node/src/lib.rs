@@ -45,6 +45,7 @@ mod marks;
 mod merges;
 mod node;
 mod oscillator;
+mod pace;
 mod peers;
 mod planted;
 mod relief;

@@ -215,6 +215,11 @@ impl Node {
         self.inner.rooms.is_waited_for()
     }
 
+    /// From now on copies for new replicas are sent with at most so many bytes a second. At first there is no limit.
+    pub fn limit_copies(&self, rate: u64) {
+        self.inner.snapshots.pace.lock().rate = rate;
+    }
+
     /// From now on pages that are scanned again and again may take so many percent of the memory. At first none are kept.
     pub fn keep_pages(&self, percent: usize) {
         if let Some(pages) = self.inner.data.pages() {

@@ -53,6 +53,7 @@ use crate::cell::{Cell, Core, Phase};
 use crate::inner::Inner;
 use crate::merges::ABSORBED;
 use crate::node::groups;
+use crate::pace::Pace;
 use crate::snapshot_rows::{Chunks, Contents, Place};
 use crate::{log_store, snapshot_rows};
 
@@ -122,6 +123,7 @@ pub(crate) struct Snapshots {
     installing: Mutex<BTreeMap<GroupId, Vec<Span>>>,
     /// When each unknown group was reported last, by the oscillator.
     reported: Mutex<BTreeMap<GroupId, u64>>,
+    pub(crate) pace: Mutex<Pace>,
 }
 
 impl Snapshots {
@@ -278,12 +280,16 @@ impl Inner {
             Heard::Reply(SnapshotVerdict::Installed) | Heard::PeerLost => return Err(StreamError::Lost),
         };
         let mut chunks = Chunks::new(&*snapshot, parts);
+        let is_paced = self.snapshots.pace.lock().holds_back(&main.descriptor, to);
         let mut sequence = 0;
         let mut is_waiting = beside.is_some();
         loop {
             let is_open = !is_waiting && sequence - received < WINDOW;
             let begin = chunks.at.clone();
             if is_open && let Some((rows, last)) = chunks.next()? {
+                if is_paced {
+                    self.keep_pace(&rows).await;
+                }
                 begins.insert(sequence, begin);
                 self.send(to, PeerMessage::SnapshotChunk { id, group, sequence, rows, last });
                 sequence += 1;
@@ -312,6 +318,14 @@ impl Inner {
                     self.offer(to, id, main.clone(), beside.clone(), size);
                 }
             }
+        }
+    }
+
+    async fn keep_pace(&self, rows: &[SnapshotRow]) {
+        let bytes = rows.iter().map(|row| row.key.len() + row.value.len()).sum();
+        let delay = self.snapshots.pace.lock().delay(bytes, self.clock.mono());
+        if delay > meridian_types::Duration::ZERO {
+            tokio::time::sleep(delay.into()).await;
         }
     }
 

@@ -5,30 +5,44 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_paxos::MemberKind;
 use meridian_types::{GroupId, NodeId, Timestamp};
 
+use crate::area::{Areas, Scope};
 use crate::planted::Planted;
-use crate::spread::Nearness;
 use crate::view::{Move, NodeState, NodeView, ShardView, Why};
 
 /// A node and what it has.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) view: NodeView,
-    /// Its replicas, by size.
-    pub(crate) replicas: BTreeSet<(u64, GroupId)>,
+    /// The areas that it is in, by scope.
+    pub(crate) areas: [usize; 3],
+    /// By scope, the replicas that may go elsewhere in that area of the node, by size. Within the zone all may.
+    pub(crate) replicas: [BTreeSet<(u64, GroupId)>; 3],
     /// What they take together.
     pub(crate) bytes: u64,
     /// What is on its way here.
     pub(crate) coming: u64,
 }
 
+impl Node {
+    /// What it holds and is about to hold.
+    pub(crate) fn load(&self) -> u64 {
+        self.bytes + self.coming
+    }
+}
+
 /// What is known of nodes and shards.
 #[derive(Debug, Default)]
 pub struct Cluster {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
+    pub(crate) areas: Areas,
+    /// Living nodes whose disks are nearly full.
+    pub(crate) full: BTreeSet<NodeId>,
     pub(crate) shards: BTreeMap<GroupId, ShardView>,
     /// Shards with a member on a lost node and a quorum without it, by how many voters live.
     pub(crate) broken: BTreeSet<(usize, GroupId)>,
-    /// Shards with a voter where their policy does not want it, or with two on one machine or in one zone.
+    /// Shards with more or fewer voters or witnesses than their policy wants.
+    pub(crate) miscounted: BTreeSet<GroupId>,
+    /// Shards with a voter where their policy does not want it, or with more on one machine or in one zone than need be.
     pub(crate) crowded: BTreeSet<GroupId>,
     /// Shards whose read-only replicas are others than their policy wants.
     pub(crate) misread: BTreeSet<GroupId>,
@@ -52,25 +66,47 @@ impl Cluster {
 
     /// Takes in the newest report of a node.
     pub fn note_node(&mut self, id: NodeId, view: NodeView) {
-        let Some(node) = self.nodes.get_mut(&id) else {
-            let (mut replicas, mut bytes) = (BTreeSet::new(), 0);
-            for shard in self.shards.values().filter(|s| s.members.iter().any(|(member, _)| *member == id)) {
-                replicas.insert((shard.bytes, shard.group));
-                bytes += shard.bytes;
-            }
-            self.nodes.insert(id, Node { view, replicas, bytes, coming: 0 });
-            return self.rank_all_of(id);
-        };
-        let is_same = node.view.state == view.state && node.view.place == view.place;
-        node.view = view;
-        if !is_same {
-            self.rank_all_of(id);
+        self.full.remove(&id);
+        self.full.extend((view.state == NodeState::Live && view.is_nearly_full()).then_some(id));
+        if let Some(node) = self.nodes.get_mut(&id)
+            && (node.view.state, &node.view.place) == (view.state, &view.place)
+        {
+            node.view = view;
+            return;
         }
+        let areas = self.areas.of(&view.place);
+        let rooms = self.areas.rooms(areas);
+        let (node, is_elsewhere) = match self.nodes.remove(&id) {
+            Some(known) => {
+                self.areas.leave(id, &known);
+                let is_elsewhere = known.areas != areas;
+                (Node { view, areas, ..known }, is_elsewhere)
+            }
+            None => {
+                let mut node = Node { view, areas, replicas: Default::default(), bytes: 0, coming: 0 };
+                for shard in self.shards.values() {
+                    let Some(kind) = shard.kind(id) else { continue };
+                    node.replicas[Scope::Zone as usize].insert((shard.bytes_of(kind), shard.group));
+                    node.bytes += shard.bytes_of(kind);
+                }
+                (node, false)
+            }
+        };
+        self.areas.enter(id, &node);
+        let groups: Vec<GroupId> = match is_elsewhere || self.areas.rooms(areas) != rooms {
+            true => self.shards().collect(),
+            false => node.replicas[Scope::Zone as usize].iter().map(|(_, group)| *group).collect(),
+        };
+        self.nodes.insert(id, node);
+        groups.into_iter().for_each(|group| self.rank(group));
     }
 
     /// A node is no member of the cluster any more.
     pub fn forget_node(&mut self, id: NodeId) {
-        self.nodes.remove(&id);
+        let Some(node) = self.nodes.remove(&id) else { return };
+        self.areas.leave(id, &node);
+        self.full.remove(&id);
+        self.shards().collect::<Vec<_>>().into_iter().for_each(|group| self.rank(group));
     }
 
     /// The nodes that are known.
@@ -86,11 +122,8 @@ impl Cluster {
             return;
         }
         self.forget_shard(view.group);
-        for (member, _) in &view.members {
-            if let Some(node) = self.nodes.get_mut(member) {
-                node.replicas.insert((view.bytes, view.group));
-                node.bytes += view.bytes;
-            }
+        for (member, kind) in &view.members {
+            self.reweigh(*member, |node| node.bytes += view.bytes_of(*kind));
         }
         let group = view.group;
         self.shards.insert(group, view);
@@ -99,14 +132,16 @@ impl Cluster {
 
     /// A shard is no more.
     pub fn forget_shard(&mut self, group: GroupId) {
+        self.unrank(group);
         let Some(view) = self.shards.remove(&group) else { return };
-        self.unrank(group, view.members.len());
-        for (member, _) in &view.members {
-            if let Some(node) = self.nodes.get_mut(member)
-                && node.replicas.remove(&(view.bytes, group))
-            {
-                node.bytes -= view.bytes;
-            }
+        for (member, kind) in &view.members {
+            self.reweigh(*member, |node| node.bytes -= view.bytes_of(*kind));
+        }
+    }
+
+    fn reweigh(&mut self, id: NodeId, change: impl FnOnce(&mut Node)) {
+        if let Some(node) = self.nodes.get_mut(&id) {
+            self.areas.reweigh(id, node, change);
         }
     }
 
@@ -117,7 +152,7 @@ impl Cluster {
 
     /// The next move, if any is worth it.
     pub fn next(&self, now: Timestamp) -> Option<Move> {
-        let repair = self.mend().or_else(|| self.spread_out());
+        let repair = self.mend().or_else(|| self.recount()).or_else(|| self.spread_out());
         repair.or_else(|| self.serve_regions()).or_else(|| self.even_out(now))
     }
 
@@ -131,7 +166,8 @@ impl Cluster {
         if let Some(to) = step.to {
             let is_free = match shard.kind(to) {
                 None => true,
-                Some(MemberKind::ReadOnly) => step.from.is_some_and(|from| shard.votes(from)),
+                Some(MemberKind::ReadOnly) => step.kind == MemberKind::Voter,
+                Some(MemberKind::Observer) => step.kind == MemberKind::Witness,
                 Some(_) => false,
             };
             let may_take = self.state(to) == NodeState::Live && is_free;
@@ -152,13 +188,15 @@ impl Cluster {
         let is_possible = self.shards.contains_key(&group)
             && !self.moving.contains_key(&group)
             && to.is_none_or(|to| self.state(to) == NodeState::Live);
-        let step = Move { group, from, to, bytes, why: Why::Lost };
+        // The kind of a replica that is added is not recorded. One that is to vote gets its vote by a later move.
+        let kind = from.and_then(|from| self.shards.get(&group)?.kind(from)).unwrap_or(MemberKind::ReadOnly);
+        let step = Move { group, from, to, kind, bytes, why: Why::Lost };
         is_possible.then(|| self.take_up(step))
     }
 
     fn take_up(&mut self, step: Move) -> Move {
-        if let Some(to) = step.to.and_then(|to| self.nodes.get_mut(&to)) {
-            to.coming += step.bytes;
+        if let Some(to) = step.to {
+            self.reweigh(to, |node| node.coming += step.bytes);
         }
         let before = self.moving.insert(step.group, step);
         assert!(before.is_none(), "group {} moves twice at a time", step.group);
@@ -168,8 +206,8 @@ impl Cluster {
     /// A move has ended, well or not. The shard then rests until `rests_until`; news of where it is comes by itself.
     pub fn end(&mut self, group: GroupId, rests_until: Timestamp) {
         let Some(step) = self.moving.remove(&group) else { return };
-        if let Some(to) = step.to.and_then(|to| self.nodes.get_mut(&to)) {
-            to.coming -= step.bytes.min(to.coming);
+        if let Some(to) = step.to {
+            self.reweigh(to, |node| node.coming = node.coming.saturating_sub(step.bytes));
         }
         if let Some(shard) = self.shards.get_mut(&group) {
             shard.rests_until = rests_until;
@@ -198,35 +236,60 @@ impl Cluster {
         (2 * living > all || self.has(Planted::LoseQuorum)).then_some(living)
     }
 
-    fn rank_all_of(&mut self, id: NodeId) {
-        let groups: Vec<GroupId> = self.nodes[&id].replicas.iter().map(|(_, group)| *group).collect();
-        groups.into_iter().for_each(|group| self.rank(group));
+    /// Whether all members that vote live.
+    pub(crate) fn is_whole(&self, shard: &ShardView) -> bool {
+        self.living_quorum(shard.group) == Some(shard.voting().count())
     }
 
-    /// Finds out whether a shard is to be mended, and how soon.
+    /// The shards of a set that can be changed now, for a reason that may wait for the end of a load.
+    pub(crate) fn movable<'a>(
+        &'a self,
+        groups: &'a BTreeSet<GroupId>,
+    ) -> impl Iterator<Item = &'a ShardView> {
+        let free =
+            groups.iter().filter(|g| !self.moving.contains_key(g) && self.living_quorum(**g).is_some());
+        free.map(|group| &self.shards[group]).filter(|shard| !shard.is_loading)
+    }
+
+    /// Finds out whether a shard is to be mended, how soon, and how far its replicas may go.
     fn rank(&mut self, group: GroupId) {
-        self.unrank(group, self.shards[&group].members.len());
-        let has_lost = self.shards[&group].members.iter().any(|(m, _)| self.state(*m) == NodeState::Lost);
+        self.unrank(group);
+        let shard = &self.shards[&group];
+        let has_lost = shard.members.iter().any(|(member, _)| self.state(*member) == NodeState::Lost);
         if has_lost && let Some(living) = self.living_quorum(group) {
             self.broken.insert((living, group));
         }
-        let shard = &self.shards[&group];
-        let is_crowded = self.nearness(shard, None, None) != Nearness::default();
-        let (is_misread, is_led_abroad) = (self.is_misread(shard), self.is_led_abroad(shard));
-        let is_busy = shard.work > 0;
+        let (is_crowded, is_misread) = (self.is_crowded(shard), self.is_misread(shard));
+        let is_led_abroad = self.is_led_abroad(shard);
+        self.miscounted.extend(shard.is_miscounted().then_some(group));
         self.crowded.extend(is_crowded.then_some(group));
         self.misread.extend(is_misread.then_some(group));
         self.led_abroad.extend(is_led_abroad.then_some(group));
-        self.busy.extend(is_busy.then_some(group));
+        self.busy.extend((shard.work > 0).then_some(group));
+        for (member, kind) in &shard.members {
+            let widest = self.range(shard, *member) as usize;
+            for replicas in
+                self.nodes.get_mut(member).into_iter().flat_map(|node| &mut node.replicas[widest..])
+            {
+                replicas.insert((shard.bytes_of(*kind), group));
+            }
+        }
     }
 
-    fn unrank(&mut self, group: GroupId, members: usize) {
-        for living in 0..=members {
+    fn unrank(&mut self, group: GroupId) {
+        let Some(shard) = self.shards.get(&group) else { return };
+        for living in 0..=shard.members.len() {
             self.broken.remove(&(living, group));
         }
-        self.crowded.remove(&group);
-        self.misread.remove(&group);
-        self.led_abroad.remove(&group);
-        self.busy.remove(&group);
+        for set in
+            [&mut self.miscounted, &mut self.crowded, &mut self.misread, &mut self.led_abroad, &mut self.busy]
+        {
+            set.remove(&group);
+        }
+        for (member, kind) in &shard.members {
+            for replicas in self.nodes.get_mut(member).into_iter().flat_map(|node| &mut node.replicas) {
+                replicas.remove(&(shard.bytes_of(*kind), group));
+            }
+        }
     }
 }

@@ -1,10 +1,14 @@
-//! Evening out what nodes hold.
+//! Evening out what nodes hold: in the cluster, in each region and in each zone.
+//!
+//! Policies keep replicas in their regions, and voters keep apart by zones. So a region or a zone may hold more than others for
+//! good, and its nodes are compared with each other.
 
 use meridian_types::{GroupId, NodeId, Timestamp};
 
-use crate::cluster::{Cluster, Node};
+use crate::area::{Area, Scope};
+use crate::cluster::Cluster;
 use crate::planted::Planted;
-use crate::view::{Move, NodeState, ShardView, Why};
+use crate::view::{Move, NodeView, ShardView, Why};
 
 /// A disk with less free space than this is nearly full.
 const FREE_PER_CENT_MIN: u64 = 10;
@@ -19,74 +23,79 @@ const DIFFERENCE_MIN: u64 = 64 << 20;
 const RECEIVERS: usize = 16;
 const REPLICAS: usize = 64;
 
-impl Node {
-    /// What it holds and is about to hold.
-    fn load(&self) -> u64 {
-        self.bytes + self.coming
+impl NodeView {
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.total > 0 && self.free / FREE_PER_CENT_MIN < self.total / 100
     }
+}
 
-    fn is_nearly_full(&self) -> bool {
-        self.view.total > 0 && self.view.free / FREE_PER_CENT_MIN < self.view.total / 100
+impl Area {
+    /// The nodes that have more than their share, the fullest first.
+    fn givers(&self) -> impl Iterator<Item = NodeId> {
+        let share = self.load / (self.live.len() as u64).max(1);
+        let tenth = share / 100 * MORE_PER_CENT;
+        let wants_more = self.live.first().is_some_and(|(load, _)| load + tenth < share);
+        let limit = if wants_more { share } else { share + tenth };
+        self.live.iter().rev().take_while(move |(load, _)| *load > limit).map(|(_, node)| *node)
     }
 }
 
 impl Cluster {
     /// Moves a replica from a node that is nearly full, or has more than its share, to one of the emptiest.
     pub(crate) fn even_out(&self, now: Timestamp) -> Option<Move> {
-        let mut live: Vec<(u64, NodeId)> = Vec::with_capacity(self.nodes.len());
-        live.extend(
-            self.nodes
-                .iter()
-                .filter(|(_, node)| node.view.state == NodeState::Live)
-                .map(|(id, node)| (node.load(), *id)),
-        );
-        live.sort_unstable();
-        let total: u64 = live.iter().map(|(load, _)| load).sum();
-        let share = total / (live.len() as u64).max(1);
-        let tenth = share / 100 * MORE_PER_CENT;
-        let wants_more = live.first().is_some_and(|(load, _)| load + tenth < share);
-        let limit = if wants_more { share } else { share + tenth };
-        let full = live.iter().rev().filter(|(_, id)| self.nodes[id].is_nearly_full());
-        let heavy = live.iter().rev().take_while(|(load, _)| *load > limit);
-        let givers = full.map(|giver| (giver, Why::Full)).chain(heavy.map(|giver| (giver, Why::Uneven)));
-        for ((load, from), why) in givers {
-            for (other, to) in live.iter().take(RECEIVERS) {
-                let difference = load.saturating_sub(*other);
-                if difference < DIFFERENCE_MIN {
-                    break;
-                }
-                // The receiver stays the emptier one of the two.
-                let most = if self.has(Planted::GiveAll) { difference } else { difference / 2 };
-                if let Some(shard) = self.gift(*from, *to, most, now) {
-                    return Some(Move {
-                        group: shard.group,
-                        from: Some(*from),
-                        to: Some(*to),
-                        bytes: shard.bytes,
-                        why,
-                    });
-                }
-            }
-        }
-        None
+        let relieve = |from: &NodeId| {
+            let mut areas = Scope::ALL.into_iter().map(|scope| self.areas.around(&self.nodes[from], scope));
+            areas.find_map(|area| self.give(*from, area, Why::Full, now))
+        };
+        let level = |area: &Area| area.givers().find_map(|from| self.give(from, area, Why::Uneven, now));
+        let mut areas = Scope::ALL.into_iter().flat_map(|scope| self.areas.with_scope(scope));
+        self.full.iter().find_map(relieve).or_else(|| areas.find_map(level))
     }
 
-    /// The largest replica of at most so many bytes that `from` can give to `to`.
-    fn gift(&self, from: NodeId, to: NodeId, most: u64, now: Timestamp) -> Option<&ShardView> {
-        let receiver = &self.nodes[&to];
-        let least = most / REPLICAS as u64;
-        let fits = self.nodes[&from]
-            .replicas
-            .range((least.max(1), GroupId::new(0))..=(most, GroupId::new(u64::MAX)));
-        let may_go = |shard: &&ShardView| {
-            shard.members.iter().all(|(member, _)| *member != to)
-                && !self.moving.contains_key(&shard.group)
-                && shard.rests_until <= now
-                && self.is_fit(receiver, shard.bytes)
-                && self.living_quorum(shard.group)
-                    == Some(shard.members.iter().filter(|(_, k)| k.votes()).count())
-                && self.suits(shard, from, to)
-        };
-        fits.rev().take(REPLICAS).map(|(_, group)| &self.shards[group]).find(may_go)
+    /// Moves a replica of a node to one of the emptiest of an area.
+    fn give(&self, from: NodeId, area: &Area, why: Why, now: Timestamp) -> Option<Move> {
+        let giver = &self.nodes[&from];
+        let replicas = Some(&giver.replicas[area.scope as usize]).filter(|replicas| !replicas.is_empty())?;
+        let emptiest = area.live.iter().take(RECEIVERS);
+        let differences = emptiest.map(|(load, to)| (giver.load().saturating_sub(*load), *to));
+        differences.take_while(|(difference, _)| *difference >= DIFFERENCE_MIN).find_map(
+            |(difference, to)| {
+                // The receiver stays the emptier one of the two.
+                let most = if self.has(Planted::GiveAll) { difference } else { difference / 2 };
+                let least = (most / REPLICAS as u64).max(1);
+                let fits = replicas.range((least, GroupId::new(0))..=(most, GroupId::new(u64::MAX)));
+                let mut largest = fits.rev().take(REPLICAS).map(|(_, group)| &self.shards[group]);
+                Some(largest.find(|shard| self.may_go(shard, from, to, now))?.leave(from, Some(to), why))
+            },
+        )
+    }
+
+    fn may_go(&self, shard: &ShardView, from: NodeId, to: NodeId, now: Timestamp) -> bool {
+        shard.kind(to).is_none()
+            && !self.moving.contains_key(&shard.group)
+            && !shard.is_loading
+            && shard.rests_until <= now
+            && self.is_fit(&self.nodes[&to], shard.bytes)
+            && self.is_whole(shard)
+            && self.suits(shard, from, to)
+    }
+
+    /// The widest area of its node in which a replica may find another one that [suits](Cluster::suits) it.
+    pub(crate) fn range(&self, shard: &ShardView, member: NodeId) -> Scope {
+        let widest = if self.is_kept_in_regions(shard) { Scope::Region } else { Scope::Cluster };
+        let Some(node) = self.nodes.get(&member).filter(|_| shard.votes(member)) else { return widest };
+        let neighbours = shard.voting().filter_map(|(voter, _)| self.nodes.get(&voter));
+        let neighbours =
+            neighbours.filter(|other| other.areas[widest as usize] == node.areas[widest as usize]);
+        let mut zones = Vec::new();
+        for other in neighbours {
+            let zone = other.areas[Scope::Zone as usize];
+            if other.view.place.zone.is_empty() || zones.contains(&zone) {
+                return widest;
+            }
+            zones.push(zone);
+        }
+        // Each other zone has a voter already.
+        if zones.len() >= self.areas.around(node, widest).room().zones { Scope::Zone } else { widest }
     }
 }

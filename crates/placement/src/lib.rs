@@ -6,24 +6,29 @@
 //! A move comes from the first of these that asks for one:
 //!
 //! 1. a member is on a node that is lost: fewest living voters first,
-//! 2. a voter is in another region than its shard's [`Policy`] wants,
-//! 3. two voters share a machine or a zone although there is another,
-//! 4. a region that reads the shard has no replica, or a read-only one is not needed,
-//! 5. a disk is nearly full,
-//! 6. a node holds a tenth more than its share.
+//! 2. a shard has more or fewer voters or witnesses than its [`Policy`] wants,
+//! 3. a voter is in another region than the policy wants,
+//! 4. two voters share a machine or a zone although there is another,
+//! 5. a region that reads the shard has no replica, or a read-only one is not needed,
+//! 6. a disk is nearly full,
+//! 7. a node holds a tenth more than its share of the cluster's bytes, of its region's or of its zone's.
+//!
+//! All but the first wait while a large transaction writes to the shard.
 //!
 //! Leaders go home, or to nodes that do less, apart from that ([`Cluster::hand_overs`]): that moves no data.
 //!
 //! There is no clock, no network and no randomness in here, and no plan is kept: each move is decided on the newest reports,
 //! and the caller, which carries moves out, says when one begins and ends. Invariants, asserted by [`Cluster::begin`]:
 //!
-//! - a move goes to a living node that has no member of the shard, or, for a voter, one that only serves reads;
+//! - a move goes to a living node that has no member of the shard, or, one that lacks only its vote;
 //! - a shard without a living quorum is left alone: moving needs one.
 //!
 //! Evening out ends: a replica goes only to a node that stays the emptier one of the two, so each move makes the sum of the
 //! squares of what nodes hold smaller.
 
+mod area;
 mod cluster;
+mod count;
 mod even;
 mod mend;
 mod planted;
@@ -37,7 +42,7 @@ mod work;
 pub use cluster::Cluster;
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
-pub use view::{Away, Move, NodeState, NodeView, Place, Policy, ShardView, Why};
+pub use view::{Away, Move, NodeState, NodeView, Place, Policy, ShardView, Votes, Why};
 
 #[cfg(test)]
 mod lookups;

@@ -7,13 +7,8 @@ use crate::view::{Move, NodeState, ShardView, Why};
 
 /// Shards have odd numbers of voters: another one is there because a move did not come to its end.
 fn is_one_too_many(shard: &ShardView, member: NodeId) -> bool {
-    let voters = shard.members.iter().filter(|(_, kind)| kind.votes());
-    let (mut count, mut votes) = (0, false);
-    for (voter, _) in voters {
-        count += 1;
-        votes |= *voter == member;
-    }
-    votes && count > 2 && count % 2 == 0
+    let count = shard.voting().count();
+    shard.votes(member) && count > 2 && count.is_multiple_of(2)
 }
 
 impl Cluster {
@@ -23,11 +18,11 @@ impl Cluster {
         waiting.map(|(_, group)| &self.shards[group]).find_map(|shard| {
             let from = self.lost_member(shard)?;
             let is_too_many = is_one_too_many(shard, from);
-            let to = if is_too_many { None } else { self.destination(shard, from) };
+            let kind = shard.kind(from)?;
+            let to = if is_too_many { None } else { self.destination(shard, Some(from), kind) };
             // A replica that served the reads of a region serves nobody in another one.
-            let served_region = !shard.votes(from) && shard.policy.home.is_some();
-            let step = Move { group: shard.group, from: Some(from), to, bytes: shard.bytes, why: Why::Lost };
-            (to.is_some() || is_too_many || served_region).then_some(step)
+            let served_region = !shard.votes(from) && shard.policy.names_regions();
+            (to.is_some() || is_too_many || served_region).then(|| shard.leave(from, to, Why::Lost))
         })
     }
 

@@ -11,31 +11,33 @@ use crate::view::{Move, NodeState, Policy, ShardView, Why};
 const HAND_OVERS_MAX: usize = 16;
 
 impl Policy {
-    /// How many voters are in regions where the policy does not want them, or wants fewer.
-    pub(crate) fn astray<'a>(&self, regions: impl Iterator<Item = &'a str> + Clone) -> usize {
+    pub(crate) fn names_regions(&self) -> bool {
+        self.home.is_some() || !self.readers.is_empty()
+    }
+
+    /// Whether it says anything. Otherwise the members are those that somebody has chosen by hand.
+    pub(crate) fn is_set(&self) -> bool {
+        self.names_regions() || self.votes.is_some()
+    }
+
+    /// How many members that vote are in regions where the policy does not want them, or wants fewer. More where none can
+    /// lead at home.
+    pub(crate) fn astray<'a>(&self, members: impl Iterator<Item = (&'a str, MemberKind)> + Clone) -> usize {
         let Some(home) = &self.home else { return 0 };
+        let regions = members.clone().map(|(region, _)| region);
         let in_region = |region: &str| regions.clone().filter(|r| *r == region).count();
         let voters = regions.clone().count();
+        let is_led = members.clone().any(|(region, kind)| region == home && kind.holds_data());
+        let unled = usize::from(voters > 0 && !is_led);
         if self.spread.is_empty() {
-            return voters - in_region(home);
+            return voters - in_region(home) + unled;
         }
-        // Without these the others are a quorum.
-        let most = (voters.saturating_sub(1) / 2).max(1);
+        // Without these the others are a quorum, where there are enough regions for that.
+        let most = (voters.saturating_sub(1) / 2).max(voters.div_ceil(self.spread.len()));
         let outside = regions.clone().filter(|r| !self.spread.contains(*r)).count();
         let too_many: usize = self.spread.iter().map(|r| in_region(r).saturating_sub(most)).sum();
-        outside + too_many + usize::from(voters > 0 && in_region(home) == 0)
-    }
-}
-
-impl ShardView {
-    /// The kind of a node's replica.
-    pub(crate) fn kind(&self, node: NodeId) -> Option<MemberKind> {
-        self.members.iter().find(|(member, _)| *member == node).map(|(_, kind)| *kind)
-    }
-
-    /// Whether a node's replica votes.
-    pub(crate) fn votes(&self, node: NodeId) -> bool {
-        self.kind(node).is_some_and(MemberKind::votes)
+        // It counts twice, so that a voter comes home although a witness is there, which then leaves.
+        outside + too_many + 2 * unled
     }
 }
 
@@ -60,11 +62,10 @@ impl Cluster {
     /// A read-only replica that a policy does not ask for. Without a policy they are there because somebody wanted them,
     /// and where members are being changed by hand, one may be on its way to become a voter.
     fn unwanted(&self, shard: &ShardView) -> Option<NodeId> {
-        if shard.policy.home.is_none() || !shard.is_steady {
+        if !shard.policy.is_set() || !shard.is_steady {
             return None;
         }
-        let read_only = shard.members.iter().filter(|(_, kind)| *kind == MemberKind::ReadOnly);
-        read_only.map(|(node, _)| *node).find(|node| {
+        shard.of_kind(MemberKind::ReadOnly).find(|node| {
             let region = self.region(*node);
             let is_better = |other: NodeId| other != *node && (shard.votes(other) || other < *node);
             !shard.policy.readers.contains(region) || self.readers_in(shard, region).any(is_better)
@@ -78,21 +79,13 @@ impl Cluster {
 
     /// Adds a read-only replica where a region has none, or takes one away that is not needed.
     pub(crate) fn serve_regions(&self) -> Option<Move> {
-        let may_move =
-            |group: &&GroupId| !self.moving.contains_key(group) && self.living_quorum(**group).is_some();
-        self.misread.iter().filter(may_move).find_map(|group| {
-            let shard = &self.shards[group];
-            let step = |from, to, why| Move { group: *group, from, to, bytes: shard.bytes, why };
+        self.movable(&self.misread).find_map(|shard| {
             let added = self.unread(shard).find_map(|region| {
-                let there = self.nodes.iter().filter(|(id, node)| {
-                    node.view.place.region == region
-                        && shard.kind(**id).is_none()
-                        && self.is_fit(node, shard.bytes)
-                });
-                there.min_by_key(|(id, node)| (node.bytes + node.coming, **id)).map(|(id, _)| *id)
+                let mut emptiest = self.areas.region(region)?.live.iter().map(|(_, id)| *id);
+                emptiest.find(|id| shard.kind(*id).is_none() && self.is_fit(&self.nodes[id], shard.bytes))
             });
-            let added = added.map(|to| step(None, Some(to), Why::Unread));
-            added.or_else(|| Some(step(Some(self.unwanted(shard)?), None, Why::Unwanted)))
+            let added = added.map(|to| shard.join(to, MemberKind::ReadOnly, Why::Unread));
+            added.or_else(|| Some(shard.leave(self.unwanted(shard)?, None, Why::Unwanted)))
         })
     }
 
@@ -118,28 +111,31 @@ impl Cluster {
 
     /// Shards that are led from other regions than their homes, each with a voter at home that can lead it.
     fn go_home(&self) -> Vec<(GroupId, NodeId)> {
-        let successor = |group: &GroupId| {
-            let shard = &self.shards[group];
+        let successor = |shard: &ShardView| {
             let home = shard.policy.home.as_deref()?;
             let can_lead = |node: &NodeId| {
                 let is_fit =
                     self.nodes.get(node).is_some_and(|n| n.view.state == NodeState::Live && n.view.takes);
                 is_fit && self.region(*node) == home
             };
-            let voters = shard.members.iter().filter(|(_, kind)| *kind == MemberKind::Voter);
-            voters.map(|(node, _)| *node).find(can_lead).map(|to| (*group, to))
+            shard.of_kind(MemberKind::Voter).find(can_lead).map(|to| (shard.group, to))
         };
-        let waiting = self.led_abroad.iter().filter(|group| !self.moving.contains_key(group));
-        waiting.filter_map(successor).take(HAND_OVERS_MAX).collect()
+        self.movable(&self.led_abroad).filter_map(successor).take(HAND_OVERS_MAX).collect()
     }
 
-    /// Whether the replica on one node may as well be on another. Where there is a policy it stays in its region.
+    /// Whether the replicas of a shard stay in their regions when nodes are made even.
+    pub(crate) fn is_kept_in_regions(&self, shard: &ShardView) -> bool {
+        shard.policy.names_regions() && !self.has(Planted::ForgetHome)
+    }
+
+    /// Whether the replica on one node may as well be on another.
     pub(crate) fn suits(&self, shard: &ShardView, from: NodeId, to: NodeId) -> bool {
-        let has_home = shard.policy.home.is_some() && !self.has(Planted::ForgetHome);
-        if has_home && self.region(from) != self.region(to) {
+        if self.is_kept_in_regions(shard) && self.region(from) != self.region(to) {
             return false;
         }
-        let (now, then) = (self.nearness(shard, None, None), self.nearness(shard, Some(from), Some(to)));
-        !shard.votes(from) || then <= now || (!has_home && then.but_astray() <= now.but_astray())
+        let Some(kind) = shard.kind(from).filter(|kind| kind.votes()) else { return true };
+        let (now, then) =
+            (self.nearness(shard, None, None), self.nearness(shard, Some(from), Some((to, kind))));
+        then.but_astray() <= now.but_astray()
     }
 }

@@ -22,6 +22,8 @@ struct Run {
     rng: SeededRng,
     nodes: u64,
     regions: u64,
+    /// Where each replica that has moved came from, while sizes and nodes have stayed the same.
+    origins: BTreeSet<(GroupId, Option<NodeId>, Option<NodeId>)>,
     /// How long each decision has taken.
     took: Vec<Duration>,
 }
@@ -29,8 +31,14 @@ struct Run {
 impl Run {
     /// Node `n` is in region `n % regions`, and the nodes of a region take its zones in turn.
     fn new(nodes: u64, regions: u64, shards: u64) -> Run {
-        let mut run =
-            Run { cluster: Cluster::new(), rng: SeededRng::new(1), nodes, regions, took: Vec::new() };
+        let mut run = Run {
+            cluster: Cluster::new(),
+            rng: SeededRng::new(1),
+            nodes,
+            regions,
+            origins: BTreeSet::new(),
+            took: Vec::new(),
+        };
         (0..nodes).for_each(|n| run.set_state(n, NodeState::Live));
         let home = |region| Arc::new(Policy { home: Some(format!("r{region}")), ..Policy::default() });
         let policies: Vec<Arc<Policy>> = (0..regions).map(home).collect();
@@ -46,6 +54,7 @@ impl Run {
                 policy: policies[region as usize].clone(),
                 work: 0,
                 is_shared: false,
+                is_loading: false,
                 is_steady: true,
                 bytes: (64 + run.rng.below(448)) * MB,
                 rests_until: Timestamp::ZERO,
@@ -64,6 +73,7 @@ impl Run {
     }
 
     fn set_state(&mut self, n: u64, state: NodeState) {
+        self.origins.clear();
         let (region, zone) = (format!("r{}", n % self.regions), format!("z{}", n / self.regions % ZONES));
         let place = Place { region, zone, machine: format!("m{n}") };
         self.cluster
@@ -76,6 +86,8 @@ impl Run {
         let next = self.cluster.next(Timestamp::ZERO);
         self.took.push(begun.elapsed());
         let step = next?;
+        assert!(!self.origins.contains(&(step.group, step.to, step.from)), "{step:?} undoes a move");
+        self.origins.insert((step.group, step.from, step.to));
         self.cluster.begin(step);
         let mut shard = self.cluster.shards[&step.group].clone();
         shard.members.retain(|(node, _)| Some(*node) != step.from);
@@ -88,11 +100,9 @@ impl Run {
 
     /// Moves until nothing is left to do.
     fn settle(&mut self) -> Vec<Move> {
-        let (mut moves, mut made) = (Vec::new(), BTreeSet::new());
+        let mut moves = Vec::new();
         while let Some(step) = self.step() {
-            assert!(!made.contains(&(step.group, step.to, step.from)), "{step:?} undoes a move");
             assert!(moves.len() < self.cluster.shards.len(), "moves do not end");
-            made.insert((step.group, step.from, step.to));
             moves.push(step);
         }
         moves
@@ -115,10 +125,10 @@ impl Run {
     fn report(&mut self, what: &str, moves: usize) {
         let mut took = std::mem::take(&mut self.took);
         took.sort_unstable();
-        let (median, p99) = (took[took.len() / 2], took[took.len() * 99 / 100]);
+        let [median, p99, p999] = [500, 990, 999].map(|part| took[took.len() * part / 1_000]);
+        let decisions = took.len();
         println!(
-            "{what}: {moves} moves in {} decisions, median {median:?}, 99th percentile {p99:?}",
-            took.len()
+            "{what}: {moves} moves in {decisions} decisions, median {median:?}, p99 {p99:?}, p99.9 {p999:?}"
         );
     }
 
@@ -128,8 +138,13 @@ impl Run {
             let group = GroupId::new(self.rng.below(self.cluster.shards.len() as u64));
             let bytes = (64 + self.rng.below(448)) * MB;
             self.cluster.note_shard(ShardView { bytes, ..self.cluster.shards[&group].clone() });
+            self.origins.clear();
             moves += usize::from(self.step().is_some());
         }
+        assert!(
+            moves as u64 <= self.cluster.shards.len() as u64 / 4 + changes / 10,
+            "{moves} moves chase the sizes"
+        );
         moves += self.settle().len();
         self.report("sizes change", moves);
 
@@ -157,5 +172,5 @@ impl Run {
 
 #[test]
 fn a_lost_zone_is_copied_once_and_moves_end() {
-    Run::new(120, 4, 6_000).go(2_000);
+    Run::new(1_000, 30, 100_000).go(1_000_000);
 }

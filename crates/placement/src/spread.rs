@@ -1,10 +1,9 @@
 //! How far the voters of a shard are from where they are to be, and where a replica had better be.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use meridian_paxos::MemberKind;
-use meridian_types::{GroupId, NodeId};
+use meridian_types::NodeId;
 
+use crate::area::{Area, Room, Scope};
 use crate::cluster::{Cluster, Node};
 use crate::planted::Planted;
 use crate::view::{Move, NodeState, Policy, ShardView, Why};
@@ -35,21 +34,13 @@ impl Nearness {
     }
 }
 
-/// The nodes among which voters are placed.
-#[derive(Clone, Copy, Debug)]
-struct Room {
-    nodes: usize,
-    machines: usize,
-    zones: usize,
-}
-
 impl Room {
     /// What no way of placing so many voters can do without.
     fn least(self, voters: usize, policy: &Policy) -> Nearness {
         let is_at_home = policy.home.is_some() && policy.spread.is_empty();
         let inside = if is_at_home { voters.min(self.nodes) } else { voters };
         Nearness {
-            astray: voters - inside,
+            astray: voters - inside + usize::from(inside == 0),
             on_one_machine: pairs_at_least(inside, self.machines),
             in_one_zone: pairs_at_least(inside, self.zones),
         }
@@ -65,30 +56,35 @@ fn pairs_at_least(voters: usize, places: usize) -> usize {
 }
 
 impl Cluster {
-    /// How near the voters are to each other, without one member and with another node in its place.
+    /// How near the voters are to each other, without one member and with another one.
     pub(crate) fn nearness(
         &self,
         shard: &ShardView,
         without: Option<NodeId>,
-        with: Option<NodeId>,
+        with: Option<(NodeId, MemberKind)>,
     ) -> Nearness {
-        let voters = shard.members.iter().filter(|(node, kind)| kind.votes() && Some(*node) != without);
-        let places: Vec<_> = voters
-            .map(|(node, _)| *node)
-            .chain(with)
-            .filter_map(|node| self.nodes.get(&node))
-            .map(|node| &node.view.place)
-            .collect();
-        let astray = shard.policy.astray(places.iter().map(|place| place.region.as_str()));
+        let voters = shard.voting().filter(|(node, _)| Some(*node) != without).chain(with);
+        let places: Vec<_> =
+            voters.filter_map(|(node, kind)| Some((&self.nodes.get(&node)?.view.place, kind))).collect();
+        let astray = shard.policy.astray(places.iter().map(|(place, kind)| (place.region.as_str(), *kind)));
         let mut nearness = Nearness { astray, ..Nearness::default() };
-        for (i, a) in places.iter().enumerate() {
-            for b in &places[i + 1..] {
+        for (i, (a, _)) in places.iter().enumerate() {
+            for (b, _) in &places[i + 1..] {
                 let is_one_machine = a.shares_machine(b) && !self.has(Planted::ForgetMachines);
                 nearness.on_one_machine += usize::from(is_one_machine);
                 nearness.in_one_zone += usize::from(a.shares_zone(b));
             }
         }
         nearness
+    }
+
+    /// Whether the voters are nearer than the nodes that there are make them be.
+    pub(crate) fn is_crowded(&self, shard: &ShardView) -> bool {
+        let room = match shard.policy.home.as_deref().filter(|_| shard.policy.spread.is_empty()) {
+            Some(home) => self.areas.region(home).map(Area::room).unwrap_or_default(),
+            None => self.areas.cluster().room(),
+        };
+        !self.nearness(shard, None, None).is_within(room.least(shard.voting().count(), &shard.policy))
     }
 
     /// Whether a node can take in a shard.
@@ -98,74 +94,69 @@ impl Cluster {
         node.view.state == NodeState::Live && node.view.takes && has_room
     }
 
-    /// Where the replica that is on `from` had better be: first where the policy wants it, then where no other voter is near,
-    /// then in the same region, then where there is most room. A voter may take the place of a read-only replica that is
-    /// there for the policy.
-    pub(crate) fn destination(&self, shard: &ShardView, from: NodeId) -> Option<NodeId> {
-        let (votes, has_policy) = (shard.votes(from), shard.policy.home.is_some());
-        let region = self.nodes.get(&from).map(|node| node.view.place.region.as_str());
-        let mut best = None;
-        for (id, node) in &self.nodes {
-            let can_take = match shard.kind(*id) {
-                None => self.is_fit(node, shard.bytes),
-                Some(MemberKind::ReadOnly) => votes && has_policy && self.is_fit(node, 0),
-                Some(_) => false,
-            };
-            let is_abroad = region.is_some_and(|region| region != node.view.place.region);
-            // What serves a region's reads is of no use in another one.
-            if !can_take || (!votes && has_policy && is_abroad) {
-                continue;
-            }
-            let used = node.bytes + node.coming;
+    /// Where a new replica, or the one that is on `from`, had better be: first where the policy wants it, then where no other voter
+    /// is near, then in the same region, then where there is most room.
+    pub(crate) fn destination(
+        &self,
+        shard: &ShardView,
+        from: Option<NodeId>,
+        kind: MemberKind,
+    ) -> Option<NodeId> {
+        let region = from.map(|from| self.region(from));
+        let cost = |id: NodeId| {
+            let is_abroad = region.is_some_and(|region| region != self.region(id));
             let nearness =
-                if votes { self.nearness(shard, Some(from), Some(*id)) } else { Nearness::default() };
-            let cost = (nearness, is_abroad, used, *id);
-            if best.as_ref().is_none_or(|best| cost < *best) {
-                best = Some(cost);
-            }
-        }
-        best.map(|(.., id)| id)
+                if kind.votes() { self.nearness(shard, from, Some((id, kind))) } else { Nearness::default() };
+            (nearness, is_abroad, self.nodes[&id].load(), id)
+        };
+        // What serves a region's reads is of no use in another one.
+        let may_leave = kind.votes() || !shard.policy.names_regions();
+        let costs = self.candidates(shard, from, kind).into_iter().map(cost);
+        costs.filter(|(_, is_abroad, ..)| may_leave || !is_abroad).min().map(|(.., id)| id)
     }
 
-    /// The nodes of a region, or all.
-    fn room(&self, region: Option<&str>) -> Room {
-        let places = || {
-            let all = self.nodes.values().map(|node| &node.view.place);
-            all.filter(|place| region.is_none_or(|region| place.region == region))
+    /// Nodes that can take a replica, among which the best one is. Those of a zone differ in their machines and loads alone, so each
+    /// zone is searched up to its emptiest node whose machine has no voter.
+    fn candidates(&self, shard: &ShardView, from: Option<NodeId>, kind: MemberKind) -> Vec<NodeId> {
+        // A member that is there for the policy, and lacks only its vote, may be given one.
+        let learner = match kind {
+            MemberKind::Voter if shard.policy.is_set() => Some(MemberKind::ReadOnly),
+            MemberKind::Witness => Some(MemberKind::Observer),
+            _ => None,
         };
-        Room {
-            nodes: places().count(),
-            machines: places().map(|place| &place.machine).collect::<BTreeSet<_>>().len(),
-            zones: places().map(|place| (&place.region, &place.zone)).collect::<BTreeSet<_>>().len(),
+        let learners = learner.into_iter().flat_map(|learner| shard.of_kind(learner));
+        let mut found: Vec<NodeId> =
+            learners.filter(|id| self.nodes.get(id).is_some_and(|node| self.is_fit(node, 0))).collect();
+        let others = shard.voting().filter(|(voter, _)| Some(*voter) != from);
+        let others: Vec<&Node> = others.filter_map(|(voter, _)| self.nodes.get(&voter)).collect();
+        for zone in self.areas.with_scope(Scope::Zone) {
+            for (_, id) in &zone.live {
+                let node = &self.nodes[id];
+                if shard.kind(*id).is_none() && self.is_fit(node, shard.bytes_of(kind)) {
+                    found.push(*id);
+                    if !others.iter().any(|other| other.view.place.shares_machine(&node.view.place)) {
+                        break;
+                    }
+                }
+            }
         }
+        found
     }
 
     /// Moves voters to where the policy wants them, and parts those that are near to each other, where there is a better
     /// place.
     pub(crate) fn spread_out(&self) -> Option<Move> {
-        let may_move =
-            |group: &&GroupId| !self.moving.contains_key(group) && self.living_quorum(**group).is_some();
-        let mut rooms: BTreeMap<Option<&str>, Room> = BTreeMap::new();
-        self.crowded.iter().filter(may_move).find_map(|group| {
-            let shard = &self.shards[group];
+        self.movable(&self.crowded).find_map(|shard| {
             let now = self.nearness(shard, None, None);
-            let count = shard.members.iter().filter(|(_, kind)| kind.votes()).count();
-            let region = shard.policy.home.as_deref().filter(|_| shard.policy.spread.is_empty());
-            let room = *rooms.entry(region).or_insert_with(|| self.room(region));
-            if now.is_within(room.least(count, &shard.policy)) {
-                return None;
-            }
-            let voters = shard.members.iter().filter(|(_, kind)| *kind == MemberKind::Voter);
-            let best = voters.map(|(node, _)| *node).filter_map(|from| {
+            let better = shard.voting().filter_map(|(from, kind)| {
                 // One whose absence makes no difference is not the one to move.
                 let matters = now.astray > 0 || self.nearness(shard, Some(from), None) < now;
-                let to = matters.then(|| self.destination(shard, from)).flatten()?;
-                let then = self.nearness(shard, Some(from), Some(to));
+                let to = matters.then(|| self.destination(shard, Some(from), kind)).flatten()?;
+                let then = self.nearness(shard, Some(from), Some((to, kind)));
                 let why = if then.astray < now.astray { Why::Astray } else { Why::Crowded };
-                let (group, bytes) = (*group, shard.bytes);
-                (then < now).then_some((then, Move { group, from: Some(from), to: Some(to), bytes, why }))
+                (then < now).then(|| (then, shard.leave(from, Some(to), why)))
             });
-            best.min_by_key(|(then, step)| (*then, step.from)).map(|(_, step)| step)
+            better.min_by_key(|(then, step)| (*then, step.from)).map(|(_, step)| step)
         })
     }
 }

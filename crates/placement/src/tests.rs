@@ -6,31 +6,41 @@ use std::sync::Arc;
 use meridian_paxos::MemberKind;
 use meridian_types::{Duration, GroupId, NodeId, Timestamp};
 
-use crate::{Away, Cluster, Move, NodeState, NodeView, Place, Policy, ShardView, trial};
+use crate::{Away, Cluster, Move, NodeState, NodeView, Place, Policy, ShardView, Votes, trial};
 
 const GIB: u64 = 1 << 30;
 
-/// Members and a policy from words: `N` votes and the first one leads, `N+` serves reads only, `home=R`, `spread=R,R`, `read=R,R`, `work=ROWS`
-/// (several nodes ask for them if their number is round).
+/// Members and a policy from words: `N` votes and the first one leads, `N+` serves reads only, `N-` is a witness, `home=R`,
+/// `spread=R,R`, `read=R,R`, `votes=VOTERS+WITNESSES`, `work=ROWS` (several nodes ask for them if their number is round), `loading=on`.
 fn shard(group: GroupId, bytes: u64, words: &[&str]) -> ShardView {
     let regions = |list: &str| list.split(',').map(str::to_owned).collect::<BTreeSet<_>>();
-    let (mut members, mut policy, mut work) = (Vec::new(), Policy::default(), 0);
+    let (mut members, mut policy, mut work, mut is_loading) = (Vec::new(), Policy::default(), 0, false);
     for word in words {
         match word.split_once('=') {
             Some(("home", region)) => policy.home = Some(region.to_owned()),
             Some(("work", rows)) => work = rows.parse().unwrap(),
             Some(("spread", list)) => policy.spread = regions(list),
+            Some(("votes", sum)) => {
+                let (voters, witnesses) = sum.split_once('+').unwrap();
+                policy.votes =
+                    Some(Votes { voters: voters.parse().unwrap(), witnesses: witnesses.parse().unwrap() });
+            }
+            Some(("loading", _)) => is_loading = true,
             Some((_, list)) => policy.readers = regions(list),
             None => {
-                let id = word.trim_end_matches('+');
-                let kind = if id == *word { MemberKind::Voter } else { MemberKind::ReadOnly };
+                let id = word.trim_end_matches(['+', '-']);
+                let kind = match &word[id.len()..] {
+                    "+" => MemberKind::ReadOnly,
+                    "-" => MemberKind::Witness,
+                    _ => MemberKind::Voter,
+                };
                 members.push((NodeId::new(id.parse().unwrap()), kind));
             }
         }
     }
     let (leader, policy) = (members.first().map(|(node, _)| *node), Arc::new(policy));
     let (rests_until, is_shared, is_steady) = (Timestamp::ZERO, work % 10 == 0, true);
-    ShardView { group, members, leader, policy, work, is_shared, is_steady, bytes, rests_until }
+    ShardView { group, members, leader, policy, work, is_shared, is_loading, is_steady, bytes, rests_until }
 }
 
 /// A cluster from lines `node ID REGION/ZONE/MACHINE live|away|lost FREE` and `shard ID GIB WORD...`, sizes in GiB; disks have 100.
@@ -162,6 +172,48 @@ fn each_region_that_reads_has_one_replica() {
     assert_eq!(world("1 2 3 5+ home=eu"), "1: 5 -> nowhere, Unwanted");
     assert_eq!(world("1 2 3 5+"), "nothing", "without a policy an operator has added it");
     assert_eq!(world("1 2 3 5+ 6+ home=ap read=ap,eu,us"), "1: 1 -> 6, Astray", "it votes from now on");
+}
+
+#[test]
+fn members_come_before_others_go() {
+    let step = |nodes: &str, shard: &str| {
+        let step = cluster(&format!("{nodes}\n shard 1 1 {shard}")).next(Timestamp::from_nanos(1));
+        step.map_or("nothing".to_owned(), |step| match (step.from, step.to) {
+            (None, Some(to)) => format!("{} on {to}", step.kind.name()),
+            (Some(from), None) => format!("{from} goes"),
+            (from, to) => format!("{from:?} -> {to:?}"),
+        })
+    };
+    assert_eq!(step(WORLD, "1 2 3 votes=5+0"), "voter on 4");
+    assert_eq!(step(WORLD, "1 2 3 votes=4+1"), "voter on 4", "data first");
+    assert_eq!(step(WORLD, "1 2 3 votes=2+1"), "witness on 4");
+    assert_eq!(step(WORLD, "1 2 3 4- votes=2+1"), "2 goes", "not the leader");
+    assert_eq!(step(WORLD, "1 2 4- votes=2+1"), "nothing");
+    assert_eq!(step(WORLD, "1 2 3 4 6 votes=3+0 home=eu"), "4 goes");
+    assert_eq!(step(WORLD, "1 2 3 4 6"), "nothing", "without a policy an operator has added them");
+    let away = WORLD.replace("eu/e3/m3 live", "eu/e3/m3 away");
+    assert_eq!(step(&away, "1 2 3 4 6 votes=3+0"), "nothing", "none goes while one is away");
+    let three = "node 1 a//m live 50\n node 2 a//n live 50\n node 3 a//o live 50";
+    assert_eq!(step(three, "1 2 3 votes=2+1"), "2 goes", "there is no other node for the witness");
+    assert_eq!(step(three, "1 3 votes=2+1"), "witness on 2");
+    assert_eq!(step(three, "1 2- 3 votes=5+0"), "nothing", "that would only be fewer");
+}
+
+#[test]
+fn a_witness_does_not_lead_at_home() {
+    let world = |shard: &str| next(&format!("{WORLD}\n shard 1 1 {shard} spread=eu,us,ap home=eu"));
+    assert_eq!(world("1 4 6-"), "nothing");
+    assert_eq!(world("1- 4 6"), "1: 4 -> 2, Astray");
+    assert_eq!(world("1- 2 6"), "1: 1 -> 4, Astray");
+}
+
+#[test]
+fn only_repairs_disturb_a_load() {
+    assert_eq!(next(&format!("{WORLD}\n shard 1 1 1 2 4 home=eu loading=on")), "nothing");
+    let lost = WORLD.replace("eu/e3/m3 live", "eu/e3/m3 lost");
+    assert_eq!(next(&format!("{lost}\n shard 1 1 1 2 3 loading=on")), "1: 3 -> 4, Lost");
+    let abroad = format!("{WORLD}\n shard 1 1 4 5 3 home=eu loading=on");
+    assert_eq!(cluster(&abroad).hand_overs(Timestamp::from_nanos(1)), []);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use meridian_paxos::MemberKind;
 use meridian_types::{GroupId, NodeId, SeededRng, Timestamp};
 
-use crate::{Cluster, Move, NodeState, NodeView, Place, Policy, ShardView, Why};
+use crate::{Cluster, Move, NodeState, NodeView, Place, Policy, ShardView, Votes, Why};
 
 const MIB: u64 = 1 << 20;
 
@@ -24,7 +24,11 @@ struct Shard {
 
 impl Shard {
     fn voters(&self) -> Vec<NodeId> {
-        self.members.iter().filter(|(_, kind)| *kind == MemberKind::Voter).map(|(node, _)| *node).collect()
+        self.members.iter().filter(|(_, kind)| kind.votes()).map(|(node, _)| *node).collect()
+    }
+
+    fn count(&self, wanted: MemberKind) -> usize {
+        self.members.iter().filter(|(_, kind)| *kind == wanted).count()
     }
 }
 
@@ -62,10 +66,13 @@ impl Trial {
     fn any_policy(&mut self) -> Arc<Policy> {
         let home = Some(format!("r{}", self.rng.below(REGIONS)));
         let all: BTreeSet<String> = (0..REGIONS).map(|region| format!("r{region}")).collect();
-        Arc::new(match self.rng.below(6) {
-            0 => Policy { home, ..Policy::default() },
-            1 => Policy { home, spread: all, ..Policy::default() },
-            2 => Policy { home, readers: all, ..Policy::default() },
+        let votes =
+            |(voters, witnesses)| Policy { votes: Some(Votes { voters, witnesses }), ..Policy::default() };
+        Arc::new(match self.rng.below(7) {
+            0 => Policy { home, ..votes((3, 0)) },
+            1 => Policy { home, spread: all, ..votes((3, 0)) },
+            2 => Policy { home, readers: all, ..votes((3, 0)) },
+            3 => votes([(2, 1), (5, 0), (3, 2), (4, 3)][self.rng.below(4) as usize]),
             _ => Policy::default(),
         })
     }
@@ -94,6 +101,7 @@ impl Trial {
             policy,
             work: 0,
             is_shared: true,
+            is_loading: false,
             is_steady: true,
             bytes,
             rests_until,
@@ -170,8 +178,10 @@ impl Trial {
         let kind = |node| members.iter().find(|(member, _)| *member == node).map(|(_, kind)| *kind);
         let (from, to) = (step.from.and_then(kind), step.to.map(kind));
         let is_sound = match (from, to) {
-            // A read-only replica comes, or goes.
             (None, Some(None)) => step.from.is_none(),
+            (None, Some(Some(MemberKind::ReadOnly))) => step.from.is_none() && step.kind == MemberKind::Voter,
+            (Some(MemberKind::Voter | MemberKind::Witness), None) => voters.len() > 2,
+            (Some(MemberKind::Witness), Some(None)) => true,
             (Some(MemberKind::ReadOnly), None | Some(None)) => true,
             (Some(MemberKind::Voter), Some(None | Some(MemberKind::ReadOnly))) => true,
             _ => false,
@@ -185,7 +195,10 @@ impl Trial {
         self.cluster.begin(step);
         let shard = self.shards.get_mut(&step.group).expect("it is there");
         shard.members.retain(|(node, _)| Some(*node) != step.from && Some(*node) != step.to);
-        shard.members.extend(step.to.map(|to| (to, from.unwrap_or(MemberKind::ReadOnly))));
+        shard.members.extend(step.to.map(|to| (to, from.unwrap_or(step.kind))));
+        if 2 * shard.count(MemberKind::Witness) > shard.voters().len() {
+            return Err(format!("{step:?} leaves a quorum without data: {:?}", shard.members));
+        }
         self.cluster.end(step.group, Timestamp::ZERO);
         self.tell(step.group);
         self.moves += 1;
@@ -228,6 +241,15 @@ impl Trial {
             {
                 return Err(format!("group {group} is left on node {lost}, which is lost"));
             }
+            if let Some(Votes { voters: with_data, witnesses }) = shard.policy.votes {
+                let counts = (shard.count(MemberKind::Voter), shard.count(MemberKind::Witness));
+                if counts != (with_data, witnesses) {
+                    if living == voters.len() && !free.is_empty() {
+                        return Err(format!("group {group} has {counts:?} voters and witnesses"));
+                    }
+                    continue;
+                }
+            }
             let strangers = self.strangers(&shard.policy, &voters);
             let now = self.shared_machines(&voters);
             for (i, other) in (0..voters.len()).flat_map(|i| free.iter().map(move |other| (i, *other))) {
@@ -258,7 +280,7 @@ impl Trial {
             }
         }
         let read_only = shard.members.iter().filter(|(_, kind)| *kind == MemberKind::ReadOnly);
-        for (node, _) in read_only.filter(|_| shard.policy.home.is_some()) {
+        for (node, _) in read_only.filter(|_| shard.policy.votes.is_some()) {
             if !shard.policy.readers.contains(region(node)) || count(region(node)) > 1 {
                 return Err(format!("group {group} has a replica on node {node} that nobody needs"));
             }

@@ -54,7 +54,7 @@ pub struct NodeView {
     pub total: u64,
 }
 
-/// Where the replicas of a shard are to be. The default lets them be anywhere.
+/// Which replicas a shard is to have, and where. The default leaves them as they are, anywhere.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Policy {
     /// The region of the leader, and of the voters where `spread` is empty.
@@ -63,6 +63,21 @@ pub struct Policy {
     pub spread: BTreeSet<String>,
     /// Regions that have a replica which serves reads, whether it votes or not.
     pub readers: BTreeSet<String>,
+    /// How many members vote.
+    pub votes: Option<Votes>,
+    /// Commits are dated ahead, so that readers need not ask the leader. It parts shards as all else here, and moves nothing.
+    pub is_global: bool,
+}
+
+/// The members that vote.
+///
+/// Invariant: there are more with data than without.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Votes {
+    /// With data.
+    pub voters: usize,
+    /// Without.
+    pub witnesses: usize,
 }
 
 /// A shard.
@@ -80,12 +95,52 @@ pub struct ShardView {
     pub work: u64,
     /// No single node asks for nearly all of them.
     pub is_shared: bool,
+    /// A large transaction writes there, and would end if another node led.
+    pub is_loading: bool,
     /// The members have been the same for a while: nobody is changing them.
     pub is_steady: bool,
     /// What it takes on a disk.
     pub bytes: u64,
     /// Until then it stays where it is, unless something is wrong.
     pub rests_until: Timestamp,
+}
+
+impl ShardView {
+    /// The kind of a node's replica.
+    pub(crate) fn kind(&self, node: NodeId) -> Option<MemberKind> {
+        self.members.iter().find(|(member, _)| *member == node).map(|(_, kind)| *kind)
+    }
+
+    /// Whether a node's replica votes.
+    pub(crate) fn votes(&self, node: NodeId) -> bool {
+        self.kind(node).is_some_and(MemberKind::votes)
+    }
+
+    /// The nodes with a replica of a kind.
+    pub(crate) fn of_kind(&self, wanted: MemberKind) -> impl Iterator<Item = NodeId> + '_ {
+        self.members.iter().filter(move |(_, kind)| *kind == wanted).map(|(node, _)| *node)
+    }
+
+    /// The members that vote, with data or without.
+    pub(crate) fn voting(&self) -> impl Iterator<Item = (NodeId, MemberKind)> + '_ {
+        self.members.iter().copied().filter(|(_, kind)| kind.votes())
+    }
+
+    /// What a replica of a kind takes on a disk.
+    pub(crate) fn bytes_of(&self, kind: MemberKind) -> u64 {
+        if kind.holds_data() { self.bytes } else { 0 }
+    }
+
+    /// A member leaves for another node, or for good.
+    pub(crate) fn leave(&self, from: NodeId, to: Option<NodeId>, why: Why) -> Move {
+        let kind = self.kind(from).expect("only members leave");
+        Move { group: self.group, from: Some(from), to, kind, bytes: self.bytes_of(kind), why }
+    }
+
+    /// A member is added.
+    pub(crate) fn join(&self, to: NodeId, kind: MemberKind, why: Why) -> Move {
+        Move { group: self.group, from: None, to: Some(to), kind, bytes: self.bytes_of(kind), why }
+    }
 }
 
 /// Why a replica moves.
@@ -95,6 +150,10 @@ pub enum Why {
     Lost,
     /// Its region is not one that the policy names for it.
     Astray,
+    /// The policy wants more members that vote.
+    TooFew,
+    /// The policy wants fewer.
+    TooMany,
     /// A region that reads the shard has no replica.
     Unread,
     /// Another replica serves the region's reads, or none is wanted there.
@@ -112,6 +171,8 @@ impl fmt::Display for Why {
         f.write_str(match self {
             Why::Lost => "its node is lost",
             Why::Astray => "the rows are at home in another region",
+            Why::TooFew => "the policy wants more voters",
+            Why::TooMany => "the policy wants fewer voters",
             Why::Unread => "the region reads the shard and has no replica",
             Why::Unwanted => "the region needs no replica of its own",
             Why::Crowded => "another voter is as near",
@@ -121,15 +182,17 @@ impl fmt::Display for Why {
     }
 }
 
-/// One replica goes from one node to another, or for good, or a read-only one comes.
+/// One replica goes from one node to another, or for good, or a new one comes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Move {
     /// Of which shard.
     pub group: GroupId,
-    /// From where; `None` for a read-only replica that is added.
+    /// From where; `None` for a replica that is added.
     pub from: Option<NodeId>,
     /// To where; `None` for one too many, which just goes.
     pub to: Option<NodeId>,
+    /// Of what kind the replica is.
+    pub kind: MemberKind,
     /// What it takes there.
     pub bytes: u64,
     /// The reason.

@@ -38,7 +38,8 @@ impl Cluster {
         let rests = |group: &GroupId| self.led_until.get(group).is_some_and(|until| *until > now);
         let mut best = None;
         for shard in self.busy.iter().map(|group| &self.shards[group]) {
-            let may_go = shard.leader == Some(busiest) && shard.is_shared && !rests(&shard.group);
+            let may_go =
+                shard.leader == Some(busiest) && shard.is_shared && !shard.is_loading && !rests(&shard.group);
             if !may_go || self.moving.contains_key(&shard.group) {
                 continue;
             }

@@ -104,6 +104,8 @@ const SCRUB_RATE: &str = "scrubs.bytes_per_second";
 
 const PLACEMENT: &str = "placement.automatic";
 
+const COPY_RATE: &str = "placement.bytes_per_second";
+
 const LOST_AFTER: &str = "placement.dead_after";
 
 const GLOBAL_AHEAD: &str = "placement.global_ahead";
@@ -186,6 +188,12 @@ const KNOWN: &[Known] = &[
         default: "8MB",
         range: Range::Sizes(64, 16 << 20),
         description: "How much of each replica a scrub reads in a second.",
+    },
+    Known {
+        name: COPY_RATE,
+        default: "32MB",
+        range: Range::Sizes(1 << 10, 16 << 20),
+        description: "How much a node sends in a second to replicas that are new.",
     },
     Known {
         name: PLACEMENT,
@@ -382,10 +390,7 @@ impl ClusterSettings {
 
     /// What a shard may take on a disk before it is split.
     pub fn shard_bytes_max(&self) -> u64 {
-        match self.parsed(SHARD_BYTES_MAX) {
-            Value::Kilobytes(n) => n.unsigned_abs() << 10,
-            _ => panic!("{SHARD_BYTES_MAX} is no size"),
-        }
+        self.bytes(SHARD_BYTES_MAX)
     }
 
     /// How much of the memory is for pages that are scanned again and again.
@@ -416,9 +421,18 @@ impl ClusterSettings {
 
     /// How many bytes of each replica a scrub reads in a second.
     pub fn scrub_rate(&self) -> u64 {
-        match self.parsed(SCRUB_RATE) {
+        self.bytes(SCRUB_RATE)
+    }
+
+    /// How many bytes a node sends in a second to replicas that are new.
+    pub fn copy_rate(&self) -> u64 {
+        self.bytes(COPY_RATE)
+    }
+
+    fn bytes(&self, name: &str) -> u64 {
+        match self.parsed(name) {
             Value::Kilobytes(n) => n.unsigned_abs() << 10,
-            _ => panic!("{SCRUB_RATE} is no size"),
+            _ => panic!("{name} is no size"),
         }
     }
 

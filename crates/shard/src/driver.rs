@@ -315,6 +315,8 @@ pub struct ShardWork {
     pub writes: u64,
     /// No single node asks for nearly all of it.
     pub is_shared: bool,
+    /// A transaction has hidden versions there, and would end with this leadership.
+    pub is_loading: bool,
     /// How it lies in the shard, if there is enough of it to tell.
     pub shape: Option<LoadShape>,
 }

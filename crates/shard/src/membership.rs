@@ -86,6 +86,10 @@ impl Replica {
             (None, _) | (_, None) => true,
         };
         let witnesses = next.members.iter().filter(|(_, kind)| *kind == MemberKind::Witness).count();
+        // The leader would have to hand over, which ends its loads. The change waits for them.
+        if !next.is_voter(self.config.paxos.node) && self.has_loads() {
+            return cx.reply(id, Err(ShardError::Overloaded));
+        }
         let is_sound = current.may_become(&next)
             && next.is_voter(self.config.paxos.node)
             && keeps_data

@@ -1,7 +1,8 @@
 //! Splitting a shard.
 //!
 //! ```text
-//!   Split{at} --> draining: no new commits, prepares, stages
+//!   Split{at} --> refused while a load has anything at or above `at`: it may be the work of hours, which nobody can repeat
+//!             --> draining: no new commits, prepares, stages
 //!             --> nothing in flight, prepared or voted: transactions with locks at or above `at` are aborted, and
 //!                 whoever waits for one there is put off
 //!             --> entry proposed, floor frozen; no more locks at or above `at`
@@ -41,6 +42,9 @@ impl Replica {
             let descriptor = self.state.descriptor.clone();
             return cx.reply(id, Err(ShardError::Outdated { descriptor }));
         }
+        if self.is_loaded_from(&at) {
+            return cx.reply(id, Err(ShardError::WouldBlock));
+        }
         let deadline = cx.now.mono + self.config.stall_patience;
         // A change of members that is under way gives another generation.
         let is_changing = self.paxos.membership().members != self.state.descriptor.replicas;
@@ -64,6 +68,11 @@ impl Replica {
         if busy || !self.state.prepared.is_empty() || !self.can_propose() {
             return;
         }
+        // A chunk may have been on its way when the split was asked for.
+        if self.halves().is_some_and(|(_, right)| self.is_loaded_from(&right.start)) {
+            let splitting = self.leader_mut().splitting.take().expect("it has halves");
+            return cx.reply(splitting.id, Err(ShardError::WouldBlock));
+        }
         if self.clear_right_half(cx) {
             // What that let go on must drain first.
             return self.advance_split(cx);
@@ -77,6 +86,18 @@ impl Replica {
         self.propose_plain(Command::Split { at, new_group, floor }, cx);
     }
 
+    /// True when a load that goes on has hidden versions or locks at or above a key.
+    fn is_loaded_from(&self, at: &Key) -> bool {
+        let Some(leader) = &self.leader else { return false };
+        let right = Span::new(at.clone(), self.state.descriptor.span.end.clone());
+        let is_load = |txn: &TxnId| leader.txns.get(txn).is_some_and(|state| state.load.is_some());
+        self.state
+            .marks
+            .locking()
+            .any(|mark| mark.span.overlaps(&right) && leader.txns.contains_key(&mark.txn))
+            || leader.locks.holders_in(&right).iter().any(is_load)
+    }
+
     /// Ends who holds locks in the right half, and puts off who waits for some. False where there was nobody.
     fn clear_right_half(&mut self, cx: &mut Step<'_>) -> bool {
         let (left, right) = self.halves().expect("the shard is about to be split");
@@ -85,10 +106,6 @@ impl Replica {
         let touches =
             |spans: &std::collections::BTreeMap<u32, Span>| spans.values().any(|s| s.overlaps(&right));
         losers.extend(self.state.staged.iter().filter(|(_, spans)| touches(spans)).map(|(txn, _)| *txn));
-        let is_here = |txn: &TxnId| self.leader.as_ref().is_some_and(|leader| leader.txns.contains_key(txn));
-        let loads =
-            self.state.marks.locking().filter(|mark| mark.span.overlaps(&right) && is_here(&mark.txn));
-        losers.extend(loads.map(|mark| mark.txn));
         if !losers.is_empty() {
             for txn in losers {
                 self.drop_txn(txn, cx);

@@ -5,6 +5,7 @@
 //!                         status 1 when anything was seen that must not be
 //! chaos network [SEED]    the same under faults of the network, where the nodes can be in namespaces of their own
 //! chaos backup [BACKUPS] [SECONDS]  a chain of backups under load and kills, a dropped table, a restore to the second before
+//! chaos growth [MB] [SEED]  five nodes fill up while nodes come and go; status 1 where a writer waits beyond two lease lengths
 //! chaos failover [ROUNDS] time without writes after SIGKILL of the leader; status 1 beyond two lease lengths
 //! chaos drain [ROUNDS]    the longest gap between writes while their leader is drained
 //! chaos moves [ROUNDS] [SEED]    replicas move while nodes die and restart; panics when a living node can't write
@@ -20,7 +21,7 @@ use std::time::{Duration, Instant};
 use meridian_sql_tests::chaos::{
     FAILOVER_BOUND, FAULTS, Fault, NETWORK_FAULTS, drains, failover, isolation, moves, run,
 };
-use meridian_sql_tests::{Cluster, ClusterKind, backup_drill, objects, soak};
+use meridian_sql_tests::{Cluster, ClusterKind, backup_drill, growth, objects, soak};
 
 /// At least as long are the workloads run under faults.
 const CHAOS: Duration = Duration::from_secs(300);
@@ -59,6 +60,13 @@ async fn main() -> ExitCode {
             println!("the restored cluster is the old one a second before the mistake");
             ExitCode::SUCCESS
         }
+        Some("growth") => {
+            let megabytes = number.unwrap_or(5_000).max(64) as i64;
+            let grown = growth::run(megabytes, &growth::MISHAPS, numbers.get(1).copied().unwrap_or(1)).await;
+            println!("the longest wait of a writer: {:.2?}", grown.gap);
+            assert!(grown.wrong.is_empty(), "something is WRONG: {:#?}", grown.wrong);
+            ExitCode::from(u8::from(grown.gap > FAILOVER_BOUND))
+        }
         Some("failover") => {
             let worst = summary("time without writes", &failover(number.unwrap_or(20) as usize).await);
             ExitCode::from(u8::from(worst > FAILOVER_BOUND))
@@ -87,7 +95,8 @@ async fn main() -> ExitCode {
         _ => {
             eprintln!(
                 "usage: chaos run [SEED] | chaos network [SEED] | chaos failover [ROUNDS] | chaos drain [ROUNDS] | \
-                 chaos backup [BACKUPS] [SECONDS] | chaos moves [ROUNDS] [SEED] | chaos schema [CHANGES] [SEED] | chaos objects [CHANGES] [SEED]"
+                 chaos backup [BACKUPS] [SECONDS] | chaos growth [MB] [SEED] | \
+                 chaos moves [ROUNDS] [SEED] | chaos schema [CHANGES] [SEED] | chaos objects [CHANGES] [SEED]"
             );
             ExitCode::from(2)
         }

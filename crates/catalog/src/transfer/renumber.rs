@@ -146,6 +146,7 @@ impl Renumber<'_> {
             revocations,
             regions,
             locality,
+            placements,
         } = notes;
         let RowSecurity { enabled, forced, policies } = security;
         let defaults = defaults.into_iter();
@@ -164,6 +165,7 @@ impl Renumber<'_> {
             revocations,
             regions,
             locality,
+            placements,
         }
     }
 

@@ -51,6 +51,8 @@ pub enum ClusterTable {
     DatabaseRegions,
     /// `meridian.localities`
     Localities,
+    /// `meridian.placements`
+    Placements,
     /// `meridian.leases`
     Leases,
     /// `meridian.locks`
@@ -242,6 +244,7 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("meridian", "regions") => Cluster(C::Regions),
         ("meridian", "database_regions") => Cluster(C::DatabaseRegions),
         ("meridian", "localities") => Cluster(C::Localities),
+        ("meridian", "placements") => Cluster(C::Placements),
         ("meridian", "leases") => Cluster(C::Leases),
         ("meridian", "locks") => Cluster(C::Locks),
         ("meridian", "transactions") => Cluster(C::Transactions),

@@ -120,6 +120,15 @@ impl DdlServices {
                 notes.locality = Some(locality.clone());
                 catalog.annotated(*table, notes).into_iter().collect()
             }
+            Ddl::Placement { object, part, placement } => {
+                let mut notes = catalog.notes(*object).ok_or_else(outdated_plan)?.clone();
+                notes.placements.remove(part);
+                if let Some(placement) = placement {
+                    self.check_placement(placement).await?;
+                    notes.placements.insert(*part, placement.clone());
+                }
+                catalog.annotated(*object, notes).into_iter().collect()
+            }
             Ddl::Regions { database, regions } => {
                 let mut notes = catalog.notes((*database).into()).ok_or_else(outdated_plan)?.clone();
                 self.check_regions(notes.regions.as_ref(), regions.as_ref()).await?;

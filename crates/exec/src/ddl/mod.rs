@@ -395,6 +395,7 @@ impl DdlServices {
             | Ddl::Extensions { .. }
             | Ddl::Hint { .. }
             | Ddl::Locality { .. }
+            | Ddl::Placement { .. }
             | Ddl::Regions { .. }
             | Ddl::CreateDatabase { .. }
             | Ddl::CreateSchema { .. }

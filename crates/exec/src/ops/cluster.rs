@@ -170,6 +170,7 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         ClusterTable::Regions => super::regions::region_rows(stmt).await?,
         ClusterTable::DatabaseRegions => super::regions::database_rows(stmt).await?,
         ClusterTable::Localities => super::regions::locality_rows(stmt),
+        ClusterTable::Placements => super::regions::placement_rows(stmt),
         ClusterTable::HotRanges => super::hot::rows(stmt).await?,
         ClusterTable::Scrubs => super::scrubs::rows(stmt).await?,
         ClusterTable::Moves => stmt.wait(cluster.moves()).await?.into_iter().map(move_row).collect(),

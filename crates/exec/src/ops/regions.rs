@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_catalog::{Locality, Regions};
+use meridian_catalog::{Locality, Part, Regions};
 use meridian_datum::{ArrayValue, DataType, Datum, Result};
 use meridian_kv_api::NodeInfo;
 
@@ -95,4 +95,25 @@ pub(super) fn locality_rows(stmt: &Statement) -> Vec<Vec<Datum>> {
         Some(vec![text(&schema.name), text(&table.name), text(locality.to_string()), home])
     };
     catalog.tables().filter_map(row).collect()
+}
+
+/// `meridian.placements`: what is said of the session's database, its tables and their indexes.
+pub(super) fn placement_rows(stmt: &Statement) -> Vec<Vec<Datum>> {
+    let catalog = &stmt.catalog;
+    let Some(database) = catalog.database(stmt.session.database()) else { return Vec::new() };
+    let of_database = database.notes.placements.values();
+    let mut rows: Vec<Vec<Datum>> = of_database
+        .map(|said| vec![text("database"), Datum::Null, text(&database.name), text(said.to_string())])
+        .collect();
+    for table in catalog.tables().filter(|table| !table.notes.placements.is_empty()) {
+        let Some(schema) = catalog.schema_by_id(table.schema).filter(|s| s.database == database.id) else {
+            continue;
+        };
+        for (part, said) in &table.notes.placements {
+            let index = table.indexes.iter().find(|index| *part == Part::Index(index.id));
+            let (kind, name) = index.map_or(("table", &table.name), |index| ("index", &index.name));
+            rows.push(vec![text(kind), text(&schema.name), text(name), text(said.to_string())]);
+        }
+    }
+    rows
 }

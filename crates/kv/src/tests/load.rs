@@ -140,3 +140,15 @@ async fn rows_that_were_given_up_on_their_way_are_never_committed() {
     assert!(matches!(txn.commit().await, Err(KvError::Retry { .. })));
     assert!(matches!(txn.rollback_to(before).await, Err(KvError::Retry { .. })));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_load_follows_a_split_beyond_what_it_has_written() {
+    let (fake, gateway) = warm_cluster().await;
+    let txn = begin(&gateway);
+    write(&*txn, &["b1", "b2", "b3"], "x").await;
+    fake.split(2, "c", 9);
+    write(&*txn, &["b4", "c1", "c2"], "x").await;
+    txn.commit().await.unwrap();
+    settle().await;
+    assert!(["b1", "b4", "c1", "c2"].iter().all(|key| fake.value(key).is_some()));
+}

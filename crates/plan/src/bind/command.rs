@@ -10,7 +10,7 @@ use crate::backup::{BackupAction, BackupStatement};
 use crate::expr::Expr;
 use crate::lower::Lowerer;
 use crate::needs::Need;
-use crate::parse::{Command, GrantTarget, MaintainedTable, TableName};
+use crate::parse::{Command, GrantTarget, MaintainedTable, Placed, TableName};
 use crate::planned::AsOf;
 use crate::session::SessionStatement;
 
@@ -141,6 +141,14 @@ impl Binder<'_> {
             Command::DatabaseSetting { database, setting, value } => {
                 let ddl = self.set_for_database(database, setting.as_deref(), value.as_deref())?;
                 return Ok(BoundCommand::Ddl(ddl, "ALTER DATABASE"));
+            }
+            Command::Placement(s) => {
+                let tag = match s.kind {
+                    Placed::Database => "ALTER DATABASE",
+                    Placed::Table => "ALTER TABLE",
+                    Placed::Index => "ALTER INDEX",
+                };
+                return Ok(BoundCommand::Ddl(self.set_placement(s)?, tag));
             }
             Command::Locality { table, if_exists, locality } => {
                 let ddl = self.set_locality(table, *if_exists, locality)?;

@@ -24,6 +24,7 @@
 //! | [`inline`] | functions whose body takes the place of their call |
 //! | [`defined`], [`fold`], [`operator`], [`cast`] | aggregates, operators and casts that users define |
 //! | [`row`] | whole rows as values |
+//! | [`placement`] | the replicas of databases, tables and indexes |
 //! | [`region`] | regions of databases, localities of tables |
 //! | [`role`], [`permission`], [`policy`] | roles, what they may do, and which rows they see |
 
@@ -78,6 +79,7 @@ mod parameters;
 mod part;
 mod partition;
 mod permission;
+mod placement;
 mod policy;
 mod polymorphic;
 mod publication;

@@ -240,7 +240,7 @@ impl Binder<'_> {
             Ddl::Comment { object, .. } => self.owner_of(*object),
             Ddl::Extensions { database, .. } => self.may_create((*database).into()),
             Ddl::Regions { database, .. } => self.owner_of((*database).into()),
-            Ddl::Locality { table, .. } => self.owner_of(*table),
+            Ddl::Locality { table: object, .. } | Ddl::Placement { object, .. } => self.owner_of(*object),
             Ddl::AlterDomain(altered) => self.owner_of(altered.before.id()),
             Ddl::AlterSequence { sequence, .. } => self.owner_of(sequence.head.id),
             Ddl::CreateObject(meridian_catalog::Object::Cast(cast)) => self.may_define_cast(cast),

@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_catalog::{
-    CatalogSnapshot, DatabaseId, GrantChange, Hint, IndexId, Locality, Object, ObjectId, Part, Regions,
-    RoleId, RowSecurity, SchemaDesc, SchemaId, Securable, SequenceDesc, TableRef, TriggerDesc,
+    CatalogSnapshot, DatabaseId, GrantChange, Hint, IndexId, Locality, Object, ObjectId, Part, Placement,
+    Regions, RoleId, RowSecurity, SchemaDesc, SchemaId, Securable, SequenceDesc, TableRef, TriggerDesc,
 };
 
 use crate::expr::Expr;
@@ -53,6 +53,15 @@ pub enum Ddl {
         table: ObjectId,
         /// Its locality.
         locality: Locality,
+    },
+    /// `SET PLACEMENT`, `RESET PLACEMENT`
+    Placement {
+        /// A database or a table.
+        object: ObjectId,
+        /// That, or an index of the table.
+        part: Part,
+        /// What is said of it from now on.
+        placement: Option<Placement>,
     },
     /// `DROP DATABASE`
     DropDatabase {
@@ -231,6 +240,7 @@ impl Ddl {
             Ddl::Drop(dropped) => dropped.has_temporary(),
             Ddl::Comment { object, .. }
             | Ddl::Locality { table: object, .. }
+            | Ddl::Placement { object, .. }
             | Ddl::Hint { table: object, .. }
             | Ddl::Triggers { table: object, .. }
             | Ddl::Secure { table: object, .. } => object.is_temporary(),

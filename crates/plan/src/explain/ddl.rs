@@ -27,6 +27,7 @@ impl Explainer<'_> {
             Ddl::Secure { .. } => self.metadata("Change Policies"),
             Ddl::Triggers { .. } => self.metadata("Change Triggers"),
             Ddl::Hint { .. } => self.metadata("Change Hints"),
+            Ddl::Placement { .. } => self.moves_replicas("Change Placement"),
             Ddl::Regions { .. } => self.moves_replicas("Change Regions"),
             Ddl::Locality { locality, .. } => self.moves_replicas(&format!("Change Locality to {locality}")),
             Ddl::Extensions { .. } => self.metadata("Change Extensions"),

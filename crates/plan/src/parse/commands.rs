@@ -53,6 +53,8 @@ pub(crate) enum Command {
     Hint(HintSyntax),
     /// `ALTER TABLE ... SET LOCALITY`
     Locality { table: TableName, if_exists: bool, locality: meridian_catalog::Locality },
+    /// `SET PLACEMENT`, `RESET PLACEMENT`
+    Placement(Box<super::PlacementSyntax>),
     /// `ALTER DATABASE` about regions
     Region(Box<RegionSyntax>),
     /// `ALTER DATABASE ... CONNECTION LIMIT`
@@ -235,6 +237,9 @@ pub(super) fn read(
         "ALTER" if c.word("POLICY") => return super::policies::read("ALTER", &mut c).map(Some),
         "DROP" if c.word("POLICY") => return super::policies::read("DROP", &mut c).map(Some),
         "ALTER" => {
+            if let Some(command) = super::placement::alter(&mut c)? {
+                return Ok(Some(command));
+            }
             if let Some(command) = super::regions::alter(&mut c)? {
                 return Ok(Some(command));
             }

@@ -89,7 +89,6 @@ const MISSING: &[(&[&str], &str)] = &[
     (&["DROP", "SECONDARY", "REGION"], "secondary regions"),
     (&["PLACEMENT"], "ALTER DATABASE ... PLACEMENT"),
     (&["ALTER", "LOCALITY"], "ALTER DATABASE ... ALTER LOCALITY"),
-    (&["CONFIGURE", "ZONE"], "CONFIGURE ZONE"),
 ];
 
 /// Reads `ALTER DATABASE` behind its first word, if it is about regions; the place stays as it was otherwise.
@@ -180,10 +179,6 @@ fn locality(c: &mut Cursor<'_>) -> Result<Locality> {
 
 /// Reads `SET LOCALITY ...` behind `ALTER TABLE` and the table's name.
 pub(super) fn of_table(table: &TableName, if_exists: bool, c: &mut Cursor<'_>) -> Result<Option<Command>> {
-    let at = c.position();
-    if c.words(&["CONFIGURE", "ZONE"]) {
-        return Ok(Some(Command::Unsupported("CONFIGURE ZONE", at)));
-    }
     if !c.words(&["SET", "LOCALITY"]) {
         return Ok(None);
     }

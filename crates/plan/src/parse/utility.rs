@@ -62,6 +62,7 @@ impl ParsedStatement {
                     | Command::Role(..)
                     | Command::CreateDatabase { .. }
                     | Command::Locality { .. }
+                    | Command::Placement(_)
                     | Command::Region(_)
                     | Command::LimitConnections { .. }
                     | Command::Maintenance { .. }

@@ -204,6 +204,7 @@ impl From<ReplicaStatus> for proto::Replica {
             reads: r.work.reads,
             writes: r.work.writes,
             is_shared: r.work.is_shared,
+            is_loading: r.work.is_loading,
             shape: r.work.shape.map(|shape| {
                 let (kind, key) = match shape {
                     LoadShape::Key(key) => (1, key),
@@ -251,6 +252,7 @@ impl TryFrom<proto::Replica> for ReplicaStatus {
                 reads: r.reads,
                 writes: r.writes,
                 is_shared: r.is_shared,
+                is_loading: r.is_loading,
                 shape: r.shape.and_then(shape),
             },
         })

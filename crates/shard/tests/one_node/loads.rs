@@ -191,3 +191,21 @@ fn a_chunk_for_a_void_is_refused_where_any_row_lies_between_its_keys() {
     let values = ["l", "m", "n", "w"].map(|key| shard.strong(key).0);
     assert_eq!(values.each_ref().map(value), [Some("new"), Some("old"), None, None]);
 }
+
+#[test]
+fn a_shard_splits_only_beyond_what_a_load_has() {
+    let mut shard = Shard::new();
+    let load = load(&mut shard, 10, vec![put("a", "1"), put("f", "1")]);
+    let read = shard.lock(load, LockMode::Shared, get("k"));
+    shard.locked(read);
+    let split = |at| Request::Split { at: key(at), new_group: GroupId::new(8), generation: None };
+    assert_eq!(shard.call(split("c")), Err(ShardError::WouldBlock), "it has written there");
+    assert_eq!(shard.call(split("h")), Err(ShardError::WouldBlock), "it has read there");
+    shard.call(split("m")).unwrap();
+    let beyond = shard.call(hide(load, 1, 0, vec![put("g", "1"), put("x", "1")]));
+    assert!(matches!(beyond, Err(ShardError::WrongShard { .. })), "{beyond:?}");
+    shard.call(hide(load, 2, 0, vec![put("g", "2")])).unwrap();
+    shard.commit(load, vec![]).unwrap();
+    assert_eq!(value(&shard.strong("f").0), Some("1"));
+    assert_eq!(value(&shard.strong("g").0), Some("2"));
+}

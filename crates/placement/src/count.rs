@@ -1,0 +1,51 @@
+//! As many voters and witnesses as a policy wants.
+//!
+//! Members are added before others go, and those with data before those without, so that a shard is never weaker than both what
+//! it was and what it is to be. Where there is no node to spare, one member goes first and makes room.
+
+use meridian_paxos::MemberKind::{self, Observer, Voter, Witness};
+
+use crate::cluster::Cluster;
+use crate::view::{Move, ShardView, Votes, Why};
+
+impl ShardView {
+    fn count(&self) -> Votes {
+        Votes { voters: self.of_kind(Voter).count(), witnesses: self.of_kind(Witness).count() }
+    }
+
+    pub(crate) fn is_miscounted(&self) -> bool {
+        self.policy
+            .votes
+            .is_some_and(|wanted| wanted != self.count() || self.of_kind(Observer).next().is_some())
+    }
+}
+
+impl Cluster {
+    /// Adds a member that votes, or takes one away.
+    pub(crate) fn recount(&self) -> Option<Move> {
+        self.movable(&self.miscounted).find_map(|shard| {
+            let (wanted, now) = (shard.policy.votes?, shard.count());
+            let missing = match (now.voters < wanted.voters, now.witnesses < wanted.witnesses) {
+                (true, _) => Some(Voter),
+                (false, true) => Some(Witness),
+                (false, false) => None,
+            };
+            let added = missing
+                .and_then(|kind| Some(shard.join(self.destination(shard, None, kind)?, kind, Why::TooFew)));
+            let has_enough = now.voters + now.witnesses >= wanted.voters + wanted.witnesses;
+            let surplus = match (now.witnesses > wanted.witnesses, now.voters > wanted.voters) {
+                (true, _) => Witness,
+                (false, true) => Voter,
+                // One that was on its way to become a witness when that was still wanted.
+                (false, false) => Observer,
+            };
+            added.or_else(|| self.dismiss(shard, surplus).filter(|_| has_enough && self.is_whole(shard)))
+        })
+    }
+
+    /// Takes away the member of a kind that is missed least.
+    fn dismiss(&self, shard: &ShardView, kind: MemberKind) -> Option<Move> {
+        let loss = |node: &_| (self.nearness(shard, Some(*node), None), shard.leader == Some(*node), *node);
+        Some(shard.leave(shard.of_kind(kind).min_by_key(loss)?, None, Why::TooMany))
+    }
+}
