@@ -248,10 +248,7 @@ impl Member {
             seed: self.session_seed,
         };
         let sessions = SessionFactory::new(Arc::new(gateway), cluster, catalog, settings);
-        tokio::spawn(sessions.clone().run_jobs(shutdown.clone().cancelled_owned()));
-        tokio::spawn(sessions.clone().run_subscriptions(shutdown.clone().cancelled_owned()));
-        tokio::spawn(sessions.clone().keep_advisory_locks(shutdown.clone().cancelled_owned()));
-        tokio::spawn(sessions.clone().deliver_notifications(shutdown.clone().cancelled_owned()));
+        sessions.start_background(Box::pin(shutdown.clone().cancelled_owned()));
         Ok(sessions)
     }
 

@@ -23,6 +23,8 @@
 
 use std::collections::HashMap;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use meridian_keys::version;
 use meridian_storage::{
@@ -31,8 +33,6 @@ use meridian_storage::{
 };
 use meridian_types::{Span, Timestamp};
 use parking_lot::Mutex;
-use std::sync::Arc;
-
 /// Parts with a lock of their own.
 const STRIPES: usize = 64;
 

@@ -158,7 +158,7 @@ impl Session {
     pub async fn copy_done(&mut self, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let Some(copy) = self.copy.take() else { return Err(not_copying()) };
         let (kept, rest, is_simple) = (copy.kept, copy.rest, copy.is_simple);
-        let mut finished = Box::pin(copy.input.finish()).await;
+        let mut finished = copy.input.finish().await;
         if let Err(e) = finished {
             finished = Err(self.confirmed(e).await);
         }
@@ -169,7 +169,7 @@ impl Session {
         self.note_copy(kept, result.as_ref().copied(), sink);
         let result = match result {
             Ok(_) if rest.is_empty() => Ok(Flow::Done),
-            Ok(_) => Box::pin(self.run_several(rest, sink)).await,
+            Ok(_) => self.run_several(rest, sink).await,
             Err(e) => Err(e),
         };
         if is_simple {

@@ -157,6 +157,17 @@ impl Session {
         Box::pin(self.run_unconfirmed(plan, params, rows, false, sink))
     }
 
+    /// An `async fn` is compiled again in each crate that awaits it, with all that it awaits. This one ends that for commands.
+    fn run_command<'a>(
+        &'a mut self,
+        command: &'a SessionStatement,
+        describes: bool,
+        rows: Option<&'a Arc<RowDescription>>,
+        sink: &'a mut dyn ResultSink,
+    ) -> BoxFuture<'a, Result<Flow, SqlError>> {
+        Box::pin(self.run_control(command, describes, rows, sink))
+    }
+
     /// Futures are copied when they are awaited: all but the point statements' are boxed, so that these, which are short
     /// enough to mind, copy little.
     async fn run_unconfirmed(
@@ -185,7 +196,7 @@ impl Session {
                 sink.complete(CommandTag::Plain("DECLARE CURSOR"));
                 return Ok(Flow::Done);
             }
-            return Box::pin(self.run_control(s, describes, rows.as_ref(), sink)).await;
+            return self.run_command(s, describes, rows.as_ref(), sink).await;
         }
         if let Some(defer) = &plan.defer {
             Box::pin(self.defer_ddl(defer, plan, rows.as_ref(), describes, sink)).await?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures::future::{BoxFuture, FutureExt};
 use meridian_catalog::{CatalogCache, CursorPlace, RoleDesc};
 use meridian_datum::{DataType, SqlError, SqlState};
 use meridian_exec::{CancelHandle, MemoryLimits, TemporaryFiles, sql_error};
@@ -242,6 +243,15 @@ impl SessionFactory {
                 clock,
             }),
         }
+    }
+
+    /// Starts what a node does beside its sessions: jobs, subscriptions, advisory locks and notifications. It ends with `shutdown`.
+    pub fn start_background(&self, shutdown: BoxFuture<'static, ()>) {
+        let shutdown = shutdown.shared();
+        tokio::spawn(self.clone().run_jobs(shutdown.clone()));
+        tokio::spawn(self.clone().run_subscriptions(shutdown.clone()));
+        tokio::spawn(self.clone().keep_advisory_locks(shutdown.clone()));
+        tokio::spawn(self.clone().deliver_notifications(shutdown));
     }
 
     /// Begins a session.

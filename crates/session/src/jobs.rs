@@ -31,7 +31,7 @@ const ROOT: &str = "root";
 
 impl SessionFactory {
     /// Runs jobs that nobody runs, until `shutdown` resolves. The server spawns it once per node.
-    pub async fn run_jobs(self, shutdown: impl Future<Output = ()> + Send) {
+    pub(crate) async fn run_jobs(self, shutdown: impl Future<Output = ()> + Send) {
         tokio::pin!(shutdown);
         let services = match self.job_services() {
             Ok(services) => services,

@@ -515,7 +515,7 @@ impl Session {
             }
             Action::Copy { call, data } => {
                 let input = self.copy_in_again(call, step.seed, data, sink).await?;
-                let rows = Box::pin(input.finish()).await?;
+                let rows = input.finish().await?;
                 self.complete(sink, CommandTag::Copy(rows));
             }
             Action::Fetch { portal: name, max_rows, opens } => {

@@ -283,7 +283,7 @@ impl Session {
         self.statements.remove("");
         self.fresh_catalog().await?;
         if self.replication.is_some()
-            && let Some(flow) = Box::pin(self.run_replication(&text, sink)).await?
+            && let Some(flow) = self.run_replication(&text, sink).await?
         {
             return Ok(flow);
         }
@@ -293,7 +293,7 @@ impl Session {
                 Ok(Flow::Done)
             }
             Query::One(statement) => self.run_alone(statement, sink).await,
-            Query::Several(statements) => Box::pin(self.run_several(statements, sink)).await,
+            Query::Several(statements) => self.run_several(statements, sink).await,
         }
     }
 

@@ -20,6 +20,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use meridian_datum::SqlError;
 use meridian_exec::{is_retry, sql_error};
 use meridian_kv_api::{KvError, RetryReason};
@@ -96,37 +97,39 @@ struct Beginning {
 
 impl Session {
     /// Runs statements as one implicit transaction, as far as they do not say otherwise.
-    pub(crate) async fn run_several(
-        &mut self,
+    pub(crate) fn run_several<'a>(
+        &'a mut self,
         statements: Vec<Arc<ParsedStatement>>,
-        sink: &mut dyn ResultSink,
-    ) -> Result<Flow, SqlError> {
-        let mut next = 0;
-        let mut beginning = None;
-        loop {
-            if self.transaction.is_none() && next < statements.len() {
-                self.begin(false);
-                self.transaction.as_mut().expect("just begun").begin_implicit_block();
-                let position = sink.position();
-                beginning = Some(Beginning { statement: next, position, attempts: 1, is_undone: true });
-            }
-            let result = match statements.get(next) {
-                Some(_) => self.run_next(&statements[next..], beginning.as_mut(), sink).await,
-                None => self.end_implicit(sink).await.map(|()| (Flow::Done, 0)),
-            };
-            match result {
-                Ok((Flow::CopyIn, _)) => {
-                    let copy = self.copy.as_mut().expect("COPY has begun");
-                    copy.rest = statements[next + 1..].to_vec();
-                    copy.is_simple = true;
-                    return Ok(Flow::CopyIn);
+        sink: &'a mut dyn ResultSink,
+    ) -> BoxFuture<'a, Result<Flow, SqlError>> {
+        Box::pin(async move {
+            let mut next = 0;
+            let mut beginning = None;
+            loop {
+                if self.transaction.is_none() && next < statements.len() {
+                    self.begin(false);
+                    self.transaction.as_mut().expect("just begun").begin_implicit_block();
+                    let position = sink.position();
+                    beginning = Some(Beginning { statement: next, position, attempts: 1, is_undone: true });
                 }
-                Ok((Flow::Done, _)) if next == statements.len() => return Ok(Flow::Done),
-                Ok((Flow::CopyBoth, _)) => unreachable!("a command of replication is no statement"),
-                Ok((Flow::Done, done)) => next += done,
-                Err(e) => next = self.begin_again(beginning.as_mut(), e, sink).await?,
+                let result = match statements.get(next) {
+                    Some(_) => self.run_next(&statements[next..], beginning.as_mut(), sink).await,
+                    None => self.end_implicit(sink).await.map(|()| (Flow::Done, 0)),
+                };
+                match result {
+                    Ok((Flow::CopyIn, _)) => {
+                        let copy = self.copy.as_mut().expect("COPY has begun");
+                        copy.rest = statements[next + 1..].to_vec();
+                        copy.is_simple = true;
+                        return Ok(Flow::CopyIn);
+                    }
+                    Ok((Flow::Done, _)) if next == statements.len() => return Ok(Flow::Done),
+                    Ok((Flow::CopyBoth, _)) => unreachable!("a command of replication is no statement"),
+                    Ok((Flow::Done, done)) => next += done,
+                    Err(e) => next = self.begin_again(beginning.as_mut(), e, sink).await?,
+                }
             }
-        }
+        })
     }
 
     /// Runs the first of the statements that are left, and those that are done together with it; how many these are.

@@ -115,7 +115,8 @@ async fn plans_change_no_answer() {
     client.batch_execute("SET plan_cache_mode = force_generic_plan").await.unwrap();
     assert_eq!(uses_index("open").await, uses_index("done").await);
 
-    // Pages and their columns are kept by now, and have to follow what happens to the table.
+    // The second scan of a table keeps its pages and their columns, which have to follow what happens to it.
+    client.batch_execute("SELECT sum(size) FROM part; SELECT sum(size) FROM part").await.unwrap();
     let buffers = rows(&client, "EXPLAIN (ANALYZE, BUFFERS) SELECT sum(size) FROM part").await.join("\n");
     assert!(buffers.contains(" read=0"), "{buffers}");
     client

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use meridian_datum::{
     Batch, CastContext, Column, DataType, IntKind, Result, SqlError, SqlState, cast, parse_binary, parse_text,
 };
@@ -127,11 +128,13 @@ impl CopyIn {
     }
 
     /// Takes a piece of the stream.
-    pub async fn feed(&mut self, data: &[u8]) -> Result<()> {
-        match self.take(data).await {
-            Err(e) if self.loader.comes_before(&e) => Box::pin(self.end_load()).await.and(Err(e)),
-            taken => taken,
-        }
+    pub fn feed<'a>(&'a mut self, data: &'a [u8]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            match self.take(data).await {
+                Err(e) if self.loader.comes_before(&e) => Box::pin(self.end_load()).await.and(Err(e)),
+                taken => taken,
+            }
+        })
     }
 
     /// Ends a stream that the client has given up.
@@ -157,14 +160,16 @@ impl CopyIn {
     }
 
     /// Ends the stream; how many rows were added.
-    pub async fn finish(mut self) -> Result<u64> {
-        match self.take_last().await {
-            Err(e) if !self.loader.comes_before(&e) => return Err(e),
-            taken => self.end_load().await.and(taken)?,
-        }
-        self.call_statement_triggers(true).await?;
-        self.statement.settle().await?;
-        Ok(self.rows + self.loader.written())
+    pub fn finish(mut self) -> BoxFuture<'static, Result<u64>> {
+        Box::pin(async move {
+            match self.take_last().await {
+                Err(e) if !self.loader.comes_before(&e) => return Err(e),
+                taken => self.end_load().await.and(taken)?,
+            }
+            self.call_statement_triggers(true).await?;
+            self.statement.settle().await?;
+            Ok(self.rows + self.loader.written())
+        })
     }
 
     async fn take_last(&mut self) -> Result<()> {

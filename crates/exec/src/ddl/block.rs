@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogChange, CatalogGuard, CatalogSnapshot, CatalogStore, ObjectId, TableId, TriggerEvent,
 };
@@ -26,169 +27,173 @@ impl DdlServices {
     /// Where plans of others rely on what was changed, the block commits just below the activation and holds its locks
     /// until then (docs/decisions/0022): a writer on the old version that met the locks finds no timestamp left, so that
     /// nobody undoes what the block did to rows, or has done since it looked at them.
-    pub async fn commit_block(
-        &self,
-        txn: &dyn KvTxn,
+    pub fn commit_block<'a>(
+        &'a self,
+        txn: &'a dyn KvTxn,
         change: BlockChange,
-        guard: &CatalogGuard,
-        used: &[ObjectId],
+        guard: &'a CatalogGuard,
+        used: &'a [ObjectId],
         attempts: u32,
-    ) -> Result<Option<Timestamp>> {
-        let needs = self.block_needs(attempts);
-        // Where the version before it is yet to take effect, it does so together with that.
-        let since = CatalogStore::version(txn).await.map_err(catalog_error)?.valid_from;
-        let mut at = None;
-        if change.concerns_plans {
-            at = Some(self.fence_block(needs, txn.written_bytes()).await?);
-        }
-        if let Some(at) = at {
-            self.stamp(txn, at).await.map_err(catalog_error)?;
-        }
-        // What takes long comes before the permit, which lasts no longer than the schema lease.
-        self.cancel.guard(txn.send_ahead()).await?.map_err(sql_error)?;
-        if let Some(at) = at {
-            self.cancel.guard(self.wait_until(at.saturating_sub(needs))).await??;
-        }
-        let permit = self.catalog.commit_permit(guard, used).await.map_err(sql_error)?;
-        let permit = permit.ok_or_else(outdated_plan)?;
-        txn.limit_commit_timestamp(permit.limit());
-        if let Some(at) = at {
-            txn.raise_commit_timestamp(at.prev());
-        }
-        let committed = self.cancel.commit(txn).await;
-        if !crate::is_ambiguous(&committed) {
-            permit.end();
-        }
-        let committed = committed?;
-        self.in_force(change.version, at.unwrap_or(since)).await.map_err(activate::never_again)?;
-        Ok(committed)
+    ) -> BoxFuture<'a, Result<Option<Timestamp>>> {
+        Box::pin(async move {
+            let needs = self.block_needs(attempts);
+            // Where the version before it is yet to take effect, it does so together with that.
+            let since = CatalogStore::version(txn).await.map_err(catalog_error)?.valid_from;
+            let mut at = None;
+            if change.concerns_plans {
+                at = Some(self.fence_block(needs, txn.written_bytes()).await?);
+            }
+            if let Some(at) = at {
+                self.stamp(txn, at).await.map_err(catalog_error)?;
+            }
+            // What takes long comes before the permit, which lasts no longer than the schema lease.
+            self.cancel.guard(txn.send_ahead()).await?.map_err(sql_error)?;
+            if let Some(at) = at {
+                self.cancel.guard(self.wait_until(at.saturating_sub(needs))).await??;
+            }
+            let permit = self.catalog.commit_permit(guard, used).await.map_err(sql_error)?;
+            let permit = permit.ok_or_else(outdated_plan)?;
+            txn.limit_commit_timestamp(permit.limit());
+            if let Some(at) = at {
+                txn.raise_commit_timestamp(at.prev());
+            }
+            let committed = self.cancel.commit(txn).await;
+            if !crate::is_ambiguous(&committed) {
+                permit.end();
+            }
+            let committed = committed?;
+            self.in_force(change.version, at.unwrap_or(since)).await.map_err(activate::never_again)?;
+            Ok(committed)
+        })
     }
 
     /// Runs a change as a part of an open transaction. `committed` is the catalog without the transaction's changes.
-    pub async fn run_in_transaction(
-        &self,
-        ddl: &Ddl,
-        statement: &Statement,
-        committed: &CatalogSnapshot,
-    ) -> Result<DdlOutcome> {
-        let mut outcome = DdlOutcome::default();
-        self.check_turn(&self.tables_of(ddl).await?).await?;
-        match ddl {
-            Ddl::Nothing => return Ok(outcome),
-            Ddl::Several(changes) => return self.run_several(changes, statement, committed).await,
-            Ddl::Truncate { tables, restart } => {
-                let triggers: Vec<Triggers> =
-                    tables.iter().filter_map(|table| Triggers::of(statement, table)).collect();
-                for triggers in &triggers {
-                    triggers.before_statement(statement, TriggerEvent::Truncate, &[]).await?;
+    pub fn run_in_transaction<'a>(
+        &'a self,
+        ddl: &'a Ddl,
+        statement: &'a Statement,
+        committed: &'a CatalogSnapshot,
+    ) -> BoxFuture<'a, Result<DdlOutcome>> {
+        Box::pin(async move {
+            let mut outcome = DdlOutcome::default();
+            self.check_turn(&self.tables_of(ddl).await?).await?;
+            match ddl {
+                Ddl::Nothing => return Ok(outcome),
+                Ddl::Several(changes) => return self.run_several(changes, statement, committed).await,
+                Ddl::Truncate { tables, restart } => {
+                    let triggers: Vec<Triggers> =
+                        tables.iter().filter_map(|table| Triggers::of(statement, table)).collect();
+                    for triggers in &triggers {
+                        triggers.before_statement(statement, TriggerEvent::Truncate, &[]).await?;
+                    }
+                    for table in tables {
+                        check_writable(table)?;
+                        rows::truncate(statement, table).await?;
+                    }
+                    rows::mark_truncated(statement, tables).await?;
+                    for triggers in &triggers {
+                        triggers.after_statement(statement, TriggerEvent::Truncate, &[]).await?;
+                    }
+                    statement.settle().await?;
+                    if !restart.is_empty() {
+                        let changes = self.restart(restart).await?;
+                        self.apply(statement, committed, changes, &mut outcome).await?;
+                    }
+                    return Ok(outcome);
                 }
-                for table in tables {
+                Ddl::CreateTable(table) => {
+                    let (desc, sequences) = create::table(self, table).await?;
+                    let mut changes = create::changes(&statement.catalog, desc.clone())?;
+                    changes.extend(sequences);
+                    self.apply(statement, committed, changes, &mut outcome).await?;
+                    self.note_on_commit(table, desc.id);
+                    outcome.made = (!desc.id.is_temporary()).then(|| Box::new(desc));
+                }
+                Ddl::CreateTableAs { table, query, with_data } => {
+                    let (desc, _) = create::table(self, table).await?;
+                    self.apply(
+                        statement,
+                        committed,
+                        vec![CatalogChange::CreateTable(Box::new(desc.clone()))],
+                        &mut outcome,
+                    )
+                    .await?;
+                    self.note_on_commit(table, desc.id);
+                    if *with_data {
+                        let snapshot = outcome.catalog();
+                        outcome.rows = create::fill(statement, snapshot, desc.id, query).await?;
+                    }
+                }
+                Ddl::Refresh { table, query, with_data } => {
                     check_writable(table)?;
-                    rows::truncate(statement, table).await?;
+                    // The rows go to a storage that is read from the activation on. Until then readers have the old ones.
+                    let mut desc = table.next();
+                    desc.storage = TableId(self.allocate().await?);
+                    if let Some(view) = desc.materialized.as_deref_mut() {
+                        view.is_populated = *with_data;
+                    }
+                    let clean = self.clean_storage_later(table).await?;
+                    let changes = vec![CatalogChange::ReplaceTable(Box::new(desc)), clean];
+                    self.apply(statement, committed, changes, &mut outcome).await?;
+                    if *with_data {
+                        let snapshot = outcome.changed.as_ref().expect("the catalog was changed").1.clone();
+                        outcome.rows = create::fill(statement, snapshot, table.id, query).await?;
+                    }
                 }
-                rows::mark_truncated(statement, tables).await?;
-                for triggers in &triggers {
-                    triggers.after_statement(statement, TriggerEvent::Truncate, &[]).await?;
+                Ddl::CreateIndex { table, index, more, .. } => {
+                    check_writable(table)?;
+                    let indexes: Vec<&NewIndex> = std::iter::once(index).chain(more).collect();
+                    let (desc, ids) = index::add_public(self, table, &indexes).await?;
+                    self.apply(
+                        statement,
+                        committed,
+                        vec![CatalogChange::ReplaceTable(Box::new(desc.clone()))],
+                        &mut outcome,
+                    )
+                    .await?;
+                    let snapshot = outcome.catalog();
+                    let filled = index::backfill_in_transaction(statement, &snapshot, &desc, &ids).await;
+                    filled.map_err(hint_at_limit)?;
                 }
-                statement.settle().await?;
-                if !restart.is_empty() {
-                    let changes = self.restart(restart).await?;
+                Ddl::DropIndex { indexes } => {
+                    if let Some((table, _)) = apart(indexes).0.first() {
+                        let message = format!("a foreign key of table \"{}\" needs the index", table.name);
+                        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                        .with_hint("Make another index of the same columns first, or drop this one outside of the block."));
+                    }
+                    let changes = index::remove(self, indexes).await?;
                     self.apply(statement, committed, changes, &mut outcome).await?;
                 }
-                return Ok(outcome);
-            }
-            Ddl::CreateTable(table) => {
-                let (desc, sequences) = create::table(self, table).await?;
-                let mut changes = create::changes(&statement.catalog, desc.clone())?;
-                changes.extend(sequences);
-                self.apply(statement, committed, changes, &mut outcome).await?;
-                self.note_on_commit(table, desc.id);
-                outcome.made = (!desc.id.is_temporary()).then(|| Box::new(desc));
-            }
-            Ddl::CreateTableAs { table, query, with_data } => {
-                let (desc, _) = create::table(self, table).await?;
-                self.apply(
-                    statement,
-                    committed,
-                    vec![CatalogChange::CreateTable(Box::new(desc.clone()))],
-                    &mut outcome,
-                )
-                .await?;
-                self.note_on_commit(table, desc.id);
-                if *with_data {
+                Ddl::AlterDomain(altered) => {
+                    let changes = vec![CatalogChange::ReplaceObject(altered.after.clone())];
+                    self.apply(statement, committed, changes, &mut outcome).await?;
+                    domain::check(statement, altered).await?;
+                }
+                Ddl::AlterTable { table, actions } => {
+                    check_writable(table)?;
+                    let alteration = alter::plan(self, statement, table, actions).await?;
+                    let changes = alteration.changes(self, table).await?;
+                    self.apply(statement, committed, changes, &mut outcome).await?;
                     let snapshot = outcome.catalog();
-                    outcome.rows = create::fill(statement, snapshot, desc.id, query).await?;
-                }
-            }
-            Ddl::Refresh { table, query, with_data } => {
-                check_writable(table)?;
-                // The rows go to a storage that is read from the activation on. Until then readers have the old ones.
-                let mut desc = table.next();
-                desc.storage = TableId(self.allocate().await?);
-                if let Some(view) = desc.materialized.as_deref_mut() {
-                    view.is_populated = *with_data;
-                }
-                let clean = self.clean_storage_later(table).await?;
-                let changes = vec![CatalogChange::ReplaceTable(Box::new(desc)), clean];
-                self.apply(statement, committed, changes, &mut outcome).await?;
-                if *with_data {
-                    let snapshot = outcome.changed.as_ref().expect("the catalog was changed").1.clone();
-                    outcome.rows = create::fill(statement, snapshot, table.id, query).await?;
-                }
-            }
-            Ddl::CreateIndex { table, index, more, .. } => {
-                check_writable(table)?;
-                let indexes: Vec<&NewIndex> = std::iter::once(index).chain(more).collect();
-                let (desc, ids) = index::add_public(self, table, &indexes).await?;
-                self.apply(
-                    statement,
-                    committed,
-                    vec![CatalogChange::ReplaceTable(Box::new(desc.clone()))],
-                    &mut outcome,
-                )
-                .await?;
-                let snapshot = outcome.catalog();
-                let filled = index::backfill_in_transaction(statement, &snapshot, &desc, &ids).await;
-                filled.map_err(hint_at_limit)?;
-            }
-            Ddl::DropIndex { indexes } => {
-                if let Some((table, _)) = apart(indexes).0.first() {
-                    let message = format!("a foreign key of table \"{}\" needs the index", table.name);
-                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                        .with_hint("Make another index of the same columns first, or drop this one outside of the block."));
-                }
-                let changes = index::remove(self, indexes).await?;
-                self.apply(statement, committed, changes, &mut outcome).await?;
-            }
-            Ddl::AlterDomain(altered) => {
-                let changes = vec![CatalogChange::ReplaceObject(altered.after.clone())];
-                self.apply(statement, committed, changes, &mut outcome).await?;
-                domain::check(statement, altered).await?;
-            }
-            Ddl::AlterTable { table, actions } => {
-                check_writable(table)?;
-                let alteration = alter::plan(self, statement, table, actions).await?;
-                let changes = alteration.changes(self, table).await?;
-                self.apply(statement, committed, changes, &mut outcome).await?;
-                let snapshot = outcome.catalog();
-                let rows = alter::rows_in_transaction(statement, snapshot, table, &alteration).await;
-                rows.map_err(hint_at_limit)?;
-                if table.id.is_temporary() && alteration.rewrites {
-                    rows::truncate(statement, table).await?;
-                }
-            }
-            _ => {
-                if let Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } = ddl {
-                    // Rows of others are removed by a job.
-                    for table in dropped.tables.iter().filter(|table| table.id.is_temporary()) {
+                    let rows = alter::rows_in_transaction(statement, snapshot, table, &alteration).await;
+                    rows.map_err(hint_at_limit)?;
+                    if table.id.is_temporary() && alteration.rewrites {
                         rows::truncate(statement, table).await?;
                     }
                 }
-                let changes = self.simple_changes(ddl, &statement.catalog).await?;
-                self.apply(statement, committed, changes, &mut outcome).await?;
+                _ => {
+                    if let Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } = ddl {
+                        // Rows of others are removed by a job.
+                        for table in dropped.tables.iter().filter(|table| table.id.is_temporary()) {
+                            rows::truncate(statement, table).await?;
+                        }
+                    }
+                    let changes = self.simple_changes(ddl, &statement.catalog).await?;
+                    self.apply(statement, committed, changes, &mut outcome).await?;
+                }
             }
-        }
-        Ok(outcome)
+            Ok(outcome)
+        })
     }
 
     /// Runs changes one after the other, each on the catalog that those before it have left.

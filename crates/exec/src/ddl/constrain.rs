@@ -14,11 +14,6 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogChange, Job, JobPhase, JobWork, TableRef, Transition};
-use meridian_datum::{Batch, Result, SqlError};
-use meridian_kv_api::{Locking, ScanRequest};
-use meridian_plan::{Expr, PlanContext, PlannedStatement, plan_check};
-use meridian_types::Span;
 use std::time::Duration;
 
 use super::alter::{Alteration, has_nulls, is_violated};
@@ -29,6 +24,11 @@ use super::{DdlServices, backfill, index, replace, rewrite};
 use crate::context::Statement;
 use crate::kv_error::sql_error;
 use crate::table::{Decoded, IndexReader};
+use meridian_catalog::{CatalogChange, Job, JobPhase, JobWork, TableRef, Transition};
+use meridian_datum::{Batch, Result, SqlError};
+use meridian_kv_api::{Locking, ScanRequest};
+use meridian_plan::{Expr, PlanContext, PlannedStatement, plan_check};
+use meridian_types::Span;
 
 /// Rows that are read at a time: about a millisecond's work.
 const PAGE_ROWS: usize = 1_024;

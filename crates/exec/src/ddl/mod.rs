@@ -56,6 +56,7 @@ pub use pace::Pace;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, IndexId, Job, JobSession,
     Object, ObjectId, Part, SchemaId, TableDesc, TableId, TableRef, Temporary,
@@ -290,64 +291,70 @@ impl DdlServices {
     }
 
     /// Runs a change outside of transaction blocks.
-    pub async fn run(&self, ddl: &Ddl, planned: &Arc<PlannedStatement>) -> Result<DdlOutcome> {
-        let mut outcome = DdlOutcome::default();
-        self.wait_turn(&self.tables_of(ddl).await?).await?;
-        if Box::pin(self.change_small_table(ddl, planned)).await? {
-            return Ok(outcome);
-        }
-        match ddl {
-            Ddl::Nothing => {}
-            Ddl::CreateTable(table) => {
-                let (desc, sequences) = create::table(self, table).await?;
-                let guard = self.catalog.acquire().await.map_err(sql_error)?;
-                let mut changes = create::changes(guard.snapshot(), desc.clone())?;
-                changes.extend(sequences);
-                drop(guard);
-                self.change(changes).await?;
-                create::split(self, &desc).await?;
+    pub fn run<'a>(
+        &'a self,
+        ddl: &'a Ddl,
+        planned: &'a Arc<PlannedStatement>,
+    ) -> BoxFuture<'a, Result<DdlOutcome>> {
+        Box::pin(async move {
+            let mut outcome = DdlOutcome::default();
+            self.wait_turn(&self.tables_of(ddl).await?).await?;
+            if Box::pin(self.change_small_table(ddl, planned)).await? {
+                return Ok(outcome);
             }
-            Ddl::CreateIndex { table, index, more, .. } => {
-                let indexes: Vec<&NewIndex> = std::iter::once(index).chain(more).collect();
-                index::create(self, table, &indexes).await?;
-            }
-            Ddl::DropIndex { indexes } => {
-                let (others, indexes) = apart(indexes);
-                for (table, index) in others {
-                    // With another one made for the foreign key.
-                    alter::online(self, &table, &[AlterAction::DropUnique { index }], planned).await?;
+            match ddl {
+                Ddl::Nothing => {}
+                Ddl::CreateTable(table) => {
+                    let (desc, sequences) = create::table(self, table).await?;
+                    let guard = self.catalog.acquire().await.map_err(sql_error)?;
+                    let mut changes = create::changes(guard.snapshot(), desc.clone())?;
+                    changes.extend(sequences);
+                    drop(guard);
+                    self.change(changes).await?;
+                    create::split(self, &desc).await?;
                 }
-                if !indexes.is_empty() {
-                    let changes = index::remove(self, &indexes).await?;
+                Ddl::CreateIndex { table, index, more, .. } => {
+                    let indexes: Vec<&NewIndex> = std::iter::once(index).chain(more).collect();
+                    index::create(self, table, &indexes).await?;
+                }
+                Ddl::DropIndex { indexes } => {
+                    let (others, indexes) = apart(indexes);
+                    for (table, index) in others {
+                        // With another one made for the foreign key.
+                        alter::online(self, &table, &[AlterAction::DropUnique { index }], planned).await?;
+                    }
+                    if !indexes.is_empty() {
+                        let changes = index::remove(self, &indexes).await?;
+                        self.change(changes).await?;
+                    }
+                }
+                Ddl::AlterTable { table, actions } => {
+                    alter::online(self, table, actions, planned).await?;
+                }
+                Ddl::AlterDomain(altered) => domain::online(self, altered, planned).await?,
+                Ddl::Several(changes) => partition::in_steps(self, changes, planned).await?,
+                Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => {
+                    return Err(SqlError::internal("statements with rows run in the session's transaction"));
+                }
+                Ddl::DropDatabase { database } => {
+                    let slots = Slots::new(self.kv.clone(), self.session.retention());
+                    let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+                    if let Some(database) = catalog.database_by_id(*database) {
+                        slots.check_idle(database).await?;
+                    }
+                    let changes = self.simple_changes(ddl, &catalog).await?;
+                    self.change(changes).await?;
+                    slots.drop_all_of(*database).await?;
+                }
+                _ => {
+                    let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+                    let changes = self.simple_changes(ddl, &catalog).await?;
                     self.change(changes).await?;
                 }
             }
-            Ddl::AlterTable { table, actions } => {
-                alter::online(self, table, actions, planned).await?;
-            }
-            Ddl::AlterDomain(altered) => domain::online(self, altered, planned).await?,
-            Ddl::Several(changes) => partition::in_steps(self, changes, planned).await?,
-            Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => {
-                return Err(SqlError::internal("statements with rows run in the session's transaction"));
-            }
-            Ddl::DropDatabase { database } => {
-                let slots = Slots::new(self.kv.clone(), self.session.retention());
-                let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
-                if let Some(database) = catalog.database_by_id(*database) {
-                    slots.check_idle(database).await?;
-                }
-                let changes = self.simple_changes(ddl, &catalog).await?;
-                self.change(changes).await?;
-                slots.drop_all_of(*database).await?;
-            }
-            _ => {
-                let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
-                let changes = self.simple_changes(ddl, &catalog).await?;
-                self.change(changes).await?;
-            }
-        }
-        outcome.notices.clear();
-        Ok(outcome)
+            outcome.notices.clear();
+            Ok(outcome)
+        })
     }
 
     /// Waits until no job has a table of the change for itself.

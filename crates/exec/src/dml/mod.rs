@@ -20,7 +20,6 @@ mod upsert;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use meridian_catalog::{TableDesc, TriggerEvent};
 use meridian_datum::{Batch, Column, DataType, Datum, Result};
 use meridian_plan::modify::{ConflictAction, Modify, ModifyAction};
@@ -30,7 +29,7 @@ use meridian_types::Key;
 use crate::context::Ctx;
 use crate::exclusion::Exclusion;
 use crate::foreign_keys::Watch;
-use crate::ops::{Operator, Pieces, project};
+use crate::ops::{Next, Operator, Pieces, project};
 use crate::table::TableWriter;
 
 pub(crate) use apart::WritesApart;
@@ -370,20 +369,21 @@ impl<'a> ModifyOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for ModifyOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        if !std::mem::replace(&mut self.is_done, true) {
-            self.run().await?;
-        }
-        loop {
-            if let Some(piece) = self.pieces.next() {
-                return Ok(Some(piece));
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            if !std::mem::replace(&mut self.is_done, true) {
+                self.run().await?;
             }
-            match self.out.pop() {
-                Some(batch) => self.pieces = Pieces::of(batch),
-                None => return Ok(None),
+            loop {
+                if let Some(piece) = self.pieces.next() {
+                    return Ok(Some(piece));
+                }
+                match self.out.pop() {
+                    Some(batch) => self.pieces = Pieces::of(batch),
+                    None => return Ok(None),
+                }
             }
-        }
+        })
     }
 }

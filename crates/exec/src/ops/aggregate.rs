@@ -4,14 +4,13 @@
 //! group, and aggregated after the input's end, each partition with a new table. So each group sees all of its rows in
 //! their order, in one table. Where rows come in the order of their groups, a table is answered once it has a batch of them.
 
-use async_trait::async_trait;
 use meridian_datum::{Batch, Column, DataType, Datum, Result};
 use meridian_plan::physical::Aggregate;
 
 use super::calls::{CallInput, CallState};
 use super::filter::project;
 use super::groups::{GroupTable, hash_row};
-use super::{BATCH_ROWS, BoxOperator, Operator, Pieces, build};
+use super::{BATCH_ROWS, BoxOperator, Next, Operator, Pieces, build};
 use crate::context::Ctx;
 use crate::memory::Share;
 use crate::spill::{LEVELS, Part, Partitions, Spent};
@@ -108,36 +107,37 @@ impl<'a> AggregateOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for AggregateOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        loop {
-            if let Some(piece) = self.pieces.next() {
-                return Ok(Some(piece));
-            }
-            self.ctx.stmt.checkpoint().await?;
-            match self.rest.pop() {
-                Some(Rest::Groups(mut set)) => {
-                    if let Some(late) = set.late.take() {
-                        self.spent.disk += late.bytes();
-                        let parts = late.finish(self.ctx.stmt).await?.into_iter().flatten();
-                        let (of, level) = (&set.columns, set.level + 1);
-                        self.rest.extend(parts.map(|part| Rest::Rows { of: of.clone(), part, level }));
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            loop {
+                if let Some(piece) = self.pieces.next() {
+                    return Ok(Some(piece));
+                }
+                self.ctx.stmt.checkpoint().await?;
+                match self.rest.pop() {
+                    Some(Rest::Groups(mut set)) => {
+                        if let Some(late) = set.late.take() {
+                            self.spent.disk += late.bytes();
+                            let parts = late.finish(self.ctx.stmt).await?.into_iter().flatten();
+                            let (of, level) = (&set.columns, set.level + 1);
+                            self.rest.extend(parts.map(|part| Rest::Rows { of: of.clone(), part, level }));
+                        }
+                        self.spent.batches += 1;
+                        self.spent.memory = self.spent.memory.max(set.share.peak() as u64);
+                        self.pieces = Pieces::of(set.finish(self.ctx, &self.key_types).await?);
                     }
-                    self.spent.batches += 1;
-                    self.spent.memory = self.spent.memory.max(set.share.peak() as u64);
-                    self.pieces = Pieces::of(set.finish(self.ctx, &self.key_types).await?);
+                    Some(Rest::Rows { of, part, level }) => {
+                        let set = self.aggregate_part(of, &part, level).await?;
+                        self.rest.push(Rest::Groups(set));
+                    }
+                    None => match self.input.take() {
+                        Some(input) => self.run(input).await?,
+                        None => return Ok(None),
+                    },
                 }
-                Some(Rest::Rows { of, part, level }) => {
-                    let set = self.aggregate_part(of, &part, level).await?;
-                    self.rest.push(Rest::Groups(set));
-                }
-                None => match self.input.take() {
-                    Some(input) => self.run(input).await?,
-                    None => return Ok(None),
-                },
             }
-        }
+        })
     }
 
     fn spent(&self) -> Spent {

@@ -1,11 +1,10 @@
 //! LATERAL: the right side is run for every left row.
 
-use async_trait::async_trait;
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_plan::physical::{Apply, JoinKind};
 
 use super::filter::keep;
-use super::{BoxOperator, Operator, Pieces, build};
+use super::{BoxOperator, Next, Operator, Pieces, build};
 use crate::context::Ctx;
 use crate::eval::Row;
 
@@ -63,21 +62,22 @@ impl<'a> ApplyOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for ApplyOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        loop {
-            if let Some(piece) = self.out.next() {
-                return Ok(Some(piece));
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            loop {
+                if let Some(piece) = self.out.next() {
+                    return Ok(Some(piece));
+                }
+                self.ctx.stmt.checkpoint().await?;
+                if self.row == self.batch.len() {
+                    let Some(batch) = self.left.next().await? else { return Ok(None) };
+                    self.batch = batch;
+                    self.row = 0;
+                }
+                self.row += 1;
+                self.out = Pieces::of(self.run(self.row - 1).await?);
             }
-            self.ctx.stmt.checkpoint().await?;
-            if self.row == self.batch.len() {
-                let Some(batch) = self.left.next().await? else { return Ok(None) };
-                self.batch = batch;
-                self.row = 0;
-            }
-            self.row += 1;
-            self.out = Pieces::of(self.run(self.row - 1).await?);
-        }
+        })
     }
 }

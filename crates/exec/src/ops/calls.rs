@@ -2,12 +2,12 @@
 
 use super::fold::Folded;
 use crate::memory::Reservation;
-use meridian_datum::AggregateFn;
-use meridian_plan::physical::{Aggregation, Folding};
 use std::collections::HashSet;
 
+use meridian_datum::AggregateFn;
 use meridian_datum::{AggState, Batch, Column, DataType, Datum, Result};
 use meridian_plan::physical::{AggregateCall, SortKey};
+use meridian_plan::physical::{Aggregation, Folding};
 
 use super::filter::project;
 use crate::context::Ctx;

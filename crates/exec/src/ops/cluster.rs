@@ -1,15 +1,15 @@
 //! Tables and functions of the `meridian` schema, and virtual tables in general.
 
-use meridian_catalog::{ClusterTable, Relation, SessionTable, TableRef, VirtualSource, VirtualTable};
-use meridian_datum::{ArrayValue, CastContext, DataType, Datum, Result, SqlError, SqlState, cast};
-use meridian_kv_api::{ClockInfo, LockInfo, MoveInfo, ShardInfo};
-use meridian_plan::physical::ClusterFunction;
-use meridian_types::{Key, NodeId, Timestamp};
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::context::Statement;
 use crate::table::IndexWriter;
+use meridian_catalog::{ClusterTable, Relation, SessionTable, TableRef, VirtualSource, VirtualTable};
+use meridian_datum::{ArrayValue, CastContext, DataType, Datum, Result, SqlError, SqlState, cast};
+use meridian_kv_api::{ClockInfo, LockInfo, MoveInfo, ShardInfo};
+use meridian_plan::physical::ClusterFunction;
+use meridian_types::{Key, NodeId, Timestamp};
 
 /// The rows of a virtual table, all columns in order.
 pub(crate) async fn virtual_rows(stmt: &Statement, table: &VirtualTable) -> Result<Vec<Vec<Datum>>> {

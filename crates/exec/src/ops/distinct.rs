@@ -3,11 +3,10 @@
 //! When the table of seen rows is full, it takes no more. Rows that are not in it are written into partitions by hash, and
 //! looked at again after the input's end, each partition with a new table. Each table takes some rows, so this ends.
 
-use async_trait::async_trait;
 use meridian_datum::{Batch, DataType, Result};
 
 use super::groups::{GroupTable, columns_of, hash_row};
-use super::{BoxOperator, Operator};
+use super::{BoxOperator, Next, Operator};
 use crate::context::Ctx;
 use crate::memory::{Reservation, Share};
 use crate::spill::{Part, Partitions, Spent};
@@ -144,21 +143,22 @@ impl<'a> DistinctOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for DistinctOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        while let Some(input) = &mut self.input {
-            let Some(batch) = input.next().await? else {
-                self.input = None;
-                break;
-            };
-            self.ctx.stmt.checkpoint().await?;
-            let fresh = self.rows.pass(batch).await?;
-            if !fresh.is_empty() {
-                return Ok(Some(fresh));
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            while let Some(input) = &mut self.input {
+                let Some(batch) = input.next().await? else {
+                    self.input = None;
+                    break;
+                };
+                self.ctx.stmt.checkpoint().await?;
+                let fresh = self.rows.pass(batch).await?;
+                if !fresh.is_empty() {
+                    return Ok(Some(fresh));
+                }
             }
-        }
-        self.rows.rest().await
+            self.rows.rest().await
+        })
     }
 
     fn spent(&self) -> Spent {
@@ -180,32 +180,33 @@ impl<'a> DistinctOnOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for DistinctOnOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        while let Some(batch) = self.input.next().await? {
-            let same = |a: &Batch, ra: usize, rb: usize, projected: bool| {
-                self.keys.iter().enumerate().all(|(i, &k)| {
-                    let left = a.column(if projected { i } else { k });
-                    left.cmp_rows(ra, batch.column(k), rb).is_eq()
-                })
-            };
-            let mut rows = Vec::new();
-            for row in 0..batch.len() {
-                let repeated = if row == 0 {
-                    self.last.as_ref().is_some_and(|l| same(l, 0, 0, true))
-                } else {
-                    same(&batch, row - 1, row, false)
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            while let Some(batch) = self.input.next().await? {
+                let same = |a: &Batch, ra: usize, rb: usize, projected: bool| {
+                    self.keys.iter().enumerate().all(|(i, &k)| {
+                        let left = a.column(if projected { i } else { k });
+                        left.cmp_rows(ra, batch.column(k), rb).is_eq()
+                    })
                 };
-                if !repeated {
-                    rows.push(row as u32);
+                let mut rows = Vec::new();
+                for row in 0..batch.len() {
+                    let repeated = if row == 0 {
+                        self.last.as_ref().is_some_and(|l| same(l, 0, 0, true))
+                    } else {
+                        same(&batch, row - 1, row, false)
+                    };
+                    if !repeated {
+                        rows.push(row as u32);
+                    }
+                }
+                self.last = Some(batch.slice(batch.len() - 1..batch.len()).project(self.keys));
+                if !rows.is_empty() {
+                    return Ok(Some(batch.gather(&rows)));
                 }
             }
-            self.last = Some(batch.slice(batch.len() - 1..batch.len()).project(self.keys));
-            if !rows.is_empty() {
-                return Ok(Some(batch.gather(&rows)));
-            }
-        }
-        Ok(None)
+            Ok(None)
+        })
     }
 }

@@ -1,10 +1,9 @@
 //! Filter, Project and Limit.
 
-use async_trait::async_trait;
 use meridian_datum::{Batch, Result, SqlError, SqlState};
 use meridian_plan::Expr;
 
-use super::{BoxOperator, JoinFilter, Operator};
+use super::{BoxOperator, JoinFilter, Next, Operator};
 use crate::context::Ctx;
 
 /// Keeps the rows for which a condition is true.
@@ -41,24 +40,25 @@ pub(crate) async fn keep(ctx: Ctx<'_>, condition: &Expr, batch: Batch) -> Result
     Ok(if rows.len() == batch.len() { batch } else { batch.gather(&rows) })
 }
 
-#[async_trait]
 impl Operator for FilterOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        // What is an error counts once there is a row.
-        if std::mem::take(&mut self.is_once)
-            && let Ok(value) = self.ctx.constant(self.condition).await
-            && value.as_bool() != Some(true)
-        {
-            return Ok(None);
-        }
-        while let Some(batch) = self.input.next().await? {
-            self.ctx.stmt.checkpoint().await?;
-            let kept = keep(self.ctx, self.condition, batch).await?;
-            if !kept.is_empty() {
-                return Ok(Some(kept));
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            // What is an error counts once there is a row.
+            if std::mem::take(&mut self.is_once)
+                && let Ok(value) = self.ctx.constant(self.condition).await
+                && value.as_bool() != Some(true)
+            {
+                return Ok(None);
             }
-        }
-        Ok(None)
+            while let Some(batch) = self.input.next().await? {
+                self.ctx.stmt.checkpoint().await?;
+                let kept = keep(self.ctx, self.condition, batch).await?;
+                if !kept.is_empty() {
+                    return Ok(Some(kept));
+                }
+            }
+            Ok(None)
+        })
     }
 
     fn narrow(&mut self, filter: JoinFilter) {
@@ -89,13 +89,14 @@ pub(crate) async fn project(ctx: Ctx<'_>, exprs: &[Expr], batch: &Batch) -> Resu
     Ok(Batch::new(columns, batch.len()))
 }
 
-#[async_trait]
 impl Operator for ProjectOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        match self.input.next().await? {
-            None => Ok(None),
-            Some(batch) => Ok(Some(project(self.ctx, self.exprs, &batch).await?)),
-        }
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            match self.input.next().await? {
+                None => Ok(None),
+                Some(batch) => Ok(Some(project(self.ctx, self.exprs, &batch).await?)),
+            }
+        })
     }
 
     fn narrow(&mut self, filter: JoinFilter) {
@@ -144,31 +145,32 @@ impl<'a> LimitOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for LimitOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        let (mut skip, mut pass) = match self.left {
-            Some(left) => left,
-            None => {
-                let pass = limit_value(self.ctx, self.limit).await?.unwrap_or(u64::MAX);
-                (offset_value(self.ctx, self.offset).await?, pass)
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            let (mut skip, mut pass) = match self.left {
+                Some(left) => left,
+                None => {
+                    let pass = limit_value(self.ctx, self.limit).await?.unwrap_or(u64::MAX);
+                    (offset_value(self.ctx, self.offset).await?, pass)
+                }
+            };
+            let mut out = None;
+            while pass > 0 {
+                let Some(batch) = self.input.next().await? else { break };
+                let from = skip.min(batch.len() as u64);
+                let to = (from + pass.min(u64::MAX - from)).min(batch.len() as u64);
+                skip -= from;
+                if from == to {
+                    continue;
+                }
+                pass -= to - from;
+                let whole = from == 0 && to == batch.len() as u64;
+                out = Some(if whole { batch } else { batch.slice(from as usize..to as usize) });
+                break;
             }
-        };
-        let mut out = None;
-        while pass > 0 {
-            let Some(batch) = self.input.next().await? else { break };
-            let from = skip.min(batch.len() as u64);
-            let to = (from + pass.min(u64::MAX - from)).min(batch.len() as u64);
-            skip -= from;
-            if from == to {
-                continue;
-            }
-            pass -= to - from;
-            let whole = from == 0 && to == batch.len() as u64;
-            out = Some(if whole { batch } else { batch.slice(from as usize..to as usize) });
-            break;
-        }
-        self.left = Some((skip, if out.is_none() { 0 } else { pass }));
-        Ok(out)
+            self.left = Some((skip, if out.is_none() { 0 } else { pass }));
+            Ok(out)
+        })
     }
 }

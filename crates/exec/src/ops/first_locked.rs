@@ -3,7 +3,6 @@
 //! So whoever asks for the first job of a queue locks one job, whether an index has the order or not, and with SKIP LOCKED it gets the
 //! first one that is free.
 
-use async_trait::async_trait;
 use meridian_datum::{Batch, Result};
 use meridian_kv_api::{LockWait, Locking, ReadLock};
 use meridian_plan::physical::{SortKey, Spans};
@@ -14,7 +13,7 @@ use super::filter::{limit_value, offset_value};
 use super::locks::lock_found;
 use super::lookup::IndexJoinOp;
 use super::scan::ScanOp;
-use super::{Operator, Pieces};
+use super::{Next, Operator, Pieces};
 use crate::context::Ctx;
 use crate::spill::sorted_rows;
 
@@ -118,14 +117,15 @@ impl<'a> FirstLockedOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for FirstLockedOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        if let Some(finder) = self.finder.take()
-            && let Some(batch) = self.run(finder).await?
-        {
-            self.out = Pieces::of(batch);
-        }
-        Ok(self.out.next())
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            if let Some(finder) = self.finder.take()
+                && let Some(batch) = self.run(finder).await?
+            {
+                self.out = Pieces::of(batch);
+            }
+            Ok(self.out.next())
+        })
     }
 }

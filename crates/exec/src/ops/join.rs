@@ -10,13 +10,12 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use meridian_datum::{Batch, Column, DataType, Datum, Result};
 use meridian_plan::Expr;
 use meridian_plan::physical::{JoinKind, NestedLoopJoin};
 
 use super::hash_join::HashKeys;
-use super::{Ahead, BoxOperator, JoinFilter, Nothing, Operator, Pieces, build, concat};
+use super::{Ahead, BoxOperator, JoinFilter, Next, Nothing, Operator, Pieces, build, concat};
 use crate::context::Ctx;
 use crate::memory::Share;
 use crate::spill::{LEVELS, Part, Partitions, RowStore, Spent, StoredRows};
@@ -448,46 +447,47 @@ impl Chunks {
     }
 }
 
-#[async_trait]
 impl Operator for JoinOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        loop {
-            if let Some(piece) = self.out.next() {
-                return Ok(Some(piece));
-            }
-            self.ctx.stmt.checkpoint().await?;
-            if std::mem::take(&mut self.begins) {
-                let input = self.right_input.take().expect("a join begins with its right input");
-                self.read_right(input).await?;
-                continue;
-            }
-            let Some(mut probe) = self.probe.take() else {
-                if self.left_done || !self.next_left().await? {
-                    self.left_done = true;
-                    match self.unmatched_right() {
-                        Some(rest) => self.out = Pieces::of(rest),
-                        None if self.next_round() => {}
-                        None => return Ok(None),
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            loop {
+                if let Some(piece) = self.out.next() {
+                    return Ok(Some(piece));
+                }
+                self.ctx.stmt.checkpoint().await?;
+                if std::mem::take(&mut self.begins) {
+                    let input = self.right_input.take().expect("a join begins with its right input");
+                    self.read_right(input).await?;
+                    continue;
+                }
+                let Some(mut probe) = self.probe.take() else {
+                    if self.left_done || !self.next_left().await? {
+                        self.left_done = true;
+                        match self.unmatched_right() {
+                            Some(rest) => self.out = Pieces::of(rest),
+                            None if self.next_round() => {}
+                            None => return Ok(None),
+                        }
                     }
+                    continue;
+                };
+                if probe.row == probe.batch.len() {
+                    if let Some(chunks) = &mut self.chunks {
+                        chunks.at += probe.batch.len();
+                    }
+                    continue;
                 }
-                continue;
-            };
-            if probe.row == probe.batch.len() {
-                if let Some(chunks) = &mut self.chunks {
-                    chunks.at += probe.batch.len();
+                let from = probe.row;
+                let mut pairs = self.candidates(&mut probe);
+                if self.kind == JoinKind::NullAwareAnti {
+                    self.add_unknown(&probe, from, &mut pairs);
                 }
-                continue;
+                let pairs = filter_pairs(self.ctx, self.on, &probe.batch, &self.right, pairs).await?;
+                let out = self.emit(&probe.batch, from, probe.row, pairs);
+                self.out = Pieces::of(out);
+                self.probe = Some(probe);
             }
-            let from = probe.row;
-            let mut pairs = self.candidates(&mut probe);
-            if self.kind == JoinKind::NullAwareAnti {
-                self.add_unknown(&probe, from, &mut pairs);
-            }
-            let pairs = filter_pairs(self.ctx, self.on, &probe.batch, &self.right, pairs).await?;
-            let out = self.emit(&probe.batch, from, probe.row, pairs);
-            self.out = Pieces::of(out);
-            self.probe = Some(probe);
-        }
+        })
     }
 
     fn narrow(&mut self, filter: JoinFilter) {

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_catalog::{CatalogSnapshot, IndexId, TableDesc};
 use meridian_datum::{Batch, Column, Datum, Result};
@@ -17,7 +16,7 @@ use super::inverted::InvertedScanOp;
 use super::join::{Pairs, filter_pairs, of_left_rows};
 use super::locks::lock_found;
 use super::scan::{POINTS_MAX, ScanOp, index_of, only};
-use super::{BoxOperator, JoinFilter, Operator, Pieces, build};
+use super::{BoxOperator, JoinFilter, Next, Operator, Pieces, build};
 use crate::context::{Ctx, Statement};
 use crate::table::{Decoded, IndexReader, IndexWriter};
 
@@ -108,30 +107,31 @@ impl IndexJoinOp<'_> {
     }
 }
 
-#[async_trait]
 impl Operator for IndexJoinOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        if let (Some(enough), None) = (&self.plan.enough, self.left) {
-            self.left = Some(match self.ctx.constant(enough).await? {
-                Datum::Int(rows) => u64::try_from(rows).unwrap_or_default(),
-                _ => u64::MAX,
-            });
-        }
-        if self.left == Some(0) {
-            return Ok(None);
-        }
-        while let Some((batch, keys)) = self.find().await? {
-            if !self.finds {
-                self.left = self.left.map(|left| left.saturating_sub(batch.len() as u64));
-                return Ok(Some(batch));
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            if let (Some(enough), None) = (&self.plan.enough, self.left) {
+                self.left = Some(match self.ctx.constant(enough).await? {
+                    Datum::Int(rows) => u64::try_from(rows).unwrap_or_default(),
+                    _ => u64::MAX,
+                });
             }
-            let have = lock_found(self.ctx.stmt, keys, self.plan.locking, u64::MAX).await?;
-            let batch = only(batch, &have);
-            if !batch.is_empty() {
-                return Ok(Some(batch));
+            if self.left == Some(0) {
+                return Ok(None);
             }
-        }
-        Ok(None)
+            while let Some((batch, keys)) = self.find().await? {
+                if !self.finds {
+                    self.left = self.left.map(|left| left.saturating_sub(batch.len() as u64));
+                    return Ok(Some(batch));
+                }
+                let have = lock_found(self.ctx.stmt, keys, self.plan.locking, u64::MAX).await?;
+                let batch = only(batch, &have);
+                if !batch.is_empty() {
+                    return Ok(Some(batch));
+                }
+            }
+            Ok(None)
+        })
     }
 }
 
@@ -270,17 +270,18 @@ impl<'a> LookupJoinOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for LookupJoinOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        loop {
-            if let Some(piece) = self.out.next() {
-                return Ok(Some(piece));
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            loop {
+                if let Some(piece) = self.out.next() {
+                    return Ok(Some(piece));
+                }
+                self.ctx.stmt.checkpoint().await?;
+                let Some(batch) = self.input.next().await? else { return Ok(None) };
+                self.out = Pieces::of(self.join(batch).await?);
             }
-            self.ctx.stmt.checkpoint().await?;
-            let Some(batch) = self.input.next().await? else { return Ok(None) };
-            self.out = Pieces::of(self.join(batch).await?);
-        }
+        })
     }
 
     fn narrow(&mut self, filter: JoinFilter) {

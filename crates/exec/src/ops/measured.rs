@@ -2,12 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
-use meridian_datum::{Batch, Result};
+use meridian_datum::Batch;
 use meridian_plan::{Met, MetPlans, Plan};
 use parking_lot::Mutex;
 
-use super::{BoxOperator, Operator};
+use super::{BoxOperator, Next, Operator};
 
 /// Time is that between asking for rows and having them: it includes waiting, and what is below.
 pub(super) struct MeasuredOp<'a> {
@@ -32,14 +31,15 @@ impl<'a> MeasuredOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for MeasuredOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        let begun = Instant::now();
-        let batch = self.op.next().await;
-        let rows = batch.as_ref().map_or(0, |b| b.as_ref().map_or(0, Batch::len));
-        self.note(begun.elapsed(), rows);
-        batch
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            let begun = Instant::now();
+            let batch = self.op.next().await;
+            let rows = batch.as_ref().map_or(0, |b| b.as_ref().map_or(0, Batch::len));
+            self.note(begun.elapsed(), rows);
+            batch
+        })
     }
 
     fn narrow(&mut self, filter: super::JoinFilter) {

@@ -7,12 +7,11 @@
 
 use std::cmp::Ordering;
 
-use async_trait::async_trait;
 use meridian_datum::{Batch, Result};
 use meridian_plan::physical::{JoinKind, MergeJoin};
 
 use super::join::{PAIRS_MAX, Pairs, filter_pairs, of_left_rows};
-use super::{Ahead, BoxOperator, JoinFilter, Operator, Pieces, build};
+use super::{Ahead, BoxOperator, JoinFilter, Next, Operator, Pieces, build};
 use crate::context::Ctx;
 use crate::memory::Reservation;
 
@@ -102,36 +101,37 @@ impl<'a> MergeJoinOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for MergeJoinOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        if !self.has_begun {
-            self.read_right().await?;
-        }
-        loop {
-            if let Some(piece) = self.out.next() {
-                return Ok(Some(piece));
-            }
-            self.ctx.stmt.checkpoint().await?;
-            let is_passed = self.right_input.is_none() && self.right.1 == self.right.0.len();
-            if is_passed && matches!(self.plan.kind, JoinKind::Inner | JoinKind::Semi) {
-                return Ok(None);
-            }
-            if self.left.1 == self.left.0.len() {
-                let Some(batch) = self.left_input.next().await? else { return Ok(None) };
-                self.left = (batch, 0);
-            }
-            let (pairs, rows) = self.pairs();
-            if rows == 0 {
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            if !self.has_begun {
                 self.read_right().await?;
-                continue;
             }
-            let ((left, from), (right, _)) = (&mut self.left, &self.right);
-            let left = left.slice(*from..*from + rows);
-            *from += rows;
-            let pairs = filter_pairs(self.ctx, self.plan.on.as_ref(), &left, right, pairs).await?;
-            self.out = Pieces::of(of_left_rows(self.plan.kind, &left, 0..rows, right, &pairs));
-        }
+            loop {
+                if let Some(piece) = self.out.next() {
+                    return Ok(Some(piece));
+                }
+                self.ctx.stmt.checkpoint().await?;
+                let is_passed = self.right_input.is_none() && self.right.1 == self.right.0.len();
+                if is_passed && matches!(self.plan.kind, JoinKind::Inner | JoinKind::Semi) {
+                    return Ok(None);
+                }
+                if self.left.1 == self.left.0.len() {
+                    let Some(batch) = self.left_input.next().await? else { return Ok(None) };
+                    self.left = (batch, 0);
+                }
+                let (pairs, rows) = self.pairs();
+                if rows == 0 {
+                    self.read_right().await?;
+                    continue;
+                }
+                let ((left, from), (right, _)) = (&mut self.left, &self.right);
+                let left = left.slice(*from..*from + rows);
+                *from += rows;
+                let pairs = filter_pairs(self.ctx, self.plan.on.as_ref(), &left, right, pairs).await?;
+                self.out = Pieces::of(of_left_rows(self.plan.kind, &left, 0..rows, right, &pairs));
+            }
+        })
     }
 
     fn narrow(&mut self, filter: JoinFilter) {

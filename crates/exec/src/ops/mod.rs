@@ -39,7 +39,6 @@ mod subscriptions;
 mod table_function;
 mod window;
 
-use async_trait::async_trait;
 use meridian_datum::{Batch, Result};
 use meridian_plan::physical::SetOpKind;
 use meridian_plan::{Expr, Operator as Op, Plan};
@@ -56,11 +55,14 @@ pub(crate) use source::cte_rows;
 /// Rows that an operator gathers before it hands them on.
 pub(crate) const BATCH_ROWS: usize = 1024;
 
+/// An operator's next rows. Not by `async_trait`: its bounds make the compiler prove anew for each operator that all of a plan
+/// is `Sync`, which takes minutes.
+pub(crate) type Next<'a> = futures::future::BoxFuture<'a, Result<Option<Batch>>>;
+
 /// A running operator.
-#[async_trait]
 pub(crate) trait Operator: Send + Sync {
     /// The next rows; `None` at the end, and from then on. A batch is never empty.
-    async fn next(&mut self) -> Result<Option<Batch>>;
+    fn next(&mut self) -> Next<'_>;
 
     /// What it has needed to hold its rows; asked for at its end.
     fn spent(&self) -> Spent {
@@ -82,10 +84,9 @@ pub(crate) type BoxOperator<'a> = Box<dyn Operator + 'a>;
 /// An input without rows.
 pub(crate) struct Nothing;
 
-#[async_trait]
 impl Operator for Nothing {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        Ok(None)
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move { Ok(None) })
     }
 }
 

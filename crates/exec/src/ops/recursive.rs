@@ -3,12 +3,11 @@
 //! Each run of the step is gathered before its rows go on, since the next run reads them; between two runs the operator
 //! rests, so that a query that needs only the first rows of an endless recursion ends.
 
-use async_trait::async_trait;
 use meridian_datum::{Batch, DataType, Result};
 use meridian_plan::physical::RecursiveUnion;
 
 use super::distinct::Deduplicator;
-use super::{BoxOperator, Operator, build};
+use super::{BoxOperator, Next, Operator, build};
 use crate::context::{Ctx, Work};
 use crate::spill::{RowStore, Spent, StoredRows};
 
@@ -79,33 +78,34 @@ fn fresh(seen: &mut Option<Deduplicator>, batch: Batch) -> Result<Batch> {
     }
 }
 
-#[async_trait]
 impl Operator for RecursiveOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        if let Some(batch) = self.next_of_base().await? {
-            return Ok(Some(batch));
-        }
-        loop {
-            if let State::Step(rows, next) = &mut self.state
-                && let Some(batch) = rows.get(self.ctx.stmt, *next).await?
-            {
-                *next += 1;
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            if let Some(batch) = self.next_of_base().await? {
                 return Ok(Some(batch));
             }
-            self.ctx.stmt.checkpoint().await?;
-            let rows = match std::mem::replace(&mut self.state, State::Ended) {
-                State::Base(_, added) => added.finish(self.ctx.stmt).await?,
-                State::Step(rows, _) => rows,
-                State::Ended => return Ok(None),
-            };
-            let spent = rows.spent();
-            self.spent.memory = self.spent.memory.max(spent.memory);
-            self.spent.disk = self.spent.disk.max(spent.disk);
-            if rows.is_empty() {
-                return Ok(None);
+            loop {
+                if let State::Step(rows, next) = &mut self.state
+                    && let Some(batch) = rows.get(self.ctx.stmt, *next).await?
+                {
+                    *next += 1;
+                    return Ok(Some(batch));
+                }
+                self.ctx.stmt.checkpoint().await?;
+                let rows = match std::mem::replace(&mut self.state, State::Ended) {
+                    State::Base(_, added) => added.finish(self.ctx.stmt).await?,
+                    State::Step(rows, _) => rows,
+                    State::Ended => return Ok(None),
+                };
+                let spent = rows.spent();
+                self.spent.memory = self.spent.memory.max(spent.memory);
+                self.spent.disk = self.spent.disk.max(spent.disk);
+                if rows.is_empty() {
+                    return Ok(None);
+                }
+                self.state = State::Step(self.step(&rows).await?, 0);
             }
-            self.state = State::Step(self.step(&rows).await?, 0);
-        }
+        })
     }
 
     fn spent(&self) -> Spent {
@@ -126,10 +126,11 @@ impl<'a> WorkScanOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for WorkScanOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        self.next += 1;
-        self.rows.get(self.ctx.stmt, self.next - 1).await
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            self.next += 1;
+            self.rows.get(self.ctx.stmt, self.next - 1).await
+        })
     }
 }

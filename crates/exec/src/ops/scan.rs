@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_catalog::{Direction, IndexDesc, IndexId};
 use meridian_datum::{Batch, Datum, Result, SqlError};
@@ -14,7 +13,7 @@ use super::buckets::Merged;
 use super::filter::{keep, limit_value, passing};
 use super::locks::{ROWS_MAX, lock_between, lock_found};
 use super::read_ahead::{self, BytesRead, ReadAhead};
-use super::{BATCH_ROWS, JoinFilter, Operator};
+use super::{BATCH_ROWS, JoinFilter, Next, Operator};
 use crate::context::Ctx;
 use crate::table::{Decoded, IndexReader, IndexWriter, KeySpans, Prefix, evaluate_spans, push_datum};
 
@@ -349,56 +348,57 @@ fn page_limit(wanted: u64, filtered: bool) -> usize {
     }
 }
 
-#[async_trait]
 impl Operator for ScanOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        if matches!(self.state, State::New) {
-            self.start().await?;
-        }
-        while self.wanted > 0 {
-            self.ctx.stmt.checkpoint().await?;
-            self.cut()?;
-            self.read_ahead();
-            if let State::Ahead(ahead) = &mut self.state {
-                let next = ahead.next(self.ctx.stmt).await?;
-                self.ctx.stmt.note_scan(self.scan, 0, ahead.take_rows_read());
-                match next {
-                    Some(batch) if batch.is_empty() => continue,
-                    Some(batch) => return Ok(Some(batch)),
-                    None => break,
-                }
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            if matches!(self.state, State::New) {
+                self.start().await?;
             }
-            let finds = self.finds;
-            let Some(rows) = self.page().await? else { break };
-            let mut batch = match rows {
-                Stored::Page(rows) if finds => self.lock_matching(&rows).await?,
-                rows => {
-                    let batch = match &self.lock_rows(rows).await? {
-                        Stored::Found(rows) => {
-                            self.decode(rows.iter().map(|(key, value)| (key.as_bytes(), &value[..])))?
-                        }
-                        Stored::Page(rows) => self.reader.read_page(rows)?,
-                    };
-                    let batch = JoinFilter::thin(&self.joins, batch);
-                    match &self.scan.filter {
-                        Some(filter) if !batch.is_empty() => keep(self.ctx, filter, batch).await?,
-                        _ => batch,
+            while self.wanted > 0 {
+                self.ctx.stmt.checkpoint().await?;
+                self.cut()?;
+                self.read_ahead();
+                if let State::Ahead(ahead) = &mut self.state {
+                    let next = ahead.next(self.ctx.stmt).await?;
+                    self.ctx.stmt.note_scan(self.scan, 0, ahead.take_rows_read());
+                    match next {
+                        Some(batch) if batch.is_empty() => continue,
+                        Some(batch) => return Ok(Some(batch)),
+                        None => break,
                     }
                 }
-            };
-            if batch.is_empty() {
-                continue;
+                let finds = self.finds;
+                let Some(rows) = self.page().await? else { break };
+                let mut batch = match rows {
+                    Stored::Page(rows) if finds => self.lock_matching(&rows).await?,
+                    rows => {
+                        let batch = match &self.lock_rows(rows).await? {
+                            Stored::Found(rows) => {
+                                self.decode(rows.iter().map(|(key, value)| (key.as_bytes(), &value[..])))?
+                            }
+                            Stored::Page(rows) => self.reader.read_page(rows)?,
+                        };
+                        let batch = JoinFilter::thin(&self.joins, batch);
+                        match &self.scan.filter {
+                            Some(filter) if !batch.is_empty() => keep(self.ctx, filter, batch).await?,
+                            _ => batch,
+                        }
+                    }
+                };
+                if batch.is_empty() {
+                    continue;
+                }
+                if batch.len() as u64 > self.wanted {
+                    batch.truncate(self.wanted as usize);
+                }
+                if self.wanted != u64::MAX {
+                    self.wanted -= batch.len() as u64;
+                }
+                return Ok(Some(batch));
             }
-            if batch.len() as u64 > self.wanted {
-                batch.truncate(self.wanted as usize);
-            }
-            if self.wanted != u64::MAX {
-                self.wanted -= batch.len() as u64;
-            }
-            return Ok(Some(batch));
-        }
-        self.state = State::Done;
-        Ok(None)
+            self.state = State::Done;
+            Ok(None)
+        })
     }
 
     fn bytes_read(&self) -> (u64, u64) {

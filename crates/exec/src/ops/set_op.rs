@@ -1,12 +1,11 @@
 //! UNION, INTERSECT and EXCEPT.
 
-use async_trait::async_trait;
 use meridian_datum::{Batch, DataType, Result};
 use meridian_plan::physical::SetOpKind;
 
 use super::distinct::Distinct;
 use super::groups::{GroupTable, columns_of, hash_row};
-use super::{Ahead, BoxOperator, Operator};
+use super::{Ahead, BoxOperator, Next, Operator};
 use crate::context::Ctx;
 use crate::memory::Share;
 use crate::spill::{LEVELS, Part, Partitions, Spent};
@@ -38,34 +37,35 @@ impl<'a> UnionOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for UnionOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        while !self.right_done {
-            self.ctx.stmt.checkpoint().await?;
-            let next = if self.left_done {
-                self.right.next().await?
-            } else if std::mem::take(&mut self.is_new) {
-                self.right.beside(self.ctx, self.left.next()).await?
-            } else {
-                self.left.next().await?
-            };
-            let Some(batch) = next else {
-                self.right_done = std::mem::replace(&mut self.left_done, true);
-                continue;
-            };
-            let batch = match &mut self.distinct {
-                Some(distinct) => distinct.pass(batch).await?,
-                None => batch,
-            };
-            if !batch.is_empty() {
-                return Ok(Some(batch));
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            while !self.right_done {
+                self.ctx.stmt.checkpoint().await?;
+                let next = if self.left_done {
+                    self.right.next().await?
+                } else if std::mem::take(&mut self.is_new) {
+                    self.right.beside(self.ctx, self.left.next()).await?
+                } else {
+                    self.left.next().await?
+                };
+                let Some(batch) = next else {
+                    self.right_done = std::mem::replace(&mut self.left_done, true);
+                    continue;
+                };
+                let batch = match &mut self.distinct {
+                    Some(distinct) => distinct.pass(batch).await?,
+                    None => batch,
+                };
+                if !batch.is_empty() {
+                    return Ok(Some(batch));
+                }
             }
-        }
-        match &mut self.distinct {
-            Some(distinct) => distinct.rest().await,
-            None => Ok(None),
-        }
+            match &mut self.distinct {
+                Some(distinct) => distinct.rest().await,
+                None => Ok(None),
+            }
+        })
     }
 
     fn spent(&self) -> Spent {
@@ -239,29 +239,30 @@ impl<'a> CompareOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for CompareOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        loop {
-            if let Some(mut right) = self.right.take() {
-                let ctx = self.ctx;
-                let mut left = std::mem::replace(&mut self.left, Ahead::ended());
-                let counted = left.beside(ctx, self.count(&mut right)).await;
-                self.left = left;
-                counted?;
-            }
-            self.ctx.stmt.checkpoint().await?;
-            let Some(batch) = self.left.next().await? else {
-                if self.next_parts().await? {
-                    continue;
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            loop {
+                if let Some(mut right) = self.right.take() {
+                    let ctx = self.ctx;
+                    let mut left = std::mem::replace(&mut self.left, Ahead::ended());
+                    let counted = left.beside(ctx, self.count(&mut right)).await;
+                    self.left = left;
+                    counted?;
                 }
-                return Ok(None);
-            };
-            let wanted = self.look_up(&batch).await?;
-            if !wanted.is_empty() {
-                return Ok(Some(batch.gather(&wanted)));
+                self.ctx.stmt.checkpoint().await?;
+                let Some(batch) = self.left.next().await? else {
+                    if self.next_parts().await? {
+                        continue;
+                    }
+                    return Ok(None);
+                };
+                let wanted = self.look_up(&batch).await?;
+                if !wanted.is_empty() {
+                    return Ok(Some(batch.gather(&wanted)));
+                }
             }
-        }
+        })
     }
 
     fn spent(&self) -> Spent {

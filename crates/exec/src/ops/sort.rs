@@ -1,12 +1,11 @@
 //! Sort and TopN.
 
-use async_trait::async_trait;
 use meridian_datum::{Batch, Result};
 use meridian_plan::Expr;
 use meridian_plan::physical::SortKey;
 
 use super::filter::{limit_value, offset_value};
-use super::{BoxOperator, Operator};
+use super::{BoxOperator, Next, Operator};
 use crate::context::Ctx;
 use crate::spill::{SortedRows, Sorter, Spent, sorted_rows};
 
@@ -39,17 +38,18 @@ async fn sort_rest<'a>(
     sorter.finish(ctx.stmt).await
 }
 
-#[async_trait]
 impl Operator for SortOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        if let Some(input) = self.input.take() {
-            let sorter = Sorter::new(self.ctx.stmt, self.keys);
-            self.sorted = Some(sort_rest(self.ctx, sorter, input).await?);
-        }
-        match &mut self.sorted {
-            Some(sorted) => sorted.next(self.ctx.stmt).await,
-            None => Ok(None),
-        }
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            if let Some(input) = self.input.take() {
+                let sorter = Sorter::new(self.ctx.stmt, self.keys);
+                self.sorted = Some(sort_rest(self.ctx, sorter, input).await?);
+            }
+            match &mut self.sorted {
+                Some(sorted) => sorted.next(self.ctx.stmt).await,
+                None => Ok(None),
+            }
+        })
     }
 
     fn spent(&self) -> Spent {
@@ -131,25 +131,26 @@ impl<'a> TopNOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for TopNOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        if let Some(input) = self.input.take() {
-            self.run(input).await?;
-        }
-        let Some(sorted) = &mut self.sorted else { return Ok(None) };
-        while self.pass > 0
-            && let Some(batch) = sorted.next(self.ctx.stmt).await?
-        {
-            let from = self.skip.min(batch.len());
-            let to = from.saturating_add(self.pass).min(batch.len());
-            self.skip -= from;
-            self.pass -= to - from;
-            if from < to {
-                return Ok(Some(if to - from == batch.len() { batch } else { batch.slice(from..to) }));
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            if let Some(input) = self.input.take() {
+                self.run(input).await?;
             }
-        }
-        Ok(None)
+            let Some(sorted) = &mut self.sorted else { return Ok(None) };
+            while self.pass > 0
+                && let Some(batch) = sorted.next(self.ctx.stmt).await?
+            {
+                let from = self.skip.min(batch.len());
+                let to = from.saturating_add(self.pass).min(batch.len());
+                self.skip -= from;
+                self.pass -= to - from;
+                if from < to {
+                    return Ok(Some(if to - from == batch.len() { batch } else { batch.slice(from..to) }));
+                }
+            }
+            Ok(None)
+        })
     }
 
     fn spent(&self) -> Spent {

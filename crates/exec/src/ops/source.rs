@@ -1,12 +1,11 @@
 //! Operators without input: VALUES, virtual tables, common table expressions.
 
-use async_trait::async_trait;
 use meridian_catalog::VirtualTable;
 use meridian_datum::{Batch, Column, DataType, Result};
 use meridian_plan::Expr;
 
 use super::filter::keep;
-use super::{BATCH_ROWS, BoxOperator, Operator, Pieces, build, virtual_rows};
+use super::{BATCH_ROWS, BoxOperator, Next, Operator, Pieces, build, virtual_rows};
 use crate::context::Ctx;
 use crate::eval::Row;
 use crate::spill::{RowStore, Spent, StoredRows};
@@ -24,30 +23,31 @@ impl<'a> ValuesOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for ValuesOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        let (chunk, rest) = self.rows.split_at(self.rows.len().min(BATCH_ROWS));
-        self.rows = rest;
-        if chunk.is_empty() {
-            return Ok(None);
-        }
-        let mut out = Batch::with_capacity(self.types, chunk.len());
-        for row in chunk {
-            if row.is_empty() {
-                out.push_empty_row();
-                continue;
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            let (chunk, rest) = self.rows.split_at(self.rows.len().min(BATCH_ROWS));
+            self.rows = rest;
+            if chunk.is_empty() {
+                return Ok(None);
             }
-            let resolved = self.ctx.resolve_row(row, Row::None).await?;
-            let scope = self.ctx.scope_with(&resolved);
-            out.push_with(|columns: &mut [Column]| {
-                for (e, c) in row.iter().zip(columns) {
-                    c.push(scope.datum(e, Row::None)?);
+            let mut out = Batch::with_capacity(self.types, chunk.len());
+            for row in chunk {
+                if row.is_empty() {
+                    out.push_empty_row();
+                    continue;
                 }
-                Ok::<(), meridian_datum::SqlError>(())
-            })?;
-        }
-        Ok(Some(out))
+                let resolved = self.ctx.resolve_row(row, Row::None).await?;
+                let scope = self.ctx.scope_with(&resolved);
+                out.push_with(|columns: &mut [Column]| {
+                    for (e, c) in row.iter().zip(columns) {
+                        c.push(scope.datum(e, Row::None)?);
+                    }
+                    Ok::<(), meridian_datum::SqlError>(())
+                })?;
+            }
+            Ok(Some(out))
+        })
     }
 }
 
@@ -71,33 +71,34 @@ impl<'a> VirtualScanOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for VirtualScanOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        if self.rows.is_none() {
-            let rows = virtual_rows(self.ctx.stmt, self.table).await?;
-            let types = self.columns.iter().map(|&c| &self.table.columns[c].ty);
-            let mut batch = Batch::with_capacity(types, rows.len());
-            for row in &rows {
-                if self.columns.is_empty() {
-                    batch.push_empty_row();
-                    continue;
-                }
-                batch.push_with(|out: &mut [Column]| {
-                    for (c, &at) in out.iter_mut().zip(self.columns) {
-                        c.push_ref(&row[at]);
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            if self.rows.is_none() {
+                let rows = virtual_rows(self.ctx.stmt, self.table).await?;
+                let types = self.columns.iter().map(|&c| &self.table.columns[c].ty);
+                let mut batch = Batch::with_capacity(types, rows.len());
+                for row in &rows {
+                    if self.columns.is_empty() {
+                        batch.push_empty_row();
+                        continue;
                     }
-                    Ok::<(), meridian_datum::SqlError>(())
-                })?;
+                    batch.push_with(|out: &mut [Column]| {
+                        for (c, &at) in out.iter_mut().zip(self.columns) {
+                            c.push_ref(&row[at]);
+                        }
+                        Ok::<(), meridian_datum::SqlError>(())
+                    })?;
+                }
+                if let Some(filter) = self.filter
+                    && !batch.is_empty()
+                {
+                    batch = keep(self.ctx, filter, batch).await?;
+                }
+                self.rows = Some(Pieces::of(batch));
             }
-            if let Some(filter) = self.filter
-                && !batch.is_empty()
-            {
-                batch = keep(self.ctx, filter, batch).await?;
-            }
-            self.rows = Some(Pieces::of(batch));
-        }
-        Ok(self.rows.as_mut().and_then(Pieces::next))
+            Ok(self.rows.as_mut().and_then(Pieces::next))
+        })
     }
 }
 
@@ -124,12 +125,13 @@ pub(crate) async fn cte_rows(ctx: Ctx<'_>, index: usize) -> Result<&StoredRows> 
     stmt.ctes[index].get_or_try_init(|| run).await
 }
 
-#[async_trait]
 impl Operator for CteScanOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        let rows = cte_rows(self.ctx, self.index).await?;
-        self.next += 1;
-        rows.get(self.ctx.stmt, self.next - 1).await
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            let rows = cte_rows(self.ctx, self.index).await?;
+            self.next += 1;
+            rows.get(self.ctx.stmt, self.next - 1).await
+        })
     }
 
     /// That of the WITH query, whichever of its readers has run it.
@@ -152,14 +154,15 @@ impl<'a> Gathered<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for Gathered<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        if let Some(input) = self.input.take() {
-            self.rows = Some(RowStore::new(self.ctx.stmt).fill(self.ctx, input).await?);
-        }
-        let Some(rows) = &mut self.rows else { return Ok(None) };
-        self.next += 1;
-        rows.take(self.ctx.stmt, self.next - 1).await
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            if let Some(input) = self.input.take() {
+                self.rows = Some(RowStore::new(self.ctx.stmt).fill(self.ctx, input).await?);
+            }
+            let Some(rows) = &mut self.rows else { return Ok(None) };
+            self.next += 1;
+            rows.take(self.ctx.stmt, self.next - 1).await
+        })
     }
 }

@@ -1,6 +1,5 @@
 //! Set-returning functions: one in FROM or in a SELECT list, or several of a SELECT list that step together.
 
-use async_trait::async_trait;
 use meridian_catalog::{RoleId, explode};
 use meridian_datum::{
     Batch, Column, DataType, Datum, ResolvedFunction, Result, SqlError, SqlState, json_records,
@@ -9,7 +8,7 @@ use meridian_datum::{
 use meridian_plan::physical::{SetFunction, TableFunction};
 
 use super::cluster::cluster_function;
-use super::{BATCH_ROWS, Operator, sequences, virtual_rows};
+use super::{BATCH_ROWS, Next, Operator, sequences, virtual_rows};
 use crate::context::Ctx;
 use crate::eval::Row;
 
@@ -233,27 +232,28 @@ impl<'a> TableFunctionOp<'a> {
     }
 }
 
-#[async_trait]
 impl Operator for TableFunctionOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        if self.rows.is_none() {
-            self.rows = Some(self.start().await?);
-        }
-        self.ctx.stmt.checkpoint().await?;
-        let mut out = Batch::with_capacity(self.types, BATCH_ROWS);
-        while out.len() < BATCH_ROWS {
-            let Some(mut row) = self.take()? else { break };
-            if self.plan.ordinality {
-                self.ordinal += 1;
-                row.push(Datum::Int(self.ordinal));
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            if self.rows.is_none() {
+                self.rows = Some(self.start().await?);
             }
-            out.push_with(|columns: &mut [Column]| {
-                for (c, d) in columns.iter_mut().zip(row) {
-                    c.push(d);
+            self.ctx.stmt.checkpoint().await?;
+            let mut out = Batch::with_capacity(self.types, BATCH_ROWS);
+            while out.len() < BATCH_ROWS {
+                let Some(mut row) = self.take()? else { break };
+                if self.plan.ordinality {
+                    self.ordinal += 1;
+                    row.push(Datum::Int(self.ordinal));
                 }
-                Ok::<(), SqlError>(())
-            })?;
-        }
-        Ok((!out.is_empty()).then_some(out))
+                out.push_with(|columns: &mut [Column]| {
+                    for (c, d) in columns.iter_mut().zip(row) {
+                        c.push(d);
+                    }
+                    Ok::<(), SqlError>(())
+                })?;
+            }
+            Ok((!out.is_empty()).then_some(out))
+        })
     }
 }

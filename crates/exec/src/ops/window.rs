@@ -6,19 +6,18 @@
 mod large;
 
 use super::fold::Folded;
-use meridian_plan::physical::Folding;
 use std::ops::Range;
 
-use async_trait::async_trait;
 use meridian_datum::{
     AggregateFn, Batch, Column, DataType, Datum, Decimal, Interval, Result, SqlError, SqlState,
 };
+use meridian_plan::physical::Folding;
 use meridian_plan::physical::{
     FrameBound, FrameExclusion, FrameUnit, Window, WindowCall, WindowFrame, WindowFunction,
 };
 
 use super::filter::project;
-use super::{BoxOperator, Operator, Pieces, build};
+use super::{BoxOperator, Next, Operator, Pieces, build};
 use crate::context::Ctx;
 use crate::memory::Share;
 use crate::spill::Spent;
@@ -538,30 +537,31 @@ fn value(f: &WindowFunction, args: &[Column], p: &Partition, row: usize, frame: 
     })
 }
 
-#[async_trait]
 impl Operator for WindowOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        loop {
-            if let Some(piece) = self.out.next() {
-                return Ok(Some(piece));
-            }
-            self.ctx.stmt.checkpoint().await?;
-            if let Some(large) = &mut self.large {
-                if let Some(batch) = large.next().await? {
-                    return Ok(Some(batch));
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            loop {
+                if let Some(piece) = self.out.next() {
+                    return Ok(Some(piece));
                 }
-                self.large = None;
-            }
-            if let Some(mut input) = self.input.take() {
-                if let Some(batch) = input.next().await? {
-                    self.take(batch, &mut input).await?;
-                    self.input = Some(input);
+                self.ctx.stmt.checkpoint().await?;
+                if let Some(large) = &mut self.large {
+                    if let Some(batch) = large.next().await? {
+                        return Ok(Some(batch));
+                    }
+                    self.large = None;
                 }
-                continue;
+                if let Some(mut input) = self.input.take() {
+                    if let Some(batch) = input.next().await? {
+                        self.take(batch, &mut input).await?;
+                        self.input = Some(input);
+                    }
+                    continue;
+                }
+                let Some(held) = self.held.take() else { return Ok(None) };
+                self.out = Pieces::of(self.run(held).await?);
             }
-            let Some(held) = self.held.take() else { return Ok(None) };
-            self.out = Pieces::of(self.run(held).await?);
-        }
+        })
     }
 
     fn spent(&self) -> Spent {

@@ -1,15 +1,15 @@
 //! SQL of a body: planned when it is first reached, and kept while the catalog and the variables stay as they are.
 
-use meridian_datum::natural_type;
-use meridian_plan::routine::Routine;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use meridian_catalog::{Authority, CatalogSnapshot};
+use meridian_datum::natural_type;
 use meridian_datum::{
     CastContext, DataType, Datum, Result, SqlError, SqlState, can_cast, cast, parse_text, to_text,
 };
 use meridian_plan::needs::Needs;
+use meridian_plan::routine::Routine;
 use meridian_plan::routine::syntax::{Kept, Source, Sql, TypeName};
 use meridian_plan::routine::{KEY_COLUMN, Variables};
 use meridian_plan::{

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use meridian_datum::{Batch, Result};
 
 use super::Spent;
 use super::file::{SpillFile, Stretch};
 use crate::context::{Ctx, Statement};
 use crate::memory::Share;
-use crate::ops::{BoxOperator, Operator};
+use crate::ops::{BoxOperator, Next, Operator};
 
 /// Into how many partitions rows are split at a time, as a power of two.
 const PARTS_BITS: u32 = 4;
@@ -43,11 +42,12 @@ struct StoredReader<'a> {
     next: usize,
 }
 
-#[async_trait]
 impl Operator for StoredReader<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        self.next += 1;
-        self.rows.get(self.ctx.stmt, self.next - 1).await
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            self.next += 1;
+            self.rows.get(self.ctx.stmt, self.next - 1).await
+        })
     }
 }
 
@@ -57,11 +57,12 @@ struct PartReader<'a> {
     next: usize,
 }
 
-#[async_trait]
 impl Operator for PartReader<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        self.next += 1;
-        self.part.file.read(self.ctx.stmt, &self.part.rows, self.next - 1).await
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            self.next += 1;
+            self.part.file.read(self.ctx.stmt, &self.part.rows, self.next - 1).await
+        })
     }
 }
 

@@ -1,10 +1,9 @@
 //! Functions and procedures that users write: which one a call means, and statements about them.
 
 use crate::parse::ParameterSyntax;
-use meridian_catalog::Callee;
-use meridian_datum::{lookup_aggregate, lookup_function};
 use std::sync::Arc;
 
+use meridian_catalog::Callee;
 use meridian_catalog::{
     Language, Memo, Mode, Object, ObjectId, Parameter, Planning, Privileges, Relation, Returns, RoutineDesc,
     RoutineVolatility, SchemaId, signature,
@@ -12,6 +11,7 @@ use meridian_catalog::{
 use meridian_datum::{
     CastContext, DataType, Polymorphic, Result, SqlError, SqlState, TypeCategory, can_cast,
 };
+use meridian_datum::{lookup_aggregate, lookup_function};
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx, position};

@@ -359,7 +359,7 @@ impl NodeLocks {
 
 impl SessionFactory {
     /// Keeps the advisory locks of this node's sessions until `shutdown` resolves. The server spawns it once per node.
-    pub async fn keep_advisory_locks(self, shutdown: impl Future<Output = ()> + Send) {
+    pub(crate) async fn keep_advisory_locks(self, shutdown: impl Future<Output = ()> + Send) {
         tokio::pin!(shutdown);
         let locks = self.shared.locks.clone();
         loop {

@@ -347,7 +347,7 @@ impl NodeNotifications {
 impl SessionFactory {
     /// Brings notifications to the sessions of this node that listen, until `shutdown` resolves. The server spawns it once per
     /// node. It sleeps while there are none.
-    pub async fn deliver_notifications(self, shutdown: impl Future<Output = ()> + Send) {
+    pub(crate) async fn deliver_notifications(self, shutdown: impl Future<Output = ()> + Send) {
         let notifications = self.shared.notifications.clone();
         tokio::select! {
             () = shutdown => {}

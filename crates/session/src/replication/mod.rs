@@ -15,6 +15,7 @@ mod keeper;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use meridian_catalog::{
     Authority, Slot, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
 };
@@ -121,40 +122,42 @@ impl PluginOptions {
 
 impl Session {
     /// Carries out a text that is a command of replication; `None` where it is SQL.
-    pub(crate) async fn run_replication(
-        &mut self,
-        text: &str,
-        sink: &mut dyn ResultSink,
-    ) -> Result<Option<Flow>, SqlError> {
-        let Some(command) = command::parse(text)? else { return Ok(None) };
-        if self.is_failed() {
-            return Err(crate::block::in_failed_transaction());
-        }
-        let tag = match command {
-            Command::IdentifySystem => {
-                self.identify(sink)?;
-                "IDENTIFY_SYSTEM"
+    pub(crate) fn run_replication<'a>(
+        &'a mut self,
+        text: &'a str,
+        sink: &'a mut dyn ResultSink,
+    ) -> BoxFuture<'a, Result<Option<Flow>, SqlError>> {
+        Box::pin(async move {
+            let Some(command) = command::parse(text)? else { return Ok(None) };
+            if self.is_failed() {
+                return Err(crate::block::in_failed_transaction());
             }
-            Command::ReadSlot(name) => {
-                self.read_slot(&name, sink).await?;
-                "READ_REPLICATION_SLOT"
-            }
-            Command::CreateSlot { name, plugin, is_temporary, snapshot } => {
-                self.create_slot(&name, &plugin, is_temporary, snapshot, sink).await?;
-                "CREATE_REPLICATION_SLOT"
-            }
-            Command::DropSlot { name, waits } => {
-                self.drop_slot(&name, waits).await?;
-                "DROP_REPLICATION_SLOT"
-            }
-            Command::Start { slot, from, options } => {
-                self.start_replication(&slot, from, &PluginOptions::of(&options)?).await?;
-                sink.copy_both();
-                return Ok(Some(Flow::CopyBoth));
-            }
-        };
-        sink.complete(CommandTag::Plain(tag));
-        Ok(Some(Flow::Done))
+            let tag = match command {
+                Command::IdentifySystem => {
+                    self.identify(sink)?;
+                    "IDENTIFY_SYSTEM"
+                }
+                Command::ReadSlot(name) => {
+                    self.read_slot(&name, sink).await?;
+                    "READ_REPLICATION_SLOT"
+                }
+                Command::CreateSlot { name, plugin, is_temporary, snapshot } => {
+                    self.create_slot(&name, &plugin, is_temporary, snapshot, sink).await?;
+                    "CREATE_REPLICATION_SLOT"
+                }
+                Command::DropSlot { name, waits } => {
+                    self.drop_slot(&name, waits).await?;
+                    "DROP_REPLICATION_SLOT"
+                }
+                Command::Start { slot, from, options } => {
+                    self.start_replication(&slot, from, &PluginOptions::of(&options)?).await?;
+                    sink.copy_both();
+                    return Ok(Some(Flow::CopyBoth));
+                }
+            };
+            sink.complete(CommandTag::Plain(tag));
+            Ok(Some(Flow::Done))
+        })
     }
 
     fn slots(&self) -> Slots {
@@ -365,12 +368,17 @@ impl Session {
     ///
     /// # Errors
     /// The stream can't go on. It is over then.
-    pub async fn next_changes(&mut self, sink: &mut dyn ResultSink) -> Result<Duration, SqlError> {
-        let result = self.try_next_changes(sink).await;
-        if result.is_err() {
-            self.stop_reading().await;
-        }
-        result
+    pub fn next_changes<'a>(
+        &'a mut self,
+        sink: &'a mut dyn ResultSink,
+    ) -> BoxFuture<'a, Result<Duration, SqlError>> {
+        Box::pin(async move {
+            let result = self.try_next_changes(sink).await;
+            if result.is_err() {
+                self.stop_reading().await;
+            }
+            result
+        })
     }
 
     async fn try_next_changes(&mut self, sink: &mut dyn ResultSink) -> Result<Duration, SqlError> {

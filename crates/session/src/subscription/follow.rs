@@ -23,7 +23,7 @@ const REST: Duration = Duration::from_secs(5);
 
 impl SessionFactory {
     /// Follows subscriptions that nobody follows, until `shutdown` resolves. The server spawns it once per node.
-    pub async fn run_subscriptions(self, shutdown: impl Future<Output = ()> + Send) {
+    pub(crate) async fn run_subscriptions(self, shutdown: impl Future<Output = ()> + Send) {
         tokio::pin!(shutdown);
         let store = Subscriptions::new(self.shared.kv.clone());
         // Dropped with the shutdown, which ends what still runs: another node goes on with it.

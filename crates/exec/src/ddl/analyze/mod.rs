@@ -9,6 +9,7 @@ mod summary;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogChange, CatalogStore, ColumnId, GroupStatistics, Hint, IndexState, Part, TableDesc, TableId,
     TableRef, TableStatistics,
@@ -36,22 +37,24 @@ impl DdlServices {
     ///
     /// # Errors
     /// A named table is not committed yet, or cannot be read; then nothing is noted.
-    pub async fn analyze(
-        &self,
-        database: &str,
-        named: &[TableRef],
-        columns: &[(TableId, Vec<ColumnId>)],
-    ) -> Result<()> {
-        let mut found = Vec::new();
-        for id in self.tables_to_count(database, named).await? {
-            let wanted =
-                columns.iter().find(|(table, _)| *table == id).map(|(_, columns)| columns.as_slice());
-            found.extend(self.explored(id, wanted).await?);
-        }
-        if !found.is_empty() {
-            self.change(found).await?;
-        }
-        Ok(())
+    pub fn analyze<'a>(
+        &'a self,
+        database: &'a str,
+        named: &'a [TableRef],
+        columns: &'a [(TableId, Vec<ColumnId>)],
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let mut found = Vec::new();
+            for id in self.tables_to_count(database, named).await? {
+                let wanted =
+                    columns.iter().find(|(table, _)| *table == id).map(|(_, columns)| columns.as_slice());
+                found.extend(self.explored(id, wanted).await?);
+            }
+            if !found.is_empty() {
+                self.change(found).await?;
+            }
+            Ok(())
+        })
     }
 
     /// Finds out about a table in which so many rows were written on this node, if those of all nodes are enough. Returns
@@ -59,30 +62,32 @@ impl DdlServices {
     ///
     /// # Errors
     /// It cannot be read, or not written down.
-    pub async fn analyze_after(&self, id: TableId, written: u64) -> Result<bool> {
-        let known = {
-            let guard = self.catalog.acquire().await.map_err(sql_error)?;
-            let snapshot = guard.snapshot();
-            if snapshot.table(id).is_none() {
-                return Ok(false);
+    pub fn analyze_after(&self, id: TableId, written: u64) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move {
+            let known = {
+                let guard = self.catalog.acquire().await.map_err(sql_error)?;
+                let snapshot = guard.snapshot();
+                if snapshot.table(id).is_none() {
+                    return Ok(false);
+                }
+                snapshot.statistics(id).map_or(0.0, |s| s.rows)
+            };
+            // PostgreSQL's measure: a tenth of the rows, and fifty.
+            let enough = 50 + (known / 10.0) as u64;
+            let txn = self.kv.begin(ReadWriteOptions::default());
+            let is_enough = match CatalogStore::count_changes(&*txn, id, written, enough).await {
+                Ok(is_enough) => is_enough,
+                Err(e) => {
+                    txn.rollback().await;
+                    return Err(catalog_error(e));
+                }
+            };
+            txn.commit().await.map_err(sql_error)?;
+            if is_enough && let Some(found) = self.explored(id, None).await? {
+                self.change(vec![found]).await?;
             }
-            snapshot.statistics(id).map_or(0.0, |s| s.rows)
-        };
-        // PostgreSQL's measure: a tenth of the rows, and fifty.
-        let enough = 50 + (known / 10.0) as u64;
-        let txn = self.kv.begin(ReadWriteOptions::default());
-        let is_enough = match CatalogStore::count_changes(&*txn, id, written, enough).await {
-            Ok(is_enough) => is_enough,
-            Err(e) => {
-                txn.rollback().await;
-                return Err(catalog_error(e));
-            }
-        };
-        txn.commit().await.map_err(sql_error)?;
-        if is_enough && let Some(found) = self.explored(id, None).await? {
-            self.change(vec![found]).await?;
-        }
-        Ok(is_enough)
+            Ok(is_enough)
+        })
     }
 
     async fn tables_to_count(&self, database: &str, named: &[TableRef]) -> Result<Vec<TableId>> {

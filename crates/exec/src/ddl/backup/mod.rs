@@ -38,6 +38,7 @@ pub(super) use write::run as write;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meridian_backup::{
     BackupError, BackupPlan, Folder, Found, Manifest, Scope, Step, backup_name, backups, chain_of, next_step,
     open,
@@ -148,155 +149,164 @@ async fn resolve(folder: &Arc<dyn Folder>, at: Option<Timestamp>) -> Result<(Vec
 
 impl DdlServices {
     /// `BACKUP`: the row for the client.
-    pub async fn back_up(
-        &self,
-        things: &Things,
-        place: &str,
+    pub fn back_up<'a>(
+        &'a self,
+        things: &'a Things,
+        place: &'a str,
         at: Option<Timestamp>,
-        names: &Names<'_>,
-    ) -> Result<Vec<Datum>> {
-        let folder = open(place).await.map_err(file_error)?;
-        let until = match at {
-            Some(at) => at,
-            None => {
-                // A whole microsecond, so that clients can name it.
-                let now = self.timestamp()?.as_nanos() / 1_000 + 1;
-                let now = Timestamp::from_nanos(now * 1_000);
-                self.wait_until(now).await?;
-                now
-            }
-        };
-        let catalog = self.catalog.at(until).await.map_err(catalog_error)?;
-        let (scope, databases, tables) = names.of_cluster(things, &catalog)?;
-        let origin = self.origin().await?;
-        let found = backups(&*folder).await.map_err(file_error)?;
-        let next = next_step(&found, &origin, &scope, until);
-        let queued = self.queued(JobWork::Backup, None, "", &self.statement_text).await?;
-        let name = backup_name(until, queued.id.get());
-        let mut plan = BackupPlan {
-            place: place.to_owned(),
-            chain: name.clone(),
-            name,
-            previous: String::new(),
-            until: until.as_nanos(),
-            since: 0,
-            base: until.as_nanos(),
-            origin,
-            scope: Some(scope),
-            databases,
-            tables,
-        };
-        if let Step::After(last) = next {
-            match chain_of(&*folder, &found, &last) {
-                Ok(_) => {
-                    (plan.chain, plan.previous) = (last.chain.clone(), last.name.clone());
-                    (plan.since, plan.base) = (last.until, last.base);
+        names: &'a Names<'_>,
+    ) -> BoxFuture<'a, Result<Vec<Datum>>> {
+        Box::pin(async move {
+            let folder = open(place).await.map_err(file_error)?;
+            let until = match at {
+                Some(at) => at,
+                None => {
+                    // A whole microsecond, so that clients can name it.
+                    let now = self.timestamp()?.as_nanos() / 1_000 + 1;
+                    let now = Timestamp::from_nanos(now * 1_000);
+                    self.wait_until(now).await?;
+                    now
                 }
-                Err(e) => self.note(format!("{e}: the backup begins a new chain, with all rows")),
+            };
+            let catalog = self.catalog.at(until).await.map_err(catalog_error)?;
+            let (scope, databases, tables) = names.of_cluster(things, &catalog)?;
+            let origin = self.origin().await?;
+            let found = backups(&*folder).await.map_err(file_error)?;
+            let next = next_step(&found, &origin, &scope, until);
+            let queued = self.queued(JobWork::Backup, None, "", &self.statement_text).await?;
+            let name = backup_name(until, queued.id.get());
+            let mut plan = BackupPlan {
+                place: place.to_owned(),
+                chain: name.clone(),
+                name,
+                previous: String::new(),
+                until: until.as_nanos(),
+                since: 0,
+                base: until.as_nanos(),
+                origin,
+                scope: Some(scope),
+                databases,
+                tables,
+            };
+            if let Step::After(last) = next {
+                match chain_of(&*folder, &found, &last) {
+                    Ok(_) => {
+                        (plan.chain, plan.previous) = (last.chain.clone(), last.name.clone());
+                        (plan.since, plan.base) = (last.until, last.base);
+                    }
+                    Err(e) => self.note(format!("{e}: the backup begins a new chain, with all rows")),
+                }
             }
-        }
-        write::begin(&*folder, &plan, queued.id).await?;
-        let id = self.run_apart(queued, JobPhase::Backup, plan.to_bytes()).await?;
-        let ended = self.job(id).await?;
-        let recorded = ended.and_then(|job| BackupPlan::from_bytes(&job.plan).ok()).unwrap_or(plan.clone());
-        if recorded.previous.is_empty() && !plan.previous.is_empty() {
-            self.note(
-                "the rows of the last backup's moment can't be read any more: all rows were written"
-                    .to_owned(),
-            );
-        }
-        let path = format!("{}/{}", recorded.chain, recorded.name);
-        let manifest = write::manifest(&*folder, &path).await?;
-        if !manifest.previous.is_empty() && manifest.history.is_none() {
-            self.note(
-                "old versions can't be read any more: moments since the last backup can't be restored"
-                    .to_owned(),
-            );
-        }
-        let kind = if recorded.previous.is_empty() { "full" } else { "incremental" };
-        let written = manifest.files.iter().map(|f| f.entries).sum();
-        Ok(vec![
-            count(id.get()),
-            Datum::from(recorded.name.as_str()),
-            timestamptz(until),
-            Datum::from(kind),
-            count(written),
-            count(manifest.bytes()),
-        ])
+            write::begin(&*folder, &plan, queued.id).await?;
+            let id = self.run_apart(queued, JobPhase::Backup, plan.to_bytes()).await?;
+            let ended = self.job(id).await?;
+            let recorded =
+                ended.and_then(|job| BackupPlan::from_bytes(&job.plan).ok()).unwrap_or(plan.clone());
+            if recorded.previous.is_empty() && !plan.previous.is_empty() {
+                self.note(
+                    "the rows of the last backup's moment can't be read any more: all rows were written"
+                        .to_owned(),
+                );
+            }
+            let path = format!("{}/{}", recorded.chain, recorded.name);
+            let manifest = write::manifest(&*folder, &path).await?;
+            if !manifest.previous.is_empty() && manifest.history.is_none() {
+                self.note(
+                    "old versions can't be read any more: moments since the last backup can't be restored"
+                        .to_owned(),
+                );
+            }
+            let kind = if recorded.previous.is_empty() { "full" } else { "incremental" };
+            let written = manifest.files.iter().map(|f| f.entries).sum();
+            Ok(vec![
+                count(id.get()),
+                Datum::from(recorded.name.as_str()),
+                timestamptz(until),
+                Datum::from(kind),
+                count(written),
+                count(manifest.bytes()),
+            ])
+        })
     }
 
     /// `RESTORE`: the row for the client. Without a place it is from the cluster's own past.
-    pub async fn restore(
-        &self,
-        things: &Things,
-        place: Option<&str>,
+    pub fn restore<'a>(
+        &'a self,
+        things: &'a Things,
+        place: Option<&'a str>,
         at: Option<Timestamp>,
-        name: Option<&[String]>,
-        names: &Names<'_>,
-    ) -> Result<Vec<Datum>> {
-        let manifest = match (place, at) {
-            (Some(place), _) => {
-                let folder = open(place).await.map_err(file_error)?;
-                let (_, manifest) = resolve(&folder, at).await?;
-                if at.is_some_and(|at| at.as_nanos() / 1_000 != manifest.until / 1_000) {
-                    let name = &manifest.name;
-                    self.note(format!("no backup covers that time: the newest one before it is {name}"));
+        name: Option<&'a [String]>,
+        names: &'a Names<'_>,
+    ) -> BoxFuture<'a, Result<Vec<Datum>>> {
+        Box::pin(async move {
+            let manifest = match (place, at) {
+                (Some(place), _) => {
+                    let folder = open(place).await.map_err(file_error)?;
+                    let (_, manifest) = resolve(&folder, at).await?;
+                    if at.is_some_and(|at| at.as_nanos() / 1_000 != manifest.until / 1_000) {
+                        let name = &manifest.name;
+                        self.note(format!("no backup covers that time: the newest one before it is {name}"));
+                    }
+                    manifest
                 }
-                manifest
-            }
-            (None, Some(at)) => write::past(self, at).await?,
-            (None, None) => {
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, "RESTORE FROM SYSTEM takes a moment")
-                    .with_hint("Add AS OF SYSTEM TIME '...'."));
-            }
-        };
-        let carried = load::carried(&manifest)?;
-        let now = self.committed().await?;
-        let mut plan = names.of_backup(things, name, &manifest, carried.snapshot(), &now)?;
-        (plan.place, plan.backup) = (place.unwrap_or_default().to_owned(), manifest.folder());
-        (plan.owner, plan.moment) = (self.owner.to_string(), manifest.until);
-        // What is wrong with names is said before there is a job.
-        let landing = Landing::new(&carried, &load::wanted(&plan), &now, &self.owner)?;
-        landing.notices().iter().for_each(|notice| self.note(notice.clone()));
-        let queued = self.queued(JobWork::Restore, None, "", &self.statement_text).await?;
-        let id = self.run_apart(queued, JobPhase::Restore, plan.to_bytes()).await?;
-        let rows = self.job(id).await?.map_or(0, |job| job.rows_done);
-        let moment = timestamptz(manifest.moment());
-        Ok(vec![count(id.get()), Datum::from(manifest.name.as_str()), moment, count(rows)])
+                (None, Some(at)) => write::past(self, at).await?,
+                (None, None) => {
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, "RESTORE FROM SYSTEM takes a moment")
+                        .with_hint("Add AS OF SYSTEM TIME '...'."));
+                }
+            };
+            let carried = load::carried(&manifest)?;
+            let now = self.committed().await?;
+            let mut plan = names.of_backup(things, name, &manifest, carried.snapshot(), &now)?;
+            (plan.place, plan.backup) = (place.unwrap_or_default().to_owned(), manifest.folder());
+            (plan.owner, plan.moment) = (self.owner.to_string(), manifest.until);
+            // What is wrong with names is said before there is a job.
+            let landing = Landing::new(&carried, &load::wanted(&plan), &now, &self.owner)?;
+            landing.notices().iter().for_each(|notice| self.note(notice.clone()));
+            let queued = self.queued(JobWork::Restore, None, "", &self.statement_text).await?;
+            let id = self.run_apart(queued, JobPhase::Restore, plan.to_bytes()).await?;
+            let rows = self.job(id).await?.map_or(0, |job| job.rows_done);
+            let moment = timestamptz(manifest.moment());
+            Ok(vec![count(id.get()), Datum::from(manifest.name.as_str()), moment, count(rows)])
+        })
     }
 
     /// `UNDROP TABLE`: makes the table as it was when it was dropped.
-    pub async fn undrop(
-        &self,
-        table: &[String],
-        name: Option<&[String]>,
-        names: &Names<'_>,
-    ) -> Result<Vec<Datum>> {
-        let things = Things::Tables(vec![table.to_vec()]);
-        // The removal of a dropped table is a job, whose record is from just before the table was gone.
-        let is_drop = |job: &&Job| {
-            let is_last = matches!(job.work, JobWork::Clean { forget: true, .. });
-            is_last && table.last() == Some(&job.table_name)
-        };
-        let jobs = self.jobs().await?;
-        let mut drops: Vec<&Job> = jobs.iter().filter(is_drop).collect();
-        drops.sort_by_key(|job| std::cmp::Reverse(job.created));
-        for job in drops {
-            let Some(id) = job.table else { continue };
-            let then = self.catalog.at(job.created).await.map_err(catalog_error)?;
-            // It may have lain in another schema.
-            let found = names.of_cluster(&things, &then).is_ok_and(|(_, _, tables)| tables.contains(&id.0));
-            if found {
-                let last = self.last_of(id, job.created).await?;
-                let restored = self.restore(&things, None, Some(last), name, names).await;
-                return restored
-                    .map_err(|e| if e.state == SqlState::SNAPSHOT_TOO_OLD { forgotten(table) } else { e });
+    pub fn undrop<'a>(
+        &'a self,
+        table: &'a [String],
+        name: Option<&'a [String]>,
+        names: &'a Names<'_>,
+    ) -> BoxFuture<'a, Result<Vec<Datum>>> {
+        Box::pin(async move {
+            let things = Things::Tables(vec![table.to_vec()]);
+            // The removal of a dropped table is a job, whose record is from just before the table was gone.
+            let is_drop = |job: &&Job| {
+                let is_last = matches!(job.work, JobWork::Clean { forget: true, .. });
+                is_last && table.last() == Some(&job.table_name)
+            };
+            let jobs = self.jobs().await?;
+            let mut drops: Vec<&Job> = jobs.iter().filter(is_drop).collect();
+            drops.sort_by_key(|job| std::cmp::Reverse(job.created));
+            for job in drops {
+                let Some(id) = job.table else { continue };
+                let then = self.catalog.at(job.created).await.map_err(catalog_error)?;
+                // It may have lain in another schema.
+                let found =
+                    names.of_cluster(&things, &then).is_ok_and(|(_, _, tables)| tables.contains(&id.0));
+                if found {
+                    let last = self.last_of(id, job.created).await?;
+                    let restored = self.restore(&things, None, Some(last), name, names).await;
+                    return restored.map_err(|e| {
+                        if e.state == SqlState::SNAPSHOT_TOO_OLD { forgotten(table) } else { e }
+                    });
+                }
             }
-        }
-        let message = format!("no table \"{}\" was dropped in the last 24 hours", table.join("."));
-        Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).with_hint(
+            let message = format!("no table \"{}\" was dropped in the last 24 hours", table.join("."));
+            Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).with_hint(
             "RESTORE TABLE ... FROM SYSTEM AS OF SYSTEM TIME '...' takes tables out of any moment that can be read.",
         ))
+        })
     }
 
     /// The last moment at which a table was there, which it was at `there`.

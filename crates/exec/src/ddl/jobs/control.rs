@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogError, CatalogStore, IndexId, Job, JobPhase, JobState, JobWish, JobWork, TableId, TableRef,
 };
@@ -218,8 +219,8 @@ impl DdlServices {
     ///
     /// # Errors
     /// Why it failed; or why this node could not go on with it, which another one will then do.
-    pub async fn run_job(&self, job: Job) -> Result<()> {
-        self.go_on(&Running::new(self, job)).await
+    pub fn run_job(&self, job: Job) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move { self.go_on(&Running::new(self, job)).await })
     }
 
     /// The same for a job whose record has been read, or written, by this node.

@@ -14,7 +14,6 @@
 mod merge;
 mod nearest;
 
-use async_trait::async_trait;
 use futures::future::{BoxFuture, FutureExt, try_join_all};
 use meridian_datum::inverted::{Class, Search};
 use meridian_datum::{Batch, Result};
@@ -24,8 +23,8 @@ use meridian_types::{Span, limits};
 
 use self::merge::{List, Merge, Node};
 use self::nearest::Nearest;
-use super::Operator;
 use super::scan::{ScanOp, index_of};
+use super::{Next, Operator};
 use crate::context::Ctx;
 use crate::table::{Decoded, IndexReader, Prefix, push_token, push_token_start};
 
@@ -201,33 +200,34 @@ fn node(search: Search, list: &mut dyn FnMut(&[u8], bool) -> usize) -> Option<No
     })
 }
 
-#[async_trait]
 impl Operator for InvertedScanOp<'_> {
-    async fn next(&mut self) -> Result<Option<Batch>> {
-        if matches!(self.state, State::New) {
-            self.state = self.start().await?;
-        }
-        loop {
-            match &mut self.state {
-                State::Whole(scan) => return scan.next().await,
-                State::Nearest(nearest, prefix) => {
-                    self.ctx.stmt.read_nearby(&self.scan.whole.table, self.scan.index);
-                    return nearest.next(self.ctx, prefix, &self.reader).await;
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            if matches!(self.state, State::New) {
+                self.state = self.start().await?;
+            }
+            loop {
+                match &mut self.state {
+                    State::Whole(scan) => return scan.next().await,
+                    State::Nearest(nearest, prefix) => {
+                        self.ctx.stmt.read_nearby(&self.scan.whole.table, self.scan.index);
+                        return nearest.next(self.ctx, prefix, &self.reader).await;
+                    }
+                    _ => {}
                 }
-                _ => {}
-            }
-            if !self.read().await? {
-                self.state = self.whole()?;
-                continue;
-            }
-            match self.merged()? {
-                Some(batch) if batch.is_empty() => {}
-                Some(batch) => return Ok(Some(batch)),
-                None => {
-                    self.state = State::Done;
-                    return Ok(None);
+                if !self.read().await? {
+                    self.state = self.whole()?;
+                    continue;
+                }
+                match self.merged()? {
+                    Some(batch) if batch.is_empty() => {}
+                    Some(batch) => return Ok(Some(batch)),
+                    None => {
+                        self.state = State::Done;
+                        return Ok(None);
+                    }
                 }
             }
-        }
+        })
     }
 }
