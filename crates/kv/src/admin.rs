@@ -15,7 +15,7 @@ use meridian_kv_api::{
     Signal, TransactionInfo, txn_name,
 };
 use meridian_shard::{LockMode, LockStatus, ReplicaStatus, Request, ShardDescriptor};
-use meridian_types::{GroupId, Key, NodeId, TxnId};
+use meridian_types::{GroupId, Key, NodeId, Span, TxnId};
 
 use crate::call::{Failure, Resend, Tries};
 use crate::gateway::Gateway;
@@ -60,6 +60,11 @@ pub trait NodeAdmin: Send + Sync {
 
     /// The replicas on a node.
     async fn replicas(&self, node: NodeId) -> Result<Vec<ReplicaStatus>, KvError>;
+
+    /// Those of them that have keys in a span, at least.
+    async fn replicas_within(&self, node: NodeId, _span: Span) -> Result<Vec<ReplicaStatus>, KvError> {
+        self.replicas(node).await
+    }
 
     /// Every node with what the placement of replicas has to know of it.
     async fn reports(&self) -> Result<Vec<NodeReport>, KvError> {

@@ -201,7 +201,8 @@ impl Core {
         stale: &ShardDescriptor,
     ) -> bool {
         let Some(admin) = self.admin.get() else { return false };
-        let held = join_all(nodes.into_iter().map(|node| admin.replicas(node))).await;
+        let held =
+            join_all(nodes.into_iter().map(|node| admin.replicas_within(node, stale.span.clone()))).await;
         let mut newest: BTreeMap<GroupId, News> = BTreeMap::new();
         for news in held.into_iter().flatten().flatten().map(News::of_replica) {
             let descriptor = news.descriptor();

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use meridian_rpc::peer::{GroupClosed, PeerMessage};
 use meridian_shard::{Input, RequestId};
@@ -106,10 +105,7 @@ impl Inner {
     /// others, and as a sign of life, there are beats.
     fn broadcast_closed(&self) {
         let mut by_peer: BTreeMap<NodeId, Vec<GroupClosed>> = BTreeMap::new();
-        for cell in self.leading_cells() {
-            if cell.rests.load(Ordering::Acquire) {
-                continue;
-            }
+        for cell in self.busy_leaders() {
             let mut core = cell.core.lock();
             if core.phase != Phase::Serving {
                 continue;

@@ -177,9 +177,19 @@ impl Inner {
     }
 
     pub(crate) fn cells(&self) -> Vec<Arc<Cell>> {
-        let mut cells: Vec<Arc<Cell>> = self.cells.read().values().cloned().collect();
-        cells.sort_by_key(|c| c.group);
+        let mut cells = self.cells_in_any_order();
+        cells.sort_by_cached_key(|c| c.group);
         cells
+    }
+
+    /// Not for what has effects: a simulated run is to be the same again.
+    pub(crate) fn cells_in_any_order(&self) -> Vec<Arc<Cell>> {
+        self.cells.read().values().cloned().collect()
+    }
+
+    /// The leaders that do not rest.
+    pub(crate) fn busy_leaders(&self) -> Vec<Arc<Cell>> {
+        self.leading.lock().values().filter(|cell| !cell.rests.load(Ordering::Acquire)).cloned().collect()
     }
 
     pub(crate) fn leading_cells(&self) -> Vec<Arc<Cell>> {

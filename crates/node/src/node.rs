@@ -254,24 +254,30 @@ impl Node {
 
     /// The state of all replicas, by group.
     pub fn status(&self) -> Vec<ReplicaStatus> {
-        let now = self.inner.clock.now();
-        let status = |cell: &Arc<Cell>| {
-            let bytes = self.inner.bytes_of(cell);
-            let mut core = cell.core.lock();
-            self.inner.take_over(&mut core, now);
-            ReplicaStatus { bytes, work: core.work(), ..core.replica.status(now) }
-        };
-        self.inner.cells().iter().map(status).collect()
+        self.status_within(&Span::ALL)
+    }
+
+    /// The same of those that have keys in a span.
+    pub fn status_within(&self, span: &Span) -> Vec<ReplicaStatus> {
+        if span.is_empty() {
+            return Vec::new();
+        }
+        let mut cells: Vec<Arc<Cell>> = self.inner.cells_in_any_order();
+        cells.retain(|cell| cell.core.lock().replica.descriptor().span.overlaps(span));
+        cells.sort_unstable_by_key(|cell| cell.group);
+        cells.iter().map(|cell| self.status_of(cell)).collect()
     }
 
     /// The state of one replica.
     pub fn replica_status(&self, group: GroupId) -> Option<ReplicaStatus> {
-        let cell = self.inner.cell(group)?;
-        let now = self.inner.clock.now();
-        let bytes = self.inner.bytes_of(&cell);
+        self.inner.cell(group).map(|cell| self.status_of(&cell))
+    }
+
+    fn status_of(&self, cell: &Cell) -> ReplicaStatus {
+        let (now, bytes) = (self.inner.clock.now(), self.inner.bytes_of(cell));
         let mut core = cell.core.lock();
         self.inner.take_over(&mut core, now);
-        Some(ReplicaStatus { bytes, work: core.work(), ..core.replica.status(now) })
+        ReplicaStatus { bytes, work: core.work(), ..core.replica.status(now) }
     }
 
     /// How many replicas rest here: as leaders (or about to), and under leaders elsewhere.

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 pub use meridian_kv_api::{SessionStatus, Signal, Usage};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus, ShardDescriptor};
-use meridian_types::{ClusterId, FolderId, GroupId, NodeId, Spoken, Timestamp, TxnId, Version};
+use meridian_types::{ClusterId, FolderId, GroupId, Key, NodeId, Span, Spoken, Timestamp, TxnId, Version};
 
 /// Where a node is and what it runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -141,6 +141,9 @@ pub struct DiskStatus {
     pub room: Room,
 }
 
+/// The span for a status that lists no replica, and so costs the same with any number of them.
+pub const NO_REPLICAS: Span = Span { start: Key::MIN, end: Some(Key::MIN) };
+
 /// A node as operators see it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeStatus {
@@ -243,8 +246,8 @@ pub trait AdminHandler: Send + Sync + 'static {
     /// The address book changed.
     async fn set_peers(&self, nodes: Vec<NodeAddress>) -> Result<(), AdminError>;
 
-    /// The state of this node.
-    async fn node_status(&self) -> Result<NodeStatus, AdminError>;
+    /// The state of this node, with its replicas that have keys in a span.
+    async fn node_status(&self, within: Span) -> Result<NodeStatus, AdminError>;
 
     /// Locks at the leaders on this node.
     async fn locks(&self, limit: usize) -> Result<Vec<LockStatus>, AdminError>;

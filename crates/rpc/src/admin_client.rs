@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use meridian_shard::LockStatus;
-use meridian_types::NodeId;
+use meridian_types::{NodeId, Span};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -116,9 +116,10 @@ impl AdminClient {
         self.ask(self.client.clone().set_peers(request)).await.map(drop)
     }
 
-    /// The state of the node.
-    pub async fn node_status(&self) -> Result<NodeStatus, AdminError> {
-        let reply = self.ask(self.client.clone().node_status(proto::NodeStatusRequest {})).await?;
+    /// The state of the node, with its replicas that have keys in a span.
+    pub async fn node_status(&self, within: Span) -> Result<NodeStatus, AdminError> {
+        let request = proto::NodeStatusRequest { within: Some(within.into()) };
+        let reply = self.ask(self.client.clone().node_status(request)).await?;
         reply.try_into().map_err(malformed)
     }
 

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use meridian_types::NodeId;
+use meridian_types::{NodeId, Span};
 use tokio::net::TcpListener;
 use tonic::metadata::MetadataValue;
 use tonic::service::interceptor::InterceptedService;
@@ -186,8 +186,12 @@ impl Admin for AdminService {
         Ok(Response::new(proto::SetPeersReply {}))
     }
 
-    async fn node_status(&self, _: Request<proto::NodeStatusRequest>) -> Answer<proto::NodeStatusReply> {
-        Ok(Response::new(self.0.node_status().await.map_err(status_of)?.into()))
+    async fn node_status(
+        &self,
+        request: Request<proto::NodeStatusRequest>,
+    ) -> Answer<proto::NodeStatusReply> {
+        let within = request.into_inner().within.map_or(Span::ALL, Span::from);
+        Ok(Response::new(self.0.node_status(within).await.map_err(status_of)?.into()))
     }
 
     async fn locks(&self, request: Request<proto::LocksRequest>) -> Answer<proto::LocksReply> {

@@ -51,7 +51,7 @@ impl AdminHandler for NoAdmin {
     async fn set_peers(&self, _: Vec<NodeAddress>) -> Result<(), AdminError> {
         Ok(())
     }
-    async fn node_status(&self) -> Result<NodeStatus, AdminError> {
+    async fn node_status(&self, _: meridian_types::Span) -> Result<NodeStatus, AdminError> {
         Ok(NodeStatus { sessions: 3, ..NodeStatus::default() })
     }
     async fn locks(&self, _: usize) -> Result<Vec<LockStatus>, AdminError> {
@@ -203,7 +203,7 @@ async fn administration_and_time_are_answered() {
     assert_eq!(client.drain().await, Ok(7));
     let departure = Departure { node: NodeId::new(4), replicas_left: 3, is_out: false };
     assert_eq!(client.decommission(Some(NodeId::new(4))).await, Ok(departure));
-    assert_eq!(client.node_status().await.map(|s| s.sessions), Ok(3));
+    assert_eq!(client.node_status(meridian_types::Span::ALL).await.map(|s| s.sessions), Ok(3));
     let me = NodeAddress { region: "eu".into(), ..node.address.clone() };
     let reply = client.join(JoinRequest { node: me.clone(), cluster: Some(ClusterId::new(1 << 100)) }).await;
     assert_eq!(reply, Ok(JoinReply { cluster: Some(ClusterId::new(1 << 100)), node: None, nodes: vec![me] }));

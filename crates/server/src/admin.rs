@@ -15,7 +15,7 @@ use meridian_rpc::admin::{
     NodeStatus, SessionStatus, Signal, TransactionStatus, Usage,
 };
 use meridian_shard::LockStatus;
-use meridian_types::{ClusterId, FolderId, NodeId};
+use meridian_types::{ClusterId, FolderId, NodeId, Span};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,7 @@ const GATHER_PAUSE: Duration = Duration::from_millis(100);
 #[async_trait]
 pub(crate) trait Running: Send + Sync {
     /// Fills in all but address and cluster.
-    fn status(&self, status: &mut NodeStatus);
+    fn status(&self, status: &mut NodeStatus, within: &Span);
     fn locks(&self, limit: usize) -> Vec<LockStatus>;
     fn transactions(&self, limit: usize) -> Vec<TransactionStatus>;
     async fn publish_catalog(&self, version: u64) -> Result<(), AdminError>;
@@ -265,7 +265,7 @@ impl Admin {
 
     /// Asks a node that is to be one of the first what it tells others of itself.
     async fn who_is_at(&self, address: &str) -> Result<NodeAddress, AdminError> {
-        let status = self.peers.client(address, ASK_TIMEOUT)?.node_status().await?;
+        let status = self.peers.client(address, ASK_TIMEOUT)?.node_status(Span::ALL).await?;
         match status.cluster {
             None => Ok(status.node),
             Some(cluster) => {
@@ -428,7 +428,7 @@ impl AdminHandler for Admin {
         Ok(())
     }
 
-    async fn node_status(&self) -> Result<NodeStatus, AdminError> {
+    async fn node_status(&self, within: Span) -> Result<NodeStatus, AdminError> {
         let mut status = NodeStatus {
             node: self.me(),
             cluster: self.cluster(),
@@ -437,7 +437,7 @@ impl AdminHandler for Admin {
             ..NodeStatus::default()
         };
         if let Some(running) = self.running.get() {
-            running.status(&mut status);
+            running.status(&mut status, &within);
         }
         Ok(status)
     }
@@ -517,7 +517,7 @@ mod tests {
 
     #[async_trait]
     impl Running for Created {
-        fn status(&self, _: &mut NodeStatus) {}
+        fn status(&self, _: &mut NodeStatus, _: &Span) {}
 
         fn locks(&self, _: usize) -> Vec<LockStatus> {
             Vec::new()

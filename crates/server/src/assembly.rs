@@ -16,7 +16,7 @@ use meridian_rpc::peer::Transport;
 use meridian_session::SessionFactory;
 use meridian_shard::LockStatus;
 use meridian_storage::Space;
-use meridian_types::NodeId;
+use meridian_types::{NodeId, Span};
 use tokio_util::sync::CancellationToken;
 
 use crate::admin::{Admin, Membership, Running};
@@ -246,10 +246,10 @@ struct RunningMember {
 
 #[async_trait]
 impl Running for RunningMember {
-    fn status(&self, status: &mut NodeStatus) {
+    fn status(&self, status: &mut NodeStatus, within: &Span) {
         let Store { node, gateway, .. } = &*self.store;
         status.clock = node.clock().status();
-        status.replicas = node.status();
+        status.replicas = node.status_within(within);
         status.sessions = (self.open_sessions)() as u64;
         status.transactions = gateway.local_transactions(usize::MAX).len() as u64;
         status.draining = self.store.is_drained();

@@ -10,7 +10,7 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use meridian_rpc::AdminClient;
 use meridian_rpc::admin::AdminError;
-use meridian_types::NodeId;
+use meridian_types::{NodeId, Span};
 use serde_json::Value;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -239,7 +239,7 @@ async fn ask_http(host: &str) -> Option<Value> {
 pub(crate) async fn ask_all(target: &Target) -> Result<Vec<Seen>, ServerError> {
     let security = certificates::of_operator(target.certs.as_deref())?;
     let first = AdminClient::new(&target.host, &security, STATUS_TIMEOUT)?;
-    let status = first.node_status().await?;
+    let status = first.node_status(Span::ALL).await?;
     if status.cluster.is_none() {
         return Err(AdminError::NotInitialised.into());
     }
@@ -248,7 +248,7 @@ pub(crate) async fn ask_all(target: &Target) -> Result<Vec<Seen>, ServerError> {
     let security = &security;
     let ask = nodes.into_iter().map(|address| async move {
         let status = match AdminClient::new(&address.address, security, STATUS_TIMEOUT) {
-            Ok(client) => client.node_status().await.ok().filter(|s| s.node.node == address.node),
+            Ok(client) => client.node_status(Span::ALL).await.ok().filter(|s| s.node.node == address.node),
             Err(_) => None,
         };
         Seen { address, status }

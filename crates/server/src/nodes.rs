@@ -7,10 +7,10 @@ use meridian_kv::{NodeAdmin, NodeLoad, NodeReport};
 use meridian_kv_api::{
     ClockInfo, ClockSourceInfo, EpsilonInfo, KvError, NodeInfo, SessionStatus, Signal, Usage,
 };
-use meridian_rpc::admin::{AdminError, NodeStatus};
+use meridian_rpc::admin::{AdminError, NO_REPLICAS, NodeStatus};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus};
-use meridian_types::{NodeId, TxnId};
+use meridian_types::{NodeId, Span, TxnId};
 
 use crate::peers::{Peer, Peers};
 
@@ -48,7 +48,7 @@ impl NodeAdmin for PeerNodes {
             is_live: seen.status.is_some(),
             version: seen.address.version,
         };
-        Ok(self.peers.all_statuses().await.into_iter().map(info).collect())
+        Ok(self.peers.all_statuses(NO_REPLICAS).await.into_iter().map(info).collect())
     }
 
     async fn reports(&self) -> Result<Vec<NodeReport>, KvError> {
@@ -66,11 +66,15 @@ impl NodeAdmin for PeerNodes {
             machine: seen.address.home.split(':').next().unwrap_or_default().to_owned(),
             load: seen.status.map(load),
         };
-        Ok(self.peers.all_statuses().await.into_iter().map(report).collect())
+        Ok(self.peers.all_statuses(Span::ALL).await.into_iter().map(report).collect())
     }
 
     async fn replicas(&self, node: NodeId) -> Result<Vec<ReplicaStatus>, KvError> {
-        Ok(self.peer(node)?.node_status().await.map_err(unavailable)?.replicas)
+        self.replicas_within(node, Span::ALL).await
+    }
+
+    async fn replicas_within(&self, node: NodeId, span: Span) -> Result<Vec<ReplicaStatus>, KvError> {
+        Ok(self.peer(node)?.node_status(span).await.map_err(unavailable)?.replicas)
     }
 
     async fn locks(&self, node: NodeId, limit: usize) -> Result<Vec<LockStatus>, KvError> {
@@ -95,7 +99,7 @@ impl NodeAdmin for PeerNodes {
     }
 
     async fn clock(&self, node: NodeId) -> Result<ClockInfo, KvError> {
-        let clock = self.peer(node)?.node_status().await.map_err(unavailable)?.clock;
+        let clock = self.peer(node)?.node_status(NO_REPLICAS).await.map_err(unavailable)?.clock;
         let source = |s: meridian_rpc::admin::ClockSourceStatus| ClockSourceInfo {
             master: s.master,
             low_ns: s.low_ns,
@@ -122,7 +126,7 @@ impl NodeAdmin for PeerNodes {
     }
 
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError> {
-        let status = self.peer(node)?.node_status().await.map_err(unavailable)?;
+        let status = self.peer(node)?.node_status(NO_REPLICAS).await.map_err(unavailable)?;
         let is_well = !status.disk_failed && status.disk.room == Room::Ample;
         Ok(!status.draining && is_well && status.clock.interval.is_some())
     }

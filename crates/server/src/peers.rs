@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use meridian_rpc::admin::{AdminError, AdminHandler, NodeAddress, NodeStatus, SessionStatus, Signal, Usage};
 use meridian_rpc::{AdminClient, Security};
-use meridian_types::NodeId;
+use meridian_types::{NodeId, Span};
 use parking_lot::RwLock;
 
 use crate::http::Seen;
@@ -111,19 +111,22 @@ impl Peers {
     pub(crate) async fn local_status(&self) -> Result<NodeStatus, AdminError> {
         let me = self.me.get().ok_or(AdminError::NotInitialised)?;
         let peer = self.peer(*me).ok_or(AdminError::NotInitialised)?;
-        peer.node_status().await
+        peer.node_status(Span::ALL).await
     }
 
     /// What every node says of itself, asked at the same time.
-    pub(crate) async fn all_statuses(&self) -> Vec<Seen> {
-        futures::future::join_all(self.statuses()).await
+    pub(crate) async fn all_statuses(&self, within: Span) -> Vec<Seen> {
+        futures::future::join_all(self.statuses(within)).await
     }
 
     /// The questions of [`Peers::all_statuses`].
-    pub(crate) fn statuses(&self) -> impl Iterator<Item = impl Future<Output = Seen> + use<>> + use<> {
+    pub(crate) fn statuses(
+        &self,
+        within: Span,
+    ) -> impl Iterator<Item = impl Future<Output = Seen> + use<>> + use<> {
         let nodes: Vec<(NodeAddress, Peer)> = self.nodes.read().values().cloned().collect();
-        nodes.into_iter().map(|(address, peer)| async move {
-            let status = tokio::time::timeout(STATUS_TIMEOUT, peer.node_status()).await;
+        nodes.into_iter().zip(std::iter::repeat(within)).map(|((address, peer), within)| async move {
+            let status = tokio::time::timeout(STATUS_TIMEOUT, peer.node_status(within)).await;
             // Another node may answer at the address.
             let is_it = |status: &NodeStatus| status.node.node == address.node;
             Seen { status: status.ok().and_then(Result::ok).filter(is_it), address }
@@ -136,10 +139,10 @@ fn gone() -> AdminError {
 }
 
 impl Peer {
-    pub(crate) async fn node_status(&self) -> Result<NodeStatus, AdminError> {
+    pub(crate) async fn node_status(&self, within: Span) -> Result<NodeStatus, AdminError> {
         match self {
-            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.node_status().await,
-            Peer::Remote(client) => client.node_status().await,
+            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.node_status(within).await,
+            Peer::Remote(client) => client.node_status(within).await,
         }
     }
 

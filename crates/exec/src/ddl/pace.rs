@@ -30,7 +30,7 @@ const NEEDED_AT_FIRST: Duration = Duration::from_millis(20);
 /// An activation is announced so many times further ahead than the last ones needed,
 const AHEAD_FACTOR: u64 = 2;
 /// and at least this far: what comes too late has to be announced again.
-const AHEAD_MIN: meridian_types::Duration = meridian_types::Duration::from_millis(8);
+const AHEAD_MIN: meridian_types::Duration = meridian_types::Duration::from_millis(3);
 
 /// The default of `schema_changes.small_table_rows`: so many rows are read and written in about a millisecond.
 const SMALL_TABLE_ROWS: usize = 100;

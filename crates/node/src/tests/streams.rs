@@ -41,7 +41,7 @@ impl AdminHandler for NoAdmin {
     async fn set_peers(&self, _: Vec<NodeAddress>) -> Result<(), AdminError> {
         nobody()
     }
-    async fn node_status(&self) -> Result<NodeStatus, AdminError> {
+    async fn node_status(&self, _: meridian_types::Span) -> Result<NodeStatus, AdminError> {
         nobody()
     }
     async fn locks(&self, _: usize) -> Result<Vec<LockStatus>, AdminError> {

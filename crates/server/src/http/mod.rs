@@ -27,6 +27,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
 use meridian_session::SessionFactory;
+use meridian_types::Span;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -123,7 +124,7 @@ async fn cluster_view(
     {
         return refusal;
     }
-    Json(cluster::view(&pages.peers.all_statuses().await)).into_response()
+    Json(cluster::view(&pages.peers.all_statuses(Span::ALL).await)).into_response()
 }
 
 async fn node_view(

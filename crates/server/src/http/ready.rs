@@ -7,6 +7,7 @@ use meridian_keys::SystemKey;
 use meridian_rpc::admin::NodeStatus;
 use meridian_shard::ReplicaStatus;
 use meridian_shard::beats::Room;
+use meridian_types::Span;
 
 use super::Pages;
 
@@ -51,7 +52,8 @@ fn leads_catalog(status: &NodeStatus) -> bool {
 
 /// Asks all nodes at once; the first that leads it settles the matter.
 async fn is_catalog_led(pages: &Pages) -> bool {
-    let mut answers: FuturesUnordered<_> = pages.peers.statuses().collect();
+    let mut answers: FuturesUnordered<_> =
+        pages.peers.statuses(Span::prefix(&SystemKey::CatalogVersion.encode())).collect();
     while let Some(seen) = answers.next().await {
         if seen.status.as_ref().is_some_and(leads_catalog) {
             return true;
