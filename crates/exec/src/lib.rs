@@ -66,6 +66,7 @@ pub use kv_error::{is_ambiguous, is_retry, sql_error};
 pub use locking::lock_table;
 pub use memory::{MemoryAccount, MemoryLimits, Reservation};
 pub use news::{News, Note, queue_is_full};
+pub use ops::sessions::check_may_signal;
 pub use point::CompiledPoint;
 pub use run::Execution;
 pub use session_view::{Rows, SequenceCall, SessionView};

@@ -96,6 +96,17 @@ pub struct Waits {
     pub hidden: Duration,
 }
 
+/// Where the reads of a statement have gone, for EXPLAIN.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Traffic {
+    /// Shards that were read.
+    pub shards: u64,
+    /// Bytes of rows that other nodes have sent.
+    pub remote_bytes: u64,
+    /// See [`Waits::locks`].
+    pub locks: Duration,
+}
+
 /// How a read-write transaction begins.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadWriteOptions {
@@ -417,6 +428,11 @@ pub trait KvTxn: Send + Sync {
 
     /// Commits. Returns the commit timestamp (of a transaction that wrote), once it has passed everywhere.
     async fn commit(&self) -> Result<Option<Timestamp>, KvError>;
+
+    /// Where reads have gone since this was asked last. Nothing is counted before it is asked for the first time.
+    fn take_traffic(&self) -> Traffic {
+        Traffic::default()
+    }
 
     /// What the transaction has waited for since this was asked last.
     fn take_waits(&self) -> Waits {

@@ -16,6 +16,7 @@ use tokio::time::MissedTickBehavior;
 use crate::gateway::Core;
 use crate::patience::Stop;
 use crate::router::Shard;
+use crate::traffic::Counter;
 use crate::txn::{Touched, TxnState};
 use crate::waits::Waited;
 
@@ -38,6 +39,7 @@ pub(crate) struct LiveTxn {
     pub(crate) state: Mutex<TxnState>,
     pub(crate) stop: Stop,
     pub(crate) waited: Waited,
+    pub(crate) traffic: Counter,
     was_seen: AtomicBool,
 }
 
@@ -48,6 +50,7 @@ impl LiveTxn {
             state: Mutex::new(state),
             stop: Stop::default(),
             waited: Waited::default(),
+            traffic: Counter::default(),
             was_seen: AtomicBool::new(false),
         })
     }

@@ -68,6 +68,7 @@ mod snapshot;
 mod split;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod two_phase;
 mod txn;
 mod waits;

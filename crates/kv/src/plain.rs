@@ -8,8 +8,6 @@
 //! ```
 //! A transaction that has only read ends without a word. What [`View`] knows is what both implementations of the seam share.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use meridian_kv_api::{
     KvError, LockWait, Locking, Met, Newer, ReadLock, Reads, RetryReason, ScanPage, ScanRequest, View,
@@ -45,7 +43,7 @@ impl Txn {
             LockWait::SkipLocked => Some(view.skim(latest)?),
             LockWait::Wait | LockWait::NoWait => view.snapshot(latest)?,
         };
-        Ok(at.map(|at| (at, Snapshot::new_at(Arc::clone(self.core()), at))))
+        Ok(at.map(|at| (at, Snapshot::new_at(self, at))))
     }
 
     /// Notes what was read at `at`. False where it has to be read again.
@@ -148,7 +146,7 @@ impl Txn {
             let Some((from, noted, to)) = self.live().state.lock().view.to_compare(latest) else {
                 return Ok(true);
             };
-            let present = Snapshot::new_at(Arc::clone(self.core()), to);
+            let present = Snapshot::new_at(self, to);
             if !read::is_unchanged(&present, noted.iter().collect(), from).await? {
                 return Ok(false);
             }

@@ -21,7 +21,7 @@ use std::task::Poll;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
-    KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, Savepoint, ScanPage, ScanRequest,
+    KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, Savepoint, ScanPage, ScanRequest, Traffic,
 };
 use meridian_rpc::CallError;
 use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response};
@@ -35,6 +35,8 @@ use crate::hedge::Kind;
 use crate::limits::{CLOSED_LAG, FOLLOWER_TIMEOUT};
 use crate::read::{self, Reader, value_of};
 use crate::router::Shard;
+use crate::traffic::Counter;
+use crate::txn::Txn;
 
 /// A read-only transaction.
 ///
@@ -46,6 +48,7 @@ pub(crate) struct Snapshot {
     hedges: AtomicBool,
     /// Any replica is likely to know all up to the present.
     nearby: AtomicBool,
+    traffic: Counter,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,17 +61,18 @@ struct Chosen {
 impl Snapshot {
     pub(crate) fn new(core: Arc<Core>, options: ReadOnlyOptions) -> Self {
         let (hedges, nearby) = (AtomicBool::new(true), AtomicBool::new(false));
-        Snapshot { core, options, chosen: Mutex::new(None), hedges, nearby }
+        Snapshot { core, options, chosen: Mutex::new(None), hedges, nearby, traffic: Counter::default() }
     }
 
     /// What a read-write transaction reads without locks, at a timestamp that it has chosen.
-    pub(crate) fn new_at(core: Arc<Core>, at: Timestamp) -> Self {
+    pub(crate) fn new_at(txn: &Txn, at: Timestamp) -> Self {
+        let (core, traffic) = (Arc::clone(txn.core()), txn.live().traffic.clone());
         let options = ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false };
         // A clock that knows nothing has closed nothing.
         let closed = core.now().map_or(Timestamp::ZERO, |now| now.earliest().saturating_sub(CLOSED_LAG));
         let chosen = Mutex::new(Some(Chosen { at, is_closed: at <= closed }));
         let (hedges, nearby) = (AtomicBool::new(true), AtomicBool::new(false));
-        Snapshot { core, options, chosen, hedges, nearby }
+        Snapshot { core, options, chosen, hedges, nearby, traffic }
     }
 
     /// Reads one key.
@@ -116,6 +120,10 @@ impl Snapshot {
             }
             other => Err(unexpected("a snapshot read", &other)),
         }
+    }
+
+    fn count(&self, shard: &Shard, from: NodeId, response: &Response) {
+        self.traffic.note(shard.group(), from != self.core.node, response);
     }
 
     fn may_be_strong(&self) -> bool {
@@ -210,6 +218,7 @@ impl Snapshot {
                             done(first, began);
                             done(hedge.node, asked);
                             hedging.note_won();
+                            self.count(shard, hedge.node, &response);
                             return Ok(response);
                         }
                     }
@@ -260,7 +269,7 @@ impl Snapshot {
         if let Some(asked) = asked.filter(|_| answer.is_ok()) {
             self.core.hedging.note(Kind::Points, node, asked.elapsed(), Instant::now());
         }
-        match answer {
+        match answer.inspect(|response| self.count(&shard, node, response)) {
             Ok(response) => Some(self.accept(mode, response).and_then(|mut results| match results.pop() {
                 Some(result) if results.is_empty() => value_of(result),
                 other => Err(unexpected("Get", &other)),
@@ -297,9 +306,10 @@ impl Reader for Snapshot {
             if let Some(node) = follower
                 && let Some(answer) = self.ask_follower(node, shard, make()).await
             {
-                return answer;
+                return answer.inspect(|response| self.count(shard, node, response));
             }
-            self.core.ask(shard, tries, Resend::Always, &make).await
+            let answer = self.core.ask(shard, tries, Resend::Always, &make).await;
+            answer.inspect(|response| self.count(shard, self.core.leader_or_guess(shard), response))
         };
         let answer = self.hedged(shard, first, kind, &make, answer).await;
         self.accept(mode, answer?).map_err(Failure::GaveUp)
@@ -355,6 +365,10 @@ impl KvTxn for Snapshot {
 
     fn set_hedging(&self, on: bool) {
         self.hedges.store(on, Ordering::Relaxed);
+    }
+
+    fn take_traffic(&self) -> Traffic {
+        self.traffic.take()
     }
 
     fn read_nearby(&self, on: bool) {

@@ -18,7 +18,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
     KvError, KvTxn, KvWrite, Loading, LockWait, Locking, NewRows, ReadLock, ReadWriteOptions, Reads,
-    RetryReason, Savepoint, ScanPage, ScanRequest, View, Waits, WriteBuffer,
+    RetryReason, Savepoint, ScanPage, ScanRequest, Traffic, View, Waits, WriteBuffer,
 };
 use meridian_rpc::CallError;
 use meridian_shard::{
@@ -226,6 +226,7 @@ impl Txn {
 
     /// Takes in an answer to a locking read. Nothing in it is newer than the timestamp.
     fn accept(&self, shard: &Shard, response: Response) -> Result<(Vec<ReadResult>, Timestamp), KvError> {
+        self.live.traffic.note(shard.group(), shard.leader() != Some(self.core.node), &response);
         match response {
             Response::Read { results, registration: Some(registration), read_ts } => {
                 let mut state = self.live.state.lock();
@@ -724,6 +725,10 @@ impl KvTxn for Txn {
         }
         self.unlist();
         self.unless_stopped(result)
+    }
+
+    fn take_traffic(&self) -> Traffic {
+        Traffic { locks: self.live.waited.locks(), ..self.live.traffic.take() }
     }
 
     fn take_waits(&self) -> Waits {

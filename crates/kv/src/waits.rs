@@ -34,6 +34,11 @@ impl Waited {
         add(&self.whole, time);
     }
 
+    /// The sum for locks so far.
+    pub(crate) fn locks(&self) -> Duration {
+        Duration::from_nanos(self.locks.load(Ordering::Relaxed))
+    }
+
     /// The sums, which begin anew.
     pub(crate) fn take(&self) -> Waits {
         let take = |sum: &AtomicU64| Duration::from_nanos(sum.swap(0, Ordering::Relaxed));

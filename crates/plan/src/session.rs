@@ -87,6 +87,8 @@ pub enum SessionStatement {
         args: Vec<Expr>,
         /// Each argument came with this type.
         types: Vec<DataType>,
+        /// For `EXPLAIN EXECUTE`: an EXPLAIN with the same options, to be made one [of](ParsedStatement::of) the statement.
+        explain: Option<Arc<ParsedStatement>>,
     },
     /// `DECLARE name CURSOR FOR query`; the statement's parameters are the query's.
     Declare {

@@ -78,8 +78,9 @@ impl Session {
                 self.send_texts(&lines, describes, rows, sink)?;
                 "SHOW"
             }
-            SessionStatement::Execute { name, args, types } => {
-                return Box::pin(self.execute_prepared(name, (args, types), describes, rows, sink)).await;
+            SessionStatement::Execute { name, args, types, explain } => {
+                let named = (name.as_str(), explain.as_deref());
+                return Box::pin(self.execute_prepared(named, (args, types), describes, rows, sink)).await;
             }
             SessionStatement::Subscription(statement) => {
                 Box::pin(self.run_subscription(statement, sink)).await?;
@@ -535,7 +536,7 @@ impl Session {
 
     async fn execute_prepared(
         &mut self,
-        name: &str,
+        (name, explain): (&str, Option<&meridian_plan::ParsedStatement>),
         (args, types): (&[meridian_plan::Expr], &[DataType]),
         describes: bool,
         asked: Option<&Arc<RowDescription>>,
@@ -546,8 +547,11 @@ impl Session {
         if let Some(parsed) = &prepared.parsed {
             self.look_back(parsed).await?;
         }
-        let plan = self.current_plan(&prepared)?;
+        let mut plan = self.current_plan(&prepared)?;
         let wanted = plan.planned.param_types.clone();
+        if let Some((explain, parsed)) = explain.zip(prepared.parsed.as_ref()) {
+            plan = Arc::new(self.plan(&Arc::new(explain.of(parsed)?), &wanted)?);
+        }
         if args.len() != wanted.len() {
             let message = format!("wrong number of parameters for prepared statement \"{name}\"");
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_detail(format!(

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use meridian_catalog::DatabaseId;
 use meridian_datum::{SqlError, SqlState};
+use meridian_exec::{SessionView, check_may_signal};
+use meridian_kv_api::Signal;
 
 use crate::session::Session;
 
@@ -12,31 +14,35 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_millis(50);
 
 impl Session {
-    /// Refuses to drop a database in which this node has other sessions.
+    /// Waits until no node has a session in a database. With `force` they are ended.
     ///
     /// # Errors
-    /// 55006 where they stay.
-    pub(crate) async fn check_deserted(&mut self, database: DatabaseId) -> Result<(), SqlError> {
-        let catalog = self.snapshot();
-        let Some(database) = catalog.databases().find(|d| d.id == database) else { return Ok(()) };
+    /// 55006 where they stay; 42501 where one is not the caller's to end.
+    pub(crate) async fn desert(&mut self, database: DatabaseId, force: bool) -> Result<(), SqlError> {
+        let (role, catalog, view) = (self.role(), self.snapshot(), self.view.clone());
+        let Some(database) = catalog.database_by_id(database) else { return Ok(()) };
         let mut left = PATIENCE;
         loop {
-            let others = self.others_in(&database.name);
-            if others == 0 {
+            let mut others = self.cancel.guard(view.sessions()).await??;
+            others.retain(|session| session.database == database.name);
+            if others.is_empty() {
                 return Ok(());
             }
             if left.is_zero() {
-                return Err(in_use(&database.name, others));
+                return Err(in_use(&database.name, others.len()));
+            }
+            if force {
+                let caller = &self.authority(&role, &catalog).authority;
+                others
+                    .iter()
+                    .try_for_each(|other| check_may_signal(caller, &catalog, other, Signal::Terminate))?;
+                for other in &others {
+                    self.cancel.guard(view.signal(other, Signal::Terminate)).await??;
+                }
             }
             self.cancel.guard(tokio::time::sleep(LOOK)).await?;
             left = left.saturating_sub(LOOK);
         }
-    }
-
-    fn others_in(&self, database: &str) -> usize {
-        let sessions = self.shared.sessions.lock();
-        let others = sessions.iter().filter(|(id, _)| **id != self.id());
-        others.filter(|(_, info)| info.lock().database == database).count()
     }
 }
 

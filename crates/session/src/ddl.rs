@@ -190,8 +190,11 @@ impl Session {
         let is_part = t.includes(ddl);
         self.check_role_is_there()?;
         self.check_settings_of_roles(ddl)?;
-        if let Ddl::DropDatabase { database } = ddl {
-            self.check_deserted(*database).await?;
+        if let Ddl::DropDatabase { database, force } = ddl {
+            // Before anybody's session is ended for it.
+            let (role, catalog) = (self.role(), self.snapshot());
+            self.authorize(&plan.planned, &role, &catalog)?;
+            self.desert(*database, *force).await?;
         }
         // Nothing begins under a lock that somebody else may have.
         self.locks.bound()?;

@@ -380,7 +380,8 @@ impl Session {
         let started = std::time::Instant::now();
         let planned = Arc::new(explain.statement.clone());
         let inner = Arc::new(self.statement(&planned, outer.params.clone())?.measured());
-        let (mut rows, mut written) = (0, 0);
+        let traffic = || explain.form.buffers.then(|| inner.txn.take_traffic());
+        let (mut rows, mut written, _earlier) = (0, 0, traffic());
         match &planned.plan {
             StatementPlan::Query(_) => {
                 let mut execution = Execution::start(inner.clone());
@@ -397,7 +398,7 @@ impl Session {
                 }
             }
         }
-        let outcome = Outcome { rows, written, took: started.elapsed() };
+        let outcome = Outcome { rows, written, took: started.elapsed(), traffic: traffic() };
         Ok(explain_met(&planned, explain.form, &inner.catalog, Some((&inner.met(), outcome))))
     }
 

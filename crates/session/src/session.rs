@@ -399,6 +399,9 @@ impl Session {
         if let StatementPlan::Session(s) = &plan.planned.plan {
             match s.as_ref() {
                 SessionStatement::Fetch { name, is_move: false, .. } => plan.rows = self.cursor_rows(name),
+                SessionStatement::Execute { explain: Some(explain), .. } => {
+                    plan.rows = self.plan(explain, &[])?.rows
+                }
                 SessionStatement::Execute { name, .. } => {
                     plan.rows = self.statements.get(name).and_then(|p| p.plan.try_lock()?.rows.clone());
                 }

@@ -133,3 +133,23 @@ async fn a_queue_gives_each_job_to_one_of_32_workers() {
         assert_eq!(taken, (1..=200).collect::<Vec<_>>(), "{level}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_database_is_dropped_by_force_under_the_sessions_of_all_nodes() {
+    let cluster = Cluster::start(ClusterKind::Demo, "force").await;
+    let client = connect(&cluster.url(0)).await.unwrap();
+    for statement in ["CREATE ROLE ann LOGIN", "CREATE ROLE bob LOGIN", "CREATE DATABASE shop OWNER ann"] {
+        client.batch_execute(statement).await.unwrap();
+    }
+    let inside = connect(&format!("{} dbname=shop", cluster.url(1))).await.unwrap();
+    let refusal = async |user: &str, sql: &str| {
+        let client = connect(&format!("{} user={user}", cluster.url(0))).await.unwrap();
+        client.batch_execute(sql).await.unwrap_err().as_db_error().unwrap().message().to_owned()
+    };
+    assert!(refusal("root", "DROP DATABASE shop").await.contains("accessed by other users"));
+    assert!(refusal("bob", "DROP DATABASE shop (FORCE)").await.contains("must be owner"));
+    assert!(refusal("ann", "DROP DATABASE shop (FORCE)").await.contains("must be a superuser"));
+    inside.batch_execute("SELECT 1").await.unwrap();
+    client.batch_execute("DROP DATABASE IF EXISTS shop WITH (FORCE)").await.unwrap();
+    assert!(inside.batch_execute("SELECT 1").await.is_err());
+}

@@ -112,6 +112,9 @@ async fn plans_change_no_answer() {
         lines.iter().any(|line| line.get::<_, &str>(0).contains("head_state"))
     };
     assert!(uses_index("open").await && !uses_index("done").await, "each value has its plan");
+    client.batch_execute("PREPARE days (text) AS SELECT day FROM head WHERE state = $1").await.unwrap();
+    assert!(plan(&client, "EXECUTE days ('open')").await.contains("head_state"));
+    assert!(!plan(&client, "(COSTS off) EXECUTE days ('done')").await.contains("head_state"));
     client.batch_execute("SET plan_cache_mode = force_generic_plan").await.unwrap();
     assert_eq!(uses_index("open").await, uses_index("done").await);
 
@@ -136,5 +139,28 @@ async fn plans_change_no_answer() {
         for _ in 0..3 {
             assert_eq!(rows(&client, all).await, [answer], "after {change}");
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn explain_tells_where_reads_have_gone() {
+    let cluster = Cluster::start(ClusterKind::Demo, "traffic").await;
+    let client = connect(&cluster.url(0)).await.unwrap();
+    for statement in [
+        "SET CLUSTER SETTING leaders.follow_clients = off",
+        "CREATE TABLE t (id int PRIMARY KEY, body text)",
+        "INSERT INTO t SELECT n, repeat('x', 10000) FROM generate_series(1, 4) n",
+        "SELECT meridian.split_at('t', 3)",
+        "SELECT meridian.transfer_leader(shard, CASE table_name WHEN 't' THEN 2 ELSE 1 END) FROM meridian.shards",
+    ] {
+        client.batch_execute(statement).await.unwrap();
+    }
+    for (statement, traffic) in [
+        ("SELECT body FROM t WHERE id = 1", "Shards: 1  From Other Nodes: 0kB"),
+        ("SELECT body FROM t WHERE id = 4", "Shards: 1  From Other Nodes: 10kB"),
+        ("UPDATE t SET body = body WHERE id IN (1, 3, 4)", "Shards: 2  From Other Nodes: 20kB"),
+    ] {
+        let told = plan(&client, &format!("(ANALYZE, BUFFERS) {statement}")).await;
+        assert!(told.contains(traffic) && told.contains("Lock Time"), "{told}");
     }
 }

@@ -53,6 +53,8 @@ pub enum ClusterTable {
     Localities,
     /// `meridian.placements`
     Placements,
+    /// `pg_catalog.pg_timezone_names`, which each node has from its own system
+    TimeZones,
     /// `meridian.leases`
     Leases,
     /// `meridian.locks`
@@ -227,6 +229,7 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("pg_catalog", "pg_stat_activity") => Cluster(C::Activity),
         ("pg_catalog", "pg_cursors") => Session(SessionTable::Cursors),
         ("pg_catalog", "pg_prepared_statements") => Session(SessionTable::PreparedStatements),
+        ("pg_catalog", "pg_timezone_names") => Cluster(C::TimeZones),
         ("pg_catalog", "pg_locks") => Cluster(C::PgLocks),
         ("pg_catalog", "pg_sequences") => Cluster(C::Sequences),
         ("pg_catalog", "pg_stat_statements") => Cluster(C::StatStatements),

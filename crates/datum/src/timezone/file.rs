@@ -144,6 +144,11 @@ impl Zone {
         }
     }
 
+    /// Whether daylight saving time holds at the present, which is `now`.
+    pub(super) fn is_summer(&self, now: i64) -> bool {
+        self.rule.as_ref().is_some_and(|rule| rule.is_summer_at(now))
+    }
+
     /// The first change after a time, with the offset from then on.
     fn next_change(&self, at: i64) -> Option<(i64, i32)> {
         if let Some(rule) = self.rule_at(at) {

@@ -99,6 +99,11 @@ impl Rule {
         self.changes_around(at).rev().find(|(t, _)| *t <= at).map_or(&self.standard, |(_, kind)| kind)
     }
 
+    /// Whether the second kind of time holds. In Ireland that is the winter's.
+    pub(super) fn is_summer_at(&self, at: i64) -> bool {
+        !std::ptr::eq(self.at(at), &self.standard)
+    }
+
     /// The first change after a time.
     pub(super) fn next_change(&self, at: i64) -> Option<(i64, &Kind)> {
         self.changes_around(at).find(|(t, _)| *t > at)

@@ -41,7 +41,7 @@ impl DdlServices {
                     }),
                 ]
             }
-            Ddl::DropDatabase { database } => {
+            Ddl::DropDatabase { database, .. } => {
                 let snapshot = catalog;
                 let schemas: Vec<SchemaId> =
                     snapshot.schemas().filter(|s| s.database == *database).map(|s| s.id).collect();

@@ -336,7 +336,7 @@ impl DdlServices {
                 Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => {
                     return Err(SqlError::internal("statements with rows run in the session's transaction"));
                 }
-                Ddl::DropDatabase { database } => {
+                Ddl::DropDatabase { database, .. } => {
                     let slots = Slots::new(self.kv.clone(), self.session.retention());
                     let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
                     if let Some(database) = catalog.database_by_id(*database) {
@@ -377,7 +377,7 @@ impl DdlServices {
                 let parts = dropped.parts.iter().map(|(id, _)| TableId(id.0));
                 dropped.tables.iter().map(|table| table.id).chain(parts).collect()
             }
-            Ddl::DropDatabase { database } => {
+            Ddl::DropDatabase { database, .. } => {
                 let guard = self.catalog.acquire().await.map_err(sql_error)?;
                 let snapshot = guard.snapshot();
                 let is_in = |t: &&TableRef| {

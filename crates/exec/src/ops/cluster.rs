@@ -6,7 +6,9 @@ use std::sync::Arc;
 use crate::context::Statement;
 use crate::table::IndexWriter;
 use meridian_catalog::{ClusterTable, Relation, SessionTable, TableRef, VirtualSource, VirtualTable};
-use meridian_datum::{ArrayValue, CastContext, DataType, Datum, Result, SqlError, SqlState, cast};
+use meridian_datum::{
+    ArrayValue, CastContext, DataType, Datum, Interval, Result, SqlError, SqlState, TimeZone, cast,
+};
 use meridian_kv_api::{ClockInfo, LockInfo, MoveInfo, ShardInfo};
 use meridian_plan::physical::ClusterFunction;
 use meridian_types::{Key, NodeId, Timestamp};
@@ -171,6 +173,9 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         ClusterTable::DatabaseRegions => super::regions::database_rows(stmt).await?,
         ClusterTable::Localities => super::regions::locality_rows(stmt),
         ClusterTable::Placements => super::regions::placement_rows(stmt),
+        ClusterTable::TimeZones => {
+            TimeZone::all().map(|zone| zone_row(&zone, stmt.eval.transaction_timestamp)).collect()
+        }
         ClusterTable::HotRanges => super::hot::rows(stmt).await?,
         ClusterTable::Scrubs => super::scrubs::rows(stmt).await?,
         ClusterTable::Moves => stmt.wait(cluster.moves()).await?.into_iter().map(move_row).collect(),
@@ -249,6 +254,16 @@ fn find_table(stmt: &Statement, name: &Datum) -> Result<TableRef> {
         Some(Relation::Table(t)) => Ok(t),
         _ => Err(SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))),
     }
+}
+
+fn zone_row(zone: &TimeZone, now: i64) -> Vec<Datum> {
+    let offset = Interval::new(0, 0, i64::from(zone.offset_at(now)) * 1_000_000);
+    vec![
+        text(zone.name()),
+        text(zone.abbreviation_at(now)),
+        Datum::Interval(offset),
+        zone.is_summer(now).into(),
+    ]
 }
 
 fn node(value: &Datum) -> Result<NodeId> {

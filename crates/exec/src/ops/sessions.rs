@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::{Authority, CatalogFunction, ClusterTable, DatabaseId, TableRef};
+use meridian_catalog::{Authority, CatalogFunction, CatalogSnapshot, ClusterTable, DatabaseId, TableRef};
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
 use meridian_keys::IndexKey;
 use meridian_kv_api::{Awaited, LockInfo, SessionStatus, Signal};
@@ -258,7 +258,7 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
         stmt.session.warn(SqlError::new(SqlState::WARNING, message));
         return Ok(Datum::Bool(false));
     };
-    check_may_signal(stmt, session, signal)?;
+    check_may_signal(&stmt.authority(), &stmt.catalog, session, signal)?;
     let found = stmt.cancel.guard(stmt.session.signal(session, signal)).await??;
     if !found || patience.is_zero() {
         return Ok(Datum::Bool(found));
@@ -281,13 +281,21 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
     }
 }
 
-fn check_may_signal(stmt: &Statement, session: &SessionStatus, signal: Signal) -> Result<()> {
-    let caller = stmt.authority();
+/// Refuses to interrupt a session of somebody whom the caller has no say over.
+///
+/// # Errors
+/// 42501.
+pub fn check_may_signal(
+    caller: &Authority,
+    catalog: &CatalogSnapshot,
+    session: &SessionStatus,
+    signal: Signal,
+) -> Result<()> {
     if caller.is_superuser() {
         return Ok(());
     }
     let cancels = signal == Signal::Cancel;
-    let message = if Authority::of(&stmt.catalog, &session.user, &session.database, true).is_superuser() {
+    let message = if Authority::of(catalog, &session.user, &session.database, true).is_superuser() {
         if cancels {
             "must be a superuser to cancel superuser query"
         } else {

@@ -57,7 +57,7 @@ impl Binder<'_> {
                 SessionStatement::Prepare { name: name.clone(), types, statement: statement.clone() }
             }
             Command::Declare { .. } => panic!("a cursor is planned with its query"),
-            Command::Execute { name, args } => {
+            Command::Execute { name, args, explain } => {
                 let mut bound = Vec::with_capacity(args.len());
                 let scope = Scope::default();
                 for a in args {
@@ -65,7 +65,7 @@ impl Binder<'_> {
                     bound.push(Lowerer::new(self.ctx.snapshot).expr_alone(&e)?);
                 }
                 let types = bound.iter().map(Expr::ty).collect();
-                SessionStatement::Execute { name: name.clone(), args: bound, types }
+                SessionStatement::Execute { name: name.clone(), args: bound, types, explain: explain.clone() }
             }
             Command::Backup(statement) => {
                 self.needs.push(match statement.action {

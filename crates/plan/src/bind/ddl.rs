@@ -29,6 +29,9 @@ impl Binder<'_> {
             Statement::CreateTable(c) => self.create_table(c, hooks)?,
             Statement::CreateIndex(c) => (self.create_index(c)?, "CREATE INDEX"),
             Statement::AlterTable(a) => (self.alter_table(a)?, "ALTER TABLE"),
+            Statement::Drop { object_type: ObjectType::Database, if_exists, names, .. } => {
+                (self.drop_database(names, *if_exists, hooks.force)?, "DROP DATABASE")
+            }
             Statement::Drop { object_type, if_exists, names, cascade, .. } => {
                 self.drop(*object_type, *if_exists, names, *cascade)?
             }
@@ -429,7 +432,6 @@ impl Binder<'_> {
         match kind {
             ObjectType::Index => Ok((self.drop_indexes(names, if_exists)?, "DROP INDEX")),
             ObjectType::Schema => Ok((self.drop_schemas(names, if_exists, cascade)?, "DROP SCHEMA")),
-            ObjectType::Database => Ok((self.drop_database(names, if_exists)?, "DROP DATABASE")),
             ObjectType::Table => self.drop_kind(drop::TABLE, names, if_exists, cascade),
             ObjectType::View => self.drop_kind(drop::VIEW, names, if_exists, cascade),
             ObjectType::MaterializedView => {
@@ -492,7 +494,7 @@ impl Binder<'_> {
         Ok(if indexes.is_empty() { Ddl::Nothing } else { Ddl::DropIndex { indexes } })
     }
 
-    fn drop_database(&mut self, names: &[ast::ObjectName], if_exists: bool) -> Result<Ddl> {
+    fn drop_database(&mut self, names: &[ast::ObjectName], if_exists: bool, force: bool) -> Result<Ddl> {
         let [name] = names else { return Err(SqlError::unsupported("DROP DATABASE of several databases")) };
         let name = names_of(name)?.pop().unwrap_or_default();
         if name == self.ctx.database {
@@ -500,7 +502,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
         }
         match self.ctx.snapshot.database(&name) {
-            Some(d) => Ok(Ddl::DropDatabase { database: d.id }),
+            Some(d) => Ok(Ddl::DropDatabase { database: d.id, force }),
             None if if_exists => {
                 self.notices.push(format!("database \"{name}\" does not exist, skipping"));
                 Ok(Ddl::Nothing)

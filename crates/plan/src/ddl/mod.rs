@@ -67,6 +67,8 @@ pub enum Ddl {
     DropDatabase {
         /// Which.
         database: DatabaseId,
+        /// Its sessions are ended first.
+        force: bool,
     },
     /// `CREATE SCHEMA`
     CreateSchema {

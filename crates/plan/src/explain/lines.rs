@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use meridian_kv_api::Traffic;
+
 use super::cost::Expected;
 use super::json::{Json, Object};
 use super::met::{Met, Spent};
@@ -34,6 +36,8 @@ pub struct Outcome {
     pub written: u64,
     /// How long it took.
     pub took: Duration,
+    /// Where its reads have gone, if that was asked for.
+    pub traffic: Option<Traffic>,
 }
 
 impl Outcome {
@@ -47,6 +51,10 @@ pub(super) fn text(lines: &[Line], costs: bool, outcome: Option<&Outcome>) -> Ve
     let mut out: Vec<String> = lines.iter().map(|line| line.text(costs)).collect();
     if let Some(outcome) = outcome {
         out.push(format!("Actual rows: {}, written: {}", outcome.rows, outcome.written));
+        if let Some(Traffic { shards, remote_bytes, locks }) = outcome.traffic {
+            out.push(format!("Shards: {shards}  From Other Nodes: {}kB", remote_bytes.div_ceil(1024)));
+            out.push(format!("Lock Time: {:.3} ms", locks.as_secs_f64() * 1e3));
+        }
         out.push(format!("Execution Time: {:.3} ms", outcome.milliseconds()));
     }
     out
@@ -102,6 +110,11 @@ pub(super) fn json(lines: &[Line], costs: bool, outcome: Option<&Outcome>) -> St
     if let Some(outcome) = outcome {
         document.push(("Actual Rows".to_owned(), outcome.rows.into()));
         document.push(("Rows Written".to_owned(), outcome.written.into()));
+        if let Some(Traffic { shards, remote_bytes, locks }) = outcome.traffic {
+            document.push(("Shards".to_owned(), shards.into()));
+            document.push(("Bytes From Other Nodes".to_owned(), remote_bytes.into()));
+            document.push(("Lock Time".to_owned(), Json::milliseconds(locks.as_secs_f64() * 1e3)));
+        }
         document.push(("Execution Time".to_owned(), Json::milliseconds(outcome.milliseconds())));
     }
     let mut out = String::new();

@@ -42,7 +42,7 @@ pub(crate) enum Command {
     /// `DECLARE`
     Declare { name: String, scroll: bool, hold: bool, query: Arc<ParsedStatement> },
     /// `EXECUTE`
-    Execute { name: String, args: Vec<sqlparser::ast::Expr> },
+    Execute { name: String, args: Vec<sqlparser::ast::Expr>, explain: Option<Arc<ParsedStatement>> },
     /// `BACKUP`, `RESTORE` and their kin
     Backup(Box<BackupStatement>),
     /// `COPY`
@@ -230,7 +230,8 @@ pub(super) fn read(
         "REFRESH" => return super::views::refresh(&mut c).map(Some),
         "LOCK" => return lock(&mut c).map(Some),
         "PREPARE" => return prepare(&mut c, source, range).map(Some),
-        "EXECUTE" => return execute(&mut c).map(Some),
+        "EXECUTE" => return execute(&mut c, None).map(Some),
+        "EXPLAIN" => return explain_execute(&mut c, source, range),
         "COPY" => return super::copy::read(&mut c).map(|s| Some(Command::Copy(Box::new(s)))),
         "ALTER" if c.words(&["DEFAULT", "PRIVILEGES"]) => return super::grants::defaults(&mut c).map(Some),
         "CREATE" if c.word("POLICY") => return super::policies::read("CREATE", &mut c).map(Some),
@@ -564,13 +565,30 @@ fn prepare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) -> Resu
     Ok(Command::Prepare { name, types, statement })
 }
 
-fn execute(c: &mut Cursor<'_>) -> Result<Command> {
+/// Reads EXPLAIN behind its first word, if EXECUTE follows its options.
+fn explain_execute(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) -> Result<Option<Command>> {
+    if c.token(&Token::LParen) && c.group().is_err() {
+        return Ok(None);
+    }
+    let _ = c.word("ANALYZE");
+    let _ = c.word("VERBOSE");
+    let mut options = c.tokens[..c.at].to_vec();
+    if !c.word("EXECUTE") {
+        return Ok(None);
+    }
+    // Any query, until the session knows which one is meant.
+    options.extend(super::lexer::tokens("SELECT 1")?);
+    let explain = parse_statement(options, source, range)?;
+    execute(c, Some(Arc::new(explain))).map(Some)
+}
+
+fn execute(c: &mut Cursor<'_>, explain: Option<Arc<ParsedStatement>>) -> Result<Command> {
     let name = c.ident()?;
     let mut args = Vec::new();
     if c.token(&Token::LParen) {
         let mut p = parser(c.tokens[c.at..].to_vec());
         if p.consume_token(&Token::RParen) {
-            return Ok(Command::Execute { name, args });
+            return Ok(Command::Execute { name, args, explain });
         }
         loop {
             args.push(p.parse_expr().map_err(|e| error::syntax(e, c.source, &p))?);
@@ -581,10 +599,10 @@ fn execute(c: &mut Cursor<'_>) -> Result<Command> {
         if !p.consume_token(&Token::RParen) || p.peek_token().token != Token::EOF {
             return Err(error::near(&p.peek_token(), c.source));
         }
-        return Ok(Command::Execute { name, args });
+        return Ok(Command::Execute { name, args, explain });
     }
     c.expect_end()?;
-    Ok(Command::Execute { name, args })
+    Ok(Command::Execute { name, args, explain })
 }
 
 /// `ALTER TABLE t SET (...)`, `RESET (...)`, `SET SCHEMA s`; everything else is sqlparser's.

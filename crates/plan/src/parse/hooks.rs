@@ -30,6 +30,8 @@ pub(crate) struct Hooks {
     pub(crate) if_exists: bool,
     /// `DROP INDEX CONCURRENTLY`
     pub(crate) concurrently: bool,
+    /// `DROP DATABASE ... WITH (FORCE)`
+    pub(crate) force: bool,
     /// `ON CONFLICT (lower(name)) WHERE ...`, in the order of the text.
     pub(crate) conflict_targets: Vec<ConflictElements>,
     /// `ON DELETE SET NULL (a)`
@@ -86,6 +88,18 @@ pub(crate) struct InterleaveClause {
     pub(crate) position: u32,
 }
 
+/// Takes `[WITH] (FORCE)` from the end of DROP DATABASE.
+fn take_force(tokens: &mut Vec<TokenWithSpan>) -> bool {
+    let is_forced = words(tokens, 0, &["DROP", "DATABASE"])
+        && matches!(&tokens[2..], [_, .., open, word, close]
+            if (&open.token, &close.token) == (&Token::LParen, &Token::RParen) && super::cursor::is_word(&word.token, "FORCE"));
+    if is_forced {
+        let with = usize::from(words(tokens, tokens.len() - 4, &["WITH"]));
+        tokens.truncate(tokens.len() - 3 - with);
+    }
+    is_forced
+}
+
 /// Takes the clauses out.
 #[allow(clippy::collapsible_match, reason = "the tokens are borrowed by the match")]
 pub(super) fn apply(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Hooks> {
@@ -101,6 +115,7 @@ pub(super) fn apply(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Hoo
         tokens.remove(2);
         hooks.concurrently = true;
     }
+    hooks.force = take_force(tokens);
     unwrap_insert_source(tokens);
     super::merge::take(tokens, source, &mut hooks.overriding)?;
     super::current_of::replace(tokens);

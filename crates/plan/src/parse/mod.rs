@@ -198,6 +198,27 @@ impl ParsedStatement {
         self
     }
 
+    /// This EXPLAIN, of another statement.
+    ///
+    /// # Errors
+    /// 0A000 for one that has no plan.
+    pub fn of(&self, other: &ParsedStatement) -> Result<ParsedStatement> {
+        let (Syntax::Ast(explain), Syntax::Ast(other_syntax)) = (&*self.syntax, &*other.syntax) else {
+            return Err(SqlError::unsupported("EXPLAIN of a utility statement"));
+        };
+        let mut explain = explain.clone();
+        let Statement::Explain { statement, .. } = &mut explain else {
+            panic!("{} is no EXPLAIN", self.text)
+        };
+        // Trees are copied by recursion.
+        **statement = stacker::grow(crate::planner::DEEP_STACK, || other_syntax.clone());
+        Ok(ParsedStatement {
+            syntax: Opaque::new(Syntax::Ast(explain)),
+            text: self.text.clone(),
+            ..other.clone()
+        })
+    }
+
     /// Whether it is about backups: the moment that it names is one of theirs, which the cluster may know nothing of any more.
     pub fn is_about_backups(&self) -> bool {
         matches!(&*self.syntax, Syntax::Command(Command::Backup(_)))

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use meridian_catalog::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, TableId};
 use meridian_keys::{DescriptorId, SystemKey, table_span};
 use meridian_kv_api::{
-    KvError, KvTxn, KvWrite, Locking, Savepoint, ScanPage, ScanRequest, Waits, write_bytes,
+    KvError, KvTxn, KvWrite, Locking, Savepoint, ScanPage, ScanRequest, Traffic, Waits, write_bytes,
 };
 use meridian_types::{Key, Span, Timestamp, TxnId};
 use parking_lot::Mutex;
@@ -290,6 +290,10 @@ impl KvTxn for Beside {
         let committed = self.kv.commit().await?;
         self.undo.lock().clear();
         Ok(committed)
+    }
+
+    fn take_traffic(&self) -> Traffic {
+        self.kv.take_traffic()
     }
 
     fn take_waits(&self) -> Waits {

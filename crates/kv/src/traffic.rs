@@ -1,0 +1,40 @@
+//! Where a transaction's reads go, for EXPLAIN. One that is never asked counts nothing.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
+use meridian_kv_api::Traffic;
+use meridian_shard::{ReadResult, Response};
+use meridian_types::GroupId;
+use parking_lot::Mutex;
+
+#[derive(Debug, Default)]
+struct Counted {
+    shards: BTreeSet<GroupId>,
+    remote_bytes: u64,
+}
+
+/// Clones that are made after the first [`Counter::take`] count into the same sums.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Counter(OnceLock<Arc<Mutex<Counted>>>);
+
+impl Counter {
+    /// A shard has answered, from another node or from this one.
+    pub(crate) fn note(&self, group: GroupId, is_remote: bool, response: &Response) {
+        let (Some(counted), Response::Read { results, .. }) = (self.0.get(), response) else { return };
+        let bytes = |result: &ReadResult| match result {
+            ReadResult::Value(Some(value)) if is_remote => value.len() as u64,
+            ReadResult::Rows { rows, .. } if is_remote => rows.bytes() as u64,
+            _ => 0,
+        };
+        let mut counted = counted.lock();
+        counted.shards.insert(group);
+        counted.remote_bytes += results.iter().map(bytes).sum::<u64>();
+    }
+
+    /// The sums, which begin anew.
+    pub(crate) fn take(&self) -> Traffic {
+        let Counted { shards, remote_bytes } = std::mem::take(&mut *self.0.get_or_init(Arc::default).lock());
+        Traffic { shards: shards.len() as u64, remote_bytes, ..Traffic::default() }
+    }
+}
