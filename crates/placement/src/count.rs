@@ -39,7 +39,15 @@ impl Cluster {
                 // One that was on its way to become a witness when that was still wanted.
                 (false, false) => Observer,
             };
-            added.or_else(|| self.dismiss(shard, surplus).filter(|_| has_enough && self.is_whole(shard)))
+            // One that makes room has to be able to come back as what is missing.
+            let can_return = |step: &Move| {
+                let node = step.from.and_then(|from| self.nodes.get(&from));
+                missing.is_none_or(|kind| node.is_some_and(|node| self.is_fit(node, shard.bytes_of(kind))))
+            };
+            added.or_else(|| {
+                self.dismiss(shard, surplus)
+                    .filter(|step| has_enough && self.is_whole(shard) && can_return(step))
+            })
         })
     }
 

@@ -75,7 +75,7 @@ impl Cluster {
             && !self.moving.contains_key(&shard.group)
             && !shard.is_loading
             && shard.rests_until <= now
-            && self.is_fit(&self.nodes[&to], shard.bytes)
+            && self.is_roomy(&self.nodes[&to], shard.bytes)
             && self.is_whole(shard)
             && self.suits(shard, from, to)
     }

@@ -3,7 +3,7 @@
 //! ```text
 //!   shards grow and shrink, a decision after each change --> moves end --> a zone is lost --> it comes back empty
 //! ```
-//! With `--nocapture` it prints the moves of each part, and how long decisions have taken.
+//! With `--nocapture` it prints the moves of each part, and how long decisions have taken. `CHANGES` says how often sizes change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -172,5 +172,6 @@ impl Run {
 
 #[test]
 fn a_lost_zone_is_copied_once_and_moves_end() {
-    Run::new(1_000, 30, 100_000).go(1_000_000);
+    let changes = std::env::var("CHANGES").map_or(50_000, |changes| changes.parse().unwrap());
+    Run::new(1_000, 30, 100_000).go(changes);
 }

@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, Node};
 use crate::planted::Planted;
 use crate::view::{Move, NodeState, Policy, ShardView, Why};
 
-/// Of a disk, so much stays free where replicas come.
+/// Of a disk, so much stays free where replicas come, unless they are needed and have no other place.
 const FREE_PER_CENT: u64 = 15;
 
 /// Voters in regions where the policy does not want them, and pairs of voters that one failure takes away together. Smaller
@@ -87,15 +87,20 @@ impl Cluster {
         !self.nearness(shard, None, None).is_within(room.least(shard.voting().count(), &shard.policy))
     }
 
-    /// Whether a node can take in a shard.
+    /// Whether a node can take in a shard, which lies there twice for a moment.
     pub(crate) fn is_fit(&self, node: &Node, bytes: u64) -> bool {
-        let left = node.view.free.saturating_sub(node.coming).saturating_sub(bytes);
-        let has_room = node.view.total == 0 || left / FREE_PER_CENT >= node.view.total / 100;
+        let has_room = node.view.total == 0 || node.view.free / 2 >= node.coming + bytes;
         node.view.state == NodeState::Live && node.view.takes && has_room
     }
 
+    /// Whether it has room to spare after that.
+    pub(crate) fn is_roomy(&self, node: &Node, bytes: u64) -> bool {
+        let left = node.view.free.saturating_sub(node.coming).saturating_sub(bytes);
+        self.is_fit(node, bytes) && left / FREE_PER_CENT >= node.view.total / 100
+    }
+
     /// Where a new replica, or the one that is on `from`, had better be: first where the policy wants it, then where no other voter
-    /// is near, then in the same region, then where there is most room.
+    /// is near, then where the disk has room to spare, then in the same region, then where least is.
     pub(crate) fn destination(
         &self,
         shard: &ShardView,
@@ -107,16 +112,17 @@ impl Cluster {
             let is_abroad = region.is_some_and(|region| region != self.region(id));
             let nearness =
                 if kind.votes() { self.nearness(shard, from, Some((id, kind))) } else { Nearness::default() };
-            (nearness, is_abroad, self.nodes[&id].load(), id)
+            let node = &self.nodes[&id];
+            (nearness, !self.is_roomy(node, shard.bytes_of(kind)), is_abroad, node.load(), id)
         };
         // What serves a region's reads is of no use in another one.
         let may_leave = kind.votes() || !shard.policy.names_regions();
         let costs = self.candidates(shard, from, kind).into_iter().map(cost);
-        costs.filter(|(_, is_abroad, ..)| may_leave || !is_abroad).min().map(|(.., id)| id)
+        costs.filter(|(_, _, is_abroad, ..)| may_leave || !is_abroad).min().map(|(.., id)| id)
     }
 
-    /// Nodes that can take a replica, among which the best one is. Those of a zone differ in their machines and loads alone, so each
-    /// zone is searched up to its emptiest node whose machine has no voter.
+    /// Nodes that can take a replica, among which the best one is. Those of a zone differ in their machines and disks alone, so each
+    /// zone is searched up to its emptiest node that has room to spare, and no voter on its machine.
     fn candidates(&self, shard: &ShardView, from: Option<NodeId>, kind: MemberKind) -> Vec<NodeId> {
         // A member that is there for the policy, and lacks only its vote, may be given one.
         let learner = match kind {
@@ -134,7 +140,9 @@ impl Cluster {
                 let node = &self.nodes[id];
                 if shard.kind(*id).is_none() && self.is_fit(node, shard.bytes_of(kind)) {
                     found.push(*id);
-                    if !others.iter().any(|other| other.view.place.shares_machine(&node.view.place)) {
+                    let is_near =
+                        others.iter().any(|other| other.view.place.shares_machine(&node.view.place));
+                    if !is_near && self.is_roomy(node, shard.bytes_of(kind)) {
                         break;
                     }
                 }

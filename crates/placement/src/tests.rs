@@ -108,6 +108,14 @@ fn what_is_lost_is_replaced_where_fewest_voters_live_first() {
 }
 
 #[test]
+fn a_repair_goes_to_a_tight_disk_where_there_is_no_other() {
+    let nodes = "node 1 a//m live 50\n node 2 a//n live 50\n node 3 a//o lost 50\n node 4 a//p live 12";
+    assert_eq!(next(&format!("{nodes}\n shard 1 1 1 2 3")), "1: 3 -> 4, Lost");
+    assert_eq!(next(&format!("{nodes}\n node 5 a//q live 50\n shard 1 1 1 2 3")), "1: 3 -> 5, Lost");
+    assert_eq!(next(&format!("{nodes}\n shard 1 7 1 2 3")), "nothing");
+}
+
+#[test]
 fn a_fourth_voter_that_is_lost_just_goes() {
     let nodes = "node 1 a/a/m live 50\n node 2 a/b/n live 50\n node 3 a/c/o live 50\n node 4 a/c/p lost 50\n node 5 a/d/q live 50";
     assert_eq!(next(&format!("{nodes}\n shard 1 1 1 2 3 4")), "1: 4 -> nowhere, Lost");
@@ -195,6 +203,11 @@ fn members_come_before_others_go() {
     assert_eq!(step(&away, "1 2 3 4 6 votes=3+0"), "nothing", "none goes while one is away");
     let three = "node 1 a//m live 50\n node 2 a//n live 50\n node 3 a//o live 50";
     assert_eq!(step(three, "1 2 3 votes=2+1"), "2 goes", "there is no other node for the witness");
+    assert_eq!(
+        step(&three.replace("n live 50", "n live 1"), "1 2- 3 votes=3+0"),
+        "nothing",
+        "the rows would not fit"
+    );
     assert_eq!(step(three, "1 3 votes=2+1"), "witness on 2");
     assert_eq!(step(three, "1 2- 3 votes=5+0"), "nothing", "that would only be fewer");
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_kv_api::{KvError, KvTxn, NewRows, RetryReason};
 use meridian_shard::{AbortReason, ShardError};
 
-use super::fake::{begin, put, settle, warm_cluster};
+use super::fake::{begin, descriptor, put, settle, warm_cluster};
 
 #[track_caller]
 fn expect(trace: &str, lines: &[&str]) {
@@ -147,6 +147,9 @@ async fn a_load_follows_a_split_beyond_what_it_has_written() {
     let txn = begin(&gateway);
     write(&*txn, &["b1", "b2", "b3"], "x").await;
     fake.split(2, "c", 9);
+    // As another gateway does after its split. This one's cache stays as old as before.
+    let records = [descriptor(2, 2, "a", Some("c")), descriptor(9, 2, "c", Some("h"))].map(Into::into);
+    gateway.publish(&records).await.unwrap();
     write(&*txn, &["b4", "c1", "c2"], "x").await;
     txn.commit().await.unwrap();
     settle().await;

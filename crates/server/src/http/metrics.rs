@@ -116,9 +116,9 @@ impl Collector for Latencies {
         let (name, help) = ("meridian_statement_seconds", "What the parts of statements' latencies took.");
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for (class, part, Distribution { buckets, count, seconds }) in &self.0 {
-            // The encoder adds the buckets up, and writes the greatest bound as +Inf.
+            // The encoder adds the buckets up.
             let mut below = 0;
-            let all = buckets.iter().copied().chain([(f64::MAX, *count)]);
+            let all = buckets.iter().copied().chain([(f64::INFINITY, *count)]);
             let each: Vec<_> = all
                 .map(|(bound, upto)| (bound, upto.saturating_sub(std::mem::replace(&mut below, upto))))
                 .collect();
