@@ -264,10 +264,13 @@ where
         self.sink.flush().await.is_err()
     }
 
+    /// Its future is copied for each message, so what prepared statements do not need is boxed.
     async fn handle(&mut self, message: Message) -> Next {
         match (self.mode, message) {
             (_, Message::Terminate(_)) => return Next::Close,
-            (Mode::CopySimple | Mode::CopyExtended, message) => return self.handle_copy(message).await,
+            (Mode::CopySimple | Mode::CopyExtended, message) => {
+                return Box::pin(self.handle_copy(message)).await;
+            }
             (_, Message::Sync(_)) => {
                 self.mode = Mode::Normal;
                 if let Err(error) = self.session.sync(&mut self.sink).await {
@@ -280,7 +283,7 @@ where
             // Left over from a COPY that failed: the client had not heard of it yet.
             (Mode::Normal, Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_)) => {}
             (Mode::Normal, Message::Query(query)) => {
-                let result = self.session.simple_query(&query.query, &mut self.sink).await;
+                let result = Box::pin(self.session.simple_query(&query.query, &mut self.sink)).await;
                 return self.after_simple(result).await;
             }
             (Mode::Normal, Message::Flush(_)) => {
@@ -307,7 +310,7 @@ where
     /// The messages of the extended protocol but Flush and Sync.
     async fn extended(&mut self, message: Message) -> Result<(), SqlError> {
         match message {
-            Message::Parse(parse) => self.parse(parse).await,
+            Message::Parse(parse) => Box::pin(self.parse(parse)).await,
             Message::Bind(bind) => self.bind(bind).await,
             Message::Describe(describe) => self.describe(&describe),
             Message::Execute(execute) => self.execute(&execute).await,
@@ -461,7 +464,7 @@ where
             // The end of the session comes instead of ReadyForQuery.
             return Next::Continue;
         }
-        if self.session.listens() && self.deliver().await {
+        if self.session.listens() && Box::pin(self.deliver()).await {
             return Next::Close;
         }
         self.sink.ready(self.session.status());

@@ -99,7 +99,7 @@ impl Session {
         }
         let guard = match catalog.try_acquire() {
             Ok(Some(guard)) => guard,
-            _ => self.cancel.guard(Box::pin(catalog.acquire())).await?.map_err(sql_error)?,
+            _ => Box::pin(self.cancel.guard(catalog.acquire())).await?.map_err(sql_error)?,
         };
         t.lease = Some(Lease::new(guard));
         Ok(())
@@ -134,7 +134,7 @@ impl Session {
                 None => return Ok(()),
             },
         };
-        let catalog = self.cancel.guard(Box::pin(self.shared.catalog.at(moment))).await?;
+        let catalog = Box::pin(self.cancel.guard(self.shared.catalog.at(moment))).await?;
         let catalog = catalog.map_err(|e| e.into_sql(sql_error))?;
         self.past = Some(Past { at: moment, catalog });
         Ok(())
@@ -207,8 +207,7 @@ impl Session {
         let Some(lease) = &t.lease else { return self.cancel.commit(kv).await };
         if let Some(change) = t.changed_catalog {
             let services = self.ddl_services();
-            let committed = services.commit_block(kv, change, &lease.guard, &lease.used, t.attempts);
-            return Box::pin(committed).await;
+            return services.commit_block(kv, change, &lease.guard, &lease.used, t.attempts).await;
         }
         // What takes long comes before the permit, which lasts no longer than the schema lease.
         self.cancel.guard(kv.send_ahead()).await?.map_err(sql_error)?;

@@ -507,7 +507,7 @@ impl Session {
         }
         if let Err(e) = &result {
             self.note_error(e);
-            self.fail().await;
+            Box::pin(self.fail()).await;
         }
         self.tell_settings(sink);
         self.note_idle();
@@ -537,7 +537,7 @@ impl Session {
         if let Err(e) = &result {
             self.note_error(e);
             self.replay = None;
-            self.fail().await;
+            Box::pin(self.fail()).await;
         }
         self.rest_watch();
         result.map_err(|e| self.with_wound(e))

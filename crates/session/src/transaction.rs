@@ -229,7 +229,7 @@ impl Session {
                 kv.commit().await.map_err(sql_error)?;
                 self.read_timestamp = kv.read_timestamp().or(self.read_timestamp);
             } else {
-                let committed = self.commit_measured(&*kv).await?;
+                let committed = Box::pin(self.commit_measured(&*kv)).await?;
                 self.commit_timestamp = committed.or(self.commit_timestamp);
             }
         }

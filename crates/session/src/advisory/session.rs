@@ -376,7 +376,8 @@ impl SessionLocks {
             }
             take_unused(&mut state)
         };
-        self.node.give_up(gone).await;
+        // Apart, so that the future of every other commit stays small.
+        Box::pin(self.node.give_up(gone)).await;
     }
 }
 
