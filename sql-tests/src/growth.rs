@@ -217,7 +217,11 @@ impl Soak {
                     .await;
             }
             Mishap::Replace => {
-                let victim = self.nodes.remove(3);
+                let victim = self.nodes[3];
+                let has_replicas =
+                    async |soak: &Soak| soak.cluster.metric(victim, "meridian_replicas") > Some(1);
+                self.until("a node that was added gets replicas", has_replicas).await;
+                self.nodes.remove(3);
                 self.cluster.kill(victim);
                 std::fs::remove_dir_all(self.cluster.folder(victim)).unwrap();
                 self.add_node().await;

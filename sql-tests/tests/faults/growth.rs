@@ -9,7 +9,7 @@ use super::bank::{Load, check_bank, create_bank, single_i64};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_grows_while_nodes_come_and_go() {
-    let grown = growth::run(100, &[Mishap::Kill, Mishap::Replace], 1).await;
+    let grown = growth::run(200, &[Mishap::Kill, Mishap::Replace], 1).await;
     assert!(grown.wrong.is_empty(), "{:#?}", grown.wrong);
 }
 
