@@ -119,7 +119,7 @@ async fn plans_change_no_answer() {
     assert_eq!(uses_index("open").await, uses_index("done").await);
 
     // The second scan of a table keeps its pages and their columns, which have to follow what happens to it.
-    client.batch_execute("SELECT sum(size) FROM part; SELECT sum(size) FROM part").await.unwrap();
+    rows(&client, "SELECT sum(size) FROM part").await;
     let buffers = rows(&client, "EXPLAIN (ANALYZE, BUFFERS) SELECT sum(size) FROM part").await.join("\n");
     assert!(buffers.contains(" read=0"), "{buffers}");
     client

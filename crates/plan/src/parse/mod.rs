@@ -349,7 +349,10 @@ fn parse_statement(
         is_deep: true,
         hints: None,
     };
-    if let Some(command) = commands::read(&tokens, source, range)? {
+    if let Some(mut command) = commands::read(&tokens, source, range)? {
+        if let Command::Placement(placement) = &mut command {
+            placement.if_exists |= hooks.if_exists;
+        }
         return Ok(done(Syntax::Command(command)));
     }
     let mut parser = parser(tokens);
