@@ -8,7 +8,10 @@ const PROTO: &str = "../../proto";
 const FILES: [&str; 3] = ["peer.proto", "time.proto", "admin.proto"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    println!("cargo:rerun-if-changed={PROTO}");
+    // Not the folder: its time is new in every clone.
+    for file in std::fs::read_dir(PROTO)? {
+        println!("cargo:rerun-if-changed={}", file?.path().display());
+    }
     let descriptors = protox::compile(FILES, [PROTO])?;
     tonic_prost_build::configure().bytes(".").build_transport(true).compile_fds(descriptors)?;
     Ok(())

@@ -10,7 +10,7 @@ use crate::args::Cli;
 use crate::config;
 
 fn path(name: &str) -> String {
-    format!("{}/../../{name}", env!("CARGO_MANIFEST_DIR"))
+    format!("{}/../../{name}", std::env::var("CARGO_MANIFEST_DIR").unwrap())
 }
 
 fn read(name: &str) -> String {

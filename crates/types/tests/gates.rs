@@ -34,7 +34,7 @@ fn no_code_asks_for_a_gate_that_is_open_everywhere() {
     assert!(!open.is_empty());
     assert_eq!(questions("if a {\n  b.has(Gate::Versions)", &open).count(), 1, "a question is found");
     let mut files = Vec::new();
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let crates = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("..");
     for entry in fs::read_dir(crates).unwrap() {
         let src = entry.unwrap().path().join("src");
         if src.is_dir() {
