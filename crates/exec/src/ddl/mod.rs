@@ -227,11 +227,10 @@ impl DdlServices {
     /// Tells all nodes of a version of the catalog, or that one is announced; returns when each of them bounds its commits
     /// accordingly.
     async fn publish(&self, version: u64) -> Result<()> {
-        let publish = async {
-            self.cluster.publish_catalog(version).await.map_err(sql_error)?;
-            self.catalog.publish(version).await.map_err(catalog_error)
-        };
-        self.cancel.guard(publish).await?
+        let others = async { self.cluster.publish_catalog(version).await.map_err(sql_error) };
+        let own = async { self.catalog.publish(version).await.map_err(catalog_error) };
+        self.cancel.guard(futures::future::try_join(others, own)).await??;
+        Ok(())
     }
 
     /// An id for a table, or for rows that a table moves to.

@@ -27,9 +27,8 @@ const PAGES_PER_REST: usize = 8;
 
 /// What an activation is expected to need until one has been seen: two commits and two rounds of messages.
 const NEEDED_AT_FIRST: Duration = Duration::from_millis(20);
-/// An activation is announced so many times further ahead than the last ones needed,
-const AHEAD_FACTOR: u64 = 2;
-/// and at least this far: what comes too late has to be announced again.
+/// An activation is announced half as far again as the slowest of the last ones needed, and at least this far: what comes too
+/// late has to be announced again.
 const AHEAD_MIN: meridian_types::Duration = meridian_types::Duration::from_millis(3);
 
 /// The default of `schema_changes.small_table_rows`: so many rows are read and written in about a millisecond.
@@ -107,7 +106,7 @@ impl Pace {
     /// How far ahead the next activation is announced.
     pub(super) fn ahead(&self) -> meridian_types::Duration {
         let needed = self.0.needed.load(Ordering::Relaxed);
-        meridian_types::Duration::from_nanos(needed.saturating_mul(AHEAD_FACTOR)).max(AHEAD_MIN)
+        meridian_types::Duration::from_nanos(needed.saturating_add(needed / 2)).max(AHEAD_MIN)
     }
 
     /// The commit of a change has happened, which has to come before its activation.
@@ -161,11 +160,11 @@ mod tests {
     }
 
     #[test]
-    fn the_next_activation_has_twice_the_time_of_the_slowest_of_the_last_ones() {
+    fn the_next_activation_has_more_time_than_the_slowest_of_the_last_ones() {
         let pace = Pace::default();
-        assert_eq!(pace.ahead(), ms(40));
+        assert_eq!(pace.ahead(), ms(30));
         pace.clone().note_needed(ms(300));
-        assert_eq!(pace.ahead(), ms(600), "a slow one counts at once, and for all clones");
+        assert_eq!(pace.ahead(), ms(450), "a slow one counts at once, and for all clones");
         let mut before = pace.ahead();
         for _ in 0..60 {
             pace.note_needed(ms(1));
