@@ -6,11 +6,12 @@ use super::define::quote_ident;
 use super::session::effective_path;
 use super::{CatalogFunction, Scope, SessionInfo, signed, visible};
 use crate::extensions::{extension_of, extension_of_type};
-use crate::ids::ObjectId;
+use crate::ids::{ObjectId, SchemaId};
 use crate::object::{Object, RoutineDesc};
 use crate::objects;
 use crate::pg_catalog::{COLLATIONS, pseudo_type, role_name, schema_name, schema_oid};
 use crate::procs;
+use crate::row_type;
 use crate::snapshot::{CatalogSnapshot, Relation};
 
 /// What a name is looked up in.
@@ -373,15 +374,23 @@ impl Names<'_> {
         let path = self.search_path.iter().map(|s| if s == "$user" { self.user } else { s.as_str() });
         let schemas: Vec<&str> = schema.map_or_else(|| path.collect(), |s| vec![s]);
         let mut schemas = schemas.into_iter().filter_map(|s| self.snapshot.schema(database.id, s));
-        let found = schemas.find_map(|s| {
-            let plain = self.snapshot.type_in(s.id, name).map(|o| (o, base.len() < text.len()));
-            let array = || name.strip_prefix('_').and_then(|n| self.snapshot.type_in(s.id, n));
-            plain.or_else(|| array().map(|o| (o, true)))
-        });
-        Ok(found.map(|(object, is_array)| match object {
-            Object::Type(desc) if is_array => desc.array_oid,
-            other => other.id().oid(),
+        Ok(schemas.find_map(|s| {
+            let plain = self.type_oids(s.id, name).map(|(oid, array)| if base == text { oid } else { array });
+            plain.or_else(|| Some(self.type_oids(s.id, name.strip_prefix('_')?)?.1))
         }))
+    }
+
+    /// The oids of a user's type or a row type, and of the array over it.
+    fn type_oids(&self, schema: SchemaId, name: &str) -> Option<(u32, u32)> {
+        if let Some(Object::Type(desc)) = self.snapshot.type_in(schema, name) {
+            return Some((desc.head.id.oid(), desc.array_oid));
+        }
+        let id = match self.snapshot.relation_in(schema, name)? {
+            Relation::Table(table) => table.id.0,
+            Relation::Object(Object::View(view)) => view.head.id.0,
+            _ => return None,
+        };
+        Some((id, id | row_type::ARRAY))
     }
 
     /// The generator of an identity column, where no relation has the name.
