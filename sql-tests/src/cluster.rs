@@ -255,6 +255,11 @@ impl Cluster {
 
     /// Starts one more node, which joins; its number, which is that of its process, is not its id.
     pub fn add_node(&mut self) -> usize {
+        self.add_node_with(&[])
+    }
+
+    /// The same with more flags.
+    pub fn add_node_with(&mut self, flags: &[&str]) -> usize {
         let i = self.commands.len();
         let ports = consecutive_ports(3);
         self.pg_ports.resize(i, 0);
@@ -270,6 +275,7 @@ impl Cluster {
         set("--listen", format!("127.0.0.1:{}", ports[2]));
         set("--pg", format!("127.0.0.1:{}", ports[0]));
         set("--http", format!("127.0.0.1:{}", ports[1]));
+        command.extend(flags.iter().map(ToString::to_string));
         self.commands.push(command);
         self.children.lock().push(None);
         self.restart(i);

@@ -12,6 +12,8 @@ mod bank;
 mod connections;
 #[path = "faults/disks.rs"]
 mod disks;
+#[path = "faults/fragments.rs"]
+mod fragments;
 #[path = "faults/growth.rs"]
 mod growth;
 #[path = "faults/input.rs"]

@@ -50,6 +50,8 @@ pub struct Notes {
     pub security: RowSecurity,
     /// Of a table: what is called when its rows are written, in the order of the names. Plans depend on it, as on the policies.
     pub triggers: Vec<TriggerDesc>,
+    /// Of a table: `DISABLE TRIGGER ALL`. Foreign keys, which are triggers in PostgreSQL, do not look at writes to it.
+    pub skips_keys: bool,
     /// Of a database: the extensions that were made in it, and in which schema.
     pub extensions: BTreeMap<String, SchemaId>,
     /// Of a table: what PostgreSQL is told of how to keep it. Of a database: how many may connect to it.
@@ -204,6 +206,8 @@ pub(crate) struct NotesRecord {
     locality: Option<LocalityRecord>,
     #[prost(message, repeated, tag = "11")]
     placements: Vec<PlacementRecord>,
+    #[prost(bool, tag = "12")]
+    skips_keys: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -299,6 +303,7 @@ impl NotesRecord {
             grants: notes.grants.iter().map(grant).collect(),
             defaults: notes.defaults.iter().map(default).collect(),
             revocations: notes.revocations,
+            skips_keys: notes.skips_keys,
             security: SecurityRecord::of(&notes.security),
             regions: notes.regions.as_ref().map(RegionsRecord::of),
             locality: notes.locality.as_ref().map(LocalityRecord::of),
@@ -321,13 +326,14 @@ impl NotesRecord {
             Ok(((RoleId(r.role), kind), access_list(&r.entries)))
         };
         let record = record.unwrap_or_default();
-        let NotesRecord { comments, grants, defaults, revocations, security, .. } = record;
+        let NotesRecord { comments, grants, defaults, revocations, security, skips_keys, .. } = record;
         let NotesRecord { extensions, triggers, hints, regions, locality, placements, .. } = record;
         Ok(Notes {
             comments: comments.into_iter().map(comment).collect::<Result<_, CodecError>>()?,
             grants: grants.into_iter().map(grant).collect::<Result<_, CodecError>>()?,
             defaults: defaults.into_iter().map(default).collect::<Result<_, CodecError>>()?,
             revocations,
+            skips_keys,
             hints: hints.into_iter().map(HintRecord::hint).collect::<Result<_, CodecError>>()?,
             extensions: extensions.into_iter().map(|e| (e.name, SchemaId(e.schema))).collect(),
             triggers: triggers.into_iter().map(TriggerRecord::trigger).collect::<Result<_, _>>()?,

@@ -80,6 +80,9 @@ impl TableDesc {
         let mut texts: Vec<(Part, &str)> = Vec::new();
         texts.extend(self.columns.iter().filter_map(|c| Some((Part::Default(c.id), c.default.as_deref()?))));
         texts.extend(self.checks.iter().map(|c| (Part::Constraint(c.oid), c.expr.as_str())));
+        texts.extend(
+            self.notes.triggers.iter().filter_map(|t| Some((Part::Trigger(t.oid), t.condition.as_deref()?))),
+        );
         for i in &self.indexes {
             let expressions = i.expressions.iter().map(|e| e.text.as_str());
             texts.extend(expressions.chain(i.predicate.as_deref()).map(|text| (Part::Index(i.id), text)));

@@ -117,10 +117,15 @@ const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 impl EvalContext {
     /// An environment for a statement that began at `now` in a transaction that began at `now`.
     pub fn new(time_zone: TimeZone, now: i64, seed: u64) -> Self {
+        EvalContext::with_formats(time_zone, Formats::default(), now, seed)
+    }
+
+    /// The same for a session that writes and reads values so.
+    pub fn with_formats(time_zone: TimeZone, formats: Formats, now: i64, seed: u64) -> Self {
         EvalContext {
             time_zone,
             date_style: DateStyle::default(),
-            formats: Formats::default(),
+            formats,
             transaction_timestamp: now,
             statement_timestamp: now,
             clock: None,

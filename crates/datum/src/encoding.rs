@@ -1,4 +1,11 @@
-//! Names of character encodings.
+//! Character encodings. The database keeps UTF-8; clients and files may have one with a byte for each character.
+
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
+use crate::error::{Result, SqlError};
+use crate::state::SqlState;
+use crate::types::DataType;
 
 /// What is known of an encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -7,6 +14,8 @@ pub enum Encoding {
     Utf8,
     /// Bytes that nothing is known of.
     SqlAscii,
+    /// One byte for each character.
+    Page(&'static CodePage),
     /// One that PostgreSQL converts and this database does not.
     Other,
 }
@@ -19,21 +28,183 @@ impl Encoding {
         match plain.as_str() {
             "utf8" | "unicode" => Some(Encoding::Utf8),
             "sqlascii" => Some(Encoding::SqlAscii),
-            other => OTHERS.binary_search(&other).ok().map(|_| Encoding::Other),
+            other => match PAGES.iter().find(|page| page.aliases.split(' ').any(|alias| alias == other)) {
+                Some(page) => Some(Encoding::Page(page)),
+                None => OTHERS.binary_search(&other).ok().map(|_| Encoding::Other),
+            },
         }
+    }
+
+    /// Its page; `None` for one whose bytes are the database's.
+    pub fn page(self) -> Option<&'static CodePage> {
+        if let Encoding::Page(page) = self { Some(page) } else { None }
+    }
+}
+
+/// An encoding that has ASCII below 0x80, and one character for each other byte.
+#[derive(PartialEq, Eq)]
+pub struct CodePage {
+    /// PostgreSQL's name for it.
+    pub name: &'static str,
+    aliases: &'static str,
+    /// From 0x80 on; `None` where a byte means nothing.
+    upper: [Option<char>; 128],
+}
+
+impl std::fmt::Debug for CodePage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+static PAGES: LazyLock<Vec<CodePage>> = LazyLock::new(|| {
+    use encoding_rs as e;
+    let pages = [
+        ("LATIN1", "latin1 iso88591", e::WINDOWS_1252),
+        ("LATIN2", "latin2 iso88592", e::ISO_8859_2),
+        ("LATIN3", "latin3 iso88593", e::ISO_8859_3),
+        ("LATIN4", "latin4 iso88594", e::ISO_8859_4),
+        ("LATIN5", "latin5 iso88599", e::WINDOWS_1254),
+        ("LATIN6", "latin6 iso885910", e::ISO_8859_10),
+        ("LATIN7", "latin7 iso885913", e::ISO_8859_13),
+        ("LATIN8", "latin8 iso885914", e::ISO_8859_14),
+        ("LATIN9", "latin9 iso885915", e::ISO_8859_15),
+        ("LATIN10", "latin10 iso885916", e::ISO_8859_16),
+        ("ISO_8859_5", "iso88595", e::ISO_8859_5),
+        ("ISO_8859_6", "iso88596", e::ISO_8859_6),
+        ("ISO_8859_7", "iso88597", e::ISO_8859_7),
+        ("ISO_8859_8", "iso88598", e::ISO_8859_8),
+        ("KOI8R", "koi8r koi8", e::KOI8_R),
+        ("WIN866", "win866 windows866 alt", e::IBM866),
+        ("WIN874", "win874 windows874", e::WINDOWS_874),
+        ("WIN1250", "win1250 windows1250", e::WINDOWS_1250),
+        ("WIN1251", "win1251 windows1251 win", e::WINDOWS_1251),
+        ("WIN1252", "win1252 windows1252", e::WINDOWS_1252),
+        ("WIN1253", "win1253 windows1253", e::WINDOWS_1253),
+        ("WIN1254", "win1254 windows1254", e::WINDOWS_1254),
+        ("WIN1255", "win1255 windows1255", e::WINDOWS_1255),
+        ("WIN1256", "win1256 windows1256", e::WINDOWS_1256),
+        ("WIN1257", "win1257 windows1257", e::WINDOWS_1257),
+        ("WIN1258", "win1258 windows1258 abc tcvn tcvn5712 vscii", e::WINDOWS_1258),
+    ];
+    let page = |(name, aliases, table): (&'static str, &'static str, &'static e::Encoding)| {
+        // The library has the web's encodings. They put Windows' characters in the place of some of ISO's controls, and controls
+        // where Windows has nothing.
+        let is_iso = aliases.contains("iso8859");
+        let character = |byte: u8| match byte {
+            0x80..0xa0 if is_iso => Some(char::from(byte)),
+            _ => table
+                .decode_without_bom_handling_and_without_replacement(&[byte])?
+                .chars()
+                .next()
+                .filter(|c| !c.is_control()),
+        };
+        CodePage { name, aliases, upper: std::array::from_fn(|at| character(0x80 + at as u8)) }
+    };
+    pages.map(page).into()
+});
+
+fn no_equivalent(bytes: &[u8], from: &str, to: &str) -> SqlError {
+    let bytes: Vec<String> = bytes.iter().map(|byte| format!("{byte:#04x}")).collect();
+    let bytes = bytes.join(" ");
+    let message = format!(
+        "character with byte sequence {bytes} in encoding \"{from}\" has no equivalent in encoding \"{to}\""
+    );
+    SqlError::new(SqlState::UNTRANSLATABLE_CHARACTER, message)
+}
+
+impl CodePage {
+    /// Bytes of this encoding as UTF-8.
+    ///
+    /// # Errors
+    /// 22P05 for a byte that means nothing.
+    pub fn decode<'a>(&self, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>> {
+        if bytes.is_ascii() {
+            return Ok(bytes.into());
+        }
+        let character = |byte: &u8| match byte.checked_sub(0x80) {
+            None => Ok(char::from(*byte)),
+            Some(at) => self.upper[usize::from(at)].ok_or_else(|| no_equivalent(&[*byte], self.name, "UTF8")),
+        };
+        Ok(bytes.iter().map(character).collect::<Result<String>>()?.into_bytes().into())
+    }
+
+    fn byte_of(&self, c: char) -> Option<u8> {
+        if c.is_ascii() {
+            Some(c as u8)
+        } else {
+            self.upper.iter().position(|known| *known == Some(c)).map(|at| 0x80 + at as u8)
+        }
+    }
+
+    /// UTF-8 as bytes of this encoding.
+    ///
+    /// # Errors
+    /// 22P05 for a character that it has not.
+    pub fn encode<'a>(&self, text: &'a [u8]) -> Result<Cow<'a, [u8]>> {
+        if text.is_ascii() {
+            return Ok(text.into());
+        }
+        let byte = |c: char| {
+            self.byte_of(c).ok_or_else(|| no_equivalent(c.to_string().as_bytes(), "UTF8", self.name))
+        };
+        String::from_utf8_lossy(text).chars().map(byte).collect::<Result<Vec<u8>>>().map(Cow::Owned)
+    }
+
+    /// The same with `?` for such a character, where an error would hide another.
+    pub fn encode_lossily(&self, text: &[u8]) -> Vec<u8> {
+        String::from_utf8_lossy(text).chars().map(|c| self.byte_of(c).unwrap_or(b'?')).collect()
+    }
+
+    /// The binary form of a value, with its texts in this encoding, or [out of it](Self::decode).
+    ///
+    /// # Errors
+    /// Those of `recode`.
+    pub fn recode_binary<'a>(
+        &self,
+        recode: for<'b> fn(&Self, &'b [u8]) -> Result<Cow<'b, [u8]>>,
+        bytes: &'a [u8],
+        ty: &DataType,
+    ) -> Result<Cow<'a, [u8]>> {
+        let ty = ty.base();
+        let is_text =
+            ty.is_string() && ty != DataType::InternalChar || ty.is_enum() || matches!(ty, DataType::Unknown);
+        if is_text || matches!(ty, DataType::Json | DataType::Jsonb | DataType::JsonPath) {
+            return recode(self, bytes);
+        }
+        // Values with their lengths, behind a header; each field of a row has its type before it.
+        let word =
+            |at: usize| bytes.get(at..at + 4).and_then(|word| word.try_into().ok()).map(i32::from_be_bytes);
+        let element = ty.element();
+        let (header, typed) = match word(0) {
+            Some(dimensions @ 0..=6) if element.is_some() => (12 + 8 * dimensions as usize, 0),
+            Some(_) if ty == DataType::Record || ty.is_composite() => (4, 4),
+            _ => return Ok(bytes.into()),
+        };
+        let mut at = header.min(bytes.len());
+        let (mut out, mut fields) = (bytes[..at].to_vec(), ty.fields().iter());
+        while let Some(len) = word(at + typed) {
+            let declared = fields.next().map(|field| field.ty.clone());
+            let of = element.clone().or(declared).or_else(|| DataType::from_oid(word(at)? as u32, -1));
+            let from = at + typed + 4;
+            // What is malformed is for the reader of the value to refuse.
+            let Some(value) = bytes.get(from..from + len.max(0) as usize) else { break };
+            let recoded = self.recode_binary(recode, value, &of.unwrap_or(DataType::Bytea))?;
+            out.extend_from_slice(&bytes[at..at + typed]);
+            out.extend_from_slice(&len.min(0).saturating_add(recoded.len() as i32).to_be_bytes());
+            out.extend_from_slice(&recoded);
+            at = from + value.len();
+        }
+        out.extend_from_slice(&bytes[at..]);
+        Ok(out.into())
     }
 }
 
 #[rustfmt::skip]
 const OTHERS: &[&str] = &[
-    "abc", "alt", "big5", "euccn", "eucjis2004", "eucjp", "euckr", "euctw", "gb18030", "gbk", "iso88591", "iso885910",
-    "iso885913", "iso885914", "iso885915", "iso885916", "iso88592", "iso88593", "iso88594", "iso88595", "iso88596",
-    "iso88597", "iso88598", "iso88599", "johab", "koi8", "koi8r", "koi8u", "latin1", "latin10", "latin2", "latin3",
-    "latin4", "latin5", "latin6", "latin7", "latin8", "latin9", "mskanji", "muleinternal", "shiftjis", "shiftjis2004",
-    "sjis", "tcvn", "tcvn5712", "uhc", "vscii", "win", "win1250", "win1251", "win1252", "win1253", "win1254", "win1255",
-    "win1256", "win1257", "win1258", "win866", "win874", "win932", "win936", "win949", "win950", "windows1250",
-    "windows1251", "windows1252", "windows1253", "windows1254", "windows1255", "windows1256", "windows1257",
-    "windows1258", "windows866", "windows874", "windows932", "windows936", "windows949", "windows950",
+    "big5", "euccn", "eucjis2004", "eucjp", "euckr", "euctw", "gb18030", "gbk", "johab", "koi8u", "mskanji", "muleinternal",
+    "shiftjis", "shiftjis2004", "sjis", "uhc", "win932", "win936", "win949", "win950", "windows932", "windows936",
+    "windows949", "windows950",
 ];
 
 #[cfg(test)]
@@ -47,10 +218,41 @@ mod tests {
             ("UTF-8", Some(Encoding::Utf8)),
             ("unicode", Some(Encoding::Utf8)),
             ("sql_ascii", Some(Encoding::SqlAscii)),
-            ("ISO_8859_15", Some(Encoding::Other)),
+            ("EUC_JP", Some(Encoding::Other)),
             ("nonsense", None),
         ] {
             assert_eq!(Encoding::named(name), encoding, "{name}");
         }
+    }
+
+    #[test]
+    fn a_byte_is_the_character_of_its_encoding() {
+        let page = |name| Encoding::named(name).unwrap().page().unwrap();
+        for (name, bytes, text) in [
+            ("ISO_8859_1", &b"Z\xfcrich\x80"[..], "Zürich\u{80}"),
+            ("latin9", b"5 \xa4", "5 €"),
+            ("WIN1252", b"\x805 \x93a\x94", "€5 “a”"),
+            ("koi8", b"\xcd\xc9\xd2", "мир"),
+        ] {
+            assert_eq!(&*page(name).decode(bytes).unwrap(), text.as_bytes());
+            assert_eq!(&*page(name).encode(text.as_bytes()).unwrap(), bytes);
+        }
+        assert_eq!(page("win1252").decode(b"\x81").unwrap_err().state, SqlState::UNTRANSLATABLE_CHARACTER);
+        assert_eq!(
+            page("latin1").encode("€".as_bytes()).unwrap_err().state,
+            SqlState::UNTRANSLATABLE_CHARACTER
+        );
+    }
+
+    #[test]
+    fn texts_within_binary_values_are_recoded() {
+        let (page, ty) =
+            (Encoding::named("latin1").unwrap().page().unwrap(), DataType::array(DataType::Text));
+        let value = crate::parse_text(&crate::EvalContext::default(), "{ü,NULL,\"\",aé}", &ty).unwrap();
+        let mut own = Vec::new();
+        crate::write_binary(&value, &ty, &mut own);
+        let sent = page.recode_binary(CodePage::encode, &own, &ty).unwrap();
+        assert_eq!(&sent[20..], b"\0\0\0\x01\xfc\xff\xff\xff\xff\0\0\0\0\0\0\0\x02a\xe9");
+        assert_eq!(page.recode_binary(CodePage::decode, &sent, &ty).unwrap(), own);
     }
 }

@@ -86,6 +86,8 @@ pub struct Formats {
     pub near_lists: Option<usize>,
     /// `hnsw.ef_search`: of how many vectors it computes the distance, at least.
     pub near_rows: usize,
+    /// `client_encoding`, where it is not the database's.
+    pub page: Option<&'static crate::CodePage>,
 }
 
 impl Default for Formats {
@@ -100,6 +102,7 @@ impl Default for Formats {
             similarity: Thresholds::default(),
             near_lists: None,
             near_rows: 40,
+            page: None,
             text_search: Config::named("english").expect("there is English"),
         }
     }

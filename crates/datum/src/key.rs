@@ -16,7 +16,7 @@ use crate::interval::{DAYS_PER_MONTH, Interval, US_PER_DAY};
 use crate::state::SqlState;
 use crate::types::DataType;
 
-/// Whether values of the type can be columns of a key.
+/// Whether values of the type can be read from a key. Arrays, rows and jsonb can only be written into one.
 pub fn is_key_type(data_type: &DataType) -> bool {
     !matches!(
         data_type.of_values(),
@@ -49,10 +49,7 @@ pub fn key_is_exact(data_type: &DataType) -> bool {
 }
 
 /// Appends a value to a key.
-///
-/// # Errors
-/// `0A000` for arrays and rows.
-pub fn push_key(value: &Datum, direction: Direction, nulls: Nulls, key: &mut KeyBuilder) -> Result<()> {
+pub fn push_key(value: &Datum, direction: Direction, nulls: Nulls, key: &mut KeyBuilder) {
     match value {
         Datum::Null => key.push_null(direction, nulls),
         Datum::Bool(v) => key.push_bool(*v, direction),
@@ -70,11 +67,44 @@ pub fn push_key(value: &Datum, direction: Direction, nulls: Nulls, key: &mut Key
         Datum::Plain(v) => key.push_bytes(v.ordered(), direction),
         Datum::Interval(i) => key.push_int128(i.span(), direction),
         Datum::Uuid(u) => key.push_uuid(u128::from_be_bytes(*u), direction),
-        Datum::Array(_) => return Err(SqlError::unsupported("an array in a key")),
-        Datum::Record(_) => return Err(SqlError::unsupported("a row in a key")),
-        Datum::Jsonb(_) => return Err(SqlError::unsupported("a jsonb in a key")),
+        Datum::Array(_) | Datum::Record(_) | Datum::Jsonb(_) => {
+            let mut parts = KeyBuilder::new();
+            push_part(value, &mut parts);
+            key.push_bytes(parts.as_bytes(), direction);
+        }
     }
-    Ok(())
+}
+
+/// Appends a value that is, or lies in, an array, a row or a document. Those with parts begin with `true`, which sorts below NULL.
+/// Persisted.
+fn push_part(value: &Datum, key: &mut KeyBuilder) {
+    const UP: Direction = Direction::Ascending;
+    match value {
+        Datum::Array(array) => {
+            key.push_bool(true, UP);
+            array.elements().iter().for_each(|element| push_part(element, key));
+            // Below every element, so that an array comes before those that begin with it.
+            key.push_null(UP, Nulls::First);
+            key.push_int(array.dimensions().len() as i64, UP);
+            array.dimensions().iter().flat_map(|d| [d.len, d.lower]).for_each(|n| key.push_int(n.into(), UP));
+        }
+        Datum::Record(fields) => {
+            // A type may get more fields, which are NULL in the rows that there are. So those at the end are left out, and what ends
+            // the row sorts as they would: above every value, and above a NULL that a value follows.
+            key.push_bool(true, UP);
+            let len = fields.iter().rposition(|field| !field.is_null()).map_or(0, |last| last + 1);
+            for field in &fields[..len] {
+                key.push_int(field.is_null().into(), UP);
+                push_part(field, key);
+            }
+            key.push_int(2, UP);
+        }
+        Datum::Jsonb(document) => {
+            key.push_bool(true, UP);
+            document.push_key(key);
+        }
+        scalar => push_key(scalar, UP, Nulls::Last, key),
+    }
 }
 
 pub(crate) fn to_key_decimal(v: &Decimal) -> KeyDecimal {

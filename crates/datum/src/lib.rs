@@ -38,7 +38,7 @@ pub use context::{Clock, EvalContext, SecretKey};
 pub use date_style::{DateFormat, DateOrder, DateStyle};
 pub use datum::Datum;
 pub use decimal::Decimal;
-pub use encoding::Encoding;
+pub use encoding::{CodePage, Encoding};
 pub use error::{Result, SqlError, SqlErrorFields, Wounder};
 pub use format::{client_text, natural_type, parse_binary, parse_text, to_text, write_binary, write_text};
 pub use formats::{Formats, IntervalStyle, Thresholds};

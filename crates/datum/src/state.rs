@@ -152,6 +152,7 @@ states! {
     IN_FAILED_SQL_TRANSACTION = b"25P02", "in_failed_sql_transaction";
     IDLE_IN_TRANSACTION_SESSION_TIMEOUT = b"25P03", "idle_in_transaction_session_timeout";
     INVALID_SQL_STATEMENT_NAME = b"26000", "invalid_sql_statement_name";
+    TRIGGERED_DATA_CHANGE_VIOLATION = b"27000", "triggered_data_change_violation";
     INVALID_AUTHORIZATION_SPECIFICATION = b"28000", "invalid_authorization_specification";
     INVALID_PASSWORD = b"28P01", "invalid_password";
     DEPENDENT_OBJECTS_STILL_EXIST = b"2BP01", "dependent_objects_still_exist";

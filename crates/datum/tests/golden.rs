@@ -246,7 +246,7 @@ fn check_round_trips(ctx: &EvalContext, value: &Datum, data_type: &DataType, tex
     if is_key_type(data_type) {
         for direction in [Direction::Ascending, Direction::Descending] {
             let mut key = KeyBuilder::new();
-            push_key(value, direction, Nulls::Last, &mut key).unwrap();
+            push_key(value, direction, Nulls::Last, &mut key);
             let back = read_key(&mut KeyReader::new(key.as_bytes()), data_type, direction).unwrap();
             assert_eq!(&back, value, "key of {data_type} {text}");
             if key_is_exact(data_type) {

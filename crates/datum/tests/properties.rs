@@ -129,17 +129,19 @@ proptest! {
 
     #[test]
     fn keys_sort_as_values_do((t, v) in values()) {
-        prop_assume!(is_key_type(&t));
+        prop_assume!(t.is_comparable());
         let key = |d: &Datum, direction| {
             let mut b = KeyBuilder::new();
-            push_key(d, direction, Nulls::default_for(direction), &mut b).unwrap();
+            push_key(d, direction, Nulls::default_for(direction), &mut b);
             b
         };
         for a in &v {
             for direction in [Direction::Ascending, Direction::Descending] {
                 let ka = key(a, direction);
-                let back = read_key(&mut KeyReader::new(ka.as_bytes()), &t, direction).unwrap();
-                prop_assert_eq!(&back, a);
+                if is_key_type(&t) {
+                    let back = read_key(&mut KeyReader::new(ka.as_bytes()), &t, direction).unwrap();
+                    prop_assert_eq!(&back, a);
+                }
                 for b in &v {
                     let order = ka.as_bytes().cmp(key(b, direction).as_bytes());
                     let expected = if direction == Direction::Ascending { a.cmp(b) } else { b.cmp(a) };

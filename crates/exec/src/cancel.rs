@@ -123,6 +123,14 @@ impl CancelHandle {
         if let std::task::Poll::Ready(v) = futures::poll!(&mut future) {
             return Ok(v);
         }
+        // Apart, so that the futures of all that read stay small.
+        Box::pin(self.wait_for(future)).await
+    }
+
+    async fn wait_for<T>(
+        &self,
+        mut future: std::pin::Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, SqlError> {
         let Some(left) = self.time_left() else {
             return tokio::select! {
                 biased;

@@ -58,6 +58,7 @@ pub struct Statement {
     env: Environment,
     pub(crate) subqueries: SubqueryCache,
     pub(crate) ctes: Vec<OnceCell<StoredRows>>,
+    pub(crate) twins: crate::ops::TwinRows,
     /// Rows written by the statement's own operator (not by those in its WITH list).
     affected: AtomicU64,
     /// How many rows come after the one at hand, as far as it is known.
@@ -66,6 +67,8 @@ pub struct Statement {
     new_sequences: Mutex<Vec<Arc<SequenceDesc>>>,
     /// Writes that the statement itself does not see.
     pub(crate) apart: WritesApart,
+    /// What its functions write behind its back.
+    pub(crate) meddling: crate::dml::Meddling,
     /// What its writes leave to be done.
     pub(crate) events: Events,
     /// What its operators have met, where that is counted.
@@ -102,10 +105,12 @@ impl Statement {
             env,
             subqueries: SubqueryCache::default(),
             ctes,
+            twins: crate::ops::TwinRows::default(),
             affected: AtomicU64::new(0),
             rows_to_come: AtomicU64::new(0),
             new_sequences: Mutex::default(),
             apart: WritesApart::default(),
+            meddling: Default::default(),
             events: Events::default(),
             met: None,
             shared: OnceLock::new(),
@@ -125,9 +130,9 @@ impl Statement {
         self.met.as_ref().map(|met| met.lock().clone()).unwrap_or_default()
     }
 
-    /// A statement of a function.
-    pub(crate) fn nested(planned: Arc<PlannedStatement>, env: Environment, depth: u32) -> Self {
-        Statement { depth, ..Statement::new(planned, env) }
+    /// A statement of a function that this one calls.
+    pub(crate) fn nested(&self, planned: Arc<PlannedStatement>, env: Environment, depth: u32) -> Self {
+        Statement { depth, meddling: self.meddling.within(), ..Statement::new(planned, env) }
     }
 
     /// Says under which pointer other threads can hold the statement.

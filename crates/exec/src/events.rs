@@ -106,6 +106,7 @@ impl Statement {
     pub(crate) async fn settle(&self) -> Result<()> {
         while let Some(event) = self.events.next() {
             self.checkpoint().await?;
+            self.meddling.release_rows();
             match event {
                 Event::Key(event) => event.follow(self).await?,
                 Event::Trigger(fired) => fired.follow(self).await?,

@@ -71,16 +71,30 @@ impl CompiledPoint {
 
     /// Runs the statement: its rows, if it has any, and how many rows it wrote.
     pub async fn run(&self, stmt: &Statement) -> Result<(Option<Batch>, u64)> {
+        match &stmt.planned.plan {
+            StatementPlan::PointSelect(p) => Ok((self.select(stmt.ctx(), p).await?, 0)),
+            // Apart: a future is copied once for each of those around it.
+            _ => self.write_boxed(stmt).await,
+        }
+    }
+
+    fn write_boxed<'a>(
+        &'a self,
+        stmt: &'a Statement,
+    ) -> futures::future::BoxFuture<'a, Result<(Option<Batch>, u64)>> {
+        Box::pin(self.write(stmt))
+    }
+
+    async fn write(&self, stmt: &Statement) -> Result<(Option<Batch>, u64)> {
         let ctx = stmt.ctx();
         let outcome = match &stmt.planned.plan {
-            StatementPlan::PointSelect(p) => return Ok((self.select(ctx, p).await?, 0)),
             StatementPlan::PointUpdate(p) => self.update(ctx, p).await?,
-            StatementPlan::PointDelete(p) => self.delete(ctx, p).await?,
+            StatementPlan::PointDelete(p) => Box::pin(self.delete(ctx, p)).await?,
             StatementPlan::PointInsert(m) => Box::pin(self.insert(ctx, m)).await?,
             _ => panic!("codecs of a point statement were used for another plan"),
         };
         if stmt.planned.writes_apart {
-            stmt.write_apart().await?;
+            Box::pin(stmt.write_apart()).await?;
         }
         let has_keys = matches!(&stmt.planned.plan, StatementPlan::PointInsert(m) if m.has_keys);
         if has_keys || !self.writer.exclusions.is_empty() {
@@ -93,7 +107,10 @@ impl CompiledPoint {
     async fn key(&self, ctx: Ctx<'_>, exprs: &[Expr]) -> Result<Option<Key>> {
         let mut values: SmallVec<[Datum; 4]> = SmallVec::new();
         for e in exprs {
-            let value = ctx.constant(e).await?;
+            let value = match e {
+                Expr::Param { .. } | Expr::Const(..) => ctx.scope().datum(e, Row::None)?,
+                _ => Box::pin(ctx.constant(e)).await?,
+            };
             if value.is_null() {
                 return Ok(None);
             }
@@ -130,6 +147,7 @@ impl CompiledPoint {
     /// The old row, locked, if it is there and passes the filter.
     async fn old_row(&self, ctx: Ctx<'_>, key: &Key, filter: Option<&Expr>) -> Result<Option<Vec<Datum>>> {
         let stmt = ctx.stmt;
+        stmt.meddling.hold_rows();
         let Some(value) = stmt.wait(stmt.txn.get(key.clone(), Locking::ROW)).await? else {
             return Ok(None);
         };
@@ -157,6 +175,7 @@ impl CompiledPoint {
         let new = [new];
         Box::pin(Constraints::new(&p.table, &p.checks).check(ctx, &new)).await.map_err(|(_, e)| e)?;
         let stmt = ctx.stmt;
+        stmt.meddling.check("updated", [Ok(key)])?;
         if !self.keeps_unique_keys {
             Box::pin(self.check_unique(ctx, p, &old, &new[0])).await?;
         }
@@ -196,6 +215,7 @@ impl CompiledPoint {
         let old = self.old_row(ctx, &key, p.filter.as_ref()).await?;
         ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(old.is_some()));
         let Some(old) = old else { return Ok((None, 0)) };
+        ctx.stmt.meddling.check("deleted", [Ok(key.clone())])?;
         let stmt = ctx.stmt;
         let mut writes: Vec<KvWrite> = Vec::with_capacity(1 + self.writer.secondary.len());
         self.writer.delete(key, &old, &mut writes)?;

@@ -17,6 +17,7 @@
 mod buffer;
 mod cluster;
 mod error;
+mod fragment;
 mod memory;
 mod session;
 mod usage;
@@ -28,6 +29,7 @@ pub use cluster::{
     NodeInfo, ReplicaChange, ScrubInfo, ShardInfo, TransactionInfo, txn_name,
 };
 pub use error::{KvError, RetryReason, Wound};
+pub use fragment::{FragmentPage, FragmentRequest, Stretch};
 pub use memory::{MemoryClock, MemoryKv};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
 pub use usage::{Usage, Use};
@@ -264,14 +266,19 @@ pub struct ScanPage {
 impl ScanPage {
     /// The part of the scanned span that the page speaks for.
     pub fn covered(&self, span: &Span, reverse: bool) -> Span {
-        match &self.resume {
-            None => span.clone(),
-            Some(rest) if reverse => {
-                let from = rest.end.clone().expect("the rest of a descending scan has an end");
-                Span::new(from, span.end.clone())
-            }
-            Some(rest) => Span::new(span.start.clone(), Some(rest.start.clone())),
+        covered(span, self.resume.as_ref(), reverse)
+    }
+}
+
+/// What was read of a span, where `resume` is left of it.
+pub fn covered(span: &Span, resume: Option<&Span>, reverse: bool) -> Span {
+    match resume {
+        None => span.clone(),
+        Some(rest) if reverse => {
+            let from = rest.end.clone().expect("the rest of a descending scan has an end");
+            Span::new(from, span.end.clone())
         }
+        Some(rest) => Span::new(span.start.clone(), Some(rest.start.clone())),
     }
 }
 
@@ -363,6 +370,17 @@ pub trait KvTxn: Send + Sync {
     /// Reads the first page of each of many short spans, in ascending order. A page may end much sooner than by itself.
     async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
         scan_each(self, spans, locking).await
+    }
+
+    /// Cuts a span, in ascending order, by what this node remembers of the shards. It asks nobody.
+    fn stretches(&self, span: Span) -> Vec<Stretch> {
+        vec![Stretch { span, is_remote: false }]
+    }
+
+    /// Has a node with the rows run a fragment on the first of those that [`KvTxn::scan`] would read. `None` wherever that is
+    /// not done, and whatever the reason: the caller then reads the rows, and meets the error itself if there is one.
+    async fn run_fragment(&self, _request: ScanRequest, _fragment: Bytes) -> Option<FragmentPage> {
+        None
     }
 
     /// Buffers writes. What is too much for the gateway's memory is sent to the shards, where it lies hidden until the commit, and this waits until it is there.

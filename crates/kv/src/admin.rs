@@ -10,9 +10,9 @@ use bytes::Bytes;
 use futures::future::join_all;
 use meridian_keys::{Counter, SystemKey, meta_span};
 use meridian_kv_api::{
-    ClockInfo, Cluster, HotRange, Kv, KvError, KvWrite, LeaseInfo, LoadShape, LockInfo, Locking, MoveInfo,
-    NodeInfo, ReadBound, ReadOnlyOptions, ReplicaChange, ScanRequest, ScrubInfo, SessionStatus, ShardInfo,
-    Signal, TransactionInfo, txn_name,
+    ClockInfo, Cluster, FragmentPage, FragmentRequest, HotRange, Kv, KvError, KvWrite, LeaseInfo, LoadShape,
+    LockInfo, Locking, MoveInfo, NodeInfo, ReadBound, ReadOnlyOptions, ReplicaChange, ScanRequest, ScrubInfo,
+    SessionStatus, ShardInfo, Signal, TransactionInfo, txn_name,
 };
 use meridian_shard::{LockMode, LockStatus, ReplicaStatus, Request, ShardDescriptor};
 use meridian_types::{GroupId, Key, NodeId, Span, TxnId};
@@ -84,6 +84,11 @@ pub trait NodeAdmin: Send + Sync {
     /// What a node has counted of tables. Simulated nodes tell nothing.
     async fn usage(&self, _node: NodeId) -> Result<Vec<meridian_kv_api::Usage>, KvError> {
         Ok(Vec::new())
+    }
+
+    /// Has a node run a fragment.
+    async fn run_fragment(&self, _node: NodeId, _request: FragmentRequest) -> Result<FragmentPage, KvError> {
+        Err(KvError::Unavailable { detail: "nodes run no fragments here".into() })
     }
 
     /// Interrupts a session of a node: whether there is one with this number.

@@ -41,6 +41,7 @@ mod changes;
 mod commit;
 mod departure;
 mod fill;
+mod fragment;
 mod gateway;
 mod heartbeat;
 mod hedge;

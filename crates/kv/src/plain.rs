@@ -10,7 +10,8 @@
 
 use bytes::Bytes;
 use meridian_kv_api::{
-    KvError, LockWait, Locking, Met, Newer, ReadLock, Reads, RetryReason, ScanPage, ScanRequest, View,
+    FragmentPage, KvError, KvTxn, LockWait, Locking, Met, Newer, ReadLock, Reads, RetryReason, ScanPage,
+    ScanRequest, View, covered,
 };
 use meridian_shard::ReadSet;
 use meridian_types::{Key, Span, Timestamp};
@@ -90,6 +91,22 @@ impl Txn {
             }
         }
         Ok(None)
+    }
+
+    /// The same of a fragment, which would not see the transaction's own writes.
+    pub(crate) async fn run_fragment_plainly(
+        &self,
+        request: ScanRequest,
+        fragment: Bytes,
+    ) -> Option<FragmentPage> {
+        let (span, reverse, locking) = (request.span.clone(), request.reverse, request.locking);
+        let has_written = self.live().state.lock().buffer.range(&span).next().is_some();
+        if has_written || !self.reads_plainly(locking) {
+            return None;
+        }
+        let (at, snapshot) = self.plain(locking).ok()??;
+        let page = snapshot.run_fragment(request, fragment).await?;
+        self.note_read(at, locking, covered(&span, page.resume.as_ref(), reverse)).then_some(page)
     }
 
     /// The same of the first pages of many spans.

@@ -21,7 +21,8 @@ use std::task::Poll;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
-    KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, Savepoint, ScanPage, ScanRequest, Traffic,
+    FragmentPage, FragmentRequest, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, Savepoint,
+    ScanPage, ScanRequest, Stretch, Traffic,
 };
 use meridian_rpc::CallError;
 use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response};
@@ -349,6 +350,24 @@ impl KvTxn for Snapshot {
 
     async fn scan_many(&self, spans: Vec<Span>, _locking: Locking) -> Result<Vec<ScanPage>, KvError> {
         read::pages(self, &spans).await
+    }
+
+    fn stretches(&self, span: Span) -> Vec<Stretch> {
+        self.core.stretches(span)
+    }
+
+    async fn run_fragment(&self, request: ScanRequest, fragment: Bytes) -> Option<FragmentPage> {
+        let ScanRequest { span, reverse, .. } = request;
+        let (admin, shard) = (self.core.admin.get()?, self.core.router.shard(&span.start)?);
+        self.choose().ok()?;
+        let chosen = self.chosen()?;
+        let leader = || shard.leader().filter(|node| self.core.client.is_live(*node));
+        let node = self.follower(&shard, Some(chosen), Kind::Scan).or_else(leader);
+        let node = node.or_else(|| self.live_replicas(&shard).next())?;
+        let page = admin.run_fragment(node, FragmentRequest { at: chosen.at, span, reverse, fragment }).await;
+        let page = page.inspect_err(|error| tracing::debug!(%node, %error, "a fragment was not run")).ok()?;
+        self.traffic.add(shard.group(), page.output.len() as u64);
+        Some(page)
     }
 
     async fn write(&self, _writes: Vec<KvWrite>) -> Result<(), KvError> {

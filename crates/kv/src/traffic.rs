@@ -21,15 +21,21 @@ pub(crate) struct Counter(OnceLock<Arc<Mutex<Counted>>>);
 impl Counter {
     /// A shard has answered, from another node or from this one.
     pub(crate) fn note(&self, group: GroupId, is_remote: bool, response: &Response) {
-        let (Some(counted), Response::Read { results, .. }) = (self.0.get(), response) else { return };
+        let (Some(_), Response::Read { results, .. }) = (self.0.get(), response) else { return };
         let bytes = |result: &ReadResult| match result {
             ReadResult::Value(Some(value)) if is_remote => value.len() as u64,
             ReadResult::Rows { rows, .. } if is_remote => rows.bytes() as u64,
             _ => 0,
         };
+        self.add(group, results.iter().map(bytes).sum());
+    }
+
+    /// A shard was read, and so much of it has come from another node.
+    pub(crate) fn add(&self, group: GroupId, remote_bytes: u64) {
+        let Some(counted) = self.0.get() else { return };
         let mut counted = counted.lock();
         counted.shards.insert(group);
-        counted.remote_bytes += results.iter().map(bytes).sum::<u64>();
+        counted.remote_bytes += remote_bytes;
     }
 
     /// The sums, which begin anew.

@@ -17,8 +17,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
-    KvError, KvTxn, KvWrite, Loading, LockWait, Locking, NewRows, ReadLock, ReadWriteOptions, Reads,
-    RetryReason, Savepoint, ScanPage, ScanRequest, Traffic, View, Waits, WriteBuffer,
+    FragmentPage, KvError, KvTxn, KvWrite, Loading, LockWait, Locking, NewRows, ReadLock, ReadWriteOptions,
+    Reads, RetryReason, Savepoint, ScanPage, ScanRequest, Stretch, Traffic, View, Waits, WriteBuffer,
 };
 use meridian_rpc::CallError;
 use meridian_shard::{
@@ -567,6 +567,14 @@ impl KvTxn for Txn {
             return Ok(pages.into_iter().zip(&spans).map(overlaid).collect());
         }
         meridian_kv_api::scan_each(self, spans, locking).await
+    }
+
+    fn stretches(&self, span: Span) -> Vec<Stretch> {
+        self.core.stretches(span)
+    }
+
+    async fn run_fragment(&self, request: ScanRequest, fragment: Bytes) -> Option<FragmentPage> {
+        self.run_fragment_plainly(request, fragment).await
     }
 
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {

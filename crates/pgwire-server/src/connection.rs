@@ -78,6 +78,7 @@ where
                 Over::Connection(ending) => return ending,
             }
         }
+        input.set_page(exchange.sink.page());
         let message = match input.next() {
             Ok(Some(message)) => message,
             Ok(None) => {

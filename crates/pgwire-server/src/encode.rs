@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, BytesMut};
 use meridian_datum::{
-    Batch, Column, DataType, EvalContext, IntKind, SqlError, SqlState, write_binary, write_text,
+    Batch, CodePage, Column, DataType, EvalContext, IntKind, SqlError, SqlState, write_binary, write_text,
 };
 use meridian_session::{Format, Notification, RowDescription};
 
@@ -28,7 +28,7 @@ pub fn row_description(out: &mut BytesMut, rows: &RowDescription) {
 /// Appends one DataRow for each row of `batch`, which has a column for each of `rows`' fields.
 ///
 /// # Errors
-/// A row is larger than a message may be.
+/// A row is larger than a message may be, or has a character that the client's encoding has not.
 pub fn data_rows(
     out: &mut BytesMut,
     rows: &RowDescription,
@@ -54,10 +54,21 @@ pub fn data_rows(
                 (Format::Text, column) => write_text(context, &column.get(row), &field.data_type, out),
                 (Format::Binary, column) => write_binary(&column.get(row), &field.data_type, out),
             }
+            if let Some(page) = context.formats.page {
+                let own = out[length_at + 4..].to_vec();
+                out.truncate(length_at + 4);
+                let recoded = match field.format {
+                    Format::Text => page.encode(&own),
+                    Format::Binary => page.recode_binary(CodePage::encode, &own, &field.data_type),
+                };
+                let recoded = recoded.inspect_err(|_| out.truncate(start - 1))?;
+                out.put_slice(&recoded);
+            }
             let length = out.len() - length_at - 4;
             out[length_at..length_at + 4].copy_from_slice(&(length as i32).to_be_bytes());
         }
         if out.len() - start > i32::MAX as usize {
+            out.truncate(start - 1);
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "row is too large for the protocol"));
         }
         end(out, start);

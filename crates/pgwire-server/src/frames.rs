@@ -35,6 +35,8 @@ pub(crate) struct Frames {
     context: DecodeContext,
     /// Bytes that are still to come of a message that was refused as too large.
     refused: usize,
+    /// The client's encoding.
+    pub(crate) page: Option<&'static meridian_datum::CodePage>,
 }
 
 impl Frames {
@@ -43,7 +45,7 @@ impl Frames {
         context.protocol_version = pgwire::messages::ProtocolVersion::PROTOCOL3_0;
         context.awaiting_frontend_ssl = false;
         context.awaiting_frontend_startup = false;
-        Frames { context, refused: 0 }
+        Frames { context, refused: 0, page: None }
     }
 
     /// The next message of `buffer`, or `None` until more bytes arrive.
@@ -77,6 +79,10 @@ impl Frames {
         // After start-up nobody is asked for a password.
         if tag == startup::MESSAGE_TYPE_BYTE_PASSWORD_MESSAGE_FAMILY {
             return Err(FrameError::Broken(unknown_type(tag)));
+        }
+        if let Some(page) = self.page {
+            frame =
+                crate::recode::incoming(page, frame).map_err(|error| FrameError::BadBody { tag, error })?;
         }
         bodies::check(tag, &frame[5..]).map_err(|error| FrameError::BadBody { tag, error })?;
         match PgWireFrontendMessage::decode(&mut frame, &self.context) {

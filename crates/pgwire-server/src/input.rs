@@ -28,6 +28,11 @@ impl<R: AsyncRead + Unpin> Input<R> {
         Input { reader, buffer, frames: Frames::new() }
     }
 
+    /// Says in which encoding the client writes from now on.
+    pub(crate) fn set_page(&mut self, page: Option<&'static meridian_datum::CodePage>) {
+        self.frames.page = page;
+    }
+
     /// The next message, or `None` until [`Input::more`] has arrived.
     pub(crate) fn next(&mut self) -> Result<Option<Message>, FrameError> {
         self.frames.next(&mut self.buffer)

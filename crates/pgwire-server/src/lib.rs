@@ -30,6 +30,7 @@ mod errors;
 mod frames;
 mod hba;
 mod input;
+mod recode;
 mod server;
 mod sink;
 mod socket;

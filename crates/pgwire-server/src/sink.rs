@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{BufMut, BytesMut};
-use meridian_datum::{Batch, EvalContext, SqlError};
+use meridian_datum::{Batch, CodePage, Encoding, EvalContext, SqlError};
 use meridian_session::{
     CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed, TransactionStatus,
 };
@@ -34,11 +34,13 @@ pub(crate) struct WireSink<W> {
     writer: W,
     buffer: BytesMut,
     flushed: u64,
+    /// The encoding that the client was last told of.
+    page: Option<&'static CodePage>,
 }
 
 impl<W: AsyncWrite + Unpin + Send> WireSink<W> {
     pub(crate) fn new(writer: W) -> Self {
-        WireSink { writer, buffer: BytesMut::with_capacity(4096), flushed: 0 }
+        WireSink { writer, buffer: BytesMut::with_capacity(4096), flushed: 0, page: None }
     }
 
     /// The buffer, for messages that no session produces.
@@ -59,6 +61,10 @@ impl<W: AsyncWrite + Unpin + Send> WireSink<W> {
         write_error(&mut self.buffer, "FATAL", error);
         // A client that does not read must not hold up the end.
         let _gone = tokio::time::timeout(FATAL_WITHIN, ResultSink::flush(self)).await;
+    }
+
+    pub(crate) fn page(&self) -> Option<&'static CodePage> {
+        self.page
     }
 
     pub(crate) fn into_writer(self) -> W {
@@ -96,6 +102,9 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
     }
 
     fn parameter_status(&mut self, name: &str, value: &str) {
+        if name == "client_encoding" {
+            self.page = Encoding::named(value).and_then(Encoding::page);
+        }
         let start = encode::begin(&mut self.buffer, b'S');
         encode::cstring(&mut self.buffer, name);
         encode::cstring(&mut self.buffer, value);
@@ -148,7 +157,8 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
         if self.buffer.is_empty() {
             return Ok(());
         }
-        send(&mut self.writer, &self.buffer).await.map_err(|_| SinkClosed)?;
+        let recoded = self.page.map(|page| crate::recode::outgoing(page, &self.buffer));
+        send(&mut self.writer, recoded.as_ref().unwrap_or(&self.buffer)).await.map_err(|_| SinkClosed)?;
         self.flushed += self.buffer.len() as u64;
         if self.buffer.capacity() > KEEP_BYTES {
             self.buffer = BytesMut::with_capacity(4096);

@@ -88,7 +88,7 @@ pub struct PlanContext<'a> {
 }
 
 /// What most statements have.
-pub static NO_VARIABLES: Variables = Variables(Vec::new());
+pub static NO_VARIABLES: Variables = Variables(Vec::new(), routine::Conflict::Column);
 
 impl<'a> PlanContext<'a> {
     /// For texts that mean the same in every session: what they name has an id, or is built in.

@@ -15,6 +15,7 @@
 //! ```
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use meridian_catalog::{IndexId, ObjectId, SEQUENCE_COLUMNS, TableRef, VirtualTable};
 use meridian_datum::{AggregateFn, DataType, Field, ResolvedFunction, SetDef};
@@ -199,6 +200,8 @@ pub struct Scan {
     pub locking: Locking,
     /// `FOR UPDATE`, `FOR SHARE`: the row of the primary index must be locked, even where an index would do.
     pub for_update: bool,
+    /// Rows at other nodes may be filtered there.
+    pub ships: bool,
 }
 
 /// Finds rows in an inverted index.
@@ -437,6 +440,25 @@ pub struct Aggregate {
     pub aggregates: Vec<AggregateCall>,
     /// The input comes sorted by the group keys, so that groups may be finished as they end.
     pub input_sorted: bool,
+    /// The groups are few and the input is a long scan, with projections at most: its pages may be aggregated one by one.
+    pub partial: bool,
+    /// What it has in common with equal ones.
+    pub twins: Arc<Twins>,
+}
+
+/// Belongs to all equal aggregates of a statement, whose rows are then computed once.
+#[derive(Debug, Default)]
+pub struct Twins(AtomicBool);
+
+impl Twins {
+    /// Whether there is more than one.
+    pub fn are_several(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn add(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }
 
 /// How an aggregate is computed.
@@ -461,6 +483,8 @@ impl Aggregation {
 /// A user's aggregate for the types of one call.
 #[derive(Debug)]
 pub struct Folding {
+    /// Which aggregate this is. Its name does not tell: other schemas may have the same.
+    pub aggregate: meridian_catalog::ObjectId,
     /// The first state.
     pub initial: meridian_datum::Datum,
     /// The next state, over a row of the state and the arguments.

@@ -28,11 +28,17 @@ pub enum Way {
     JoinFilter,
     /// Joins below a LIMIT that give their first rows soon.
     EarlyRows,
+    /// Scans that filter and aggregate at the nodes that have the rows.
+    Fragments,
+    /// Each page of a long scan aggregated by itself.
+    PartialAggregate,
+    /// Equal aggregates computed once.
+    SharedAggregate,
 }
 
 impl Way {
     /// Each with the setting that switches it.
-    pub const SETTINGS: [(Way, &'static str); 10] = [
+    pub const SETTINGS: [(Way, &'static str); 13] = [
         (Way::SeqScan, "enable_seqscan"),
         (Way::IndexScan, "enable_indexscan"),
         (Way::HashJoin, "enable_hashjoin"),
@@ -43,6 +49,9 @@ impl Way {
         (Way::ScalarJoin, "enable_scalar_join"),
         (Way::JoinFilter, "enable_join_filter"),
         (Way::EarlyRows, "enable_early_rows"),
+        (Way::Fragments, "enable_fragments"),
+        (Way::PartialAggregate, "enable_partial_aggregate"),
+        (Way::SharedAggregate, "enable_shared_aggregate"),
     ];
 }
 

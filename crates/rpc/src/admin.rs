@@ -6,6 +6,7 @@
 //! ```
 
 use async_trait::async_trait;
+use meridian_kv_api::{FragmentPage, FragmentRequest};
 pub use meridian_kv_api::{SessionStatus, Signal, Usage};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus, ShardDescriptor};
@@ -270,6 +271,11 @@ pub trait AdminHandler: Send + Sync + 'static {
     /// What this node has counted of tables: nothing, where it serves no SQL.
     fn usage(&self) -> Vec<Usage> {
         Vec::new()
+    }
+
+    /// Runs a fragment of another node's query.
+    async fn run_fragment(&self, _request: FragmentRequest) -> Result<FragmentPage, AdminError> {
+        Err(AdminError::Failed { detail: "this node serves no SQL".into() })
     }
 
     /// Interrupts a session of this node: whether there is one with this number.

@@ -1,5 +1,6 @@
 //! Client of the administrative service.
 
+use meridian_kv_api::{FragmentPage, FragmentRequest};
 use std::time::Duration;
 
 use meridian_shard::LockStatus;
@@ -167,6 +168,16 @@ impl AdminClient {
             crate::admin::Usage { table: entry.table, index: entry.index, counts }
         };
         Ok(reply.entries.into_iter().map(usage).collect())
+    }
+
+    /// Has the node run a fragment of a query.
+    pub async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
+        let FragmentRequest { at, span, reverse, fragment } = request;
+        let request =
+            proto::FragmentRequest { at: at.as_nanos(), span: Some(span.into()), reverse, fragment };
+        let proto::FragmentReply { output, rows_read, resume } =
+            self.ask(self.client.clone().run_fragment(request)).await?;
+        Ok(FragmentPage { output, rows_read, resume: resume.map(Into::into) })
     }
 
     /// Interrupts a session there: whether there is one with this number.

@@ -1,5 +1,6 @@
 //! The gRPC server of a node, and of a time master.
 
+use meridian_kv_api::{FragmentPage, FragmentRequest};
 use std::future::Future;
 use std::sync::Arc;
 
@@ -239,6 +240,16 @@ impl Admin for AdminService {
             counts: u.counts.to_vec(),
         };
         Ok(Response::new(proto::UsageReply { entries: self.0.usage().into_iter().map(entry).collect() }))
+    }
+
+    async fn run_fragment(&self, request: Request<proto::FragmentRequest>) -> Answer<proto::FragmentReply> {
+        let proto::FragmentRequest { at, span, reverse, fragment } = request.into_inner();
+        let span = span.ok_or_else(|| Status::invalid_argument("a fragment needs a span"))?.into();
+        let request =
+            FragmentRequest { at: meridian_types::Timestamp::from_nanos(at), span, reverse, fragment };
+        let FragmentPage { output, rows_read, resume } =
+            self.0.run_fragment(request).await.map_err(status_of)?;
+        Ok(Response::new(proto::FragmentReply { output, rows_read, resume: resume.map(Into::into) }))
     }
 
     async fn signal_session(

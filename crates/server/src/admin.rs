@@ -5,6 +5,7 @@
 //! whose folder was lost never again votes under the id whose promises it has forgotten (I-3); it joins as a new node
 //! and takes the old one's place by changes of members (see `succession`).
 
+use meridian_kv_api::{FragmentPage, FragmentRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -45,6 +46,7 @@ pub(crate) trait Running: Send + Sync {
     fn cancel(&self, pid: i32, secret: i32);
     fn sessions(&self) -> Vec<SessionStatus>;
     fn usage(&self) -> Vec<Usage>;
+    async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError>;
     fn signal_session(&self, session: u64, signal: Signal) -> bool;
     async fn decommission(&self, node: NodeId) -> Result<Departure, AdminError>;
     async fn recover(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, AdminError>;
@@ -471,6 +473,10 @@ impl AdminHandler for Admin {
         self.running().map(|running| running.usage()).unwrap_or_default()
     }
 
+    async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
+        self.running()?.run_fragment(request).await
+    }
+
     async fn signal_session(&self, session: u64, signal: Signal) -> Result<bool, AdminError> {
         Ok(self.running()?.signal_session(session, signal))
     }
@@ -562,6 +568,10 @@ mod tests {
 
         fn usage(&self) -> Vec<Usage> {
             Vec::new()
+        }
+
+        async fn run_fragment(&self, _request: FragmentRequest) -> Result<FragmentPage, AdminError> {
+            Err(AdminError::NotInitialised)
         }
 
         fn signal_session(&self, _session: u64, _signal: Signal) -> bool {

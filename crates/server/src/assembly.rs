@@ -1,5 +1,6 @@
 //! A member of a cluster on this machine: its folder, its address book, its SQL port.
 
+use meridian_kv_api::{FragmentPage, FragmentRequest};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration as StdDuration, Instant};
@@ -318,6 +319,11 @@ impl Running for RunningMember {
 
     fn usage(&self) -> Vec<Usage> {
         self.sessions.get().map(SessionFactory::usage).unwrap_or_default()
+    }
+
+    async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
+        let sessions = self.sessions.get().ok_or(AdminError::NotInitialised)?;
+        sessions.run_fragment(request).await.map_err(|e| AdminError::Failed { detail: e.to_string() })
     }
 
     fn signal_session(&self, session: u64, signal: Signal) -> bool {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use meridian_kv::{NodeAdmin, NodeLoad, NodeReport};
 use meridian_kv_api::{
-    ClockInfo, ClockSourceInfo, EpsilonInfo, KvError, NodeInfo, SessionStatus, Signal, Usage,
+    ClockInfo, ClockSourceInfo, EpsilonInfo, FragmentPage, FragmentRequest, KvError, NodeInfo, SessionStatus,
+    Signal, Usage,
 };
 use meridian_rpc::admin::{AdminError, NO_REPLICAS, NodeStatus};
 use meridian_shard::beats::Room;
@@ -92,6 +93,10 @@ impl NodeAdmin for PeerNodes {
 
     async fn usage(&self, node: NodeId) -> Result<Vec<Usage>, KvError> {
         self.peer(node)?.usage().await.map_err(unavailable)
+    }
+
+    async fn run_fragment(&self, node: NodeId, request: FragmentRequest) -> Result<FragmentPage, KvError> {
+        self.peer(node)?.run_fragment(request).await.map_err(unavailable)
     }
 
     async fn signal_session(&self, node: NodeId, session: u64, signal: Signal) -> Result<bool, KvError> {

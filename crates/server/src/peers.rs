@@ -1,5 +1,6 @@
 //! The nodes of the cluster, as this one can ask them.
 
+use meridian_kv_api::{FragmentPage, FragmentRequest};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
@@ -181,6 +182,13 @@ impl Peer {
         match self {
             Peer::Local(handler) => Ok(handler.upgrade().ok_or_else(gone)?.usage()),
             Peer::Remote(client) => client.usage().await,
+        }
+    }
+
+    pub(crate) async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
+        match self {
+            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.run_fragment(request).await,
+            Peer::Remote(client) => client.run_fragment(request).await,
         }
     }
 

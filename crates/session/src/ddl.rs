@@ -37,10 +37,8 @@ impl Transaction {
 
     /// Refuses a statement that can't be a part of a larger transaction.
     pub(crate) fn check_alone(&self, statement: &ParsedStatement) -> Result<(), SqlError> {
-        match statement.stands_alone() {
-            Some(what) if self.is_block() || self.has_run => Err(not_in_block(what)),
-            _ => Ok(()),
-        }
+        let alone = if self.is_block() || self.has_run { statement.stands_alone() } else { None };
+        alone.map_or(Ok(()), |what| Err(not_in_block(what)))
     }
 }
 

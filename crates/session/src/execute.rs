@@ -433,7 +433,7 @@ impl Session {
         let mut rows = 0u64;
         let is_binary = copy.format.kind == CopyKind::Binary;
         sink.copy_out(CopyHeader { columns: query.types.len() as u16, is_binary });
-        writer.header(names, &mut lines);
+        writer.header(&statement.eval, names, &mut lines)?;
         // The header of the binary format comes in one message with the first row: some clients take each message for a row.
         if !is_binary && !lines.is_empty() {
             sink.copy_data(&lines);
@@ -444,7 +444,7 @@ impl Session {
                 self.check_read()?;
             }
             for row in 0..batch.len() {
-                writer.row(&statement.eval, &batch, row, &mut lines);
+                writer.row(&statement.eval, &batch, row, &mut lines)?;
                 sink.copy_data(&lines);
                 lines.clear();
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_datum::{
-    DataType, Datum, EvalContext, SqlError, SqlState, client_text, parse_binary, parse_text,
+    CodePage, DataType, Datum, EvalContext, SqlError, SqlState, client_text, parse_binary, parse_text,
 };
 use meridian_exec::is_retry;
 use meridian_plan::planned::CommandTag as Tag;
@@ -176,11 +176,20 @@ impl Session {
         params: BindParams<'_>,
     ) -> Result<(), SqlError> {
         self.start_timeout();
-        let result = match self.fresh_catalog().await {
-            Ok(()) => self.bind_inner(portal, statement, params).await,
-            Err(e) => Err(e),
-        };
+        let result = self.bind_inner(portal, statement, params).await;
         self.end_message(result).await
+    }
+
+    /// The plan that a statement has, where Bind can go on with it whether or not the catalog is leased: outside of a transaction
+    /// Execute takes the lease, and looks at the plan again. Values that name objects need the catalog now.
+    fn plan_without_lease(&mut self, prepared: &Prepared) -> Option<Arc<CachedPlan>> {
+        if self.transaction.is_some() {
+            return None;
+        }
+        self.past = None;
+        let plan = prepared.plan.lock().clone();
+        (self.is_current(&plan) && !plan.planned.param_types.iter().any(DataType::is_oid_like))
+            .then_some(plan)
     }
 
     async fn bind_inner(
@@ -190,6 +199,10 @@ impl Session {
         bind: BindParams<'_>,
     ) -> Result<(), SqlError> {
         let prepared = self.find_statement(statement)?;
+        let known = self.plan_without_lease(&prepared);
+        if known.is_none() {
+            self.fresh_catalog().await?;
+        }
         if portal.is_empty() {
             self.portals.remove("");
         } else if self.portals.get(portal).is_some() {
@@ -203,8 +216,11 @@ impl Session {
         if let Some(parsed) = &prepared.parsed {
             self.look_back(parsed).await?;
         }
-        let is_late = prepared.is_late();
-        let plan = if is_late { prepared.plan.lock().clone() } else { self.current_plan(&prepared)? };
+        let plan = match known.filter(|_| self.past.is_none()) {
+            Some(plan) => plan,
+            None if prepared.is_late() => prepared.plan.lock().clone(),
+            None => self.current_plan(&prepared)?,
+        };
         let types = &plan.planned.param_types;
         if bind.parameters.len() != types.len() {
             let message = format!(
@@ -245,7 +261,14 @@ impl Session {
                 [one] => *one,
                 many => many[i],
             };
-            out.push(match (value, format) {
+            let recoded = match (eval.formats.page, value, format) {
+                (Some(page), Some(bytes), Format::Text) => Some(page.decode(bytes)?),
+                (Some(page), Some(bytes), Format::Binary) => {
+                    Some(page.recode_binary(CodePage::decode, bytes, ty)?)
+                }
+                _ => None,
+            };
+            out.push(match (recoded.as_deref().or(*value), format) {
                 (None, _) => Datum::Null,
                 (Some(bytes), Format::Binary) => parse_binary(bytes, ty)?,
                 (Some(bytes), Format::Text) => self.text_param(&eval, client_text(bytes)?, ty)?,

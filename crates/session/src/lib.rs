@@ -56,6 +56,7 @@ mod digest;
 mod execute;
 mod extended;
 mod factory;
+mod fragment;
 mod jobs;
 mod journal;
 mod measure;

@@ -330,7 +330,11 @@ impl Session {
         loop {
             match self.commit().await {
                 Err(e) if is_retry(&e) && self.lost().is_none() => self.run_block_again(e, sink).await?,
-                result => return self.explain(result),
+                result => {
+                    // Of deferred triggers.
+                    self.send_warnings(sink);
+                    return self.explain(result);
+                }
             }
         }
     }

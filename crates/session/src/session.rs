@@ -66,6 +66,8 @@ pub struct Session {
     pub(crate) rng: Mutex<StdRng>,
     /// The next key for a row of a table without a primary key.
     row_ids: Arc<std::sync::atomic::AtomicU64>,
+    /// For `clock_timestamp()`.
+    clock: Clock,
     pub(crate) transaction: Option<Transaction>,
     /// Its temporary tables, once it has had one.
     pub(crate) temporary: Option<Temporaries>,
@@ -129,7 +131,7 @@ impl Session {
         is_unlisted: bool,
     ) -> Self {
         let application = settings.show("application_name").map_or_else(|_| "".into(), |(_, v)| v);
-        let now = shared.clock.now();
+        let (now, clock) = (shared.clock.now(), shared.clock.clone());
         let cancel = CancelHandle::default();
         let info = Arc::new(Mutex::new(SessionInfo {
             id,
@@ -186,6 +188,7 @@ impl Session {
             sequences,
             statement_started: now,
             row_ids: Arc::new(rng.random::<u64>().into()),
+            clock: Clock::new(move || clock.now()),
             rng: Mutex::new(rng),
             transaction: None,
             temporary: None,
@@ -453,8 +456,7 @@ impl Session {
             eval.transaction_timestamp = t.started;
         }
         eval.row_ids = Some(self.row_ids.clone());
-        let clock = self.shared.clock.clone();
-        eval.clock = Some(Clock::new(move || clock.now()));
+        eval.clock = Some(self.clock.clone());
         eval
     }
 

@@ -93,9 +93,11 @@ impl CatalogCache {
     /// The snapshot that is in force as far as this node knows, leased or not: for what is looked at again before it
     /// counts.
     pub fn latest(&self) -> Arc<CatalogSnapshot> {
-        let now = self.kv.now();
         let mut state = self.state.lock();
-        if let Ok(now) = now {
+        // Reading the clock costs more than all the rest.
+        if state.newest_version() != state.current().version()
+            && let Ok(now) = self.kv.now()
+        {
             state.activate(now);
             self.note_version(&state);
         }

@@ -409,7 +409,8 @@ catalog_functions! {
     /// The number of an encoding.
     CharToEncoding -> Int4: "pg_char_to_encoding"(Name);
     /// The only encoding.
-    DatabaseEncoding -> Name: "getdatabaseencoding"(), "pg_client_encoding"();
+    DatabaseEncoding -> Name: "getdatabaseencoding"();
+    ClientEncoding -> Name: "pg_client_encoding"();
     /// About how large a relation is.
     RelationSize -> Int8: "pg_relation_size"(Class), "pg_relation_size"(Class, Text), "pg_table_size"(Class);
     /// About how large the secondary indexes are.
@@ -671,6 +672,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::CursorKey
         | F::EncodingToChar
         | F::CharToEncoding
+        | F::ClientEncoding
         | F::DatabaseEncoding => session::evaluate(function, args, scope),
         F::False => Ok(Datum::Bool(false)),
         F::IsVisible => Ok(Datum::Bool(true)),

@@ -170,6 +170,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             Datum::Int(found.map_or(-1, |(n, _)| *n))
         }
         F::DatabaseEncoding => Datum::from("UTF8"),
+        F::ClientEncoding => scope.session.setting("client_encoding").into(),
         other => panic!("{other:?} does not ask the session"),
     })
 }

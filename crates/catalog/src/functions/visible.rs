@@ -121,6 +121,11 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         }
         F::TypeIsVisible => {
             let oid = oid(&args[0]);
+            // The type of a relation's rows has its name.
+            let own = snapshot.user_type(oid).and_then(|t| t.user_type().map(|t| t.oid));
+            if let Some(relation) = own.and_then(|own| objects::relation(snapshot, own)) {
+                return Ok(Datum::Bool(is_visible(&relation, scope)));
+            }
             match snapshot.user_type(oid).and_then(|t| snapshot.object(ObjectId(t.user_type()?.oid))) {
                 Some(object) => Datum::Bool(is_visible_type(object, scope)),
                 None => exists(type_name(oid).is_some()),

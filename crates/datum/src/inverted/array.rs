@@ -27,8 +27,7 @@ const EMPTY: &[u8] = &[];
 /// Equal elements have one token, as equal values have one key.
 fn token(element: &Datum) -> Vec<u8> {
     let mut key = KeyBuilder::new();
-    push_key(element, Direction::Ascending, Nulls::Last, &mut key)
-        .expect("an index has only arrays of types that keys can hold");
+    push_key(element, Direction::Ascending, Nulls::Last, &mut key);
     key.as_bytes().to_vec()
 }
 

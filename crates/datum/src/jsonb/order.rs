@@ -7,6 +7,8 @@
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
+use meridian_keys::{Direction, KeyBuilder};
+
 use super::{Jsonb, Kind, Node};
 
 fn rank(kind: Kind) -> u8 {
@@ -103,6 +105,41 @@ impl Node<'_> {
                 key.hash(state);
                 value.hash_into(state);
             }),
+        }
+    }
+}
+
+impl Jsonb {
+    /// Appends bytes that sort as documents do, and are the same for equal ones. Persisted.
+    pub(crate) fn push_key(&self, key: &mut KeyBuilder) {
+        let root = self.root();
+        key.push_bool(root.kind() != Kind::Array || root.len() > 0, Direction::Ascending);
+        root.push_key(key);
+    }
+}
+
+impl Node<'_> {
+    fn push_key(self, key: &mut KeyBuilder) {
+        const UP: Direction = Direction::Ascending;
+        key.push_int(rank(self.kind()).into(), UP);
+        match self.kind() {
+            Kind::Null => {}
+            Kind::Bool(value) => key.push_bool(value, UP),
+            Kind::Number => {
+                self.number().iter().for_each(|n| key.push_decimal(&crate::key::to_key_decimal(n), UP))
+            }
+            Kind::String => key.push_bytes(self.string().unwrap_or_default().as_bytes(), UP),
+            Kind::Array => {
+                key.push_int(self.len() as i64, UP);
+                self.items().for_each(|item| item.push_key(key));
+            }
+            Kind::Object => {
+                key.push_int(self.len() as i64, UP);
+                for (name, value) in self.members() {
+                    key.push_bytes(name.as_bytes(), UP);
+                    value.push_key(key);
+                }
+            }
         }
     }
 }

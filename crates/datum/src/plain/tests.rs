@@ -106,7 +106,7 @@ fn ranges_of_equal_numbers_are_equal() {
     assert_eq!(to_text(&EvalContext::default(), &b, &ty), "[1,2.00)");
     let mut key = meridian_keys::KeyBuilder::new();
     let (up, last) = (meridian_keys::Direction::Ascending, meridian_keys::Nulls::Last);
-    crate::key::push_key(&b, up, last, &mut key).unwrap();
+    crate::key::push_key(&b, up, last, &mut key);
     let key = key.finish();
     let back = crate::key::read_key(&mut meridian_keys::KeyReader::new(key.as_ref()), &ty, up).unwrap();
     assert_eq!(back, a);

@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_datum::{
-    Batch, CastContext, Column, DataType, IntKind, Result, SqlError, SqlState, cast, parse_binary, parse_text,
+    Batch, CastContext, CodePage, Column, DataType, IntKind, Result, SqlError, SqlState, cast, parse_binary,
+    parse_text,
 };
-use meridian_plan::ddl::{Copy, CopyDirection, CopyEncoding, CopyFormat, CopyHeader, CopyKind};
+use meridian_plan::ddl::{Copy, CopyDirection, CopyFormat, CopyHeader, CopyKind};
 use meridian_plan::modify::{InsertSource, Modify, ModifyAction};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{Expr, StatementPlan};
 
 use super::advice::Suspect;
 use super::binary::Tuples;
-use super::encoding;
 use super::origin::{Origins, at_field, at_line, at_record};
 use super::record::{Fields, Records};
 use crate::context::Statement;
@@ -39,8 +39,6 @@ pub struct CopyIn {
     header: Vec<u8>,
     /// The lines of the batch's rows.
     origins: Origins,
-    /// Pieces of another encoding, as UTF-8.
-    decoded: Vec<u8>,
     loader: Loader<Origins>,
 }
 
@@ -112,7 +110,6 @@ impl CopyIn {
             needs_header,
             header: Vec::new(),
             origins: Origins::default(),
-            decoded: Vec::new(),
             loader: Loader::default(),
         })
     }
@@ -148,13 +145,9 @@ impl CopyIn {
             tuples.feed(data);
             return self.take_tuples().await;
         }
-        let encoding = parts(&self.statement).format.encoding;
-        if encoding == CopyEncoding::Utf8 {
-            self.records.feed(data);
-        } else {
-            self.decoded.clear();
-            encoding::decode(encoding, data, &mut self.decoded)?;
-            self.records.feed(&self.decoded);
+        match parts(&self.statement).format.page(&self.statement.eval.formats) {
+            None => self.records.feed(data),
+            Some(page) => self.records.feed(&page.decode(data)?),
         }
         self.take_records(false).await
     }
@@ -194,7 +187,13 @@ impl CopyIn {
                             column.push_null();
                             continue;
                         };
-                        let value = parse_binary(tuples.bytes(range), ty)?;
+                        let value = match self.statement.eval.formats.page {
+                            None => parse_binary(tuples.bytes(range), ty)?,
+                            Some(page) => parse_binary(
+                                &page.recode_binary(CodePage::decode, tuples.bytes(range), ty)?,
+                                ty,
+                            )?,
+                        };
                         let from = ty.without_modifier();
                         column.push(cast(&statement.eval, value, &from, ty, CastContext::Assignment)?);
                     }

@@ -5,7 +5,6 @@
 
 mod advice;
 mod binary;
-mod encoding;
 mod input;
 mod origin;
 mod output;

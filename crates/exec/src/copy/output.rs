@@ -1,6 +1,8 @@
 //! COPY ... TO STDOUT.
 
-use meridian_datum::{Batch, Column, DataType, Datum, EvalContext, write_binary, write_text};
+use meridian_datum::{
+    Batch, CodePage, Column, DataType, Datum, EvalContext, Result, write_binary, write_text,
+};
 use meridian_plan::ddl::{CopyFormat, CopyHeader, CopyKind};
 
 use super::binary;
@@ -20,18 +22,22 @@ impl<'a> CopyOut<'a> {
     }
 
     /// What the stream begins with: the line of column names, where the format wants one.
-    pub fn header(&mut self, names: &[String], out: &mut Vec<u8>) {
+    ///
+    /// # Errors
+    /// As [`Self::row`].
+    pub fn header(&mut self, context: &EvalContext, names: &[String], out: &mut Vec<u8>) -> Result<()> {
         if self.format.kind == CopyKind::Binary {
-            return binary::write_header(out);
+            binary::write_header(out);
+        } else if self.format.header != CopyHeader::Absent {
+            let from = out.len();
+            for (i, name) in names.iter().enumerate() {
+                self.delimit(i, out);
+                self.put(name.as_bytes(), names.len() == 1, false, out);
+            }
+            out.push(b'\n');
+            self.recode(context, from, out)?;
         }
-        if self.format.header == CopyHeader::Absent {
-            return;
-        }
-        for (i, name) in names.iter().enumerate() {
-            self.delimit(i, out);
-            self.put(name.as_bytes(), names.len() == 1, false, out);
-        }
-        out.push(b'\n');
+        Ok(())
     }
 
     /// What the stream ends with.
@@ -42,10 +48,27 @@ impl<'a> CopyOut<'a> {
     }
 
     /// The line of one row.
-    pub fn row(&mut self, context: &EvalContext, batch: &Batch, row: usize, out: &mut Vec<u8>) {
+    ///
+    /// # Errors
+    /// 22P05 for a character that the stream's encoding has not.
+    pub fn row(&mut self, context: &EvalContext, batch: &Batch, row: usize, out: &mut Vec<u8>) -> Result<()> {
         if self.format.kind == CopyKind::Binary {
-            return self.tuple(batch, row, out);
+            return self.tuple(context.formats.page, batch, row, out);
         }
+        let from = out.len();
+        self.line(context, batch, row, out);
+        self.recode(context, from, out)
+    }
+
+    fn recode(&self, context: &EvalContext, from: usize, out: &mut Vec<u8>) -> Result<()> {
+        if let Some(page) = self.format.page(&context.formats) {
+            let line = out.split_off(from);
+            out.extend_from_slice(&page.encode(&line)?);
+        }
+        Ok(())
+    }
+
+    fn line(&mut self, context: &EvalContext, batch: &Batch, row: usize, out: &mut Vec<u8>) {
         let alone = batch.columns().len() == 1;
         for (i, (column, ty)) in batch.columns().iter().zip(self.types).enumerate() {
             self.delimit(i, out);
@@ -77,7 +100,7 @@ impl<'a> CopyOut<'a> {
     }
 
     /// A row of the binary format.
-    fn tuple(&mut self, batch: &Batch, row: usize, out: &mut Vec<u8>) {
+    fn tuple(&mut self, page: Option<&CodePage>, batch: &Batch, row: usize, out: &mut Vec<u8>) -> Result<()> {
         out.extend_from_slice(&(self.types.len() as i16).to_be_bytes());
         for (column, ty) in batch.columns().iter().zip(self.types) {
             let value = column.get(row);
@@ -87,9 +110,13 @@ impl<'a> CopyOut<'a> {
             }
             self.field.clear();
             write_binary(&value, ty, &mut self.field);
+            if let Some(page) = page {
+                self.field = page.recode_binary(CodePage::encode, &self.field, ty)?.into_owned();
+            }
             out.extend_from_slice(&(self.field.len() as i32).to_be_bytes());
             out.extend_from_slice(&self.field);
         }
+        Ok(())
     }
 
     fn delimit(&self, column: usize, out: &mut Vec<u8>) {
@@ -155,7 +182,7 @@ mod tests {
         let mut batch = Batch::with_capacity(&types, 1);
         batch.push_row(values);
         let mut out = Vec::new();
-        CopyOut::new(&format, &types).row(&EvalContext::default(), &batch, 0, &mut out);
+        CopyOut::new(&format, &types).row(&EvalContext::default(), &batch, 0, &mut out).unwrap();
         String::from_utf8(out).unwrap()
     }
 

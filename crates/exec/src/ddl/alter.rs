@@ -518,7 +518,17 @@ impl Alteration {
     fn rename(&mut self, action: &AlterAction) -> Result<()> {
         match action {
             AlterAction::RenameTable { name } => self.table.name = name.clone(),
-            AlterAction::RenameColumn { column, name, generated, checks, indexes } => {
+            AlterAction::DropParts(parts) => {
+                parts.iter().for_each(|part| self.table.remove(*part));
+                // Plans have what these did.
+                self.table.notes.revocations += 1;
+            }
+            AlterAction::RenameColumn { column, name, generated, checks, indexes, triggers } => {
+                for trigger in &mut self.table.notes.triggers {
+                    if let Some((_, text)) = triggers.iter().find(|(oid, _)| *oid == trigger.oid) {
+                        trigger.condition = Some(text.clone());
+                    }
+                }
                 self.column_mut(*column)?.name = name.clone();
                 for (column, text) in generated {
                     self.column_mut(*column)?.default = Some(text.clone());

@@ -279,7 +279,7 @@ pub(super) async fn split(services: &DdlServices, table: &TableDesc) -> Result<(
             _ => break,
         };
         let mut key: KeyBuilder = prefix.start();
-        push_datum(&mut key, &value, first.direction)?;
+        push_datum(&mut key, &value, first.direction);
         at.push(key.finish());
     }
     for key in at {

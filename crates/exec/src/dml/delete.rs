@@ -79,6 +79,7 @@ pub(crate) async fn remove(target: &Target<'_>, rows: &[TableRow]) -> Result<()>
         Box::pin(partitioned::remove(parts, rows)).await?;
         return target.wrote_parts(TriggerEvent::Delete, rows, &[]).await;
     }
+    target.check_unchanged("deleted", rows)?;
     stmt.note_rows(&target.plan.table, meridian_kv_api::Use::Deleted, rows.len());
     for chunk in rows.chunks(WRITE_ROWS) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
@@ -102,6 +103,7 @@ pub(crate) async fn remove(target: &Target<'_>, rows: &[TableRow]) -> Result<()>
 
 /// Removes rows of a partition that are on their way to another one.
 pub(super) async fn remove_quietly(target: &Target<'_>, rows: &[TableRow]) -> Result<()> {
+    target.check_unchanged("updated", rows)?;
     target.ctx.stmt.note_rows(&target.plan.table, meridian_kv_api::Use::Deleted, rows.len());
     for chunk in rows.chunks(WRITE_ROWS) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));

@@ -11,6 +11,7 @@ mod delete;
 mod insert;
 mod instead;
 mod load;
+mod meddling;
 mod merge;
 mod partition_triggers;
 mod partitioned;
@@ -37,6 +38,7 @@ pub(crate) use constraints::{Constraints, duplicate_key, key_text};
 pub(crate) use delete::remove;
 pub(crate) use insert::{FailedRow, Inserter};
 pub(crate) use load::{Loader, Lot};
+pub(crate) use meddling::Meddling;
 use partitioned::Parts;
 pub(crate) use triggers::{Fired, Trigger, Triggers};
 pub(crate) use update::{assign, write};
@@ -139,6 +141,11 @@ impl<'a> Target<'a> {
             None => self.writer.primary.key(row),
             Some(parts) => parts.key(row),
         }
+    }
+
+    /// Refuses rows that a function has changed since they were read.
+    fn check_unchanged(&self, deed: &str, rows: &[TableRow]) -> Result<()> {
+        self.ctx.stmt.meddling.check(deed, rows.iter().map(|row| self.writer.primary.key(row)))
     }
 
     /// Rows have moved to another partition and have other keys there; `new` are as they would be here.
@@ -338,6 +345,9 @@ impl<'a> ModifyOp<'a> {
         let target = Target::new(self.ctx, self.plan)?;
         target.check_replica_identity()?;
         target.call_statement_triggers(false).await?;
+        if !matches!(self.plan.action, ModifyAction::Insert { on_conflict: None, .. }) {
+            self.ctx.stmt.meddling.hold_rows();
+        }
         let affected = match &self.plan.action {
             ModifyAction::Insert { source, on_conflict } => {
                 insert::run(&target, source, on_conflict.as_ref(), &mut self.out).await?

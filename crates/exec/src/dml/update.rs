@@ -245,6 +245,7 @@ pub(crate) async fn write(
     new: &[TableRow],
     changed: &[usize],
 ) -> Result<()> {
+    target.check_unchanged("updated", old)?;
     check_unique(target, old, new, changed).await?;
     let moves = target.writer.primary.own_columns().any(|o| changed.contains(&o));
     if moves {

@@ -19,8 +19,17 @@ use crate::memory::MemoryAccount;
 use crate::news::News;
 
 /// What a transaction has deferred. It begins with nothing.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Deferred(Arc<Mutex<Arc<State>>>);
+
+impl Default for Deferred {
+    fn default() -> Self {
+        // Most transactions defer nothing, and need not make and drop a state of their own. One for each thread, so that
+        // processors do not fight over its count.
+        thread_local!(static NOTHING: Arc<State> = Arc::default());
+        Deferred(Arc::new(Mutex::new(NOTHING.with(Arc::clone))))
+    }
+}
 
 /// How it was at a savepoint.
 #[derive(Clone, Debug)]

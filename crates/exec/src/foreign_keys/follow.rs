@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use meridian_catalog::{ColumnId, KeyAction, Reader, TableRef, TriggerEvent};
+use meridian_catalog::{KeyAction, Reader, TableRef, TriggerEvent};
 use meridian_datum::{CastContext, Datum, Result, SqlError, SqlState, cast};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::{Check, InsertSource, Modify, ModifyAction};
@@ -12,7 +12,7 @@ use meridian_plan::{PlanContext, plan_check, plan_default};
 
 use super::link::{Finder, Link, Side};
 use crate::context::Statement;
-use crate::dml::{self, TableRow, Target};
+use crate::dml::{self, TableRow, Target, Triggers};
 
 /// Keys that are looked for at a time.
 const LOOKS_AT_A_TIME: usize = 16;
@@ -78,35 +78,34 @@ impl KeyEvent {
             let referred = referred_to(stmt, &finder, Locking::SHARED, keys).await?;
             return referred.first().map_or(Ok(()), |k| Err(violation(stmt, &link, cause, &k.key)));
         }
+        let (event, set) = match (action, cause) {
+            (KeyAction::Cascade, Cause::Removed) => (TriggerEvent::Delete, &[][..]),
+            (_, Cause::Removed) => (TriggerEvent::Update, link.key().set_on_delete()),
+            _ => (TriggerEvent::Update, &link.key().columns[..]),
+        };
+        let changed: Vec<usize> = set.iter().map(|id| link.child().ordinal(*id)).collect();
+        // To the triggers of the rows that follow, this is a statement of its own.
+        let triggers = Triggers::of(stmt, link.child());
+        if let Some(triggers) = &triggers {
+            Box::pin(triggers.before_statement(stmt, event, &changed)).await?;
+        }
+        stmt.meddling.hold_rows();
         let mut memory = stmt.memory.reservation();
         let looks: Vec<_> = keys.iter().map(|k| finder.rows(stmt, &k.key)).collect();
         let found: Vec<Vec<TableRow>> = stream::iter(looks).buffered(LOOKS_AT_A_TIME).try_collect().await?;
         for row in found.iter().flatten() {
             memory.grow(2 * row.iter().map(|d| size_of::<Datum>() + d.heap_size()).sum::<usize>())?;
         }
-        if found.iter().all(Vec::is_empty) {
-            return Ok(());
+        let has_rows = found.iter().any(|rows| !rows.is_empty());
+        if has_rows && event == TriggerEvent::Delete {
+            delete(stmt, &link, found.into_iter().flatten().collect()).await?;
+        } else if has_rows {
+            update(stmt, &link, action, &keys, found, &changed).await?;
         }
-        if action == KeyAction::Cascade && cause == Cause::Removed {
-            let rows: Vec<TableRow> = found.into_iter().flatten().collect();
-            let nested = nested(stmt, link.child(), false)?;
-            let target = Target::new(stmt.ctx(), &nested)?;
-            if !target.is_looked_at(TriggerEvent::Delete) {
-                return dml::remove(&target, &rows).await;
-            }
-            for row in rows {
-                if target.looked_at(TriggerEvent::Delete, Some(&row), None, &[]).await?.is_some() {
-                    dml::remove(&target, &[row]).await?;
-                }
-            }
-            return Ok(());
+        if let Some(triggers) = &triggers {
+            Box::pin(triggers.after_statement(stmt, event, &changed)).await?;
         }
-        let set = match cause {
-            Cause::Removed => link.key().set_on_delete(),
-            _ => &link.key().columns,
-        };
-        update(stmt, &link, action, &keys, found, set).await?;
-        if action == KeyAction::SetDefault {
+        if has_rows && action == KeyAction::SetDefault {
             // A row whose default is the old key is as it was, so that nobody has looked for its parent.
             let keys = keys.into_iter().map(|k| k.key).collect();
             let broken = broken_by(stmt, &link, cause, keys).await?;
@@ -116,6 +115,21 @@ impl KeyEvent {
     }
 }
 
+/// Deletes rows whose parents are gone.
+async fn delete(stmt: &Statement, link: &Link, rows: Vec<TableRow>) -> Result<()> {
+    let nested = nested(stmt, link.child(), false)?;
+    let target = Target::new(stmt.ctx(), &nested)?;
+    if !target.is_looked_at(TriggerEvent::Delete) {
+        return dml::remove(&target, &rows).await;
+    }
+    for row in rows {
+        if target.looked_at(TriggerEvent::Delete, Some(&row), None, &[]).await?.is_some() {
+            dml::remove(&target, &[row]).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Gives rows that refer to changed keys other values in some columns.
 async fn update(
     stmt: &Statement,
@@ -123,10 +137,9 @@ async fn update(
     action: KeyAction,
     keys: &[KeyChange],
     found: Vec<Vec<TableRow>>,
-    set: &[ColumnId],
+    changed: &[usize],
 ) -> Result<()> {
     let child = link.child();
-    let changed: Vec<usize> = set.iter().map(|id| child.ordinal(*id)).collect();
     let nested = nested(stmt, child, true)?;
     let defaults = match action {
         KeyAction::SetDefault => {
@@ -151,7 +164,7 @@ async fn update(
                 };
             }
             target.writer.complete(&mut next)?;
-            let Some(next) = target.looked_at(TriggerEvent::Update, Some(&row), Some(next), &changed).await?
+            let Some(next) = target.looked_at(TriggerEvent::Update, Some(&row), Some(next), changed).await?
             else {
                 continue;
             };
@@ -162,7 +175,7 @@ async fn update(
     target.constraints.check(stmt.ctx(), &new).await.map_err(|(_, e)| e)?;
     let changed = match target.is_looked_at(TriggerEvent::Update) {
         true => (0..child.columns.len()).collect(),
-        false => target.writer.changed(changed),
+        false => target.writer.changed(changed.to_vec()),
     };
     dml::write(&target, &old, &new, &changed).await
 }

@@ -211,7 +211,7 @@ impl<'a> Finder<'a> {
         let mut key = self.prefix.start();
         for (position, (at, direction)) in self.order.iter().enumerate() {
             self.prefix.before_column(&mut key, position);
-            push_datum(&mut key, &own[*at], *direction)?;
+            push_datum(&mut key, &own[*at], *direction);
         }
         if self.has_more {
             self.prefix.before_column(&mut key, self.order.len());

@@ -50,6 +50,10 @@ impl Watch {
     }
 
     pub(crate) fn new(catalog: &CatalogSnapshot, table: &TableRef) -> Result<Watch> {
+        let above = if table.partition.is_some() { catalog.partition_ancestors(table) } else { Vec::new() };
+        if table.notes.skips_keys || above.iter().any(|above| above.notes.skips_keys) {
+            return Ok(Watch { own: Vec::new(), pointing: Vec::new() });
+        }
         let link = |child: &TableRef, key| Link::new(catalog, child, key).map(Arc::new);
         let own = table.foreign_keys.iter().map(|key| link(table, key));
         // A partitioned table has no rows that could refer to others; its partitions have the same keys.

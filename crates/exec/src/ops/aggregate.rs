@@ -4,12 +4,15 @@
 //! group, and aggregated after the input's end, each partition with a new table. So each group sees all of its rows in
 //! their order, in one table. Where rows come in the order of their groups, a table is answered once it has a batch of them.
 
+use std::sync::Arc;
+
 use meridian_datum::{Batch, Column, DataType, Datum, Result};
 use meridian_plan::physical::Aggregate;
 
 use super::calls::{CallInput, CallState};
 use super::filter::project;
 use super::groups::{GroupTable, hash_row};
+use super::partial::Partial;
 use super::{BATCH_ROWS, BoxOperator, Next, Operator, Pieces, build};
 use crate::context::Ctx;
 use crate::memory::Share;
@@ -21,6 +24,8 @@ pub(super) struct AggregateOp<'a> {
     plan: &'a Aggregate,
     key_types: Vec<DataType>,
     input: Option<BoxOperator<'a>>,
+    /// What the input has made of its rows already.
+    partial: Option<Arc<Partial>>,
     /// The first rows of the next table.
     carried: Option<Batch>,
     /// What is still to be answered, the next one last.
@@ -42,11 +47,14 @@ enum Rest<'a> {
 
 impl<'a> AggregateOp<'a> {
     pub(super) fn new(ctx: Ctx<'a>, plan: &'a Aggregate) -> Result<Self> {
+        let (mut input, partial) = (build(ctx, &plan.input)?, Partial::of(plan).map(Arc::new));
+        partial.iter().for_each(|partial| input.aggregate(partial));
         Ok(AggregateOp {
             ctx,
             plan,
             key_types: plan.group_by.iter().map(meridian_plan::Expr::ty).collect(),
-            input: Some(build(ctx, &plan.input)?),
+            input: Some(input),
+            partial,
             carried: None,
             rest: Vec::new(),
             pieces: Pieces::default(),
@@ -57,14 +65,17 @@ impl<'a> AggregateOp<'a> {
     async fn run(&mut self, mut input: BoxOperator<'a>) -> Result<()> {
         let all: Vec<usize> = (0..self.key_types.len()).collect();
         let sets = self.plan.grouping_sets.clone().unwrap_or_else(|| vec![all]);
-        let new = |columns| GroupingSet::new(self.ctx, self.plan, &self.key_types, columns, 0);
+        let new = |columns| GroupingSet::new(self, columns, 0);
         let mut sets: Vec<GroupingSet<'_>> = sets.into_iter().map(new).collect();
         let mut first = self.carried.take();
         while self.carried.is_none()
             && let Some(mut batch) = if first.is_some() { first.take() } else { input.next().await? }
         {
             self.ctx.stmt.checkpoint().await?;
-            let mut keys = project(self.ctx, &self.plan.group_by, &batch).await?;
+            let mut keys = match self.partial {
+                Some(_) => Batch::new(batch.columns()[..self.key_types.len()].to_vec(), batch.len()),
+                None => project(self.ctx, &self.plan.group_by, &batch).await?,
+            };
             if self.plan.input_sorted && sets[0].groups.len() >= BATCH_ROWS {
                 let last = batch.len() - 1;
                 let is_other = |row: &usize| !keys.columns().iter().all(|key| key.eq_rows(*row, key, last));
@@ -74,14 +85,18 @@ impl<'a> AggregateOp<'a> {
                     keys.truncate(end);
                 }
             }
-            let keys = keys.into_columns();
+            let (keys, len) = (keys.into_columns(), batch.len());
             let mut inputs = Vec::with_capacity(self.plan.aggregates.len());
-            for call in &self.plan.aggregates {
-                inputs.push(CallInput::evaluate(self.ctx, call, &batch).await?);
+            if self.partial.is_some() {
+                inputs = self.inputs(batch.into_columns().into_iter().skip(keys.len()));
+            } else {
+                for call in &self.plan.aggregates {
+                    inputs.push(CallInput::evaluate(self.ctx, call, &batch).await?);
+                }
             }
             for set in &mut sets {
                 let columns: Vec<&Column> = set.columns.iter().map(|&c| &keys[c]).collect();
-                set.feed(self.ctx, &columns, &inputs, batch.len()).await?;
+                set.feed(self.ctx, &columns, &inputs, len).await?;
             }
         }
         self.input = self.carried.is_some().then_some(input);
@@ -89,18 +104,28 @@ impl<'a> AggregateOp<'a> {
         Ok(())
     }
 
+    /// What the calls take in, from the columns behind the keys of a partial aggregate or of a partition.
+    fn inputs(&self, mut columns: impl Iterator<Item = Column>) -> Vec<CallInput> {
+        match &self.partial {
+            Some(partial) => {
+                partial.calls.iter().map(|call| CallInput::of_states(&call.function, &mut columns)).collect()
+            }
+            None => {
+                self.plan.aggregates.iter().map(|call| CallInput::from_columns(call, &mut columns)).collect()
+            }
+        }
+    }
+
     /// Aggregates rows of a partition.
     async fn aggregate_part(&self, columns: Vec<usize>, part: &Part, level: u32) -> Result<GroupingSet<'a>> {
-        let mut set = GroupingSet::new(self.ctx, self.plan, &self.key_types, columns, level);
+        let mut set = GroupingSet::new(self, columns, level);
         let mut rows = part.reader(self.ctx);
         while let Some(batch) = rows.next().await? {
             self.ctx.stmt.checkpoint().await?;
             let len = batch.len();
             let mut columns = batch.into_columns().into_iter();
             let keys: Vec<Column> = columns.by_ref().take(set.columns.len()).collect();
-            let calls = self.plan.aggregates.iter();
-            let inputs: Vec<CallInput> =
-                calls.map(|call| CallInput::from_columns(call, &mut columns)).collect();
+            let inputs = self.inputs(columns);
             set.feed(self.ctx, &keys.iter().collect::<Vec<_>>(), &inputs, len).await?;
         }
         Ok(set)
@@ -151,6 +176,8 @@ struct GroupingSet<'a> {
     columns: Vec<usize>,
     groups: GroupTable,
     calls: Vec<CallState<'a>>,
+    /// The calls take in states, not arguments.
+    merges: bool,
     share: Share,
     accounted: usize,
     level: u32,
@@ -159,18 +186,14 @@ struct GroupingSet<'a> {
 }
 
 impl<'a> GroupingSet<'a> {
-    fn new(
-        ctx: Ctx<'a>,
-        plan: &'a Aggregate,
-        key_types: &[DataType],
-        columns: Vec<usize>,
-        level: u32,
-    ) -> Self {
+    fn new(of: &AggregateOp<'a>, columns: Vec<usize>, level: u32) -> Self {
+        let (ctx, plan, key_types) = (of.ctx, of.plan, &of.key_types);
         let groups = GroupTable::new(columns.iter().map(|&c| &key_types[c]));
         let mut set = GroupingSet {
             columns,
             groups,
             calls: plan.aggregates.iter().map(|call| CallState::new(ctx, call)).collect(),
+            merges: of.partial.is_some(),
             share: ctx.stmt.memory.share(),
             accounted: 0,
             level,
@@ -210,7 +233,11 @@ impl<'a> GroupingSet<'a> {
     async fn update(&mut self, ctx: Ctx<'_>, inputs: &[CallInput], groups: &[u32]) -> Result<()> {
         let mut grown = 0;
         for (call, input) in self.calls.iter_mut().zip(inputs) {
-            grown += call.feed(ctx, input, groups).await?;
+            if self.merges {
+                call.merge(input, groups)?;
+            } else {
+                grown += call.feed(ctx, input, groups).await?;
+            }
         }
         let size = self.groups.heap_size() + self.groups.len() * self.calls.len() * CallState::GROUP_BYTES;
         grown += size.saturating_sub(self.accounted);

@@ -1,16 +1,14 @@
 //! The calls of aggregates: their arguments, and their states by group.
 
-use super::fold::Folded;
-use crate::memory::Reservation;
 use std::collections::HashSet;
 
-use meridian_datum::AggregateFn;
-use meridian_datum::{AggState, Batch, Column, DataType, Datum, Result};
-use meridian_plan::physical::{AggregateCall, SortKey};
-use meridian_plan::physical::{Aggregation, Folding};
+use meridian_datum::{AggState, AggregateFn, Batch, Column, DataType, Datum, Result};
+use meridian_plan::physical::{AggregateCall, Aggregation, Folding, SortKey};
 
 use super::filter::project;
+use super::fold::Folded;
 use crate::context::Ctx;
+use crate::memory::Reservation;
 use crate::spill::{SortedRows, Sorter};
 
 /// The evaluated arguments of a call for some rows.
@@ -70,6 +68,15 @@ impl CallInput {
         }
         out.push(Column::from_datums(&DataType::Bool, places.iter().map(|p| Datum::Bool(p.is_some()))));
         out.extend(all.map(|column| column.gather_optional(&places)));
+    }
+
+    /// The states of a [partial aggregate](super::partial) instead of arguments.
+    pub(super) fn of_states(function: &AggregateFn, columns: &mut impl Iterator<Item = Column>) -> CallInput {
+        CallInput {
+            args: columns.take(function.state_types().len()).collect(),
+            order_args: Vec::new(),
+            rows: None,
+        }
     }
 
     /// The inverse of [`Self::into_columns`].
@@ -247,6 +254,20 @@ impl<'a> CallState<'a> {
             grown += self.take(ctx, &args, &order_args, &groups_of(&rows)).await?;
         }
         Ok(grown)
+    }
+
+    /// Takes [states](CallInput::of_states) in.
+    pub(super) fn merge(&mut self, input: &CallInput, groups: &[u32]) -> Result<()> {
+        let States::BuiltIn(function, states) = &mut self.states else {
+            panic!("a user's aggregate is partial")
+        };
+        let mut parts = Vec::with_capacity(input.args.len());
+        for (row, group) in groups.iter().enumerate() {
+            parts.clear();
+            parts.extend(input.args.iter().map(|column| column.get(row)));
+            function.merge(&mut states[*group as usize], &function.import(&parts)?)?;
+        }
+        Ok(())
     }
 
     /// Counts arguments that the states will keep, and returns their bytes.

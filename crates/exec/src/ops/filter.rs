@@ -1,8 +1,11 @@
 //! Filter, Project and Limit.
 
+use std::sync::Arc;
+
 use meridian_datum::{Batch, Result, SqlError, SqlState};
 use meridian_plan::Expr;
 
+use super::partial::Partial;
 use super::{BoxOperator, JoinFilter, Next, Operator};
 use crate::context::Ctx;
 
@@ -73,11 +76,13 @@ pub(super) struct ProjectOp<'a> {
     input: BoxOperator<'a>,
     ctx: Ctx<'a>,
     exprs: &'a [Expr],
+    /// A partial aggregate below has taken the expressions over.
+    is_idle: bool,
 }
 
 impl<'a> ProjectOp<'a> {
     pub(super) fn new(input: BoxOperator<'a>, ctx: Ctx<'a>, exprs: &'a [Expr]) -> Self {
-        ProjectOp { input, ctx, exprs }
+        ProjectOp { input, ctx, exprs, is_idle: false }
     }
 }
 
@@ -93,10 +98,15 @@ impl Operator for ProjectOp<'_> {
     fn next(&mut self) -> Next<'_> {
         Box::pin(async move {
             match self.input.next().await? {
-                None => Ok(None),
-                Some(batch) => Ok(Some(project(self.ctx, self.exprs, &batch).await?)),
+                Some(batch) if !self.is_idle => Ok(Some(project(self.ctx, self.exprs, &batch).await?)),
+                other => Ok(other),
             }
         })
+    }
+
+    fn aggregate(&mut self, partial: &Arc<Partial>) {
+        self.is_idle = true;
+        self.input.aggregate(partial);
     }
 
     fn narrow(&mut self, filter: JoinFilter) {

@@ -22,16 +22,16 @@ const KEYS_MAX: usize = 1 << 20;
 #[derive(Clone)]
 pub(crate) struct JoinFilter {
     /// A position in the rows that it is about.
-    pub(super) column: usize,
-    keys: Arc<Keys>,
+    pub(crate) column: usize,
+    pub(crate) keys: Arc<Keys>,
 }
 
-struct Keys {
+pub(crate) struct Keys {
     /// Empty without keys.
-    range: RangeInclusive<i64>,
+    pub(crate) range: RangeInclusive<i64>,
     /// A value's distance from the least key is multiplied by the first and shifted by the second, which gives its bit.
-    spread: (u64, u32),
-    bits: Vec<u64>,
+    pub(crate) spread: (u64, u32),
+    pub(crate) bits: Vec<u64>,
 }
 
 impl Keys {
@@ -89,7 +89,7 @@ impl JoinFilter {
     }
 
     /// Drops rows without a match, where they are enough to pay for copying the others.
-    pub(super) fn thin(filters: &[JoinFilter], batch: Batch) -> Batch {
+    pub(crate) fn thin(filters: &[JoinFilter], batch: Batch) -> Batch {
         let mut rows: Option<Vec<u32>> = None;
         for filter in filters {
             let Column::Int(_, values) = batch.column(filter.column) else { continue };

@@ -1,11 +1,14 @@
 //! An operator whose rows and time are counted, for EXPLAIN ANALYZE.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use meridian_datum::Batch;
 use meridian_plan::{Met, MetPlans, Plan};
 use parking_lot::Mutex;
 
+use super::partial::Partial;
 use super::{BoxOperator, Next, Operator};
 
 /// Time is that between asking for rows and having them: it includes waiting, and what is below.
@@ -15,11 +18,13 @@ pub(super) struct MeasuredOp<'a> {
     of: &'a Mutex<MetPlans>,
     met: Met,
     has_begun: bool,
+    /// Its rows have gone into this, and groups have come out.
+    partial: Option<Arc<Partial>>,
 }
 
 impl<'a> MeasuredOp<'a> {
     pub(super) fn new(op: BoxOperator<'a>, plan: &'a Plan, of: &'a Mutex<MetPlans>) -> Self {
-        MeasuredOp { op, plan, of, met: Met { loops: 1, ..Met::default() }, has_begun: false }
+        MeasuredOp { op, plan, of, met: Met { loops: 1, ..Met::default() }, has_begun: false, partial: None }
     }
 
     fn note(&mut self, took: Duration, rows: usize) {
@@ -45,6 +50,11 @@ impl Operator for MeasuredOp<'_> {
     fn narrow(&mut self, filter: super::JoinFilter) {
         self.op.narrow(filter);
     }
+
+    fn aggregate(&mut self, partial: &Arc<Partial>) {
+        self.partial = Some(partial.clone());
+        self.op.aggregate(partial);
+    }
 }
 
 impl Drop for MeasuredOp<'_> {
@@ -53,6 +63,9 @@ impl Drop for MeasuredOp<'_> {
         let spent = self.op.spent();
         (self.met.memory, self.met.disk, self.met.batches) = (spent.memory, spent.disk, spent.batches);
         (self.met.kept, self.met.read) = self.op.bytes_read();
+        if let Some(partial) = &self.partial {
+            self.met.rows = partial.rows.load(Ordering::Relaxed);
+        }
         self.of.lock().add(self.plan, self.met);
     }
 }

@@ -24,6 +24,7 @@ mod locks;
 mod lookup;
 mod measured;
 mod merge_join;
+pub(crate) mod partial;
 mod read_ahead;
 mod recursive;
 mod regions;
@@ -37,7 +38,10 @@ mod sort;
 mod source;
 mod subscriptions;
 mod table_function;
+mod twins;
 mod window;
+
+use std::sync::Arc;
 
 use meridian_datum::{Batch, Result};
 use meridian_plan::physical::SetOpKind;
@@ -49,8 +53,9 @@ use crate::spill::Spent;
 
 pub(crate) use cluster::{timestamptz, virtual_rows};
 pub(crate) use filter::{keep, project};
-pub(crate) use join_filter::JoinFilter;
+pub(crate) use join_filter::{JoinFilter, Keys as JoinKeys};
 pub(crate) use source::cte_rows;
+pub(crate) use twins::TwinRows;
 
 /// Rows that an operator gathers before it hands them on.
 pub(crate) const BATCH_ROWS: usize = 1024;
@@ -76,6 +81,11 @@ pub(crate) trait Operator: Send + Sync {
 
     /// Rows that the filter drops are of no use above. It may give them all the same.
     fn narrow(&mut self, _filter: JoinFilter) {}
+
+    /// From its first rows on it gives what `partial` makes of them instead. Only scans and projections are told so.
+    fn aggregate(&mut self, _partial: &Arc<partial::Partial>) {
+        panic!("the planner has a partial aggregate above something else than a scan");
+    }
 }
 
 /// An operator that runs.
@@ -114,6 +124,9 @@ fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
         }
         Op::Project { input, exprs } => {
             Box::new(filter::ProjectOp::new(read_before_calls(ctx, input, exprs)?, ctx, exprs))
+        }
+        Op::Aggregate(aggregate) if aggregate.twins.are_several() => {
+            Box::new(twins::TwinOp::new(ctx, aggregate))
         }
         Op::Aggregate(aggregate) => Box::new(aggregate::AggregateOp::new(ctx, aggregate)?),
         Op::Distinct { input } => Box::new(distinct::DistinctOp::new(ctx, build(ctx, input)?, &plan.types)),

@@ -6,12 +6,16 @@
 //!   operator                  of 3      in their order
 //! ```
 //! A scan begins on its statement's own thread. Only one that goes on past its first pages is worth the others.
+//!
+//! Shards of other nodes are asked to run a [fragment](crate::fragment), several of them at once. The reader hands on what they
+//! answer when it comes to their keys, and reads as rows whatever they leave.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use meridian_datum::{Batch, Result};
-use meridian_kv_api::{Locking, ReadLock, ScanRequest};
+use meridian_kv_api::{FragmentPage, Locking, ReadLock, ScanRequest, Stretch};
 use meridian_plan::Expr;
 use meridian_plan::physical::Scan;
 use meridian_types::{KeyValues, Span, limits};
@@ -19,12 +23,31 @@ use tokio::sync::mpsc;
 
 use super::JoinFilter;
 use super::filter::keep;
+use super::partial::Partial;
 use crate::context::{Ctx, Statement};
+use crate::fragment::Shipped;
 use crate::run::Away;
 use crate::table::IndexReader;
 
 /// Pages that a scan reads by itself.
 pub(super) const OWN_PAGES: usize = 2;
+
+/// A scan that is expected to read so many rows asks other nodes for fragments from its first page on.
+pub(super) const REMOTE_ROWS_MIN: f64 = 1_000.0;
+
+/// Shards that work for one scan at a time.
+const REMOTE_SHARDS: usize = 8;
+
+/// Answers that each of them may be ahead: about what it takes to aggregate a whole shard.
+const REMOTE_PAGES: usize = 4;
+
+/// What is done with a scan's pages, besides its filter.
+pub(super) struct Work<'a> {
+    pub(super) columns: &'a IndexReader,
+    pub(super) joins: &'a [JoinFilter],
+    pub(super) partial: &'a Option<Arc<Partial>>,
+    pub(super) bytes: &'a Option<Arc<BytesRead>>,
+}
 
 /// What reads the rest of a scan. Its threads end with it.
 pub(super) struct ReadAhead {
@@ -56,7 +79,12 @@ struct Rows {
     columns: IndexReader,
     filter: Option<Expr>,
     joins: Vec<JoinFilter>,
+    partial: Option<Arc<Partial>>,
     bytes: Option<Arc<BytesRead>>,
+    reverse: bool,
+    locking: Locking,
+    /// What other nodes are asked; made when the first of them is met.
+    shipped: Option<OnceLock<Option<Shipped>>>,
 }
 
 /// Whether a condition can be judged anywhere: it needs nothing but the row and the statement's parameters.
@@ -65,32 +93,36 @@ fn is_alone(condition: &Expr) -> bool {
     !condition.is_volatile() && !condition.any(&mut |e| needs(e))
 }
 
+/// Whether the next of these spans, which is the last, has rows at other nodes only.
+pub(super) fn has_remote(statement: &Statement, spans: &[Span]) -> bool {
+    spans
+        .last()
+        .is_some_and(|span| statement.txn.stretches(span.clone()).iter().any(|stretch| stretch.is_remote))
+}
+
 impl ReadAhead {
     /// Reads `spans`, the next one last, if this scan may be read ahead: it neither locks rows nor sees what its statement writes.
-    pub(super) fn begin(
-        ctx: Ctx<'_>,
-        scan: &Scan,
-        (columns, joins, bytes): (&IndexReader, &[JoinFilter], &Option<Arc<BytesRead>>),
-        spans: &mut Vec<Span>,
-    ) -> Option<Self> {
+    pub(super) fn begin(ctx: Ctx<'_>, scan: &Scan, work: Work<'_>, spans: &mut Vec<Span>) -> Option<Self> {
         let threads = ctx.stmt.session.long_statements()?;
         let workers = threads.metrics().num_workers();
-        let locking = scan.locking;
-        let is_plain = locking.lock == ReadLock::None && ctx.stmt.planned.is_read_only;
-        if workers < 2 || !is_plain || !scan.filter.iter().all(is_alone) {
+        let is_plain = scan.locking.lock == ReadLock::None && ctx.stmt.planned.is_read_only;
+        if !is_plain || !scan.filter.iter().all(is_alone) || (workers < 2 && !has_remote(ctx.stmt, spans)) {
             return None;
         }
-        let statement = ctx.stmt.shared()?;
         let rows = Arc::new(Rows {
-            statement,
-            columns: columns.clone(),
+            statement: ctx.stmt.shared()?,
+            columns: work.columns.clone(),
             filter: scan.filter.clone(),
-            joins: joins.to_vec(),
-            bytes: bytes.clone(),
+            joins: work.joins.to_vec(),
+            partial: work.partial.clone(),
+            bytes: work.bytes.clone(),
+            reverse: scan.reverse,
+            locking: scan.locking,
+            shipped: scan.ships.then(OnceLock::new),
             read: AtomicUsize::new(0),
         });
         let (sender, batches) = mpsc::channel(workers);
-        let pages = read(rows.clone(), std::mem::take(spans), scan.reverse, locking, sender);
+        let pages = read(rows.clone(), std::mem::take(spans), sender);
         let pages = meridian_trace::scope(meridian_trace::current(), pages);
         Some(ReadAhead { rows, batches, reader: Away(threads.spawn(pages)) })
     }
@@ -109,34 +141,124 @@ impl ReadAhead {
     }
 }
 
-async fn read(
-    rows: Arc<Rows>,
-    mut spans: Vec<Span>,
-    reverse: bool,
-    locking: Locking,
-    sender: mpsc::Sender<Away<Result<Batch>>>,
-) -> Result<()> {
-    let statement = &rows.statement;
-    while let Some(span) = spans.pop() {
-        // Room first, so that no more pages are in memory than the channel has places.
-        let Ok(place) = sender.reserve().await else { return Ok(()) };
-        let request = ScanRequest { span, reverse, limit: limits::SCAN_PAGE_ROWS, locking };
-        let page = statement.wait(statement.txn.scan(request)).await?;
-        spans.extend(page.resume);
-        rows.read.fetch_add(page.rows.len(), Ordering::Relaxed);
+/// Keys that are still to be read.
+enum Part {
+    /// Nobody has looked where they are.
+    Unknown(Span),
+    Rows(Span),
+    /// At another node, which has not run the fragment and is not asked again.
+    Refused(Span),
+    Remote(Span),
+    /// A task asks another node, and ends with what that has left undone.
+    Asked(mpsc::Receiver<FragmentPage>, Away<Result<Option<Span>>>),
+}
+
+async fn read(rows: Arc<Rows>, spans: Vec<Span>, sender: mpsc::Sender<Away<Result<Batch>>>) -> Result<()> {
+    let mut parts: VecDeque<Part> = spans.into_iter().rev().map(Part::Unknown).collect();
+    // Room first, so that no more pages are in memory than the channel has places.
+    while let Ok(place) = sender.reserve().await {
+        rows.ask_ahead(&mut parts);
+        let Some(part) = parts.pop_front() else { break };
         let rows = Arc::clone(&rows);
-        place.send(Away(tokio::spawn(async move { rows.of(&page.rows).await })));
+        match part {
+            Part::Unknown(span) => rows.cut(span).into_iter().rev().for_each(|part| parts.push_front(part)),
+            Part::Remote(_) => unreachable!("the next shard of another node is at work"),
+            Part::Rows(ref span) | Part::Refused(ref span) => {
+                let page = rows.statement.wait(rows.statement.txn.scan(rows.request(span.clone()))).await?;
+                // The gateway may have learned of other shards meanwhile.
+                let rest = if matches!(part, Part::Rows(_)) { Part::Unknown } else { Part::Refused };
+                page.resume.into_iter().for_each(|span| parts.push_front(rest(span)));
+                rows.read.fetch_add(page.rows.len(), Ordering::Relaxed);
+                place.send(Away(tokio::spawn(async move { rows.of(&page.rows).await })));
+            }
+            Part::Asked(mut pages, asker) => match pages.recv().await {
+                Some(page) => {
+                    parts.push_front(Part::Asked(pages, asker));
+                    rows.read.fetch_add(page.rows_read as usize, Ordering::Relaxed);
+                    place.send(Away(tokio::spawn(async move { rows.of_fragment(&page).await })));
+                }
+                None => asker.await?.into_iter().for_each(|rest| parts.push_front(Part::Refused(rest))),
+            },
+        }
     }
     Ok(())
 }
 
+/// Asks for the fragments of a span, one after another. Returns what is left where one is not run.
+async fn ask(rows: Arc<Rows>, mut span: Span, pages: mpsc::Sender<FragmentPage>) -> Result<Option<Span>> {
+    while let Some(shipped) = rows.shipped()
+        && let Ok(place) = pages.reserve().await
+        && let Some(page) = rows.statement.txn.run_fragment(rows.request(span.clone()), shipped.bytes()).await
+    {
+        let resume = page.resume.clone();
+        place.send(page);
+        let Some(rest) = resume else { return Ok(None) };
+        span = rest;
+    }
+    Ok(Some(span))
+}
+
 impl Rows {
+    fn request(&self, span: Span) -> ScanRequest {
+        ScanRequest { span, reverse: self.reverse, limit: limits::SCAN_PAGE_ROWS, locking: self.locking }
+    }
+
+    fn shipped(&self) -> Option<&Shipped> {
+        let scope = self.statement.ctx().scope();
+        let new =
+            || Shipped::new(scope, &self.columns, self.filter.as_ref(), &self.joins, self.partial.as_deref());
+        self.shipped.as_ref()?.get_or_init(new).as_ref()
+    }
+
+    /// The parts of a span, in the order of the scan.
+    fn cut(&self, span: Span) -> Vec<Part> {
+        if self.shipped.is_none() {
+            return vec![Part::Rows(span)];
+        }
+        let part =
+            |Stretch { span, is_remote }| if is_remote { Part::Remote(span) } else { Part::Rows(span) };
+        let mut parts: Vec<Part> = self.statement.txn.stretches(span).into_iter().map(part).collect();
+        if self.reverse {
+            parts.reverse();
+        }
+        parts
+    }
+
+    /// Sets the next shards of other nodes to work.
+    fn ask_ahead(self: &Arc<Self>, parts: &mut VecDeque<Part>) {
+        let known = parts.iter_mut().take_while(|part| !matches!(part, Part::Unknown(_)));
+        for part in known.filter(|part| matches!(part, Part::Remote(_) | Part::Asked(..))).take(REMOTE_SHARDS)
+        {
+            if let Part::Remote(span) = part {
+                let (sender, pages) = mpsc::channel(REMOTE_PAGES);
+                *part = Part::Asked(pages, Away(tokio::spawn(ask(self.clone(), span.clone(), sender))));
+            }
+        }
+    }
+
     async fn of(&self, page: &KeyValues) -> Result<Batch> {
         self.bytes.iter().for_each(|bytes| bytes.add(page));
-        let batch = JoinFilter::thin(&self.joins, self.columns.read_page(page)?);
-        match &self.filter {
-            Some(filter) if !batch.is_empty() => keep(self.statement.ctx(), filter, batch).await,
-            _ => Ok(batch),
+        self.finish(JoinFilter::thin(&self.joins, self.columns.read_page(page)?), true).await
+    }
+
+    async fn of_fragment(&self, page: &FragmentPage) -> Result<Batch> {
+        let shipped = self.shipped().expect("it was asked for");
+        let (batch, rows_in) = shipped.read(&page.output)?;
+        if let Some(partial) = self.partial.as_ref().filter(|_| shipped.aggregates) {
+            partial.rows.fetch_add(rows_in, Ordering::Relaxed);
+            return Ok(batch);
+        }
+        self.finish(batch, !shipped.filters).await
+    }
+
+    async fn finish(&self, mut batch: Batch, is_unfiltered: bool) -> Result<Batch> {
+        let ctx = self.statement.ctx();
+        if let Some(filter) = self.filter.as_ref().filter(|_| is_unfiltered) {
+            batch = keep(ctx, filter, batch).await?;
+        }
+        match &self.partial {
+            Some(partial) => partial.apply(ctx.scope(), &batch),
+            None => Ok(batch),
         }
     }
 }

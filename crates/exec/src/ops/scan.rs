@@ -12,7 +12,8 @@ use meridian_types::{Key, KeyValues, Span, limits};
 use super::buckets::Merged;
 use super::filter::{keep, limit_value, passing};
 use super::locks::{ROWS_MAX, lock_between, lock_found};
-use super::read_ahead::{self, BytesRead, ReadAhead};
+use super::partial::Partial;
+use super::read_ahead::{self, BytesRead, ReadAhead, Work};
 use super::{BATCH_ROWS, JoinFilter, Next, Operator};
 use crate::context::Ctx;
 use crate::table::{Decoded, IndexReader, IndexWriter, KeySpans, Prefix, evaluate_spans, push_datum};
@@ -39,6 +40,8 @@ pub(super) struct ScanOp<'a> {
     /// What joins above have told, and how many of them have cut the spans.
     joins: Vec<JoinFilter>,
     cut_by: usize,
+    /// What the aggregate above makes of each page.
+    partial: Option<Arc<Partial>>,
     /// Where somebody wants to know.
     bytes: Option<Arc<BytesRead>>,
 }
@@ -102,6 +105,7 @@ impl<'a> ScanOp<'a> {
             wanted,
             joins,
             cut_by: 0,
+            partial: None,
             bytes,
         })
     }
@@ -213,9 +217,10 @@ impl<'a> ScanOp<'a> {
                 let prefix = Prefix::of(&self.ctx.stmt.catalog, table, index)?;
                 let key = |value: &i64| {
                     let mut key = prefix.start();
-                    push_datum(&mut key, &Datum::Int(*value), first.direction).map(|()| key.finish())
+                    push_datum(&mut key, &Datum::Int(*value), first.direction);
+                    key.finish()
                 };
-                let between = Span::new(key(join.range().start())?, key(join.range().end())?.prefix_end());
+                let between = Span::new(key(join.range().start()), key(join.range().end()).prefix_end());
                 *spans = spans
                     .iter()
                     .map(|span| span.intersect(&between))
@@ -226,21 +231,39 @@ impl<'a> ScanOp<'a> {
         Ok(())
     }
 
-    /// Has other threads read the rest of a long scan.
+    /// Has other threads, or other nodes, read the rest of a long scan.
     fn read_ahead(&mut self) {
-        let is_whole = self.wanted == u64::MAX
-            && self.scan.likely.is_none()
-            && self.locking.lock == ReadLock::None
-            && self.primary.is_none()
-            && !self.finds;
-        if let State::Ranges(spans, read_ahead::OWN_PAGES) = &mut self.state
-            && is_whole
-            && !spans.is_empty()
-            && let Some(ahead) =
-                ReadAhead::begin(self.ctx, self.scan, (&self.reader, &self.joins, &self.bytes), spans)
-        {
-            self.state = State::Ahead(ahead);
+        let State::Ranges(spans, pages) = &mut self.state else { return };
+        let is_whole = self.wanted == u64::MAX && self.scan.likely.is_none();
+        let is_due = *pages == read_ahead::OWN_PAGES;
+        let is_long = is_due || (*pages == 0 && is_whole && self.scan.read >= read_ahead::REMOTE_ROWS_MIN);
+        if !is_long || self.locking.lock != ReadLock::None || self.primary.is_some() || self.finds {
+            return;
         }
+        // A scan that may end early reads ahead only to spare the network rows that its filter drops.
+        let is_remote = self.scan.ships
+            && (is_whole || self.scan.filter.is_some())
+            && read_ahead::has_remote(self.ctx.stmt, spans);
+        if is_remote || (is_whole && is_due && !spans.is_empty()) {
+            let work = Work {
+                columns: &self.reader,
+                joins: &self.joins,
+                partial: &self.partial,
+                bytes: &self.bytes,
+            };
+            if let Some(ahead) = ReadAhead::begin(self.ctx, self.scan, work, spans) {
+                self.state = State::Ahead(ahead);
+            }
+        }
+    }
+
+    /// No more rows than are still wanted.
+    fn counted(&mut self, mut batch: Batch) -> Batch {
+        if self.wanted != u64::MAX {
+            batch.truncate(batch.len().min(usize::try_from(self.wanted).unwrap_or(usize::MAX)));
+            self.wanted -= batch.len() as u64;
+        }
+        batch
     }
 
     /// The next rows that match, with their primary keys. They are not locked.
@@ -363,13 +386,13 @@ impl Operator for ScanOp<'_> {
                     self.ctx.stmt.note_scan(self.scan, 0, ahead.take_rows_read());
                     match next {
                         Some(batch) if batch.is_empty() => continue,
-                        Some(batch) => return Ok(Some(batch)),
+                        Some(batch) => return Ok(Some(self.counted(batch))),
                         None => break,
                     }
                 }
                 let finds = self.finds;
                 let Some(rows) = self.page().await? else { break };
-                let mut batch = match rows {
+                let batch = match rows {
                     Stored::Page(rows) if finds => self.lock_matching(&rows).await?,
                     rows => {
                         let batch = match &self.lock_rows(rows).await? {
@@ -388,13 +411,10 @@ impl Operator for ScanOp<'_> {
                 if batch.is_empty() {
                     continue;
                 }
-                if batch.len() as u64 > self.wanted {
-                    batch.truncate(self.wanted as usize);
-                }
-                if self.wanted != u64::MAX {
-                    self.wanted -= batch.len() as u64;
-                }
-                return Ok(Some(batch));
+                return Ok(Some(match &self.partial {
+                    Some(partial) => partial.apply(self.ctx.scope(), &batch)?,
+                    None => self.counted(batch),
+                }));
             }
             self.state = State::Done;
             Ok(None)
@@ -409,5 +429,10 @@ impl Operator for ScanOp<'_> {
         if self.scan.limit.is_none() && !self.scan.for_update {
             self.joins.push(filter);
         }
+    }
+
+    fn aggregate(&mut self, partial: &Arc<Partial>) {
+        assert!(self.scan.limit.is_none(), "a limit would count groups");
+        self.partial = Some(partial.clone());
     }
 }

@@ -55,6 +55,15 @@ impl<'h, 'b> Run<'h, 'b> {
                 let text = "RAISE statement option cannot be null";
                 return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text));
             }
+            let is_given = match name.as_str() {
+                "errcode" => raise.condition.is_some(),
+                "message" => raise.format.is_some(),
+                _ => false,
+            };
+            if is_given || raise.options.iter().filter(|(other, _)| other == name).count() > 1 {
+                let text = format!("RAISE option already specified: {}", name.to_uppercase());
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+            }
             let text = self.text_of(&value, &ty);
             match name.as_str() {
                 "errcode" => {

@@ -7,9 +7,10 @@ use meridian_catalog::{Authority, Mode, Parameter, Returns};
 use meridian_datum::func::parts;
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
+use meridian_plan::planned::CommandTag;
 use meridian_plan::routine::cursor_row;
-use meridian_plan::routine::syntax::{Action, Block, Declared, Into, Kept, Source, Sql, Step, Target};
-use meridian_plan::routine::{Routine, condition_matches};
+use meridian_plan::routine::syntax::{Action, Block, Declared, Into, Kept, Level, Source, Sql, Step, Target};
+use meridian_plan::routine::{Conflict, Routine, condition_matches};
 
 use super::sql::{Path, Rows};
 use super::variables::{Frame, Place, RowValue, Slot};
@@ -30,8 +31,6 @@ pub struct Run<'h, 'b> {
     pub(super) row_count: u64,
     /// What the handlers around this place have caught, the innermost last.
     pub(super) caught: Vec<SqlError>,
-    /// In the function of a trigger: which of `new` and `old` there is none of.
-    pub(super) absent: Option<&'static str>,
     /// Steps since others had their turn.
     steps: u32,
     /// The next query is a cursor's.
@@ -61,7 +60,6 @@ impl<'h, 'b> Run<'h, 'b> {
             memory,
             row_count: 0,
             caught: Vec::new(),
-            absent: None,
             steps: 0,
             keeps_keys: false,
         }
@@ -157,6 +155,7 @@ impl<'h, 'b> Run<'h, 'b> {
 
     /// Runs a block as the body of a routine: its rows.
     pub(super) async fn function(mut self, block: &'b Block) -> Result<Vec<Vec<Datum>>> {
+        self.heed_conflicts(block);
         self.parameters();
         self.frame.enter("");
         self.frame.declare(Slot::value("found", DataType::Bool, Datum::Bool(false)));
@@ -176,6 +175,29 @@ impl<'h, 'b> Run<'h, 'b> {
             )
             .with_context(|| format!("PL/pgSQL function {}", shown(&routine.desc)))),
         }
+    }
+
+    /// Settles what a name means that is both a variable and a column.
+    pub(super) fn heed_conflicts(&mut self, body: &Block) {
+        let set = || Conflict::named(&self.host.statement().session.setting("plpgsql.variable_conflict")?);
+        self.frame.conflict = body.conflict.or_else(set).unwrap_or(Conflict::Error);
+    }
+
+    /// Warns or fails, where `plpgsql.extra_warnings` or `plpgsql.extra_errors` asks for a check.
+    fn extra_check(&mut self, check: &str, error: impl FnOnce() -> SqlError) -> Result<()> {
+        let session = &self.host.statement().session;
+        let asks = |setting| {
+            let list = session.setting(setting).unwrap_or_default();
+            list.split(',')
+                .any(|item| ["all", check].iter().any(|name| item.trim().eq_ignore_ascii_case(name)))
+        };
+        if asks("plpgsql.extra_errors") {
+            return Err(error());
+        }
+        if asks("plpgsql.extra_warnings") {
+            self.host.tell(Level::Warning, error());
+        }
+        Ok(())
     }
 
     /// The parameters that go out, as they are now.
@@ -451,15 +473,17 @@ impl<'h, 'b> Run<'h, 'b> {
             let message = "INTO used with a command that cannot return data";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        let is_query = rows.affected == rows.rows.len() as u64;
+        let writes = matches!(rows.query.1.tag, CommandTag::Insert | CommandTag::Update | CommandTag::Delete);
+        let too_many = || {
+            SqlError::new(SqlState::TOO_MANY_ROWS, "query returned more than one row")
+                .with_hint("Make sure the query returns a single row, or use LIMIT 1.")
+        };
         match rows.rows.len() {
             0 if into.is_strict => {
                 return Err(SqlError::new(SqlState::NO_DATA_FOUND, "query returned no rows"));
             }
-            2.. if into.is_strict || !is_query => {
-                return Err(SqlError::new(SqlState::TOO_MANY_ROWS, "query returned more than one row")
-                    .with_hint("Make sure the query returns a single row, or use LIMIT 1."));
-            }
+            2.. if into.is_strict || (writes && !is_dynamic) => return Err(too_many()),
+            2.. if !is_dynamic => self.extra_check("too_many_rows", too_many)?,
             _ => {}
         }
         if !is_dynamic {
@@ -476,15 +500,25 @@ impl<'h, 'b> Run<'h, 'b> {
         if let [one] = targets {
             let place = self.frame.place(one)?;
             if self.frame.is_row(place) {
+                if let VariableType::Row(fields) = &self.frame.slot(place.slot).ty {
+                    self.check_width(fields.len(), &row)?;
+                }
                 return self.put_whole(place.slot, row).await;
             }
         }
+        self.check_width(targets.len(), &row)?;
         for (at, target) in targets.iter().enumerate() {
             let value = row.values.get(at).cloned().unwrap_or_default();
             let ty = row.fields.get(at).map_or(DataType::Text, |(_, ty)| ty.clone());
             self.give(target, Assigned::Value(value, ty)).await?;
         }
         Ok(())
+    }
+
+    fn check_width(&mut self, targets: usize, row: &RowValue) -> Result<()> {
+        let message = "number of source and target fields in assignment does not match";
+        let error = || SqlError::new(SqlState::DATATYPE_MISMATCH, message);
+        if targets == row.values.len() { Ok(()) } else { self.extra_check("strict_multi_assignment", error) }
     }
 
     async fn put_whole(&mut self, slot: usize, row: RowValue) -> Result<()> {
@@ -521,6 +555,7 @@ impl<'h, 'b> Run<'h, 'b> {
         let Some(ty) = self.frame.type_at(place) else {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "a record has no elements"));
         };
+        let (declared, ty) = (ty.clone(), ty.base());
         if ty == DataType::Jsonb {
             return self.give_member(place, target, value).await;
         }
@@ -543,7 +578,8 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         let array = self.frame.value_at(place);
         let changed = parts::with_element(array.as_array(), &element, &subscripts, value)?;
-        self.frame.set(place, Datum::Array(Arc::new(changed)))
+        let changed = self.convert(Datum::Array(Arc::new(changed)), &ty, &declared).await?;
+        self.frame.set(place, changed)
     }
 
     /// `document['key'][0] := value`

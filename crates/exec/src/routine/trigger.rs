@@ -9,7 +9,7 @@ use meridian_plan::routine::{Variables, given_table};
 use meridian_plan::{PlanContext, VariableType};
 
 use super::steps::{Assigned, Flow, Run};
-use super::variables::{Fields, RowValue, Slot};
+use super::variables::{Fields, Held, RowValue, Slot};
 use super::{Within, body, shown, stack};
 use crate::context::Statement;
 use crate::dml::Trigger;
@@ -73,19 +73,19 @@ impl<'b> Run<'_, 'b> {
         let (table, desc) = (call.table, &call.trigger.desc);
         let fields: Fields =
             visible(table).map(|(_, c)| (Arc::from(c.name.as_str()), c.ty.of_values())).collect();
+        self.heed_conflicts(block);
         self.frame.enter(&self.function_name());
         for (name, row) in [("new", call.new), ("old", call.old)] {
-            self.frame.declare(Slot { is_absent: row.is_none(), ..Slot::new(name, VariableType::Record) });
             // Columns of a row that there is none of are NULL.
             let values = match row {
                 Some(row) => visible(table).map(|(at, _)| row[at].clone()).collect(),
                 None => vec![Datum::Null; fields.len()],
             };
-            if row.is_none() {
-                self.absent = Some(name);
-            }
-            let slot = self.frame.find(name).expect("just declared");
-            self.frame.set_row(slot, RowValue { fields: fields.clone(), values });
+            self.frame.declare(Slot {
+                held: Held::Row(Some(RowValue { fields: fields.clone(), values })),
+                is_absent: row.is_none(),
+                ..Slot::new(name, VariableType::Record)
+            });
         }
         let op = match call.event {
             TriggerEvent::Insert => "INSERT",
@@ -181,7 +181,8 @@ impl<'b> Run<'_, 'b> {
         let Some(sql) = value else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "missing expression of RETURN"));
         };
-        if self.absent.is_some_and(|absent| sql.text.trim().eq_ignore_ascii_case(absent)) {
+        let named = self.frame.find(&sql.text.trim().to_ascii_lowercase());
+        if named.is_some_and(|slot| self.frame.slot(slot).is_absent) {
             return Ok(Vec::new());
         }
         match self.assigned(sql).await? {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
 use meridian_plan::routine::syntax::{Declaration, Target};
-use meridian_plan::routine::{Variable, VariableRow, Variables};
+use meridian_plan::routine::{Variable, VariableRow, Variables, labelled_row};
 
 /// The fields of a row.
 pub(super) type Fields = Arc<[(Arc<str>, DataType)]>;
@@ -34,7 +34,7 @@ pub(super) struct Slot<'b> {
     pub(super) held: Held,
     pub(super) is_constant: bool,
     pub(super) not_null: bool,
-    /// The row of a trigger that its event does not have.
+    /// The row of a trigger that its event does not have, and that nothing was assigned to.
     pub(super) is_absent: bool,
     /// The cursor that it stands for.
     pub(super) cursor: Option<&'b Declaration>,
@@ -50,6 +50,7 @@ struct Level {
 /// All that can be named at a place.
 #[derive(Default)]
 pub(super) struct Frame<'b> {
+    pub(super) conflict: meridian_plan::routine::Conflict,
     slots: Vec<Slot<'b>>,
     levels: Vec<Level>,
     /// How statements see them, until that changes.
@@ -246,6 +247,9 @@ impl<'b> Frame<'b> {
             (Held::Row(Some(row)), Some(field)) => row.values[field] = value,
             (Held::Row(_) | Held::Alias(_), _) => panic!("a row takes rows, and a place is behind its alias"),
         }
+        if std::mem::take(&mut slot.is_absent) {
+            self.names = None;
+        }
         Ok(())
     }
 
@@ -253,7 +257,7 @@ impl<'b> Frame<'b> {
     pub(super) fn set_row(&mut self, slot: usize, row: RowValue) {
         let slot = &mut self.slots[slot];
         let has_same_fields = matches!(&slot.held, Held::Row(Some(old)) if old.fields == row.fields);
-        if !has_same_fields {
+        if std::mem::take(&mut slot.is_absent) || !has_same_fields {
             self.names = None;
         }
         slot.held = Held::Row(Some(row));
@@ -288,7 +292,7 @@ impl<'b> Frame<'b> {
                     Held::Value(_) => {
                         values.push(Variable { name: slot.name.clone(), ty: slot.data_type(), is_bare })
                     }
-                    Held::Row(Some(row)) if is_bare => {
+                    Held::Row(Some(row)) if is_bare || !level.label.is_empty() => {
                         let field = |(name, ty): &(Arc<str>, DataType)| Variable {
                             name: name.clone(),
                             ty: ty.clone(),
@@ -296,7 +300,11 @@ impl<'b> Frame<'b> {
                         };
                         let values = row.fields.iter().map(field).collect();
                         records.push(VariableRow {
-                            name: slot.name.clone(),
+                            name: if is_bare {
+                                slot.name.clone()
+                            } else {
+                                labelled_row(&level.label, &slot.name).into()
+                            },
                             values,
                             is_absent: slot.is_absent,
                         });
@@ -309,7 +317,7 @@ impl<'b> Frame<'b> {
         // Nearer ones come first.
         records.reverse();
         rows.extend(records);
-        let names = Arc::new(Variables(rows));
+        let names = Arc::new(Variables(rows, self.conflict));
         self.names = Some(names.clone());
         names
     }
@@ -318,10 +326,15 @@ impl<'b> Frame<'b> {
     pub(super) fn values(&self) -> Vec<Datum> {
         let mut values: Vec<Datum> = Vec::with_capacity(self.slots.len());
         let mut records: Vec<&RowValue> = Vec::new();
+        let is_labelled = |at| {
+            self.levels.iter().rfind(|level| level.from <= at).is_some_and(|level| !level.label.is_empty())
+        };
         for (at, slot) in self.slots.iter().enumerate() {
             match &self.slots[self.behind_alias(at)].held {
                 Held::Value(value) => values.push(value.clone()),
-                Held::Row(Some(row)) if self.innermost(&slot.name) == Some(at) => records.push(row),
+                Held::Row(Some(row)) if self.innermost(&slot.name) == Some(at) || is_labelled(at) => {
+                    records.push(row)
+                }
                 Held::Row(_) | Held::Alias(_) => {}
             }
         }

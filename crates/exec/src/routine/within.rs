@@ -52,7 +52,7 @@ impl<'s> Within<'s> {
             let session = outer.session.clone();
             environment.session = Arc::new(AsOwner { session, owner: desc.head.owner.clone() });
         }
-        host.own = Some(Statement::nested(outer.planned.clone(), environment, outer.depth + 1));
+        host.own = Some(outer.nested(outer.planned.clone(), environment, outer.depth + 1));
         Ok(host)
     }
 
@@ -152,7 +152,7 @@ impl Host for Within<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         let stmt = self.statement();
-        let statement = Statement::nested(planned, stmt.within(params), stmt.depth);
+        let statement = stmt.nested(planned, stmt.within(params), stmt.depth);
         run_statement(statement).await
     }
 

@@ -1,7 +1,7 @@
 //! Values in keys.
 
 use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexId, TableDesc};
-use meridian_datum::{Column, DataType, Datum, Decimal, IntKind, Result, SqlError, TimeType};
+use meridian_datum::{Column, DataType, Datum, IntKind, Result, SqlError, TimeType};
 use meridian_keys::{self as keys, KeyBuilder, KeyReader, Nulls};
 use smallvec::{SmallVec, smallvec};
 
@@ -18,7 +18,7 @@ pub(crate) fn key_direction(d: Direction) -> (keys::Direction, Nulls) {
 /// Whether a key gives back exactly the value that was put in.
 pub(crate) fn is_exact_in_key(ty: &DataType) -> bool {
     match ty {
-        DataType::User(t) => t.base().is_none_or(is_exact_in_key),
+        DataType::User(t) => t.base().map_or(!ty.is_composite(), is_exact_in_key),
         DataType::Float4
         | DataType::Float8
         | DataType::Numeric(_)
@@ -63,48 +63,10 @@ pub(crate) fn is_exact_in_key(ty: &DataType) -> bool {
     }
 }
 
-fn key_decimal(d: &Decimal) -> keys::Decimal {
-    if d.is_nan() {
-        return keys::Decimal::NaN;
-    }
-    let Some((coefficient, scale)) = d.parts() else {
-        return if d.signum() < 0 { keys::Decimal::NegInfinity } else { keys::Decimal::PosInfinity };
-    };
-    let text = coefficient.to_string();
-    let (negative, digits) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.as_str()),
-    };
-    let digits: Vec<u8> = digits.bytes().map(|b| b - b'0').collect();
-    keys::Decimal::finite(negative, &digits, i64::from(scale))
-}
-
 /// Appends a value.
-///
-/// # Errors
-/// 0A000 for types that no key can hold.
-pub(crate) fn push_datum(key: &mut KeyBuilder, value: &Datum, direction: Direction) -> Result<()> {
-    let (d, nulls) = key_direction(direction);
-    match value {
-        Datum::Null => key.push_null(d, nulls),
-        Datum::Bool(v) => key.push_bool(*v, d),
-        Datum::Int(v) | Datum::Time(v) | Datum::Timestamp(v) | Datum::TimestampTz(v) => key.push_int(*v, d),
-        Datum::Date(v) => key.push_int(i64::from(*v), d),
-        Datum::Float4(v) => key.push_float(f64::from(*v), d),
-        Datum::Float8(v) => key.push_float(*v, d),
-        Datum::Numeric(v) => key.push_decimal(&key_decimal(v), d),
-        Datum::Text(v) => key.push_bytes(v.as_bytes(), d),
-        Datum::Char(v) => key.push_bytes(meridian_datum::compare::trim_blanks(v).as_bytes(), d),
-        Datum::Bytea(v) => key.push_bytes(v, d),
-        Datum::Enum(v) => key.push_bytes(v.place(), d),
-        Datum::Plain(v) => key.push_bytes(v.ordered(), d),
-        Datum::Interval(v) => key.push_int128(v.span(), d),
-        Datum::Uuid(v) => key.push_uuid(u128::from_be_bytes(*v), d),
-        Datum::Array(_) | Datum::Record(_) | Datum::Jsonb(_) => {
-            return Err(SqlError::unsupported("an array, row or jsonb in an index key"));
-        }
-    }
-    Ok(())
+pub(crate) fn push_datum(key: &mut KeyBuilder, value: &Datum, direction: Direction) {
+    let (direction, nulls) = key_direction(direction);
+    meridian_datum::push_key(value, direction, nulls, key);
 }
 
 /// Appends the token of an entry of an inverted index.
@@ -229,6 +191,24 @@ impl Prefix {
         Ok(Prefix { levels, index: index_id, buckets: index.buckets, own: index.columns.len() })
     }
 
+    /// As numbers, for another node: index, buckets, own columns, and of each level its table and the columns above it.
+    pub(crate) fn numbers(&self) -> Vec<u64> {
+        let own = [u64::from(self.index.get()), u64::from(self.buckets), self.own as u64];
+        own.into_iter()
+            .chain(self.levels.iter().flat_map(|l| [l.table.get(), l.columns_before as u64]))
+            .collect()
+    }
+
+    /// The inverse of [`Prefix::numbers`].
+    pub(crate) fn of_numbers(numbers: &[u64]) -> Option<Prefix> {
+        let ([index, buckets, own], levels) = numbers.split_first_chunk()?;
+        let level =
+            |pair: &[u64]| Level { table: keys::TableId::new(pair[0]), columns_before: pair[1] as usize };
+        let levels: SmallVec<_> = levels.chunks_exact(2).map(level).collect();
+        let (index, buckets) = (keys::IndexId::new((*index).try_into().ok()?), (*buckets).try_into().ok()?);
+        (!levels.is_empty()).then_some(Prefix { levels, index, buckets, own: *own as usize })
+    }
+
     /// A key without columns.
     pub(crate) fn start(&self) -> KeyBuilder {
         KeyBuilder::index(self.levels[0].table, self.index)
@@ -254,7 +234,7 @@ impl Prefix {
         }
         let mut own = KeyBuilder::new();
         for (value, direction) in columns.take(self.own) {
-            push_datum(&mut own, value, direction)?;
+            push_datum(&mut own, value, direction);
         }
         Ok(Some(keys::bucket(own.as_bytes(), self.buckets)))
     }

@@ -40,7 +40,7 @@ mod writer;
 pub(crate) use entries::{Entries, all_entries};
 pub(crate) use key::{Prefix, after_token, push_datum, push_token, push_token_start};
 
-pub(crate) use reader::{Decoded, IndexReader};
+pub(crate) use reader::{Decoded, IndexReader, Layout};
 pub(crate) use sketch::{list_token, sketch_of};
 pub(crate) use spans::{KeySpans, evaluate as evaluate_spans};
 pub(crate) use successor::Occasion;

@@ -33,20 +33,16 @@ struct Suffix {
 /// Reads chosen columns of the rows of one index.
 #[derive(Clone, Debug)]
 pub(crate) struct IndexReader {
-    prefix: Prefix,
+    layout: Layout,
     parts: SmallVec<[KeyPart; 4]>,
     /// Key columns up to the last one that is wanted; the rest is not decoded.
     parts_needed: usize,
     /// Where some of what is wanted may be in the key or in the value.
     suffix: Option<Suffix>,
-    /// Children's rows may lie between the rows.
-    has_children: bool,
     values: RowDecoder,
     types: Vec<DataType>,
     sources: Vec<Source>,
     needs_values: bool,
-    /// A sketch lies behind the columns of a value.
-    has_sketch: bool,
 }
 
 /// What a key turned out to be.
@@ -75,6 +71,22 @@ pub(crate) fn key_columns(table: &TableDesc, index: &IndexDesc) -> Vec<(usize, D
     columns
 }
 
+/// How the rows of an index are stored, and what is wanted of them: all that a reader takes from the catalog.
+#[derive(Clone, Debug)]
+pub(crate) struct Layout {
+    pub(crate) prefix: Prefix,
+    /// The key's columns, each with its place among `columns` if it is wanted and exact in the key.
+    pub(crate) key: SmallVec<[(Direction, Option<usize>); 4]>,
+    /// Where the key of a unique secondary index may end.
+    pub(crate) suffix_from: Option<usize>,
+    /// What is wanted: identifier, type, and the value of rows that are older than the column.
+    pub(crate) columns: Vec<(u32, DataType, Option<Datum>)>,
+    /// Children's rows may lie between the rows.
+    pub(crate) has_children: bool,
+    /// A sketch lies behind the columns of a value.
+    pub(crate) has_sketch: bool,
+}
+
 impl IndexReader {
     /// A reader of `columns` (ordinals; those of expressions are the index's own).
     pub(crate) fn new(
@@ -85,62 +97,66 @@ impl IndexReader {
     ) -> Result<IndexReader> {
         let prefix = Prefix::of(catalog, table, index)?;
         let is_primary = index.id == IndexId::PRIMARY;
-        let own = index.columns.len();
-        let has_suffix = !is_primary && index.unique;
-        let mut parts: SmallVec<[KeyPart; 4]> = SmallVec::new();
-        let mut in_key = vec![false; columns.len()];
-        let mut in_suffix = vec![false; columns.len()];
-        if index.is_inverted() {
-            parts.push(KeyPart { ty: DataType::Bytea, direction: Direction::Ascending, output: None });
-        }
-        for (position, (ordinal, direction)) in key_columns(table, index).into_iter().enumerate() {
-            let ty = table.part_type(ordinal);
-            let output = columns.iter().position(|&c| c == ordinal).filter(|_| is_exact_in_key(ty));
-            if let Some(at) = output {
-                let place = if has_suffix && position >= own { &mut in_suffix } else { &mut in_key };
-                place[at] = true;
-            }
-            parts.push(KeyPart { ty: ty.clone(), direction, output });
-        }
-        let values_of = |is_in_value: &dyn Fn(usize) -> bool| {
-            let wanted = columns.iter().enumerate().filter(|(at, _)| is_in_value(*at));
-            let mut wanted: Vec<_> = wanted
-                .map(|(at, &ordinal)| (table.part_id(ordinal).0, table.part_type(ordinal).clone(), at))
-                .collect();
-            wanted.sort_by_key(|(id, _, _)| *id);
-            wanted
+        let token = index.is_inverted().then_some((Direction::Ascending, None));
+        let part = |(ordinal, direction)| {
+            let output = columns.iter().position(|&c| c == ordinal);
+            (direction, output.filter(|_| is_exact_in_key(table.part_type(ordinal))))
         };
-        let in_values = values_of(&|at| !in_key[at]);
-        // Entries of other indexes have what a row reads as.
-        let missing = |id: u32| {
-            let column = table.columns.iter().find(|c| is_primary && c.id.0 == id)?;
-            column.missing.clone()
+        let column = |&ordinal: &usize| {
+            // Entries of other indexes have what a row reads as.
+            let stored = table.columns.get(ordinal).filter(|_| is_primary);
+            (
+                table.part_id(ordinal).0,
+                table.part_type(ordinal).clone(),
+                stored.and_then(|c| c.missing.clone()),
+            )
         };
-        let suffix = in_suffix
-            .contains(&true)
-            .then(|| Suffix { own, values: RowDecoder::new(values_of(&|at| !in_key[at] && !in_suffix[at])) });
-        let always = if has_suffix { &parts[..own] } else { &parts[..] };
-        let last = always.iter().rposition(|p| p.output.is_some()).map_or(0, |p| p + 1);
-        // Only behind all of its own columns it shows whether a key has a suffix.
-        let parts_needed = if suffix.is_some() { own } else { last };
-        let types = columns.iter().map(|&c| table.part_type(c).clone()).collect();
-        let source =
-            |&c: &usize| Source::new(table.part_id(c).0, table.part_type(c), missing(table.part_id(c).0));
-        let sources = columns.iter().map(source).collect();
-        let has_children = is_primary && (prefix.is_interleaved() || catalog.has_rows_of_children(table.id));
-        let needs_values = !in_values.is_empty();
-        Ok(IndexReader {
-            prefix,
-            parts,
-            parts_needed,
-            suffix,
-            has_children,
-            values: RowDecoder::new(in_values).with_missing(missing),
-            types,
-            sources,
-            needs_values,
+        Ok(IndexReader::of(Layout {
+            key: token.into_iter().chain(key_columns(table, index).into_iter().map(part)).collect(),
+            suffix_from: (!is_primary && index.unique).then_some(index.columns.len()),
+            columns: columns.iter().map(column).collect(),
+            has_children: is_primary && (prefix.is_interleaved() || catalog.has_rows_of_children(table.id)),
             has_sketch: index.near.is_some(),
-        })
+            prefix,
+        }))
+    }
+
+    /// A reader of rows that are stored so.
+    pub(crate) fn of(layout: Layout) -> IndexReader {
+        let Layout { key, columns, suffix_from, .. } = &layout;
+        let part = |&(direction, output): &(Direction, Option<usize>)| KeyPart {
+            ty: output.map_or(DataType::Bytea, |at| columns[at].1.clone()),
+            direction,
+            output,
+        };
+        let parts: SmallVec<[KeyPart; 4]> = key.iter().map(part).collect();
+        let (always, behind) = parts.split_at(suffix_from.unwrap_or(parts.len()).min(parts.len()));
+        let beside = |parts: &[KeyPart]| -> Vec<(u32, DataType, usize)> {
+            let wanted =
+                columns.iter().enumerate().filter(|(at, _)| parts.iter().all(|p| p.output != Some(*at)));
+            wanted.map(|(at, (id, ty, _))| (*id, ty.clone(), at)).collect()
+        };
+        let in_values = beside(always);
+        let suffix = behind.iter().any(|part| part.output.is_some());
+        let suffix = suffix.then(|| Suffix { own: always.len(), values: RowDecoder::new(beside(&parts)) });
+        let last = always.iter().rposition(|p| p.output.is_some()).map_or(0, |p| p + 1);
+        let missing = |id: u32| columns.iter().find(|column| column.0 == id)?.2.clone();
+        IndexReader {
+            // Only behind all of its own columns it shows whether a key has a suffix.
+            parts_needed: if suffix.is_some() { always.len() } else { last },
+            suffix,
+            needs_values: !in_values.is_empty(),
+            values: RowDecoder::new(in_values).with_missing(missing),
+            types: columns.iter().map(|(_, ty, _)| ty.clone()).collect(),
+            sources: columns.iter().map(|(id, ty, missing)| Source::new(*id, ty, missing.clone())).collect(),
+            parts,
+            layout,
+        }
+    }
+
+    /// What it was made of.
+    pub(crate) fn layout(&self) -> &Layout {
+        &self.layout
     }
 
     /// An empty batch of the columns read.
@@ -152,7 +168,7 @@ impl IndexReader {
     fn classify(&self, key: &[u8]) -> Result<Decoded> {
         let mut reader = IndexKey::parse(key).map_err(corrupted)?.columns;
         for (position, part) in self.parts.iter().enumerate() {
-            if !self.prefix.enter(&mut reader, position)? {
+            if !self.layout.prefix.enter(&mut reader, position)? {
                 return Ok(Decoded::Foreign);
             }
             reader.skip_value(key_direction(part.direction).0).map_err(corrupted)?;
@@ -167,7 +183,7 @@ impl IndexReader {
 
     /// Whether the key is a row of this index.
     pub(crate) fn is_row(&self, key: &[u8]) -> Result<bool> {
-        Ok(!self.has_children || self.classify(key)? == Decoded::Row)
+        Ok(!self.layout.has_children || self.classify(key)? == Decoded::Row)
     }
 
     fn columns<'k>(&self, key: &'k [u8]) -> Result<KeyReader<'k>> {
@@ -176,8 +192,8 @@ impl IndexReader {
 
     /// Appends a row to a batch made by [`IndexReader::batch`].
     pub(crate) fn read(&self, key: &[u8], value: &[u8], out: &mut Batch) -> Result<Decoded> {
-        let value = if self.has_sketch && self.needs_values { sketch_of(value)?.1 } else { value };
-        if self.has_children && self.classify(key)? == Decoded::Foreign {
+        let value = if self.layout.has_sketch && self.needs_values { sketch_of(value)?.1 } else { value };
+        if self.layout.has_children && self.classify(key)? == Decoded::Foreign {
             return Ok(Decoded::Foreign);
         }
         if self.types.is_empty() {
@@ -188,7 +204,7 @@ impl IndexReader {
             if self.parts_needed > 0 {
                 let mut reader = self.columns(key)?;
                 for (position, part) in self.parts[..self.parts_needed].iter().enumerate() {
-                    self.prefix.enter(&mut reader, position)?;
+                    self.layout.prefix.enter(&mut reader, position)?;
                     match part.output {
                         Some(at) => read_into(&mut reader, &part.ty, part.direction, &mut columns[at])?,
                         None => reader.skip_value(key_direction(part.direction).0).map_err(corrupted)?,
@@ -229,7 +245,8 @@ impl IndexReader {
             let mut batch = self.batch(rows.len());
             self.read_all(rows.iter(), &mut batch).map(|()| batch)
         };
-        let kept = if self.has_children { None } else { columns::of_kept(rows, &self.sources, decode) };
+        let kept =
+            if self.layout.has_children { None } else { columns::of_kept(rows, &self.sources, decode) };
         kept.map_or_else(|| decode(rows), Ok)
     }
 
@@ -242,7 +259,7 @@ impl IndexReader {
 
     /// Puts the columns of one row in their places, which have NULLs.
     pub(crate) fn read_datums(&self, key: &[u8], value: &[u8], row: &mut [Datum]) -> Result<Decoded> {
-        if self.has_children && self.classify(key)? == Decoded::Foreign {
+        if self.layout.has_children && self.classify(key)? == Decoded::Foreign {
             return Ok(Decoded::Foreign);
         }
         self.decode(key, value, row)?;
@@ -250,11 +267,11 @@ impl IndexReader {
     }
 
     fn decode(&self, key: &[u8], value: &[u8], row: &mut [Datum]) -> Result<()> {
-        let value = if self.has_sketch && self.needs_values { sketch_of(value)?.1 } else { value };
+        let value = if self.layout.has_sketch && self.needs_values { sketch_of(value)?.1 } else { value };
         if self.parts_needed > 0 {
             let mut reader = self.columns(key)?;
             for (position, part) in self.parts[..self.parts_needed].iter().enumerate() {
-                self.prefix.enter(&mut reader, position)?;
+                self.layout.prefix.enter(&mut reader, position)?;
                 match part.output {
                     Some(at) => row[at] = read_datum(&mut reader, &part.ty, part.direction)?,
                     None => reader.skip_value(key_direction(part.direction).0).map_err(corrupted)?,

@@ -102,12 +102,12 @@ impl Builder<'_> {
                         return Ok(Vec::new());
                     }
                     for key in &mut keys {
-                        push_datum(key, &value, direction)?;
+                        push_datum(key, &value, direction);
                     }
                 }
                 SpanKey::Null => {
                     for key in &mut keys {
-                        push_datum(key, &Datum::Null, direction)?;
+                        push_datum(key, &Datum::Null, direction);
                     }
                 }
                 SpanKey::AnyOf(e) => {
@@ -117,7 +117,7 @@ impl Builder<'_> {
                     for value in array.elements().iter().filter(|v| !v.is_null()) {
                         for key in &keys {
                             let mut key = key.clone();
-                            push_datum(&mut key, value, direction)?;
+                            push_datum(&mut key, value, direction);
                             next.push(key);
                         }
                     }
@@ -157,7 +157,7 @@ impl Builder<'_> {
             for bucket in buckets {
                 let mut key = self.prefix.start();
                 self.prefix.push_bucket(&mut key, bucket);
-                columns.clone().try_for_each(|(value, direction)| push_datum(&mut key, value, direction))?;
+                columns.clone().for_each(|(value, direction)| push_datum(&mut key, value, direction));
                 keys.push(key);
             }
         }
@@ -204,7 +204,7 @@ impl Builder<'_> {
             let nulls_first = key_direction(direction).1 == meridian_keys::Nulls::First;
             let with = |d: &Datum| -> Result<Key> {
                 let mut key = prefix.clone();
-                push_datum(&mut key, d, direction)?;
+                push_datum(&mut key, d, direction);
                 Ok(key.finish())
             };
             let start = match first {

@@ -258,7 +258,7 @@ impl IndexWriter {
         let columns = if self.is_primary || self.is_whole(full) { self.own } else { self.key.len() };
         for (position, (ordinal, direction)) in self.key[..columns].iter().enumerate() {
             self.prefix.before_column(key, position);
-            push_datum(key, &full[*ordinal], *direction)?;
+            push_datum(key, &full[*ordinal], *direction);
         }
         Ok(())
     }
@@ -277,7 +277,7 @@ impl IndexWriter {
         }
         for (position, (value, (_, direction))) in values.iter().zip(&self.key).enumerate() {
             self.prefix.before_column(&mut key, position);
-            push_datum(&mut key, value, *direction)?;
+            push_datum(&mut key, value, *direction);
         }
         Ok(key.finish())
     }

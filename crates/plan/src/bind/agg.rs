@@ -235,7 +235,12 @@ fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {
         (Some(x), Some(y)) => same_expr(x, y),
         _ => false,
     };
-    a.name == b.name
+    let same_function = match (&a.function, &b.function) {
+        (Aggregation::BuiltIn(_), Aggregation::BuiltIn(_)) => a.name == b.name,
+        (Aggregation::Defined(f), Aggregation::Defined(g)) => f.aggregate == g.aggregate,
+        _ => false,
+    };
+    same_function
         && a.distinct == b.distinct
         && same_filter
         && a.order_by == b.order_by

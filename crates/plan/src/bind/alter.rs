@@ -188,6 +188,7 @@ impl Binder<'_> {
                 let (mut checks, mut indexes) =
                     (renamed_checks(table, from, &name)?, renamed_texts(table, from, &name)?);
                 let mut generated = renamed_generated(table, from, &name)?;
+                let triggers = super::alter_rename::renamed_conditions(table, from, &name)?;
                 d.columns[column].name.clone_from(&name);
                 // They are written as PostgreSQL would, again.
                 checks.iter_mut().for_each(|(_, text)| self.rewrite(text, d, Clause::Check));
@@ -198,7 +199,7 @@ impl Binder<'_> {
                         RenamedText::Expression(_, text) => self.rewrite(text, d, Clause::IndexExpression),
                     }
                 }
-                out.push(AlterAction::RenameColumn { column, name, generated, checks, indexes });
+                out.push(AlterAction::RenameColumn { column, name, generated, checks, indexes, triggers });
                 Ok(())
             }
             O::RenameConstraint { old_name, new_name } => {

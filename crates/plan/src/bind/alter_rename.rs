@@ -8,11 +8,19 @@ use super::name_of;
 use super::stored::plain_ident;
 use crate::ddl::RenamedText;
 use crate::expr::Expr;
+use crate::parse::WHOLE_ROW;
 
 /// The checks that mention a column, with its name replaced.
 pub(super) fn renamed_checks(table: &TableRef, from: &str, to: &str) -> Result<Vec<(String, String)>> {
     let renamed = |k: &CheckDesc| Ok(renamed(&k.expr, from, to)?.map(|text| (k.name.clone(), text)));
     table.checks.iter().filter_map(|k| renamed(k).transpose()).collect()
+}
+
+/// The conditions of triggers that mention a column, with its name replaced: by the triggers' oids.
+pub(super) fn renamed_conditions(table: &TableRef, from: &str, to: &str) -> Result<Vec<(u32, String)>> {
+    let conditions = table.notes.triggers.iter().filter_map(|t| Some((t.oid, t.condition.as_deref()?)));
+    let renamed = |(oid, text)| Ok(renamed(text, from, to)?.map(|text| (oid, text)));
+    conditions.filter_map(|condition| renamed(condition).transpose()).collect()
 }
 
 /// The generated columns that mention a column, with its name replaced.
@@ -68,5 +76,5 @@ fn renamed(text: &str, from: &str, to: &str) -> Result<Option<String>> {
         }
         std::ops::ControlFlow::<()>::Continue(())
     });
-    Ok(changed.then(|| ast.to_string()))
+    Ok(changed.then(|| ast.to_string().replace(&format!("\"{WHOLE_ROW}\""), "*")))
 }

@@ -74,3 +74,24 @@ impl Binder<'_> {
         Some(self.call(function, vec![array.clone()], at))
     }
 }
+
+/// Whether `pg_catalog` has a function with the name and the very arguments of a user's routine.
+pub(super) fn has_signature_of(routine: &meridian_catalog::RoutineDesc) -> bool {
+    use meridian_datum::{DataType, Ty};
+    let name = routine.head.name.as_str();
+    let types: Vec<DataType> = routine.inputs().map(|p| p.ty.clone()).collect();
+    let are_these = |others: &[DataType]| {
+        others.len() == types.len() && others.iter().zip(&types).all(|(a, b)| a.same_type(b))
+    };
+    let are_declared = |args: &[Ty]| {
+        args.iter().map(|ty| ty.data_type()).collect::<Option<Vec<_>>>().is_some_and(|a| are_these(&a))
+    };
+    meridian_datum::lookup_function(name, &types)
+        .is_ok_and(|f| f.def.extension.is_empty() && are_declared(f.def.args))
+        || meridian_datum::lookup_aggregate(name, &types).is_ok_and(|f| are_these(&f.arg_types))
+        || meridian_catalog::lookup_catalog_function(name, &types).is_some_and(|(_, args)| are_these(&args))
+        || meridian_datum::func::all_set_functions().any(|def| def.name == name && are_declared(def.args))
+        || (name == "generate_series"
+            && types.len() >= 2
+            && types.iter().all(|ty| ty.is_number() && *ty == types[0]))
+}

@@ -700,9 +700,6 @@ fn ordinal_of(i: &ast::Ident, d: &Definition) -> Result<usize> {
 
 /// Types that keys are made of.
 pub(super) fn key_type(ty: &DataType) -> Result<()> {
-    if ty.is_array() {
-        return Err(SqlError::unsupported(format!("type {ty} in a key")));
-    }
     if !ty.is_comparable() {
         let message = format!("data type {ty} has no default operator class for access method \"btree\"");
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(

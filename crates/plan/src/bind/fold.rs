@@ -36,7 +36,8 @@ fn option<'o>(options: &'o [Setting], name: &str) -> Option<&'o Setting> {
 impl Binder<'_> {
     /// Whether a call of this name is one of an aggregate.
     pub(super) fn names_aggregate(&self, name: &str) -> bool {
-        is_aggregate(name) || self.routines_named(name).iter().any(|r| r.aggregate.is_some())
+        is_aggregate(name.trim_start_matches("pg_catalog."))
+            || self.routines_named(name).iter().any(|r| r.aggregate.is_some())
     }
 
     /// The user's aggregate that a call means, with the arguments as it takes them; `None` where it means none.
@@ -47,7 +48,7 @@ impl Binder<'_> {
     ) -> Result<Option<(Arc<Folding>, Vec<Expr>)>> {
         let at = call.position;
         let types: Vec<_> = args.iter().map(|(a, _)| (None, a.ty())).collect();
-        let Some(routine) = self.find_routine(&call.name, &types, call.variadic, false, at)? else {
+        let Some(routine) = self.find_routine(&call.written, &types, call.variadic, false, at)? else {
             return Ok(None);
         };
         let Some(fold) = routine.desc.aggregate.as_ref().map(|a| &a.forward) else { return Ok(None) };
@@ -76,6 +77,7 @@ impl Binder<'_> {
             fold.initial.as_ref().map(|text| parse_text(self.ctx.eval, text, &fold.state)).transpose()?;
         let lowered = |e: &Expr| Lowerer::new(self.ctx.snapshot).expr_over(e, &cols);
         let folding = Folding {
+            aggregate: routine.desc.head.id,
             initial: initial.unwrap_or(Datum::Null),
             step: lowered(&step)?,
             is_strict,

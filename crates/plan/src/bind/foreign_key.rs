@@ -256,10 +256,13 @@ impl Binder<'_> {
             let path = self.ctx.search_path.iter().map(|s| if s == "$user" { self.ctx.user } else { s });
             let schemas: Vec<&str> = match wanted.parts.as_slice() {
                 [.., schema, _] => vec![schema],
-                _ => path.collect(),
+                _ => ["pg_temp"].into_iter().chain(path).collect(),
             };
             let in_schema = |schema: &str| {
-                let schema = snapshot.schema(database?, schema)?.id;
+                let schema = match schema {
+                    "pg_temp" => meridian_catalog::SchemaId::TEMPORARY,
+                    _ => snapshot.schema(database?, schema)?.id,
+                };
                 let tables = snapshot.tables().filter(|t| t.schema == schema);
                 let of = |t: &TableRef| constraints_of(t, name);
                 let constraints: Vec<(u32, bool)> = tables.flat_map(of).collect();

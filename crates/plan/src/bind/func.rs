@@ -32,6 +32,8 @@ fn no_such_function(parts: &[String], at: u32) -> SqlError {
 /// A call with its name resolved.
 pub(super) struct CallSyntax<'f> {
     pub(super) name: String,
+    /// What a user's function would be called: with `pg_catalog` in front, if that was written, so that none is found.
+    pub(super) written: String,
     pub(super) args: Vec<&'f ast::Expr>,
     pub(super) star: bool,
     /// The names that arguments of a user's function were given.
@@ -128,7 +130,7 @@ impl Binder<'_> {
         if call.name == "grouping" {
             return self.grouping(&call, cx);
         }
-        if self.names_aggregate(&call.name) {
+        if self.names_aggregate(&call.written) {
             return self.aggregate(&call, cx);
         }
         if is_window_function(&call.name) {
@@ -154,7 +156,7 @@ impl Binder<'_> {
         }
         let is_set = super::table_function::is_set_returning(&call.name) && !self.is_free_name(&call.name);
         let is_populated = JsonRows::named(&call.name).is_some() && cx.functions.is_some();
-        if is_set || is_populated || self.yields_rows(&call.name) {
+        if is_set || is_populated || self.yields_rows(&call.written) {
             return match &cx.functions {
                 Some(_) => self.set_returning(&call, cx),
                 None => Err(super::set_functions::misplaced(cx, at)),
@@ -430,6 +432,7 @@ pub(super) fn call_syntax(f: &ast::Function) -> Result<CallSyntax<'_>> {
         return Err(SqlError::unsupported("IGNORE NULLS").at(at));
     }
     let mut call = CallSyntax {
+        written: if parts.len() == 2 && parts[0] == "pg_catalog" { parts.join(".") } else { name.clone() },
         name,
         args: Vec::new(),
         names: Vec::new(),

@@ -41,11 +41,14 @@ fn query_of(desc: &RoutineDesc) -> Option<String> {
 fn variables_of(desc: &RoutineDesc) -> Variables {
     let values =
         desc.inputs().map(|p| Variable { name: p.name.as_str().into(), ty: p.ty.of_values(), is_bare: true });
-    Variables(vec![VariableRow {
-        name: desc.head.name.as_str().into(),
-        values: values.collect(),
-        is_absent: false,
-    }])
+    Variables(
+        vec![VariableRow {
+            name: desc.head.name.as_str().into(),
+            values: values.collect(),
+            is_absent: false,
+        }],
+        crate::routine::Conflict::Column,
+    )
 }
 
 fn put_arguments(e: &mut Expr, args: &[Expr]) {

@@ -180,7 +180,7 @@ impl Binder<'_> {
         let [row] = values.rows.as_slice() else { return Ok(None) };
         let is_set = |e: &ast::Expr| match e {
             ast::Expr::Function(f) => super::func::call_syntax(f).is_ok_and(|call| {
-                super::table_function::is_set_returning(&call.name) || self.yields_rows(&call.name)
+                super::table_function::is_set_returning(&call.name) || self.yields_rows(&call.written)
             }),
             _ => false,
         };

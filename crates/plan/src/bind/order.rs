@@ -9,6 +9,7 @@ use super::scope::Scope;
 use super::{At, Binder, COUNT, names_of, position_of};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel};
+use crate::physical::{FrameBound, FrameExclusion, FrameUnit, WindowCall, WindowFrame, WindowFunction};
 
 /// Descending, and NULLs first; their default follows the direction.
 pub(super) fn direction(options: &ast::OrderByOptions) -> (bool, bool) {
@@ -92,14 +93,12 @@ impl Binder<'_> {
         }
         let one;
         if let Some(f) = &q.fetch {
-            if f.with_ties {
-                return Err(SqlError::unsupported("FETCH FIRST WITH TIES"));
-            }
             if f.percent {
                 return Err(SqlError::unsupported("FETCH FIRST PERCENT"));
             }
             limit = match &f.quantity {
                 Some(n) => Some(n),
+                None if f.with_ties && limit.is_some() => limit,
                 None => {
                     one = ast::Expr::Value(ast::Value::Number("1".into(), false).into());
                     Some(&one)
@@ -108,10 +107,51 @@ impl Binder<'_> {
         }
         let limit = limit.map(|e| self.count(e, Clause::Limit)).transpose()?.filter(|e| !is_null(e));
         let offset = offset.map(|e| self.count(e, Clause::Offset)).transpose()?.filter(|e| !is_null(e));
+        if q.fetch.as_ref().is_some_and(|f| f.with_ties) {
+            return self.with_ties(rel, q, limit, offset);
+        }
         if limit.is_none() && offset.is_none() {
             return Ok(rel);
         }
         Ok(Rel::Limit { input: Box::new(rel), limit, offset })
+    }
+
+    /// `FETCH FIRST n ROWS WITH TIES`: the rows whose rank is no greater than the offset and `n` together.
+    fn with_ties(
+        &mut self,
+        rel: Rel,
+        q: &ast::Query,
+        limit: Option<Expr>,
+        offset: Option<Expr>,
+    ) -> Result<Rel> {
+        if q.order_by.is_none() {
+            let message = "WITH TIES cannot be specified without ORDER BY clause";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        let Some(limit) = limit else {
+            let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
+            return Err(SqlError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
+        };
+        let counts = || [&limit].into_iter().chain(&offset);
+        if !q.locks.is_empty() || counts().any(Expr::is_volatile) {
+            return Err(SqlError::unsupported("WITH TIES together with a lock or a volatile count"));
+        }
+        let rank = self.new_col();
+        let (zero, ranked) = (Expr::Const(Datum::Int(0), COUNT), Expr::column(rank, COUNT));
+        let skipped =
+            Expr::Coalesce { args: offset.iter().cloned().chain([zero.clone()]).collect(), ty: COUNT };
+        let behind = self.operator("-", ranked, skipped, 0)?;
+        let is_wanted = self.operator("<=", behind, limit.clone(), 0)?;
+        let conds = vec![Expr::IsBool { input: Box::new(is_wanted), value: false, negated: true }];
+        let rel = ranked_by_its_order(rel, rank, conds)?;
+        // LIMIT refuses a negative count, and gives nothing for none.
+        let is_some = self.operator(">", limit.clone(), zero, 0)?;
+        let limit = Expr::Case {
+            branches: vec![(is_some, Expr::null(COUNT))],
+            otherwise: Box::new(limit),
+            ty: COUNT,
+        };
+        Ok(Rel::Limit { input: Box::new(rel), limit: Some(limit), offset })
     }
 
     fn count(&mut self, e: &ast::Expr, clause: Clause) -> Result<Expr> {
@@ -220,4 +260,29 @@ fn lock_gets(rel: &mut Rel, locking: Locking, of: Option<&ColSet>) {
 
 fn is_null(e: &Expr) -> bool {
     matches!(e, Expr::Const(Datum::Null, _))
+}
+
+/// Sorted rows, as far as conditions hold of their rank.
+fn ranked_by_its_order(rel: Rel, rank: ColId, conds: Vec<Expr>) -> Result<Rel> {
+    let (input, keys) = match rel {
+        Rel::Project { input, exprs } => {
+            return Ok(Rel::Project { input: Box::new(ranked_by_its_order(*input, rank, conds)?), exprs });
+        }
+        Rel::Sort { input, keys } => (input, keys),
+        _ => return Err(SqlError::unsupported("WITH TIES in this form of query")),
+    };
+    let (start, end) = (FrameBound::UnboundedPreceding, FrameBound::CurrentRow);
+    let frame = WindowFrame { unit: FrameUnit::Range, start, end, exclusion: FrameExclusion::None };
+    let call = WindowCall {
+        function: WindowFunction::Rank,
+        args: Vec::new(),
+        frame_args: 0,
+        filter: None,
+        frame,
+        ty: COUNT,
+    };
+    let input = Box::new(Rel::Sort { input, keys: keys.clone() });
+    let ranked =
+        Rel::Window { input, partition: Vec::new(), order: keys.clone(), functions: vec![(rank, call)] };
+    Ok(Rel::Sort { input: Box::new(Rel::Filter { input: Box::new(ranked), conds }), keys })
 }

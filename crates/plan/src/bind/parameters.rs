@@ -93,14 +93,17 @@ pub(super) fn index_parameters(method: AccessMethod, with: &[ast::Expr]) -> Resu
 fn check_index_parameter(method: AccessMethod, name: &str, value: &str) -> Result<()> {
     let is_switch = matches!(value, "on" | "off" | "true" | "false" | "yes" | "no" | "1" | "0");
     let (kind, is_valid) = match (method, name) {
-        (AccessMethod::Btree | AccessMethod::Gist, "fillfactor") => {
+        (AccessMethod::Btree | AccessMethod::Gist | AccessMethod::Hash, "fillfactor") => {
             return check_parameter(name, Some(value));
         }
-        (AccessMethod::Btree, "deduplicate_items") | (AccessMethod::Gin, "fastupdate") => {
-            ("boolean", is_switch)
-        }
+        (AccessMethod::Btree, "deduplicate_items")
+        | (AccessMethod::Gin, "fastupdate")
+        | (AccessMethod::Brin, "autosummarize") => ("boolean", is_switch),
         (AccessMethod::Gin, "gin_pending_list_limit") => {
             ("integer", value.parse::<i32>().is_ok_and(|kb| kb >= 64))
+        }
+        (AccessMethod::Brin, "pages_per_range") => {
+            ("integer", value.parse::<u32>().is_ok_and(|pages| (1..=131_072).contains(&pages)))
         }
         (AccessMethod::Gist, "buffering") => ("enum", matches!(value, "on" | "off" | "auto")),
         _ => return Err(unrecognized(name)),

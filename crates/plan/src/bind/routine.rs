@@ -38,7 +38,7 @@ pub(crate) fn variables_scope(variables: &Variables) -> FromScope {
     for row in &variables.0 {
         let mut columns = Vec::with_capacity(row.values.len());
         for v in &row.values {
-            let expr = Expr::Param { index, ty: v.ty.clone() };
+            let expr = Expr::Param { index, ty: v.ty.of_values() };
             index += 1;
             let column = ScopeColumn { name: v.name.clone(), expr, hidden: false, origin: (0, 0) };
             if v.is_bare {
@@ -79,8 +79,27 @@ impl Binder<'_> {
         self.typed_expr(e, &mut Cx::new(&scope, Clause::Select))
     }
 
-    /// The routines of a name, which may have its schema in front. One hides those with the same arguments in later schemas.
+    /// The routines that a call of a name may mean. A built-in function hides one with the same arguments, unless the search path
+    /// has that one's schema before `pg_catalog`: else whoever may create a function could have everybody run it.
     pub(super) fn routines_named(&self, name: &str) -> Vec<Arc<RoutineDesc>> {
+        let mut found = self.routines_on_path(name);
+        if !found.is_empty() && !name.contains('.') && Callee::marked(name).is_none() {
+            let path = self.ctx.search_path;
+            let earlier = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
+            let is_earlier = |routine: &RoutineDesc| {
+                let schema = self.ctx.snapshot.schema_by_id(routine.head.schema);
+                let is_it = |s: &str| {
+                    schema.is_some_and(|schema| schema.name == if s == "$user" { self.ctx.user } else { s })
+                };
+                earlier.iter().any(|s| is_it(s))
+            };
+            found.retain(|routine| !super::builtin::has_signature_of(routine) || is_earlier(routine));
+        }
+        found
+    }
+
+    /// The routines of a name, which may have its schema in front. One hides those with the same arguments in later schemas.
+    fn routines_on_path(&self, name: &str) -> Vec<Arc<RoutineDesc>> {
         let snapshot = self.ctx.snapshot;
         if let Some(id) = Callee::marked(name) {
             let Some(Object::Routine(routine)) = snapshot.object(id) else { return Vec::new() };
@@ -262,7 +281,7 @@ impl Binder<'_> {
         call: &CallSyntax<'_>,
         args: &[(Expr, u32)],
     ) -> Result<Option<Expr>> {
-        if self.routines_named(&call.name).is_empty() {
+        if self.routines_named(&call.written).is_empty() {
             return Ok(None);
         }
         let given = args.iter().enumerate().map(|(i, (a, _))| (call.name_of_argument(i), a.clone()));
@@ -407,7 +426,7 @@ impl Binder<'_> {
     pub(super) fn routine(&self, kind: &str, name: &RoutineName) -> Result<Arc<RoutineDesc>> {
         let full = name.name.parts.join(".");
         let word = kind.to_ascii_lowercase();
-        let mut found = self.routines_named(&full);
+        let mut found = self.routines_on_path(&full);
         found.retain(|r| match kind {
             "FUNCTION" => !r.is_procedure,
             "PROCEDURE" => r.is_procedure,

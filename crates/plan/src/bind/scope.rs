@@ -9,6 +9,7 @@ use super::{At, Binder, ColRef};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel};
 use crate::parse::WHOLE_ROW;
+use crate::routine::{Conflict, labelled_row};
 
 /// A table in FROM, as qualified names see it.
 #[derive(Clone, Debug)]
@@ -81,6 +82,17 @@ impl<'p> Scope<'p> {
         Scope { parent: Some(parent), ..Scope::default() }
     }
 
+    /// The routine's variable with this name: variables are the outermost level, and its only parameters.
+    fn variable(&self, name: &str) -> Option<&Expr> {
+        let Some(parent) = self.parent else {
+            let mut columns = self.from.columns.iter().map(|(column, _)| column);
+            return columns
+                .find(|c| *c.name == *name && matches!(c.expr, Expr::Param { .. }))
+                .map(|c| &c.expr);
+        };
+        parent.variable(name)
+    }
+
     /// The common table expression with this name.
     pub(crate) fn cte(&self, name: &str) -> Option<&CteEntry> {
         self.ctes.get(name).or_else(|| self.parent.and_then(|p| p.cte(name)))
@@ -143,6 +155,20 @@ impl Binder<'_> {
                 found = Some(c);
             }
             if let Some((c, t)) = found {
+                match self.ctx.variables.1 {
+                    Conflict::Column => {}
+                    conflict => match s.parent.and_then(|parent| parent.variable(name)) {
+                        Some(variable) if conflict == Conflict::Variable => {
+                            return Ok(Some(variable.clone()));
+                        }
+                        Some(_) => {
+                            return Err(ambiguous(name, position).with_detail(
+                                "It could refer to either a PL/pgSQL variable or a table column.",
+                            ));
+                        }
+                        None => {}
+                    },
+                }
                 let table = s.from.tables[*t].alias.clone();
                 self.note_ref(c, &table, position);
                 return Ok(Some(c.expr.clone()));
@@ -199,7 +225,12 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position));
             }
         };
-        let Some(t) = find_table(scope, schema, table) else {
+        // `label.record.field` in a function's body.
+        let of_block = || {
+            let label = schema.filter(|label| self.ctx.variables.0.iter().any(|row| *row.name == **label))?;
+            find_table(scope, None, &labelled_row(label, table)).or_else(|| find_table(scope, None, table))
+        };
+        let Some(t) = find_table(scope, schema, table).or_else(of_block) else {
             // `parameter.field` in a function's body.
             if let Some(row @ Expr::Param { .. }) = self.find_column(scope, table, position)? {
                 return self.field(row, name, position);

@@ -106,7 +106,7 @@ impl Binder<'_> {
         }
         let base = args.first().map(|(a, _)| a.ty()).filter(|_| JsonRows::named(&call.name).is_some());
         let (function, args, outputs) =
-            self.function_rows(&call.name, args, &call.names, None, call.position)?;
+            self.function_rows(&call.written, args, &call.names, None, call.position)?;
         let cols = self.new_cols(outputs.len());
         let mut values: Vec<Expr> =
             cols.iter().zip(&outputs).map(|(col, (_, ty))| Expr::column(*col, ty.clone())).collect();

@@ -74,18 +74,18 @@ impl Binder<'_> {
         element: &DataType,
         cx: &mut Cx<'_, '_>,
     ) -> Result<Expr> {
-        let mut elements = Vec::with_capacity(a.elem.len());
+        let mut items = Vec::with_capacity(a.elem.len());
         for e in &a.elem {
-            let bound = match e {
-                ast::Expr::Array(inner) => self.typed_array(inner, element, cx)?,
-                _ => {
-                    let bound = self.expr(e, cx)?;
-                    self.coerce(bound, element, CastContext::Explicit, position(e))?
-                }
-            };
-            elements.push(bound);
+            items.push(match e {
+                ast::Expr::Array(inner) => (self.typed_array(inner, element, cx)?, position(e)),
+                _ => (self.expr(e, cx)?, position(e)),
+            });
         }
-        Ok(Expr::Array { elements, ty: DataType::array(element.clone()) })
+        // Where one of them is an array, all are, and the whole has a dimension more.
+        let ty = DataType::array(element.clone());
+        let of = if items.iter().any(|(item, _)| item.ty().is_array()) { &ty } else { element };
+        let elements = items.into_iter().map(|(item, at)| self.coerce(item, of, CastContext::Explicit, at));
+        Ok(Expr::Array { elements: elements.collect::<Result<_>>()?, ty: ty.clone() })
     }
 
     /// `a[1]`, `t.a[1][2]`.

@@ -85,12 +85,7 @@ impl Binder<'_> {
     ) -> Result<FromItem> {
         let parts = names_of(name)?;
         let at = position_of(name);
-        let function = match parts.as_slice() {
-            [n] => n.clone(),
-            [s, n] if s == "pg_catalog" => n.clone(),
-            [s, n] if s == "meridian" => format!("meridian.{n}"),
-            _ => parts.join("."),
-        };
+        let function = parts.join(".");
         let mut names = Vec::with_capacity(args.len());
         let mut exprs = Vec::with_capacity(args.len());
         for a in args {
@@ -128,13 +123,14 @@ impl Binder<'_> {
         let mut scope = Scope::child(parent);
         scope.from = left.clone();
         let mut cx = Cx::new(&scope, Clause::FromFunction);
+        let (written, name) = (name, name.trim_start_matches("pg_catalog."));
         let short = name.rsplit('.').next().unwrap_or(name);
         if name == "pg_get_keywords" && args.is_empty() && !ordinality {
             return self.key_words(alias);
         }
         let (function, args, mut outputs) = match name {
             ROWS_FROM => self.side_by_side(args, &mut cx)?,
-            _ => self.function_columns(name, (args, names), alias, &mut cx, at)?,
+            _ => self.function_columns(written, (args, names), alias, &mut cx, at)?,
         };
         let bare = alias.map(|a| ast::TableAlias {
             columns: a
@@ -205,10 +201,11 @@ impl Binder<'_> {
         alias: Option<&ast::TableAlias>,
         at: u32,
     ) -> Result<Rows> {
+        let (written, name) = (name, name.trim_start_matches("pg_catalog."));
         if let Some(rows) = JsonRows::named(name) {
             return self.json_rows(name, rows, args, alias, at);
         }
-        match self.routine_rows(name, (&args, names), alias, at)? {
+        match self.routine_rows(written, (&args, names), alias, at)? {
             Some(found) => Ok(found),
             None => self.set_function(name, args, at),
         }

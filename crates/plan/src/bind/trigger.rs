@@ -35,7 +35,7 @@ pub fn trigger_rows(table: &TableRef) -> Variables {
         values: table.columns.iter().map(column).collect(),
         is_absent: false,
     };
-    Variables(vec![row("new"), row("old")])
+    Variables(vec![row("new"), row("old")], crate::routine::Conflict::Column)
 }
 
 impl Binder<'_> {
@@ -71,7 +71,7 @@ impl Binder<'_> {
         if !who.is(&table.owner) {
             return Err(must_be_owner(kind, &table.name));
         }
-        let mut triggers = table.notes.triggers.clone();
+        let (mut triggers, mut skips_keys) = (table.notes.triggers.clone(), table.notes.skips_keys);
         match &s.action {
             TriggerAction::Create(_) => {}
             TriggerAction::Rename { name, to } => {
@@ -108,7 +108,17 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                     .with_detail("This operation is not supported for views."));
             }
-            TriggerAction::Enable { name, enabled } => {
+            TriggerAction::Enable { name, enabled, with_keys } => {
+                let has_keys =
+                    !table.foreign_keys.is_empty() || !self.ctx.snapshot.keys_to(table.id).is_empty();
+                if *with_keys && has_keys && !who.is_superuser() {
+                    let message = "permission denied: the triggers of foreign keys are system triggers";
+                    return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+                        .with_hint("TRIGGER USER means all others."));
+                }
+                if *with_keys {
+                    skips_keys = has_keys && *enabled == Enabled::Never;
+                }
                 if let Some(name) = name
                     && !triggers.iter().any(|t| t.name == *name)
                 {
@@ -118,7 +128,7 @@ impl Binder<'_> {
                 meant.for_each(|t| t.enabled = *enabled);
             }
         }
-        Ok(changed(&table, triggers))
+        Ok(changed(&table, triggers, skips_keys))
     }
 
     /// Partitions call the row triggers of the tables above them as their own, so that they share one set of names.
@@ -177,6 +187,10 @@ impl Binder<'_> {
                 let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
                 SqlError::new(SqlState::UNDEFINED_COLUMN, message)
             })?;
+            if columns.contains(&column.id) {
+                let message = format!("column \"{name}\" specified more than once");
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+            }
             columns.push(column.id);
         }
         let condition = match &new.condition {
@@ -184,6 +198,11 @@ impl Binder<'_> {
             Some(e) => {
                 let refused = |message| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
                 let text = e.to_string().replace(&format!("\"{WHOLE_ROW}\""), "*");
+                let text = if text.contains('\'') {
+                    text
+                } else {
+                    text.replace("OLD.*", "old.*").replace("NEW.*", "new.*")
+                };
                 let mut rows = trigger_rows(table);
                 if !new.is_of_rows {
                     rows.0.clear();
@@ -223,6 +242,12 @@ impl Binder<'_> {
                 let bound = match bound {
                     Err(e) if !new.is_of_rows && e.state == SqlState::UNDEFINED_TABLE => {
                         return refused("statement trigger's WHEN condition cannot reference column values");
+                    }
+                    Err(e) if e.state == SqlState::UNDEFINED_TABLE && e.message.ends_with("\"old\"") => {
+                        return refused("INSERT trigger's WHEN condition cannot reference OLD values");
+                    }
+                    Err(e) if e.state == SqlState::UNDEFINED_TABLE && e.message.ends_with("\"new\"") => {
+                        return refused("DELETE trigger's WHEN condition cannot reference NEW values");
                     }
                     bound => bound?,
                 };
@@ -266,7 +291,7 @@ impl Binder<'_> {
             constraint: new.constraint,
             memo: Memo::default(),
         });
-        Ok(changed(table, triggers))
+        Ok(changed(table, triggers, table.notes.skips_keys))
     }
 }
 
@@ -363,7 +388,7 @@ pub(super) fn taken(name: &str, table: &TableRef) -> SqlError {
 }
 
 /// They are called in the order of their names.
-fn changed(table: &TableRef, mut triggers: Vec<TriggerDesc>) -> Ddl {
+fn changed(table: &TableRef, mut triggers: Vec<TriggerDesc>, skips_keys: bool) -> Ddl {
     triggers.sort_by(|a, b| a.name.cmp(&b.name));
-    Ddl::Triggers { table: table.id.into(), triggers }
+    Ddl::Triggers { table: table.id.into(), triggers, skips_keys }
 }

@@ -1,6 +1,6 @@
-//! What needs the columns of a table: views, as far as they name them.
+//! What needs the columns of a table: views, triggers and policies, as far as they name them.
 
-use meridian_catalog::{Bond, ColumnDesc, ObjectId, Part, Reference, TableRef};
+use meridian_catalog::{Bond, ColumnDesc, ObjectId, Part, Reference, TableRef, TriggerDesc};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -15,6 +15,21 @@ impl Binder<'_> {
         users.filter(is_other).filter(|r| r.to.1 == Part::Column(column.id)).copied().collect()
     }
 
+    /// The table's own triggers and policies that need a column.
+    fn parts_using(table: &TableRef, column: &ColumnDesc) -> Result<Vec<Part>> {
+        let reading = super::alter_rename::renamed_conditions(table, &column.name, &column.name)?;
+        let needs =
+            |t: &&TriggerDesc| t.columns.contains(&column.id) || reading.iter().any(|(oid, _)| *oid == t.oid);
+        let mut parts: Vec<Part> =
+            table.notes.triggers.iter().filter(needs).map(|t| Part::Trigger(t.oid)).collect();
+        let to = (ObjectId::from(table.id), Part::Column(column.id));
+        let policies =
+            table.references().into_iter().filter(|r| r.to == to && matches!(r.from.1, Part::Policy(_)));
+        parts.extend(policies.map(|r| r.from.1));
+        parts.dedup();
+        Ok(parts)
+    }
+
     /// Takes along what needs a column that is dropped.
     ///
     /// # Errors
@@ -27,11 +42,17 @@ impl Binder<'_> {
         out: &mut Vec<AlterAction>,
     ) -> Result<()> {
         let Some((_, column)) = table.column_by_name(&name_of(ident)) else { return Ok(()) };
-        let users = self.users_of(table, column);
+        let (users, mut own) = (self.users_of(table, column), Self::parts_using(table, column)?);
+        own.retain(|part| {
+            !out.iter().any(|action| matches!(action, AlterAction::DropParts(gone) if gone.contains(part)))
+        });
         let column = self.describe((table.id.into(), Part::Column(column.id)));
         let normal = users.iter().filter(|r| r.bond == Bond::Normal);
         let mut needed: Vec<String> =
             normal.map(|r| format!("{} depends on {column}", self.describe(r.from))).collect();
+        needed.extend(
+            own.iter().map(|part| format!("{} depends on {column}", self.describe((table.id.into(), *part)))),
+        );
         needed.dedup();
         let snapshot = self.ctx.snapshot;
         let is_statistics = |r: &Reference| {
@@ -50,6 +71,14 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                 .with_detail(needed.join("\n"))
                 .with_hint(CASCADE_HINT));
+        }
+        if !own.is_empty() {
+            let notices: Vec<String> = own
+                .iter()
+                .map(|part| format!("drop cascades to {}", self.describe((table.id.into(), *part))))
+                .collect();
+            self.notices.extend(notices);
+            out.push(AlterAction::DropParts(own));
         }
         // A publication loses the table.
         let members = users.iter().filter(|r| matches!(r.from.1, Part::Member(_))).map(|r| r.from);
@@ -70,8 +99,15 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Refuses to give a column another type that a view shows.
+    /// Refuses to give a column another type that a view shows, or that a trigger or a policy looks at.
     pub(super) fn refuse_new_type(&self, table: &TableRef, column: &ColumnDesc) -> Result<()> {
+        if let Some(part) = Self::parts_using(table, column)?.first() {
+            let kind = if matches!(part, Part::Trigger(_)) { "trigger" } else { "policy" };
+            let detail =
+                format!("{} depends on column \"{}\"", self.describe((table.id.into(), *part)), column.name);
+            let message = format!("cannot alter type of a column used in a {kind} definition");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
+        }
         let users = self.users_of(table, column);
         let Some(view) = users.iter().find(|r| r.bond == Bond::Normal && r.from.1 == Part::Whole) else {
             return Ok(());

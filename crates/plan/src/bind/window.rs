@@ -104,7 +104,7 @@ type OrderKey = (Expr, bool, bool);
 
 /// For RANGE with an offset: what values of a type are compared as, and the type of distances between them. Integers are
 /// compared as numerics, so that no sum is beyond their type; dates plus intervals are timestamps.
-fn range_types(key: &DataType) -> Result<(DataType, DataType)> {
+pub(super) fn range_types(key: &DataType) -> Result<(DataType, DataType)> {
     use DataType as T;
     Ok(match key {
         T::Int2 | T::Int4 | T::Int8 | T::Numeric(_) => (T::Numeric(None), T::Numeric(None)),
@@ -119,6 +119,14 @@ fn range_types(key: &DataType) -> Result<(DataType, DataType)> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
     })
+}
+
+fn is_nan(distance: &Expr) -> bool {
+    match distance {
+        Expr::Const(Datum::Text(text), DataType::Unknown) => text.trim().eq_ignore_ascii_case("nan"),
+        Expr::Const(Datum::Numeric(value), _) => value.is_nan(),
+        _ => false,
+    }
 }
 
 fn is_infinite(distance: &Expr) -> bool {
@@ -256,7 +264,7 @@ impl Binder<'_> {
     ) -> Result<(WindowFunction, Vec<Expr>, DataType)> {
         use WindowFunction as W;
         let at = call.position;
-        if self.names_aggregate(&call.name) {
+        if self.names_aggregate(&call.written) {
             let bound = self.window_aggregate(call, cx)?;
             return Ok(bound);
         }
@@ -439,6 +447,10 @@ impl Binder<'_> {
             };
             let (_, distance) = range_types(&key.ty()).at(at)?;
             let (key, given) = (key.ty(), bound.ty());
+            if is_nan(&bound) {
+                let message = "invalid preceding or following size in window function";
+                return Err(SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message));
+            }
             b.coerce(bound, &distance, CastContext::Implicit, at).map_err(|_| {
                 let message = format!(
                     "RANGE with offset PRECEDING/FOLLOWING is not supported for column type {key} and offset type {given}"

@@ -113,7 +113,11 @@ pub enum AlterAction {
         checks: Vec<(String, String)>,
         /// Texts of indexes as they will be.
         indexes: Vec<RenamedText>,
+        /// Conditions of triggers as they will be, by oid.
+        triggers: Vec<(u32, String)>,
     },
+    /// Triggers and policies that go with a column.
+    DropParts(Vec<meridian_catalog::Part>),
     /// `RENAME CONSTRAINT`
     RenameConstraint {
         /// Which.
@@ -332,6 +336,7 @@ pub fn writers_wait(table: &TableDesc, actions: &[AlterAction]) -> bool {
             AlterAction::RenameTable { .. }
                 | AlterAction::RenameColumn { .. }
                 | AlterAction::RenameConstraint { .. }
+                | AlterAction::DropParts(_)
         )
     };
     // Sequences change together with the table, which is once its rows have been looked at.

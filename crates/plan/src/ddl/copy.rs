@@ -54,8 +54,8 @@ pub struct CopyFormat {
     pub quote: u8,
     /// `ESCAPE`
     pub escape: u8,
-    /// `ENCODING`
-    pub encoding: CopyEncoding,
+    /// `ENCODING`; without it the client's.
+    pub encoding: Option<meridian_datum::Encoding>,
     /// `FORCE_QUOTE`: for each column whether all its values are quoted. Empty where none is, here and below.
     pub force_quote: Vec<bool>,
     /// `FORCE_NOT_NULL`: for each column whether an unquoted text is never NULL.
@@ -65,6 +65,11 @@ pub struct CopyFormat {
 }
 
 impl CopyFormat {
+    /// The code page of the stream, in a session with these formats.
+    pub fn page(&self, formats: &meridian_datum::Formats) -> Option<&'static meridian_datum::CodePage> {
+        self.encoding.map_or(formats.page, meridian_datum::Encoding::page)
+    }
+
     /// A format without options.
     pub fn of(kind: CopyKind) -> Self {
         let csv = kind == CopyKind::Csv;
@@ -75,7 +80,7 @@ impl CopyFormat {
             header: CopyHeader::Absent,
             quote: b'"',
             escape: b'"',
-            encoding: CopyEncoding::Utf8,
+            encoding: None,
             force_quote: Vec::new(),
             force_not_null: Vec::new(),
             force_null: Vec::new(),
@@ -93,20 +98,6 @@ pub enum CopyHeader {
     Present,
     /// It does, and they must be those of the columns that are copied.
     Match,
-}
-
-/// How the characters of a `COPY` stream are written.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum CopyEncoding {
-    /// `UTF8`
-    #[default]
-    Utf8,
-    /// `LATIN1`, ISO 8859-1
-    Latin1,
-    /// `LATIN9`, ISO 8859-15
-    Latin9,
-    /// `WIN1252`
-    Windows1252,
 }
 
 /// The form of a `COPY` stream.

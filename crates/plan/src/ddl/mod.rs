@@ -8,7 +8,7 @@ mod copy;
 mod table;
 
 pub use alter::{AlterAction, RenamedText, needs_transaction, only_unique, writers_wait};
-pub use copy::{Copy, CopyDirection, CopyEncoding, CopyFormat, CopyHeader, CopyKind};
+pub use copy::{Copy, CopyDirection, CopyFormat, CopyHeader, CopyKind};
 pub use table::{
     CreateTable, KeyPart, NewCheck, NewColumn, NewExpression, NewForeignKey, NewIndex, NewInterleave,
     NewNear, NewPartitionKey, NewPartitioning,
@@ -140,6 +140,8 @@ pub enum Ddl {
         table: ObjectId,
         /// All of them, by name; new ones have no oid yet.
         triggers: Vec<TriggerDesc>,
+        /// See [`meridian_catalog::Notes::skips_keys`].
+        skips_keys: bool,
     },
     /// `CREATE ROLE`, `ALTER ROLE`, `DROP ROLE`, and memberships.
     Roles(Vec<RoleChange>),

@@ -5,6 +5,7 @@
 //! columns needed, an order that would spare a sort, and how many rows are wanted at most.
 
 mod access;
+mod aggregate;
 mod append;
 mod expr;
 mod inverted;
@@ -25,7 +26,7 @@ use meridian_datum::{DataType, Datum, Result, SqlError};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Order, Rel};
 use crate::optimize::{Estimator, UNGUIDED};
-use crate::physical::{Operator, Plan};
+use crate::physical::{Aggregate, Operator, Plan};
 
 pub(crate) use access::access_cost;
 pub(crate) use point::{is_single_operation, shorten};
@@ -75,6 +76,8 @@ pub(crate) struct Lowerer<'a> {
     frames: Vec<Vec<(ColId, DataType)>>,
     /// Expected rows of common table expressions.
     cte_rows: Vec<f64>,
+    /// The costly aggregates so far, no two of them equal.
+    aggregates: Vec<Aggregate>,
 }
 
 impl<'a> Lowerer<'a> {
@@ -83,7 +86,13 @@ impl<'a> Lowerer<'a> {
     }
 
     pub(crate) fn guided(est: Estimator<'a>) -> Self {
-        Lowerer { snapshot: est.snapshot, est, frames: Vec::new(), cte_rows: Vec::new() }
+        Lowerer {
+            snapshot: est.snapshot,
+            est,
+            frames: Vec::new(),
+            cte_rows: Vec::new(),
+            aggregates: Vec::new(),
+        }
     }
 
     /// A whole query: exactly the columns asked for, in order.

@@ -116,6 +116,7 @@ impl Lowerer<'_> {
             limit: None,
             locking: get.locking,
             for_update: false,
+            ships: !self.est.guide.off.has(crate::Way::Fragments),
         };
         let wanted = self.expr(&near.limit, &[])?;
         let sought = Sought::Nearest { query: self.expr(&near.query, &[])?, wanted: wanted.clone() };

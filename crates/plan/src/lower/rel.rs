@@ -224,13 +224,16 @@ impl Lowerer<'_> {
         let cols = a.keys.iter().map(|(c, _)| *c).chain(aggs.iter().map(|(c, _)| *c)).collect();
         let keys: Vec<&Expr> = a.keys.iter().map(|(_, e)| e).collect();
         let rows = self.est.groups(&keys, Input::Rels(&[&a.input]), input.plan.rows);
-        let node = Aggregate {
+        let mut node = Aggregate {
             input_sorted: wants_order && input.ordered,
+            partial: self.pays_by_pages(&input.plan, rows),
+            twins: std::sync::Arc::default(),
             input: input.plan,
             group_by,
             grouping_sets: a.sets.clone(),
             aggregates: calls,
         };
+        self.find_twin(&mut node);
         Ok(Lowered { plan: plan(Operator::Aggregate(Box::new(node)), types, rows), cols, ordered: false })
     }
 
@@ -286,6 +289,8 @@ impl Lowerer<'_> {
             grouping_sets: None,
             aggregates: vec![lowered_call],
             input_sorted: false,
+            partial: false,
+            twins: std::sync::Arc::default(),
         };
         let plan = plan(Operator::Aggregate(Box::new(node)), types, 1.0);
         Ok(Some(Lowered { plan, cols: vec![*col], ordered: false }))

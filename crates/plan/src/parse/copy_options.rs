@@ -1,10 +1,10 @@
 //! The options of COPY.
 
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{Encoding, Result, SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
 use super::cursor::Cursor;
-use crate::ddl::{CopyEncoding, CopyFormat, CopyHeader, CopyKind};
+use crate::ddl::{CopyFormat, CopyHeader, CopyKind};
 
 /// Options as written. Which columns the names mean is settled when the table is known.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ struct Gathered {
     header: Option<CopyHeader>,
     quote: Option<String>,
     escape: Option<String>,
-    encoding: Option<CopyEncoding>,
+    encoding: Option<Encoding>,
     freeze: Option<bool>,
     force_quote: Option<ForcedColumns>,
     force_not_null: Option<ForcedColumns>,
@@ -200,17 +200,15 @@ fn flag(c: &mut Cursor<'_>) -> Result<bool> {
     }
 }
 
-/// PostgreSQL ignores case, blanks and dashes in the names of encodings.
-fn encoding(name: &str) -> Result<CopyEncoding> {
-    let folded: String =
-        name.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect();
-    match folded.as_str() {
-        "utf8" | "unicode" | "sqlascii" => Ok(CopyEncoding::Utf8),
-        "latin1" | "iso88591" => Ok(CopyEncoding::Latin1),
-        "latin9" | "iso885915" => Ok(CopyEncoding::Latin9),
-        "win1252" | "windows1252" => Ok(CopyEncoding::Windows1252),
-        _ => Err(SqlError::unsupported(format!("COPY ENCODING '{name}'"))
-            .with_hint("The encodings are UTF8, LATIN1, LATIN9 and WIN1252.")),
+fn encoding(name: &str) -> Result<Encoding> {
+    match Encoding::named(name) {
+        Some(Encoding::Other) => Err(SqlError::unsupported(format!("COPY ENCODING '{name}'")).with_hint(
+            "The encodings are UTF8 and those with one byte for each character, such as LATIN1 and WIN1252.",
+        )),
+        Some(encoding) => Ok(encoding),
+        None => {
+            Err(SqlError::invalid_parameter("argument to option \"encoding\" must be a valid encoding name"))
+        }
     }
 }
 
@@ -263,10 +261,7 @@ fn finish(o: Gathered, from: bool) -> Result<CopyOptions> {
     if csv && null.as_bytes().contains(&quote) {
         return Err(refused("CSV quote character must not appear in the NULL specification".to_owned()));
     }
-    let encoding = o.encoding.unwrap_or_default();
-    if !from && encoding != CopyEncoding::Utf8 {
-        return Err(SqlError::unsupported("COPY TO in an ENCODING other than UTF8"));
-    }
+    let encoding = o.encoding;
     Ok(CopyOptions {
         format: CopyFormat { kind, delimiter, null, header, quote, escape, encoding, ..CopyFormat::of(kind) },
         force_quote: o.force_quote,

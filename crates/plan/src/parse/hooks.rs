@@ -60,6 +60,22 @@ pub(crate) struct Hooks {
     pub(crate) shown_database: Option<RegionName>,
 }
 
+impl Hooks {
+    /// Those of the statement of a PREPARE or a DECLARE, whose clauses were taken out before it was read.
+    pub(super) fn within(self, outer: &Hooks) -> Hooks {
+        fn both<T: Clone>(outer: &[T], own: Vec<T>) -> Vec<T> {
+            outer.iter().cloned().chain(own).collect()
+        }
+        Hooks {
+            conflict_targets: both(&outer.conflict_targets, self.conflict_targets),
+            only: both(&outer.only, self.only),
+            overriding: both(&outer.overriding, self.overriding),
+            parts: both(&outer.parts, self.parts),
+            ..self
+        }
+    }
+}
+
 /// `AT TIMESTAMP 'value'` behind a schema change.
 #[derive(Clone, Debug)]
 pub(crate) struct AtClause {
@@ -570,6 +586,31 @@ fn shorten_lock(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     } else if words(tokens, at, &["FOR", "READ", "ONLY"]) && at + 3 == tokens.len() {
         tokens.truncate(at);
     }
+    repeat_lock(tokens, at);
+}
+
+/// sqlparser takes one table behind OF: `FOR UPDATE OF a, b NOWAIT` becomes `FOR UPDATE OF a NOWAIT FOR UPDATE OF b NOWAIT`.
+fn repeat_lock(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    if !words(tokens, at, &["FOR", "UPDATE", "OF"]) && !words(tokens, at, &["FOR", "SHARE", "OF"]) {
+        return;
+    }
+    let mut end = at + 4;
+    while matches!(tokens.get(end..end + 2), Some([comma, name]) if comma.token == Token::Comma && matches!(name.token, Token::Word(_)))
+    {
+        end += 2;
+    }
+    if end == at + 4 {
+        return;
+    }
+    let waits = if words(tokens, end, &["SKIP", "LOCKED"]) {
+        2
+    } else {
+        usize::from(words(tokens, end, &["NOWAIT"]))
+    };
+    let between = [&tokens[end..end + waits], &tokens[at..at + 3]].concat();
+    let names = tokens[at + 5..end].iter().step_by(2);
+    let clauses: Vec<_> = names.flat_map(|name| between.iter().chain([name]).cloned()).collect();
+    tokens.splice(at + 4..end, clauses);
 }
 
 /// `normalize(x, NFC)`: the form is a word, and the function takes a string.

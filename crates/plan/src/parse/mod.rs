@@ -143,6 +143,10 @@ pub struct ParsedStatement {
     pub(crate) is_deep: bool,
     /// What stands in a comment `/*+ ... */` before it, or behind one of its first words.
     pub(crate) hints: Option<Arc<str>>,
+    /// Asked at each run, which should not have to fetch the syntax from memory for it.
+    pub(crate) is_about_backups: bool,
+    /// Likewise.
+    pub(crate) has_as_of: bool,
 }
 
 /// What a statement is.
@@ -162,7 +166,7 @@ impl ParsedStatement {
 
     /// Whether it says `AS OF SYSTEM TIME`.
     pub fn has_as_of(&self) -> bool {
-        self.hooks.as_of.is_some()
+        self.has_as_of
     }
 
     /// The moment at which the schema change shall take effect, and the statement without that clause.
@@ -221,7 +225,7 @@ impl ParsedStatement {
 
     /// Whether it is about backups: the moment that it names is one of theirs, which the cluster may know nothing of any more.
     pub fn is_about_backups(&self) -> bool {
-        matches!(&*self.syntax, Syntax::Command(Command::Backup(_)))
+        self.is_about_backups
     }
 
     /// Whether it is a query, which may read at a staleness that the session has set.
@@ -340,6 +344,8 @@ fn parse_statement(
     };
     let hooks = Opaque::new(hooks);
     let done = |syntax| ParsedStatement {
+        is_about_backups: matches!(syntax, Syntax::Command(Command::Backup(_))),
+        has_as_of: hooks.as_of.is_some(),
         change: change.clone(),
         syntax: Opaque::new(syntax),
         hooks: hooks.clone(),
@@ -352,6 +358,10 @@ fn parse_statement(
     if let Some(mut command) = commands::read(&tokens, source, range)? {
         if let Command::Placement(placement) = &mut command {
             placement.if_exists |= hooks.if_exists;
+        }
+        if let Command::Prepare { statement, .. } | Command::Declare { query: statement, .. } = &mut command {
+            let own = Arc::make_mut(statement);
+            own.hooks = Opaque::new((*own.hooks).clone().within(&hooks));
         }
         return Ok(done(Syntax::Command(command)));
     }

@@ -96,5 +96,10 @@ pub(super) fn fetch(tokens: &mut Vec<TokenWithSpan>, at: usize) {
         tokens.drain(end..end + 2);
         tokens.remove(at + 1);
         tokens[at].token = Token::make_keyword("LIMIT");
+    } else if end > at + 3 && is(end + 1, "WITH") {
+        // `LIMIT (n) FETCH FIRST ROWS WITH TIES`
+        let limit = TokenWithSpan { token: Token::make_keyword("LIMIT"), span: tokens[at].span };
+        tokens[at..end].rotate_left(2);
+        tokens.insert(at, limit);
     }
 }

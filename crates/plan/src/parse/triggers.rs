@@ -1,7 +1,7 @@
 //! `CREATE`, `ALTER` and `DROP TRIGGER`, and `ALTER TABLE ... ENABLE TRIGGER`.
 
 use meridian_catalog::{Enabled, Timing, TriggerEvent, TriggerTime};
-use meridian_datum::{Result, SqlError};
+use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 use sqlparser::tokenizer::Token;
 
@@ -32,6 +32,8 @@ pub(crate) enum TriggerAction {
     Enable {
         name: Option<String>,
         enabled: Enabled,
+        /// `ALL`: foreign keys, too.
+        with_keys: bool,
     },
 }
 
@@ -106,9 +108,10 @@ pub(super) fn of_table(table: &TableName, c: &mut Cursor<'_>) -> Result<Option<C
     } else {
         return Ok(None);
     };
-    let name = if c.word("ALL") || c.word("USER") { None } else { Some(c.ident()?) };
+    let with_keys = c.word("ALL");
+    let name = if with_keys || c.word("USER") { None } else { Some(c.ident()?) };
     c.expect_end()?;
-    let action = TriggerAction::Enable { name, enabled };
+    let action = TriggerAction::Enable { name, enabled, with_keys };
     let syntax = TriggerSyntax { table: table.clone(), action };
     Ok(Some(Command::Trigger(Box::new(syntax), "ALTER TABLE")))
 }
@@ -125,6 +128,7 @@ fn create(c: &mut Cursor<'_>, name: String, or_replace: bool, is_constraint: boo
     };
     let (mut events, mut columns) = (0, Vec::new());
     loop {
+        let before = events;
         if c.word("INSERT") {
             events |= TriggerEvent::Insert as u32;
         } else if c.word("DELETE") {
@@ -141,6 +145,10 @@ fn create(c: &mut Cursor<'_>, name: String, or_replace: bool, is_constraint: boo
             events |= TriggerEvent::Truncate as u32;
         } else {
             return Err(c.error());
+        }
+        if events == before {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "duplicate trigger events specified")
+                .with_position(c.position()));
         }
         if !c.word("OR") {
             break;

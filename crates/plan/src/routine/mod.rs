@@ -17,7 +17,31 @@ pub use crate::parse::plpgsql::{body as parse_body, condition_matches};
 
 /// The variables that SQL of a routine may name. They are the parameters of its statements, in this order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Variables(pub Vec<VariableRow>);
+pub struct Variables(pub Vec<VariableRow>, pub Conflict);
+
+/// What a name means that is both a variable and a column (`#variable_conflict`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Conflict {
+    /// The column, as in functions in SQL.
+    #[default]
+    Column,
+    /// The variable.
+    Variable,
+    /// Nothing: 42702.
+    Error,
+}
+
+impl Conflict {
+    /// By its word in a body, or in the setting.
+    pub fn named(word: &str) -> Option<Conflict> {
+        match word {
+            "use_column" => Some(Conflict::Column),
+            "use_variable" => Some(Conflict::Variable),
+            "error" => Some(Conflict::Error),
+            _ => None,
+        }
+    }
+}
 
 /// Variables that share a qualifier: those of a block, or the fields of a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,6 +69,11 @@ pub struct Variable {
 /// variable is an array of them, the others have the names and types of its columns. No client can send the name.
 pub fn given_table(name: &str) -> String {
     format!("\0{name}")
+}
+
+/// The row of variables that is a record which an inner one hides, as `label.record` names it.
+pub fn labelled_row(label: &str, record: &str) -> String {
+    format!("\0{label}\0{record}")
 }
 
 /// The names of a cursor's columns that are the key of its row's table begin with it.

@@ -49,6 +49,8 @@ pub struct Block {
     pub steps: Vec<Step>,
     /// EXCEPTION
     pub handlers: Vec<Handler>,
+    /// Of the outermost block: `#variable_conflict`. `None` leaves it to the setting.
+    pub conflict: Option<super::Conflict>,
 }
 
 /// A declaration.

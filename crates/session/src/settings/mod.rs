@@ -393,6 +393,7 @@ impl Settings {
             array_nulls: is_on("array_nulls"),
             quotes_all_identifiers: is_on("quote_all_identifiers"),
             abbreviations: Abbreviations::named(&self.value("timezone_abbreviations")).unwrap_or_default(),
+            page: meridian_datum::Encoding::named(&self.value("client_encoding")).and_then(|e| e.page()),
             near_lists: self.value("ivfflat.probes").parse().ok().filter(|lists| *lists > 0),
             near_rows: self.value("hnsw.ef_search").parse().unwrap_or(40),
             similarity: Thresholds::new(shares.map(|name| self.value(name).parse().unwrap_or(0.5))),
@@ -466,9 +467,8 @@ impl Settings {
 impl Effective {
     /// An environment for expressions, with the session's formats.
     pub(crate) fn context(&self, now: i64, random: u64) -> EvalContext {
-        let mut context = EvalContext::new(self.time_zone.clone(), now, random);
+        let mut context = EvalContext::with_formats(self.time_zone.clone(), self.formats, now, random);
         context.date_style = self.date_style;
-        context.formats = self.formats;
         context
     }
 
@@ -590,7 +590,7 @@ mod tests {
             ("lock_timeout", "-5", "22023"),
             ("work_mem", "1", "22023"),
             ("lc_messages", "xx_YY", "22023"),
-            ("client_encoding", "latin1", "0A000"),
+            ("client_encoding", "sjis", "0A000"),
             ("client_encoding", "nonsense", "22023"),
             ("log_statement", "all", "0A000"),
             ("DateStyle", "mdy, dmy", "22023"),

@@ -244,6 +244,7 @@ fn encoding(name: &str, value: &str) -> Result<String, SqlError> {
         Some(Encoding::Utf8) if value == "UNICODE" => Ok(value.to_owned()),
         Some(Encoding::Utf8) => Ok("UTF8".to_owned()),
         Some(Encoding::SqlAscii) => Ok("SQL_ASCII".to_owned()),
+        Some(Encoding::Page(page)) => Ok(page.name.to_owned()),
         Some(Encoding::Other) => Err(SqlError::unsupported(format_args!("client encoding \"{value}\""))),
         None => Err(invalid(name, value)),
     }

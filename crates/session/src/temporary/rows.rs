@@ -208,6 +208,21 @@ impl KvTxn for Beside {
         self.kv.scan_many(spans, locking).await
     }
 
+    fn stretches(&self, span: Span) -> Vec<meridian_kv_api::Stretch> {
+        if self.own.has(&span.start) {
+            return vec![meridian_kv_api::Stretch { span, is_remote: false }];
+        }
+        self.kv.stretches(span)
+    }
+
+    async fn run_fragment(
+        &self,
+        request: ScanRequest,
+        fragment: Bytes,
+    ) -> Option<meridian_kv_api::FragmentPage> {
+        if self.own.has(&request.span.start) { None } else { self.kv.run_fragment(request, fragment).await }
+    }
+
     async fn begin_load(
         self: Arc<Self>,
         rows: meridian_kv_api::NewRows,

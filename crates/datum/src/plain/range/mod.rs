@@ -184,8 +184,7 @@ impl Cut {
             Cut::Beside { value, is_after } => {
                 bytes.push(BESIDE);
                 let mut key = KeyBuilder::new();
-                push_key(value, Direction::Ascending, Nulls::Last, &mut key)
-                    .expect("values of ranges can be in keys");
+                push_key(value, Direction::Ascending, Nulls::Last, &mut key);
                 bytes.extend(key.as_bytes());
                 bytes.push(u8::from(*is_after));
             }

@@ -161,6 +161,9 @@ impl Binder<'_> {
             (NewPartitionKey::Expression(expression), ty)
         };
         key_type(&ty)?;
+        if !meridian_datum::is_key_type(&ty) {
+            return Err(SqlError::unsupported(format!("type {ty} in a partition key")));
+        }
         if ty.user_type().is_some() {
             return Err(SqlError::unsupported("a partition key of a user's type").at(position(e)));
         }

@@ -559,7 +559,7 @@ impl<'q> Writer<'_, 'q> {
             return Ok(Node::Row(call.args.iter().map(|a| self.settled(a)).collect::<Result<_>>()?));
         }
         let types: Vec<DataType> = call.args.iter().map(|a| self.ty(a)).collect();
-        if call.over.is_some() || !call.within_group.is_empty() || self.b.names_aggregate(&call.name) {
+        if call.over.is_some() || !call.within_group.is_empty() || self.b.names_aggregate(&call.written) {
             return self.aggregate(&call, &types);
         }
         if matches!(f.args, ast::FunctionArguments::None) {
@@ -586,7 +586,7 @@ impl<'q> Writer<'_, 'q> {
         {
             return Ok(Node::KeyWord(format!("{}({})", call.name.to_uppercase(), call.args[0])));
         }
-        if let Some((name, args)) = self.user_call(&call.name, &call.args, &call.names, call.variadic)? {
+        if let Some((name, args)) = self.user_call(&call.written, &call.args, &call.names, call.variadic)? {
             return Ok(Node::Call { name, args, variadic: call.variadic });
         }
         if let Some(range) = self.b.constructed_range(&call.name)
@@ -639,7 +639,7 @@ impl<'q> Writer<'_, 'q> {
             Some(ast::WindowType::NamedWindow(name)) => Some(Over::Named(name_of(name))),
             Some(ast::WindowType::WindowSpec(spec)) => Some(Over::Spec(self.window_spec(spec)?)),
         };
-        let (name, args) = match self.user_call(&call.name, &call.args, &[], false)? {
+        let (name, args) = match self.user_call(&call.written, &call.args, &[], false)? {
             Some(found) => found,
             None => (call.name.clone(), self.arguments(&call.args, &taken)?),
         };
@@ -697,7 +697,17 @@ impl<'q> Writer<'_, 'q> {
                     None => text.push_str("UNBOUNDED "),
                     Some(e) => {
                         frame.push(Piece::Text(std::mem::take(&mut text)));
-                        frame.push(Piece::Node(self.settled(e)?));
+                        // A literal is of the type that distances have.
+                        let key = spec.order_by.first().filter(|_| f.units == ast::WindowFrameUnits::Range);
+                        let types =
+                            key.and_then(|key| super::super::window::range_types(&self.ty(&key.expr)).ok());
+                        let is_literal = self.ty(e) == DataType::Unknown;
+                        frame.push(Piece::Node(
+                            match types.map_or(DataType::Int8, |(_, distance)| distance) {
+                                distance if is_literal => self.coerced(e, &distance)?,
+                                _ => self.settled(e)?,
+                            },
+                        ));
                         text.push(' ');
                     }
                 }

@@ -84,6 +84,8 @@ struct Parts<'q> {
     body: &'q SetExpr,
     order: &'q [ast::OrderByExpr],
     limit: Option<&'q ast::Expr>,
+    /// The limit is one `WITH TIES`.
+    has_ties: bool,
     offset: Option<&'q ast::Expr>,
 }
 
@@ -142,6 +144,7 @@ fn parts_of(query: &ast::Query) -> Result<Parts<'_>> {
         body: &query.body,
         order: order_keys(query.order_by.as_ref())?,
         limit: limit.or(fetched),
+        has_ties: query.fetch.as_ref().is_some_and(|f| f.with_ties),
         offset,
     };
     let SetExpr::Query(inner) = own.body else { return Ok(own) };
@@ -151,6 +154,7 @@ fn parts_of(query: &ast::Query) -> Result<Parts<'_>> {
         body: inner.body,
         order: if own.order.is_empty() { inner.order } else { own.order },
         limit: own.limit.or(inner.limit),
+        has_ties: if own.limit.is_some() { own.has_ties } else { inner.has_ties },
         offset: own.offset.or(inner.offset),
     })
 }
@@ -287,7 +291,8 @@ impl<'q> Writer<'_, 'q> {
             }
             _ => return Err(SqlError::unsupported("this form of query in a view")),
         }
-        for (word, count) in [(" OFFSET ", q.offset), (" LIMIT ", q.limit)] {
+        let limit = if q.has_ties { " FETCH FIRST " } else { " LIMIT " };
+        for (word, count) in [(" OFFSET ", q.offset), (limit, q.limit)] {
             let Some(count) = count else { continue };
             self.key_word(word, -STEP, STEP, 0);
             let is_all = matches!(count, ast::Expr::Identifier(i) if i.value.eq_ignore_ascii_case("all"));
@@ -301,6 +306,7 @@ impl<'q> Writer<'_, 'q> {
                 self.node(&node, false)?;
             }
         }
+        self.text(if q.has_ties { " ROWS WITH TIES" } else { "" });
         self.levels.pop();
         self.indent = indent;
         Ok(())
@@ -660,7 +666,7 @@ impl<'q> Writer<'_, 'q> {
     }
 
     fn operand_of_set(&mut self, body: &'q SetExpr, names: Names, own: &[String]) -> Result<()> {
-        let plain = Parts { with: None, body, order: &[], limit: None, offset: None };
+        let plain = Parts { with: None, body, order: &[], limit: None, has_ties: false, offset: None };
         let parts = if let SetExpr::Query(q) = body { parts_of(q)? } else { plain };
         let types = self.findings.types(body).to_vec();
         let has_clauses = parts.with.is_some()

@@ -13,6 +13,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::cursor::{Cursor, is_word};
 use super::{lexer, slice};
+use crate::routine::Conflict;
 use crate::routine::syntax::{
     Block, Condition, Declaration, Declared, Handler, Kept, Sql, Step, Target, TypeName,
 };
@@ -22,29 +23,36 @@ const DEPTH_MAX: usize = 200;
 
 /// Reads a body.
 pub fn body(source: &str) -> Result<Block> {
-    let text = options(source)?;
+    let (text, conflict) = options(source)?;
     let tokens = lexer::tokens(&text).map_err(SqlError::without_position)?;
     let mut p = Parser { c: Cursor::new(&tokens, &text), depth: 0, cases: 0 };
     let block = p.block()?;
     let _ = p.c.token(&Token::SemiColon);
     p.end()?;
-    Ok(block)
+    Ok(Block { conflict, ..block })
 }
 
 /// Takes out the `#` lines at the beginning; blanks stand in their place, so that lines keep their numbers.
-fn options(source: &str) -> Result<String> {
-    let mut text = source.to_owned();
+fn options(source: &str) -> Result<(String, Option<Conflict>)> {
+    let (mut text, mut conflict) = (source.to_owned(), None);
     let mut from = 0;
     loop {
         let start = from + (text[from..].len() - text[from..].trim_start().len());
+        if text[start..].starts_with("--") {
+            from = text[start..].find('\n').map_or(text.len(), |len| start + len);
+            continue;
+        }
         if !text[start..].starts_with('#') {
-            return Ok(text);
+            return Ok((text, conflict));
         }
         let end = text[start..].find('\n').map_or(text.len(), |len| start + len);
         let line = text[start..end].split("--").next().unwrap_or_default().trim().to_ascii_lowercase();
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
-            ["#variable_conflict", "error" | "use_column"] | ["#print_strict_params", "off"] => {}
+            ["#variable_conflict", word] if Conflict::named(word).is_some() => {
+                conflict = Conflict::named(word)
+            }
+            ["#print_strict_params", "off"] => {}
             _ => return Err(SqlError::unsupported(format!("{line} in PL/pgSQL"))),
         }
         text.replace_range(start..end, &" ".repeat(end - start));
@@ -213,7 +221,7 @@ impl<'a> Parser<'a> {
         }
         self.expect_word("END")?;
         self.end_label(label.as_deref())?;
-        Ok(Block { label, declarations, steps, handlers })
+        Ok(Block { label, declarations, steps, handlers, conflict: None })
     }
 
     /// The label behind END must be that of the beginning.

@@ -1,0 +1,186 @@
+//! Expressions between nodes: those whose value follows from their row alone, whatever the node and its settings.
+//!
+//! What needs no row, such as a parameter or `now() - interval '1 day'`, travels as its value. Functions travel by name and
+//! types. An enum travels as the bytes that it is stored as, which have its order, and can then only be compared.
+
+use std::sync::Arc;
+
+use meridian_datum::{
+    CastContext, DataType, ResolvedFunction, Volatility, decode_values, lookup_function, lookup_operator,
+};
+use meridian_plan::Expr;
+
+use super::encoded;
+use super::wire::{self, Form};
+use crate::eval::{Row, Scope};
+
+/// Deeper ones would pass the limit of the decoder.
+const DEPTH_MAX: usize = 64;
+
+const COMPARISONS: [&str; 6] = ["=", "<>", "<", "<=", ">", ">="];
+
+fn has_enum(ty: &DataType) -> bool {
+    ty.element().unwrap_or_else(|| ty.clone()).base().is_enum()
+}
+
+pub(super) fn encode_type(ty: &DataType) -> Option<wire::Type> {
+    let ty = match ty.base() {
+        ty if has_enum(&ty) && ty.is_array() => DataType::array(DataType::Bytea),
+        ty if has_enum(&ty) => DataType::Bytea,
+        ty => ty,
+    };
+    // The fields of a record have types that are written nowhere.
+    let is_whole = ty != DataType::Record && ty.element() != Some(DataType::Record);
+    let sent = wire::Type { oid: ty.oid(), modifier: ty.type_modifier() };
+    (is_whole && decode_type(&sent) == Some(ty)).then_some(sent)
+}
+
+pub(super) fn decode_type(ty: &wire::Type) -> Option<DataType> {
+    DataType::from_oid(ty.oid, ty.modifier)
+}
+
+pub(super) fn decode_types(types: &[wire::Type]) -> Option<Vec<DataType>> {
+    types.iter().map(decode_type).collect()
+}
+
+/// Whether a cast is free of time zone, date style, digits of floats and the catalog.
+fn is_portable(from: &DataType, to: &DataType) -> bool {
+    use DataType as D;
+    if let (D::Array(from), D::Array(to)) = (from, to) {
+        return is_portable(from, to);
+    }
+    let is_scalar = |ty: &D| ty.is_number() || *ty == D::Bool;
+    let is_exact = |ty: &D| ty.is_integer() || ty.is_string() || matches!(ty, D::Numeric(_) | D::Uuid);
+    let is_local = |ty: &D| matches!(ty, D::Date | D::Timestamp);
+    (is_scalar(to) && (is_scalar(from) || from.is_string() || *from == D::Jsonb))
+        || (is_exact(from) && is_exact(to))
+        || (is_local(from) && is_local(to))
+}
+
+fn function(name: &str, types: &[DataType]) -> Option<ResolvedFunction> {
+    let found = match types {
+        _ if name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') => lookup_function(name, types),
+        [right] => lookup_operator(name, None, right),
+        [left, right] => lookup_operator(name, Some(left), right),
+        _ => return None,
+    };
+    found.ok().filter(|function| function.def.volatility == Volatility::Immutable)
+}
+
+/// A call by name and types, if these lead to the same function.
+fn named(form: Form, own: &ResolvedFunction) -> Option<wire::Expr> {
+    let types: Vec<wire::Type> = own.arg_types.iter().map(encode_type).collect::<Option<_>>()?;
+    let found = function(own.def.name, &decode_types(&types)?)?;
+    let is_same = if own.arg_types.iter().any(has_enum) {
+        COMPARISONS.contains(&own.def.name)
+    } else {
+        std::ptr::eq(found.def, own.def) && found.result_type == own.result_type
+    };
+    is_same.then(|| wire::Expr {
+        form: form.into(),
+        name: own.def.name.into(),
+        types,
+        ..wire::Expr::default()
+    })
+}
+
+/// An expression for another node, if it would have the same value there.
+pub(super) fn encode(scope: Scope<'_>, e: &Expr) -> Option<wire::Expr> {
+    encode_within(scope, e, DEPTH_MAX)
+}
+
+fn encode_within(scope: Scope<'_>, e: &Expr, depth: usize) -> Option<wire::Expr> {
+    let depth = depth.checked_sub(1)?;
+    let of = |form: Form| wire::Expr { form: form.into(), ..wire::Expr::default() };
+    let typed = |form, types: &[&DataType]| {
+        Some(wire::Expr { types: types.iter().map(|ty| encode_type(ty)).collect::<Option<_>>()?, ..of(form) })
+    };
+    let asks = |e: &Expr| {
+        matches!(
+            e,
+            Expr::Outer { .. }
+                | Expr::Subquery(_)
+                | Expr::Routine { .. }
+                | Expr::Session { .. }
+                | Expr::Domain { .. }
+        )
+    };
+    if e.is_row_independent() && !e.is_volatile() && !e.any(&mut |e| asks(e)) {
+        let values = encoded(&[scope.datum(e, Row::None).ok()?]);
+        return Some(wire::Expr { values, number: 1, ..typed(Form::Const, &[&e.ty()])? });
+    }
+    let mut sent = match e {
+        Expr::Column { index, .. } => wire::Expr { number: *index as u32, ..of(Form::Column) },
+        Expr::Call { function, .. } => named(Form::Call, function)?,
+        Expr::AnyAll { all, function, .. } => wire::Expr { flag: *all, ..named(Form::AnyAll, function)? },
+        Expr::Cast { from, to, context, .. } if is_portable(&from.base(), to) => {
+            wire::Expr { flag: *context == CastContext::Explicit, ..typed(Form::Cast, &[from, to])? }
+        }
+        Expr::And(_) => of(Form::And),
+        Expr::Or(_) => of(Form::Or),
+        Expr::Not(_) => of(Form::Not),
+        Expr::IsNull { negated, .. } => wire::Expr { negated: *negated, ..of(Form::IsNull) },
+        Expr::IsBool { value, negated, .. } => {
+            wire::Expr { flag: *value, negated: *negated, ..of(Form::IsBool) }
+        }
+        Expr::IsDistinct { negated, .. } => wire::Expr { negated: *negated, ..of(Form::IsDistinct) },
+        Expr::Case { ty, .. } => typed(Form::Case, &[ty])?,
+        Expr::Coalesce { ty, .. } => typed(Form::Coalesce, &[ty])?,
+        Expr::NullIf { .. } => of(Form::NullIf),
+        Expr::Extremum { greatest, ty, .. } => {
+            wire::Expr { flag: *greatest, ..typed(Form::Extremum, &[ty])? }
+        }
+        Expr::InSet { input, set, has_null, negated } => {
+            let (values, number, flag, negated) = (encoded(set), set.len() as u32, *has_null, *negated);
+            wire::Expr { values, number, flag, negated, ..typed(Form::InSet, &[&input.ty()])? }
+        }
+        _ => return None,
+    };
+    let mut args = Vec::new();
+    e.for_each_child(&mut |child| args.push(child));
+    sent.args = args.into_iter().map(|arg| encode_within(scope, arg, depth)).collect::<Option<_>>()?;
+    Some(sent)
+}
+
+/// The inverse of [`encode`], over a row of `columns`.
+pub(super) fn decode(e: &wire::Expr, columns: &[DataType]) -> Option<Expr> {
+    let types = decode_types(&e.types)?;
+    let mut args: Vec<Expr> = e.args.iter().map(|arg| decode(arg, columns)).collect::<Option<_>>()?;
+    let (ty, flag, negated) = (types.first().cloned(), e.flag, e.negated);
+    let values = || {
+        // Each takes a byte at least, but for a lone NULL.
+        let count = Some(e.number as usize).filter(|count| *count <= e.values.len())?;
+        decode_values(&e.values, &vec![types.first()?.clone(); count]).ok()
+    };
+    let last = |args: &mut Vec<Expr>| args.pop().map(Box::new);
+    Some(match Form::try_from(e.form).ok()? {
+        Form::Const => Expr::Const(values()?.pop()?, ty?),
+        Form::Column => Expr::column(e.number as usize, columns.get(e.number as usize)?.of_values()),
+        Form::Call => Expr::Call { function: Arc::new(function(&e.name, &types)?), args },
+        Form::AnyAll => {
+            let function = Arc::new(function(&e.name, &types)?);
+            Expr::AnyAll { all: flag, function, array: last(&mut args)?, left: last(&mut args)? }
+        }
+        Form::Cast => {
+            let context = if flag { CastContext::Explicit } else { CastContext::Assignment };
+            Expr::Cast { input: last(&mut args)?, from: ty?, to: types.get(1)?.clone(), context }
+        }
+        Form::And => Expr::And(args),
+        Form::Or => Expr::Or(args),
+        Form::Not => Expr::Not(last(&mut args)?),
+        Form::IsNull => Expr::IsNull { input: last(&mut args)?, negated },
+        Form::IsBool => Expr::IsBool { input: last(&mut args)?, value: flag, negated },
+        Form::IsDistinct => Expr::IsDistinct { right: last(&mut args)?, left: last(&mut args)?, negated },
+        Form::Case => {
+            let otherwise = last(&mut args)?;
+            let branches = args.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
+            Expr::Case { branches, otherwise, ty: ty? }
+        }
+        Form::Coalesce => Expr::Coalesce { args, ty: ty? },
+        Form::NullIf => Expr::NullIf { equal: last(&mut args)?, value: last(&mut args)? },
+        Form::Extremum => Expr::Extremum { greatest: flag, args, ty: ty? },
+        Form::InSet => {
+            Expr::InSet { input: last(&mut args)?, set: values()?.into(), has_null: flag, negated }
+        }
+    })
+}

@@ -1,0 +1,211 @@
+//! Fragments: the part of a query that runs at the node that has the rows (docs/decisions/0064).
+//!
+//! ```text
+//!   asking node                                  node with a replica
+//!   layout, conditions, aggregate  -- wire -->   pages at the same timestamp -> columns -> filter -> groups
+//!   rest of the filter, merging    <- values --  after a quarter of a second, or a megabyte
+//! ```
+//! A fragment is complete in itself: the other node needs no catalog, no session and no settings. It is an optimisation alone.
+//! What can't be said in one stays with the asking node, and where one fails that node reads the rows.
+
+mod expr;
+mod serve;
+mod wire;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use meridian_catalog::Direction;
+use meridian_datum::{
+    Batch, Column, DataType, Datum, Result, SqlError, decode_values, encode_values, lookup_aggregate,
+};
+use meridian_plan::Expr;
+use prost::Message;
+
+use crate::eval::Scope;
+use crate::ops::partial::{Partial, PartialCall};
+use crate::ops::{JoinFilter, JoinKeys};
+use crate::table::{IndexReader, Layout, Prefix};
+
+pub use serve::serve_fragment;
+
+/// A node runs fragments of its own version alone. Whatever changes the meaning of one raises it.
+const VERSION: u32 = 1;
+
+/// The keys of a join go along with each request, unless they have more words than this.
+const JOIN_WORDS_MAX: usize = 8_192;
+
+/// A fragment as the asking node keeps it.
+pub(crate) struct Shipped {
+    bytes: Bytes,
+    /// Of the rows that come back.
+    types: Vec<DataType>,
+    /// It has all of the scan's filter.
+    pub(crate) filters: bool,
+    /// What comes back are the groups of the partial aggregate.
+    pub(crate) aggregates: bool,
+}
+
+impl Shipped {
+    /// As much of a scan's work as another node can do; `None` where it could not even read the columns.
+    pub(crate) fn new(
+        scope: Scope<'_>,
+        reader: &IndexReader,
+        filter: Option<&Expr>,
+        joins: &[JoinFilter],
+        partial: Option<&Partial>,
+    ) -> Option<Shipped> {
+        let layout = reader.layout();
+        let conditions = match filter {
+            Some(Expr::And(conditions)) => conditions.as_slice(),
+            other => other.map_or(&[][..], std::slice::from_ref),
+        };
+        let sent: Vec<wire::Expr> = conditions.iter().filter_map(|e| expr::encode(scope, e)).collect();
+        let filters = sent.len() == conditions.len();
+        let aggregate = partial.filter(|_| filters).and_then(|partial| encode_partial(scope, partial));
+        let types = match partial.filter(|_| aggregate.is_some()) {
+            Some(partial) => partial.types(),
+            None => layout.columns.iter().map(|(_, ty, _)| ty.clone()).collect(),
+        };
+        let join = |join: &JoinFilter| {
+            let JoinKeys { range, spread: (factor, shift), bits } = &*join.keys;
+            let (column, least, greatest) = (join.column as u32, *range.start(), *range.end());
+            wire::Join { column, least, greatest, factor: *factor, shift: *shift, bits: bits.clone() }
+        };
+        let fragment = wire::Fragment {
+            version: VERSION,
+            layout: Some(encode_layout(layout)?),
+            conditions: sent,
+            joins: joins.iter().filter(|join| join.keys.bits.len() <= JOIN_WORDS_MAX).map(join).collect(),
+            aggregate,
+        };
+        let aggregates = fragment.aggregate.is_some();
+        Some(Shipped { bytes: fragment.encode_to_vec().into(), types, filters, aggregates })
+    }
+
+    pub(crate) fn bytes(&self) -> Bytes {
+        self.bytes.clone()
+    }
+
+    /// The rows of an answer, and how many have passed the filter for them.
+    pub(crate) fn read(&self, output: &[u8]) -> Result<(Batch, u64)> {
+        let output = wire::Output::decode(output).map_err(|_| malformed())?;
+        if output.columns.len() != self.types.len() {
+            return Err(malformed());
+        }
+        let column = |(bytes, ty): (&Vec<u8>, &DataType)| {
+            let values = decode_values(bytes, &vec![ty.base(); output.rows as usize])?;
+            Ok(Column::from_datums(ty, values))
+        };
+        let columns = output.columns.iter().zip(&self.types).map(column).collect::<Result<_>>()?;
+        Ok((Batch::new(columns, output.rows as usize), output.passed))
+    }
+}
+
+fn malformed() -> SqlError {
+    SqlError::internal("a fragment of a query, or its answer, is not of a form that this node knows")
+}
+
+fn encoded(values: &[Datum]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode_values(values, &mut bytes);
+    bytes
+}
+
+fn encode_layout(layout: &Layout) -> Option<wire::Layout> {
+    let part = |&(direction, output): &(Direction, Option<usize>)| wire::KeyPart {
+        descending: direction == Direction::Descending,
+        output: output.map(|at| at as u32),
+    };
+    let column = |(id, ty, missing): &(u32, DataType, Option<Datum>)| {
+        let missing = encoded(&[missing.clone().unwrap_or_default()]);
+        Some(wire::Column { id: *id, ty: Some(expr::encode_type(ty)?), missing })
+    };
+    Some(wire::Layout {
+        prefix: layout.prefix.numbers(),
+        key: layout.key.iter().map(part).collect(),
+        suffix_from: layout.suffix_from.map(|at| at as u32),
+        columns: layout.columns.iter().map(column).collect::<Option<_>>()?,
+        has_children: layout.has_children,
+        has_sketch: layout.has_sketch,
+    })
+}
+
+fn encode_partial(scope: Scope<'_>, partial: &Partial) -> Option<wire::Aggregate> {
+    let all = |exprs: &[Expr]| exprs.iter().map(|e| expr::encode(scope, e)).collect::<Option<Vec<_>>>();
+    let call = |call: &PartialCall| {
+        let function = &call.function;
+        let types: Vec<wire::Type> =
+            function.arg_types.iter().map(expr::encode_type).collect::<Option<_>>()?;
+        let there = lookup_aggregate(function.name, &expr::decode_types(&types)?).ok()?;
+        let filter = all(call.filter.as_slice())?.pop();
+        let call = wire::Call { name: function.name.into(), types, args: all(&call.args)?, filter };
+        (there.state_types() == function.state_types()).then_some(call)
+    };
+    Some(wire::Aggregate {
+        keys: all(&partial.keys)?,
+        calls: partial.calls.iter().map(call).collect::<Option<_>>()?,
+    })
+}
+
+/// A fragment as the node with the rows runs it.
+struct Fragment {
+    reader: IndexReader,
+    filter: Expr,
+    joins: Vec<JoinFilter>,
+    partial: Option<Partial>,
+}
+
+impl Fragment {
+    fn decode(bytes: &[u8]) -> Option<Fragment> {
+        let fragment = wire::Fragment::decode(bytes).ok().filter(|fragment| fragment.version == VERSION)?;
+        let layout = decode_layout(fragment.layout?)?;
+        let types: Vec<DataType> = layout.columns.iter().map(|(_, ty, _)| ty.clone()).collect();
+        let all =
+            |exprs: &[wire::Expr]| exprs.iter().map(|e| expr::decode(e, &types)).collect::<Option<Vec<_>>>();
+        let call = |call: &wire::Call| {
+            let function = Arc::new(lookup_aggregate(&call.name, &expr::decode_types(&call.types)?).ok()?);
+            Some(PartialCall { function, args: all(&call.args)?, filter: all(call.filter.as_slice())?.pop() })
+        };
+        let partial = match &fragment.aggregate {
+            Some(wire::Aggregate { keys, calls }) => {
+                let calls = calls.iter().map(call).collect::<Option<_>>()?;
+                Some(Partial { keys: all(keys)?, calls, rows: 0.into() })
+            }
+            None => None,
+        };
+        let join = |wire::Join { column, least, greatest, factor, shift, bits }| {
+            let keys = Arc::new(JoinKeys { range: least..=greatest, spread: (factor, shift), bits });
+            ((column as usize) < types.len() && shift < 64)
+                .then_some(JoinFilter { column: column as usize, keys })
+        };
+        let joins = fragment.joins.into_iter().map(join).collect::<Option<_>>()?;
+        Some(Fragment {
+            filter: Expr::And(all(&fragment.conditions)?),
+            joins,
+            partial,
+            reader: IndexReader::of(layout),
+        })
+    }
+}
+
+fn decode_layout(layout: wire::Layout) -> Option<Layout> {
+    let part = |part: &wire::KeyPart| {
+        let direction = if part.descending { Direction::Descending } else { Direction::Ascending };
+        let output = part.output.map(|at| at as usize);
+        output.is_none_or(|at| at < layout.columns.len()).then_some((direction, output))
+    };
+    let column = |column: &wire::Column| {
+        let ty = expr::decode_type(column.ty.as_ref()?)?;
+        let missing = decode_values(&column.missing, std::slice::from_ref(&ty)).ok()?.pop();
+        Some((column.id, ty, missing.filter(|value| !value.is_null())))
+    };
+    Some(Layout {
+        prefix: Prefix::of_numbers(&layout.prefix)?,
+        key: layout.key.iter().map(part).collect::<Option<_>>()?,
+        suffix_from: layout.suffix_from.map(|at| at as usize),
+        columns: layout.columns.iter().map(column).collect::<Option<_>>()?,
+        has_children: layout.has_children,
+        has_sketch: layout.has_sketch,
+    })
+}

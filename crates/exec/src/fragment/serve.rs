@@ -1,0 +1,89 @@
+//! Running a fragment for another node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_datum::{Batch, Column, Datum, Result};
+use meridian_kv_api::{FragmentPage, FragmentRequest, Kv, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_types::{Timestamp, limits};
+use prost::Message;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use super::{Fragment, encoded, malformed, wire};
+use crate::eval::Scope;
+use crate::kv_error::sql_error;
+use crate::ops::JoinFilter;
+use crate::ops::partial::Groups;
+use crate::run::Away;
+
+/// An answer ends with the page during which this time has passed. It is long against a round trip between continents, and is
+/// all that is lost on a statement that was cancelled.
+const TURN: Duration = Duration::from_millis(250);
+
+/// Or with the page that makes it so large.
+const OUTPUT_BYTES: usize = 1 << 20;
+
+/// Runs a fragment on the first rows of its span, on `threads` if there are any.
+///
+/// # Errors
+/// Those of reading and of evaluating, and XX000 for a fragment of another version.
+pub async fn serve_fragment(
+    kv: Arc<dyn Kv>,
+    threads: Option<&Handle>,
+    request: FragmentRequest,
+) -> Result<FragmentPage> {
+    let work = async move { serve(&*kv, request).await };
+    match threads {
+        Some(threads) => Away(threads.spawn(work)).await,
+        None => work.await,
+    }
+}
+
+async fn serve(kv: &dyn Kv, request: FragmentRequest) -> Result<FragmentPage> {
+    let FragmentRequest { at, span, reverse, fragment } = request;
+    let fragment = Fragment::decode(&fragment).ok_or_else(malformed)?;
+    let began = Instant::now();
+    catch_up(kv, at).await?;
+    let txn = kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false });
+    let mut groups = fragment.partial.as_ref().map(Groups::new);
+    let (mut rows, mut resume) = (fragment.reader.batch(0), Some(span));
+    let (mut rows_read, mut passed) = (0, 0);
+    while let Some(span) = resume.take() {
+        let request = ScanRequest { span, reverse, limit: limits::SCAN_PAGE_ROWS, locking: Locking::PLAIN };
+        let page = txn.scan(request).await.map_err(sql_error)?;
+        let batch = JoinFilter::thin(&fragment.joins, fragment.reader.read_page(&page.rows)?);
+        let kept = Scope::of_row().filter(&fragment.filter, &batch)?;
+        let batch = if kept.len() == batch.len() { batch } else { batch.gather(&kept) };
+        (rows_read, passed, resume) =
+            (rows_read + page.rows.len() as u64, passed + kept.len() as u64, page.resume);
+        let held = if let Some(groups) = &mut groups {
+            groups.feed(Scope::of_row(), &batch)?;
+            groups.heap_size()
+        } else {
+            rows.append(&batch);
+            rows.len() + rows.columns().iter().map(Column::heap_size).sum::<usize>()
+        };
+        if held >= OUTPUT_BYTES || began.elapsed() >= TURN {
+            break;
+        }
+        tokio::task::yield_now().await;
+    }
+    let rows = groups.map_or(Ok(rows), Groups::finish)?;
+    Ok(FragmentPage { output: output(&rows, passed).encode_to_vec().into(), rows_read, resume })
+}
+
+/// The clock of the node that asks may be ahead of this one's, by their uncertainty.
+async fn catch_up(kv: &dyn Kv, at: Timestamp) -> Result<()> {
+    let latest = kv.now().map_err(sql_error)?.latest();
+    if at > latest {
+        tokio::time::sleep(TURN.min(at.since(latest).into())).await;
+    }
+    Ok(())
+}
+
+fn output(rows: &Batch, passed: u64) -> wire::Output {
+    let column =
+        |column: &Column| encoded(&(0..rows.len()).map(|row| column.get(row)).collect::<Vec<Datum>>());
+    wire::Output { rows: rows.len() as u64, passed, columns: rows.columns().iter().map(column).collect() }
+}

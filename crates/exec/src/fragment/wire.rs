@@ -1,0 +1,160 @@
+//! Fragments and their answers between nodes. Values are in the form that rows are stored in.
+
+/// What a node is asked to do with each page.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Fragment {
+    #[prost(uint32, tag = "1")]
+    pub(super) version: u32,
+    #[prost(message, optional, tag = "2")]
+    pub(super) layout: Option<Layout>,
+    #[prost(message, repeated, tag = "3")]
+    pub(super) conditions: Vec<Expr>,
+    #[prost(message, repeated, tag = "4")]
+    pub(super) joins: Vec<Join>,
+    #[prost(message, optional, tag = "5")]
+    pub(super) aggregate: Option<Aggregate>,
+}
+
+/// See [`crate::table::Layout`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Layout {
+    #[prost(uint64, repeated, tag = "1")]
+    pub(super) prefix: Vec<u64>,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) key: Vec<KeyPart>,
+    #[prost(uint32, optional, tag = "3")]
+    pub(super) suffix_from: Option<u32>,
+    #[prost(message, repeated, tag = "4")]
+    pub(super) columns: Vec<Column>,
+    #[prost(bool, tag = "5")]
+    pub(super) has_children: bool,
+    #[prost(bool, tag = "6")]
+    pub(super) has_sketch: bool,
+}
+
+/// A column of a key.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct KeyPart {
+    #[prost(bool, tag = "1")]
+    pub(super) descending: bool,
+    #[prost(uint32, optional, tag = "2")]
+    pub(super) output: Option<u32>,
+}
+
+/// A column that is wanted.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Column {
+    #[prost(uint32, tag = "1")]
+    pub(super) id: u32,
+    #[prost(message, optional, tag = "2")]
+    pub(super) ty: Option<Type>,
+    #[prost(bytes = "vec", tag = "3")]
+    pub(super) missing: Vec<u8>,
+}
+
+/// A built-in type.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Type {
+    #[prost(uint32, tag = "1")]
+    pub(super) oid: u32,
+    #[prost(sint32, tag = "2")]
+    pub(super) modifier: i32,
+}
+
+/// The keys of a hash table.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Join {
+    #[prost(uint32, tag = "1")]
+    pub(super) column: u32,
+    #[prost(sint64, tag = "2")]
+    pub(super) least: i64,
+    #[prost(sint64, tag = "3")]
+    pub(super) greatest: i64,
+    #[prost(fixed64, tag = "4")]
+    pub(super) factor: u64,
+    #[prost(uint32, tag = "5")]
+    pub(super) shift: u32,
+    #[prost(fixed64, repeated, tag = "6")]
+    pub(super) bits: Vec<u64>,
+}
+
+/// A partial aggregate.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Aggregate {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) keys: Vec<Expr>,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) calls: Vec<Call>,
+}
+
+/// One of its calls.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Call {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) types: Vec<Type>,
+    #[prost(message, repeated, tag = "3")]
+    pub(super) args: Vec<Expr>,
+    #[prost(message, optional, tag = "4")]
+    pub(super) filter: Option<Expr>,
+}
+
+/// An expression. Its form says which fields it uses.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Expr {
+    #[prost(enumeration = "Form", tag = "1")]
+    pub(super) form: i32,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) args: Vec<Expr>,
+    #[prost(message, repeated, tag = "3")]
+    pub(super) types: Vec<Type>,
+    /// Of a function or an operator.
+    #[prost(string, tag = "4")]
+    pub(super) name: String,
+    /// Constants.
+    #[prost(bytes = "vec", tag = "5")]
+    pub(super) values: Vec<u8>,
+    /// The place of a column, or how many constants there are.
+    #[prost(uint32, tag = "6")]
+    pub(super) number: u32,
+    #[prost(bool, tag = "7")]
+    pub(super) negated: bool,
+    /// TRUE of `IS`, GREATEST, ALL, a NULL in the list of `IN`, or a cast that is explicit.
+    #[prost(bool, tag = "8")]
+    pub(super) flag: bool,
+}
+
+/// The forms of [`meridian_plan::Expr`] that travel.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
+#[repr(i32)]
+pub(super) enum Form {
+    Const = 0,
+    Column = 1,
+    Call = 2,
+    Cast = 3,
+    And = 4,
+    Or = 5,
+    Not = 6,
+    IsNull = 7,
+    IsBool = 8,
+    IsDistinct = 9,
+    Case = 10,
+    Coalesce = 11,
+    NullIf = 12,
+    Extremum = 13,
+    InSet = 14,
+    AnyAll = 15,
+}
+
+/// What has come of a fragment.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Output {
+    #[prost(uint64, tag = "1")]
+    pub(super) rows: u64,
+    /// Rows that the filter has let through.
+    #[prost(uint64, tag = "2")]
+    pub(super) passed: u64,
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    pub(super) columns: Vec<Vec<u8>>,
+}

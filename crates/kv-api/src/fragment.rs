@@ -1,0 +1,39 @@
+//! Scans that do a part of their query at the node that has the rows (docs/decisions/0064).
+//!
+//! What is to be done, and what comes of it, are bytes here: the store knows no tables.
+
+use bytes::Bytes;
+use meridian_types::{Span, Timestamp};
+
+/// What a node is asked to do with rows that it has.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FragmentRequest {
+    /// The snapshot.
+    pub at: Timestamp,
+    /// The keys.
+    pub span: Span,
+    /// Descending.
+    pub reverse: bool,
+    /// What the executor there runs.
+    pub fragment: Bytes,
+}
+
+/// What a fragment has made of the first rows of a span.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FragmentPage {
+    /// For the executor that has asked.
+    pub output: Bytes,
+    /// How many rows were read for it.
+    pub rows_read: u64,
+    /// The rest of the span; `None` at its end.
+    pub resume: Option<Span>,
+}
+
+/// A part of a span, by where its rows are believed to be.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Stretch {
+    /// The keys.
+    pub span: Span,
+    /// They lie in one shard, of which this node has no replica.
+    pub is_remote: bool,
+}
