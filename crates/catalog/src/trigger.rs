@@ -103,6 +103,17 @@ pub struct TriggerDesc {
     pub memo: Memo,
 }
 
+impl TriggerTime {
+    /// As SQL says it.
+    pub fn words(self) -> &'static str {
+        match self {
+            TriggerTime::Before => "BEFORE",
+            TriggerTime::After => "AFTER",
+            TriggerTime::Instead => "INSTEAD OF",
+        }
+    }
+}
+
 impl CatalogSnapshot {
     /// The triggers of a table. A partition has those that the tables above it have for each row.
     pub fn triggers<'t>(&self, table: &'t TableDesc) -> Cow<'t, [TriggerDesc]> {
@@ -152,11 +163,7 @@ impl TriggerDesc {
         function: Option<String>,
         is_pretty: bool,
     ) -> String {
-        let time = match self.time {
-            TriggerTime::Before => "BEFORE",
-            TriggerTime::After => "AFTER",
-            TriggerTime::Instead => "INSTEAD OF",
-        };
+        let time = self.time.words();
         let mut events = Vec::new();
         for (event, word) in [
             (TriggerEvent::Insert, "INSERT"),
@@ -205,11 +212,15 @@ impl TriggerDesc {
             let condition = if is_pretty { pretty(condition) } else { condition.clone() };
             let _ = write!(out, "WHEN ({condition}) ");
         }
+        out + &self.action(function)
+    }
+
+    /// The end of that statement.
+    pub(crate) fn action(&self, function: Option<String>) -> String {
         let function = function.as_deref().or(trigger_function_name(self.function)).unwrap_or("-");
         let arguments: Vec<String> =
             self.arguments.iter().map(|a| format!("'{}'", a.replace('\'', "''"))).collect();
-        let _ = write!(out, "EXECUTE FUNCTION {function}({})", arguments.join(", "));
-        out
+        format!("EXECUTE FUNCTION {function}({})", arguments.join(", "))
     }
 
     /// `pg_trigger.tgargs`: each of them with a zero behind it.

@@ -55,6 +55,8 @@ pub struct Statement {
     pub planned: Arc<PlannedStatement>,
     /// How many functions it runs within.
     pub(crate) depth: u32,
+    /// How many of these triggers have called.
+    pub(crate) trigger_depth: u32,
     env: Environment,
     pub(crate) subqueries: SubqueryCache,
     pub(crate) ctes: Vec<OnceCell<StoredRows>>,
@@ -102,6 +104,7 @@ impl Statement {
         Statement {
             planned,
             depth: 0,
+            trigger_depth: 0,
             env,
             subqueries: SubqueryCache::default(),
             ctes,
@@ -132,7 +135,12 @@ impl Statement {
 
     /// A statement of a function that this one calls.
     pub(crate) fn nested(&self, planned: Arc<PlannedStatement>, env: Environment, depth: u32) -> Self {
-        Statement { depth, meddling: self.meddling.within(), ..Statement::new(planned, env) }
+        Statement {
+            depth,
+            trigger_depth: self.trigger_depth,
+            meddling: self.meddling.within(),
+            ..Statement::new(planned, env)
+        }
     }
 
     /// Says under which pointer other threads can hold the statement.

@@ -250,11 +250,13 @@ catalog_functions! {
     SetConfig -> Text: "set_config"(Text, Text, Bool);
     /// Always false.
     False -> Bool: "pg_is_in_recovery"(), "pg_is_wal_replay_paused"(), "pg_jit_available"(),
-        "pg_is_other_temp_schema"(Oid), "row_security_active"(Object);
-    /// Always zero.
-    Zero -> Int4: "pg_trigger_depth"();
-    /// No object.
-    NoOid -> Oid: "pg_my_temp_schema"();
+        "pg_is_other_temp_schema"(Oid);
+    /// Whether policies decide which rows of a table the current role sees.
+    RowSecurityActive -> Bool: "row_security_active"(Object);
+    /// How many triggers the call is within.
+    TriggerDepth -> Int4: "pg_trigger_depth"();
+    /// The schema of the session's temporary objects, or 0.
+    TemporarySchema -> Oid: "pg_my_temp_schema"();
     /// The sessions that another one waits for.
     BlockingPids -> Int4Array: "pg_blocking_pids"(Int4);
     /// True if a session waits for one of these. PostgreSQL's `isolationtester` asks it.
@@ -302,8 +304,10 @@ catalog_functions! {
     AdvisoryUnlockShared -> Bool: "pg_advisory_unlock_shared"(Int8), "pg_advisory_unlock_shared"(Int4, Int4);
     /// Gives up all advisory locks of the session.
     AdvisoryUnlockAll -> Void: "pg_advisory_unlock_all"();
-    /// About objects that do not exist here.
-    NullText -> Text: "pg_get_function_sqlbody"(Oid), "pg_get_function_arg_default"(Oid, Int4);
+    /// Bodies are kept as text, and none is parsed beforehand.
+    NullText -> Text: "pg_get_function_sqlbody"(Oid);
+    /// The default of a function's argument.
+    GetArgumentDefault -> Text: "pg_get_function_arg_default"(Oid, Int4);
     /// The tables of a publication, of which `pg_get_publication_tables` makes rows together with the following.
     PublishedTables -> OidArray: "meridian_published_tables"(Text);
     /// The columns of them that are sent.
@@ -537,7 +541,7 @@ impl CatalogFunction {
         self.is_about_sequences()
             || matches!(self, F::BlockingPids | F::IsBlockedBy | F::CancelBackend | F::TerminateBackend)
             || matches!(self, F::Sleep | F::SleepFor | F::SleepUntil)
-            || matches!(self, F::Notify | F::NotificationQueueUsage)
+            || matches!(self, F::Notify | F::NotificationQueueUsage | F::TriggerDepth)
             || self.is_about_slots()
             || AdvisoryCall::of(self).is_some()
     }
@@ -630,6 +634,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::TerminateBackend
         | F::Notify
         | F::NotificationQueueUsage
+        | F::TriggerDepth
         | F::Sleep
         | F::SleepFor
         | F::SleepUntil
@@ -676,7 +681,10 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::DatabaseEncoding => session::evaluate(function, args, scope),
         F::False => Ok(Datum::Bool(false)),
         F::IsVisible => Ok(Datum::Bool(true)),
-        F::Zero | F::NoOid => Ok(Datum::Int(0)),
+        F::TemporarySchema => {
+            let schema = scope.snapshot.schema_by_id(crate::ids::SchemaId::TEMPORARY);
+            Ok(Datum::Int(schema.map_or(0, |schema| schema.id.oid().into())))
+        }
         F::NullText => Ok(Datum::Null),
         F::NoPids => Ok(describe::array(DataType::Int4, Vec::new())),
         F::TablespaceLocation => Ok(Datum::from("")),
@@ -695,6 +703,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::GetFunctionArguments
         | F::GetFunctionIdentity
         | F::GetFunctionDef
+        | F::GetArgumentDefault
         | F::GetStatisticsDef
         | F::GetStatisticsColumns
         | F::GetTriggerDef => Ok(routine::evaluate(function, args, scope)),
@@ -723,6 +732,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
             visible::evaluate(function, args, scope)
         }
         F::AccessDefault
+        | F::RowSecurityActive
         | F::TablePrivilege
         | F::AnyColumnPrivilege
         | F::SequencePrivilege

@@ -204,6 +204,11 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         let list = kind.default_list(RoleId(args[1].as_int().unwrap_or_default() as u32));
         return Ok(texts(list.texts(scope.snapshot.roles())));
     }
+    if function == F::RowSecurityActive {
+        let who = authority(None, scope)?;
+        let table = class(&args[0], scope)?.and_then(|oid| scope.snapshot.table(crate::ids::TableId(oid)));
+        return Ok(Datum::Bool(table.is_some_and(|table| who.is_policed_in(table))));
+    }
     let (privilege, rest) = args.split_last().expect("privileges come last");
     let text = privilege.as_str().unwrap_or_default();
     // The object, or a table and its column, and before it a role where one is named.

@@ -9,6 +9,7 @@ use crate::ids::ObjectId;
 use crate::object::{Mode, Object, Parameter, Returns, RoutineDesc, RoutineVolatility};
 use crate::pg_catalog::type_text;
 use crate::procs;
+use crate::trigger::TriggerDesc;
 
 /// The user's routine with this oid.
 pub(crate) fn routine(scope: Scope<'_>, oid: u32) -> Option<&RoutineDesc> {
@@ -16,6 +17,11 @@ pub(crate) fn routine(scope: Scope<'_>, oid: u32) -> Option<&RoutineDesc> {
         Object::Routine(routine) => Some(routine),
         _ => None,
     }
+}
+
+/// The name of a trigger's function as the session has to write it, if it is a user's.
+pub(crate) fn trigger_function_text(trigger: &TriggerDesc, scope: Scope<'_>) -> Option<String> {
+    routine(scope, trigger.function.0).map(|r| super::reg::routine_text(r, scope))
 }
 
 fn type_name(ty: &DataType, scope: Scope<'_>) -> String {
@@ -166,8 +172,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         let is_pretty = args.get(1).and_then(Datum::as_bool).unwrap_or(false);
         let find = |t: &crate::descriptor::TableRef| {
             let trigger = t.notes.triggers.iter().find(|trigger| trigger.oid == oid)?;
-            let function = routine(scope, trigger.function.0).map(|r| super::reg::routine_text(r, scope));
-            Some(trigger.definition(t, scope.snapshot, function, is_pretty))
+            Some(trigger.definition(t, scope.snapshot, trigger_function_text(trigger, scope), is_pretty))
         };
         let views = || {
             let object = |object: &Object| match object {
@@ -191,6 +196,10 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         F::GetFunctionArguments => Datum::from(arguments(r, scope, true)),
         F::GetFunctionIdentity => Datum::from(arguments(r, scope, false)),
         F::GetFunctionDef => Datum::from(definition(r, scope)),
+        F::GetArgumentDefault => {
+            let at = args[1].as_int().and_then(|number| usize::try_from(number - 1).ok());
+            at.and_then(|at| r.parameters.get(at)?.default.clone()).into()
+        }
         other => panic!("{other:?} is not about routines"),
     }
 }

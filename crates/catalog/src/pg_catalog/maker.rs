@@ -27,14 +27,10 @@ impl Maker {
     /// # Panics
     /// When the table has no such column.
     pub(crate) fn new(table: &VirtualTable, columns: &str) -> Maker {
-        let at = |name: &str| {
-            let found = table.columns.iter().position(|c| c.name == name);
-            found.unwrap_or_else(|| panic!("{} has no column {name}", table.name))
-        };
         let default = |ty: &DataType| if table.is_view { Datum::Null } else { zero(ty) };
         Maker {
             defaults: table.columns.iter().map(|c| default(&c.ty)).collect(),
-            at: columns.split_whitespace().map(at).collect(),
+            at: columns.split_whitespace().map(|name| position(table, name)).collect(),
             rows: Vec::new(),
         }
     }
@@ -52,9 +48,26 @@ impl Maker {
         self.rows.push(row);
     }
 
+    /// Gives more columns of the last row a value.
+    ///
+    /// # Panics
+    /// Without a row, and as [`Maker::new`] and [`Maker::push`] do.
+    pub(crate) fn fill<const N: usize>(&mut self, table: &VirtualTable, columns: &str, values: [Datum; N]) {
+        assert_eq!(N, columns.split_whitespace().count(), "a row has a value per named column");
+        let row = self.rows.last_mut().expect("a row was added");
+        for (name, value) in columns.split_whitespace().zip(values) {
+            row[position(table, name)] = value;
+        }
+    }
+
     pub(crate) fn finish(self) -> Rows {
         self.rows
     }
+}
+
+fn position(table: &VirtualTable, name: &str) -> usize {
+    let found = table.columns.iter().position(|c| c.name == name);
+    found.unwrap_or_else(|| panic!("{} has no column {name}", table.name))
 }
 
 /// Rows that depend on nothing, made once: introspection asks for them with every query.

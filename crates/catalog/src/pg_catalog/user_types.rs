@@ -213,7 +213,7 @@ fn domain_row<'a>(desc: &'a TypeDesc, domain: &'a DomainDesc) -> Row<'a> {
 }
 
 /// The composite types, whose fields are columns of a relation of their own.
-pub(super) fn composites(ctx: Context<'_>) -> impl Iterator<Item = (&TypeDesc, &CompositeDesc)> {
+pub(crate) fn composites(ctx: Context<'_>) -> impl Iterator<Item = (&TypeDesc, &CompositeDesc)> {
     types_of(ctx).filter_map(|desc| match &desc.kind {
         TypeKind::Composite(composite) => Some((desc, composite)),
         _ => None,

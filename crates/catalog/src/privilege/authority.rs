@@ -143,6 +143,14 @@ impl Authority {
         self.is_superuser() || self.names.contains(owner)
     }
 
+    /// Whether the policies of a table hold for it.
+    pub fn is_policed_in(&self, table: &crate::descriptor::TableDesc) -> bool {
+        let security = &table.notes.security;
+        let is_exempt =
+            self.is_superuser() || self.attributes.bypass_rls || !security.forced && self.is(&table.owner);
+        security.enabled && !is_exempt
+    }
+
     /// Whether it has the rights of an object's owner. False for an object that is gone.
     pub fn owns(&self, snapshot: &CatalogSnapshot, id: ObjectId) -> bool {
         snapshot.owned(id).is_some_and(|(.., owner)| self.is(owner))

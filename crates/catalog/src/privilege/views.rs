@@ -34,7 +34,7 @@ struct Viewer<'a> {
     who: Authority,
     /// Owners without a role.
     names: Vec<(RoleId, String)>,
-    /// `role_..._grants`: only what concerns the current role, and not everybody.
+    /// `role_..._grants`: not what others have granted to everybody.
     own: bool,
 }
 
@@ -52,8 +52,7 @@ impl<'a> Viewer<'a> {
         let owner = roles.id_of(owner);
         let concerns = |e: &&Grant| {
             let is_public = e.to == RoleId::PUBLIC;
-            let is_own = self.who.is_member(e.by) || self.who.is_member(e.to);
-            if self.own { is_own && !is_public } else { is_own || is_public }
+            self.who.is_member(e.by) || if is_public { !self.own } else { self.who.is_member(e.to) }
         };
         let each = |e: &Grant| {
             let e = *e;
@@ -76,10 +75,10 @@ impl<'a> Viewer<'a> {
     /// Tables and views with their schemas: id, schema, name, owner.
     fn tables(&self) -> Vec<(ObjectId, String, String, String)> {
         let snapshot = self.ctx.scope.snapshot;
-        let tables = self
-            .ctx
-            .tables()
-            .map(|(t, schema)| (ObjectId::from(t.id), schema.name.clone(), t.name.clone(), t.owner.clone()));
+        let tables =
+            self.ctx.tables().filter(|(t, _)| t.materialized.is_none()).map(|(t, schema)| {
+                (ObjectId::from(t.id), schema.name.clone(), t.name.clone(), t.owner.clone())
+            });
         let views = snapshot.objects().filter(|o| o.securable() == Securable::Table);
         let views = views.filter_map(|o| {
             let head = o.head();
@@ -156,22 +155,71 @@ pub(crate) fn of_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
-/// `usage_privileges`, `role_usage_grants`, as far as they are about sequences.
+/// `usage_privileges`, `role_usage_grants`, of sequences and domains.
 pub(crate) fn usage(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(
         table,
         "grantor grantee object_catalog object_schema object_name object_type privilege_type is_grantable",
     );
     let viewer = Viewer::new(ctx, table);
-    for object in ctx.scope.snapshot.objects().filter(|o| o.securable() == Securable::Sequence) {
-        let head = object.head();
+    for object in ctx.objects() {
+        let (head, kind) = match object {
+            Object::Sequence(sequence) => (&sequence.head, "SEQUENCE"),
+            Object::Type(desc) if desc.domain().is_some() => (&desc.head, "DOMAIN"),
+            _ => continue,
+        };
         let Some(schema) = viewer.schema(head.schema) else { continue };
         let list = ctx.scope.snapshot.access_list(head.id, Part::Whole).unwrap_or_default();
         let shown = viewer.shown(&head.owner, &list.0);
         for s in shown.into_iter().filter(|s| s.privilege == Privileges::USAGE) {
-            let at = (viewer.catalog(), text(&*schema), text(&*head.name), text("SEQUENCE"));
+            let at = (viewer.catalog(), text(&*schema), text(&*head.name), text(kind));
             let kind = text(s.privilege.to_string());
             rows.push([s.grantor, s.grantee, at.0, at.1, at.2, at.3, kind, s.is_grantable]);
+        }
+    }
+    rows.finish()
+}
+
+/// `routine_privileges`, `role_routine_grants`
+pub(crate) fn of_routines(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "grantor grantee specific_catalog specific_schema specific_name routine_catalog routine_schema routine_name \
+         privilege_type is_grantable",
+    );
+    let viewer = Viewer::new(ctx, table);
+    for head in ctx.objects().filter(|o| matches!(o, Object::Routine(_))).map(Object::head) {
+        let Some(schema) = viewer.schema(head.schema) else { continue };
+        let list = ctx.scope.snapshot.access_list(head.id, Part::Whole).unwrap_or_default();
+        for s in viewer.shown(&head.owner, &list.0) {
+            rows.push([
+                s.grantor,
+                s.grantee,
+                viewer.catalog(),
+                text(&*schema),
+                text(crate::information_schema::specific_name(head)),
+                viewer.catalog(),
+                text(&*schema),
+                text(&*head.name),
+                text(s.privilege.to_string()),
+                s.is_grantable,
+            ]);
+        }
+    }
+    rows.finish()
+}
+
+/// `udt_privileges`, `role_udt_grants`, without the row types of tables, which have no privileges here.
+pub(crate) fn of_composites(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows =
+        Maker::new(table, "grantor grantee udt_catalog udt_schema udt_name privilege_type is_grantable");
+    let viewer = Viewer::new(ctx, table);
+    for head in crate::pg_catalog::user_types::composites(ctx).map(|(desc, _)| &desc.head) {
+        let Some(schema) = viewer.schema(head.schema) else { continue };
+        let list = ctx.scope.snapshot.access_list(head.id, Part::Whole).unwrap_or_default();
+        for s in viewer.shown(&head.owner, &list.0) {
+            let at = (viewer.catalog(), text(&*schema), text(&*head.name));
+            rows.push([s.grantor, s.grantee, at.0, at.1, at.2, text("TYPE USAGE"), s.is_grantable]);
         }
     }
     rows.finish()

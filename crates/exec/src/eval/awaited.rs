@@ -194,6 +194,7 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
         F::BlockingPids | F::IsBlockedBy | F::CancelBackend | F::TerminateBackend => {
             return sessions::call(stmt, function, args).await;
         }
+        F::TriggerDepth => return Ok(Datum::Int(stmt.trigger_depth.into())),
         F::NotificationQueueUsage => return stmt.session.queue_usage().await.map(Datum::Float8),
         F::Sleep | F::SleepFor | F::SleepUntil => return sleep(stmt, &args[0]).await,
         other => panic!("{other:?} is evaluated with its expression"),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{Language, TableRef, TriggerEvent, TriggerTime};
+use meridian_catalog::{Language, TableRef, TriggerEvent};
 use meridian_datum::{ArrayValue, DataType, Datum, Dimension, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::{Block, Sql};
 use meridian_plan::routine::{Variables, given_table};
@@ -34,7 +34,7 @@ pub(crate) async fn fire(stmt: &Statement, call: &TriggerCall<'_>) -> Result<Opt
     }
     super::check_depth(stmt.depth)?;
     let block = body(&routine.desc)?;
-    let mut host = Within::new(stmt, &routine.desc)?;
+    let mut host = Within::new(stmt, &routine.desc)?.of_trigger();
     let run = Run::new(&mut host, Some(routine), Vec::new());
     let done = stack::grown(run.trigger(&block, call)).await;
     host.restore()?;
@@ -96,15 +96,10 @@ impl<'b> Run<'_, 'b> {
         if let Some(written) = call.written {
             self.declare_tables(call, written, &fields);
         }
-        let when = match desc.time {
-            TriggerTime::Before => "BEFORE",
-            TriggerTime::After => "AFTER",
-            TriggerTime::Instead => "INSTEAD OF",
-        };
         let schema = self.host.statement().catalog.schema_name(table).to_owned();
         let texts = [
             ("tg_name", desc.name.as_str()),
-            ("tg_when", when),
+            ("tg_when", desc.time.words()),
             ("tg_level", if desc.is_of_rows { "ROW" } else { "STATEMENT" }),
             ("tg_op", op),
             ("tg_table_name", &table.name),

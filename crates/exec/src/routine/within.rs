@@ -56,6 +56,14 @@ impl<'s> Within<'s> {
         Ok(host)
     }
 
+    /// The same for a function that a trigger calls.
+    pub(super) fn of_trigger(mut self) -> Self {
+        if let Some(own) = &mut self.own {
+            own.trigger_depth += 1;
+        }
+        self
+    }
+
     /// Brings the settings back.
     pub(super) fn restore(&mut self) -> Result<()> {
         for (name, value) in std::mem::take(&mut self.settings).into_iter().rev() {

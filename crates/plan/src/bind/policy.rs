@@ -163,15 +163,12 @@ impl Binder<'_> {
 
     /// The role whose policies count: the owner's within a view.
     fn policed(&self, table: &TableRef) -> Result<Option<Authority>> {
-        let security = &table.notes.security;
-        if !security.enabled {
+        if !table.notes.security.enabled {
             return Ok(None);
         }
         let role = self.acting_as.as_deref().unwrap_or(self.ctx.user);
         let who = Authority::of(self.ctx.snapshot, role, self.ctx.database, true);
-        let is_exempt =
-            who.is_superuser() || who.attributes.bypass_rls || !security.forced && who.is(&table.owner);
-        if is_exempt {
+        if !who.is_policed_in(table) {
             return Ok(None);
         }
         if !self.ctx.row_security {
