@@ -198,7 +198,7 @@ fn closes_at_end(text: &str) -> bool {
     }) && depth == 0
 }
 
-fn check_def(expr: &str, validated: bool, is_pretty: bool) -> String {
+pub(crate) fn check_def(expr: &str, validated: bool, is_pretty: bool) -> String {
     let valid = if validated { "" } else { " NOT VALID" };
     match (without_parentheses(expr), is_call(expr)) {
         _ if is_pretty => format!("CHECK ({}){valid}", pretty(expr)),

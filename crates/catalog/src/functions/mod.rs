@@ -25,8 +25,8 @@ use std::borrow::Cow;
 
 use meridian_datum::{DataType, Datum, Result, SqlError};
 
-pub(crate) use define::index_def;
 pub use define::quote_ident;
+pub(crate) use define::{check_def, index_def};
 pub use describe::SEQUENCE_PARAMETERS;
 pub(crate) use reg::stored_text;
 pub use reg::{parse_reg, reg_input, reg_output, reg_text};

@@ -8,7 +8,8 @@ use super::catalog;
 use super::shape::{shape, type_schema};
 use crate::descriptor::{ColumnDesc, Identity};
 use crate::functions::shown_text;
-use crate::object::SequenceDesc;
+use crate::ids::ObjectId;
+use crate::object::{Object, SequenceDesc};
 use crate::pg_catalog::maker::{Maker, int, text, yes_no};
 use crate::pg_catalog::relations::{columns, shown_default};
 use crate::pg_catalog::{Context, Rows, views};
@@ -97,6 +98,12 @@ pub(super) fn all_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
+fn refuses_null(ctx: Context<'_>, ty: &DataType) -> bool {
+    let DataType::User(ty) = ty else { return false };
+    let object = ctx.scope.snapshot.object(ObjectId(ty.oid));
+    matches!(object, Some(Object::Type(desc)) if desc.domain().is_some_and(|domain| domain.not_null))
+}
+
 fn push_column(rows: &mut Maker, ctx: Context<'_>, c: &Column<'_>) {
     let beneath = if let DataType::User(t) = c.ty { t.base().cloned() } else { None };
     let domain = beneath.is_some();
@@ -122,7 +129,7 @@ fn push_column(rows: &mut Maker, ctx: Context<'_>, c: &Column<'_>) {
         text(c.name),
         int(c.number),
         default.filter(|_| !is_generated).map_or(Datum::Null, &shown),
-        yes_no(c.desc.is_none_or(|d| d.nullable)),
+        yes_no(c.desc.is_none_or(|d| d.nullable) && !refuses_null(ctx, c.ty)),
         shape.name,
         shape.length,
         shape.octets,

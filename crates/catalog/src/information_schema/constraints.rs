@@ -4,7 +4,7 @@ use meridian_datum::Datum;
 
 use super::{catalog, schema_of};
 use crate::foreign_key::{Matching, Timing};
-use crate::functions::shown_text;
+use crate::functions::{check_def, shown_text};
 use crate::pg_catalog::constraints::{self, Kind};
 use crate::pg_catalog::maker::{Maker, int, text, yes_no};
 use crate::pg_catalog::relations::columns;
@@ -19,10 +19,13 @@ struct Shown<'a> {
     word: &'static str,
     clause: Option<String>,
     timing: Timing,
+    /// Of a UNIQUE constraint.
+    nulls_distinct: Datum,
 }
 
 fn clause(ctx: Context<'_>, condition: &str) -> String {
-    format!("(({}))", shown_text(condition, ctx.scope.snapshot, ctx.scope.session))
+    let condition = shown_text(condition, ctx.scope.snapshot, ctx.scope.session);
+    check_def(&condition, true, false).split_off("CHECK ".len())
 }
 
 fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {
@@ -38,13 +41,31 @@ fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {
                 Kind::Foreign { .. } => ("FOREIGN KEY", None),
             };
             let timing = c.kind.timing();
-            out.push(Shown { schema: &schema.name, table: &t.name, name: c.name, word, clause, timing });
+            let nulls_distinct =
+                if let Kind::Unique(i) = c.kind { yes_no(!i.nulls_equal) } else { Datum::Null };
+            out.push(Shown {
+                schema: &schema.name,
+                table: &t.name,
+                name: c.name,
+                word,
+                clause,
+                timing,
+                nulls_distinct,
+            });
         }
         for c in columns(t).filter(|c| !c.nullable) {
             let name = format!("{}_{}_{}_not_null", schema.id.oid(), t.id.oid(), c.id.0);
             let clause = Some(format!("{} IS NOT NULL", c.name));
-            let (word, timing) = ("CHECK", Timing::Immediate);
-            out.push(Shown { schema: &schema.name, table: &t.name, name, word, clause, timing });
+            let (word, timing, nulls_distinct) = ("CHECK", Timing::Immediate, Datum::Null);
+            out.push(Shown {
+                schema: &schema.name,
+                table: &t.name,
+                name,
+                word,
+                clause,
+                timing,
+                nulls_distinct,
+            });
         }
     }
     out
@@ -57,7 +78,6 @@ pub(super) fn table_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows 
          is_deferrable initially_deferred enforced nulls_distinct",
     );
     for s in shown(ctx) {
-        let distinct = if s.word == "UNIQUE" { yes_no(true) } else { Datum::Null };
         rows.push([
             catalog(ctx),
             text(s.schema),
@@ -69,7 +89,7 @@ pub(super) fn table_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows 
             yes_no(s.timing != Timing::Immediate),
             yes_no(s.timing == Timing::Deferred),
             yes_no(true),
-            distinct,
+            s.nulls_distinct,
         ]);
     }
     rows.finish()

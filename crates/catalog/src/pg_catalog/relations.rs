@@ -412,7 +412,8 @@ pub(super) fn pg_tables(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for (t, schema) in ctx.tables().filter(|(t, _)| t.materialized.is_none()) {
         let has_index = flag(listed(t).next().is_some());
         let secured = flag(t.notes.security.enabled);
-        rows.push([text(&*schema.name), text(&*t.name), text(&*t.owner), has_index, no(), no(), secured]);
+        let triggers = flag(has_foreign_keys(ctx.scope.snapshot, t) || !t.notes.triggers.is_empty());
+        rows.push([text(&*schema.name), text(&*t.name), text(&*t.owner), has_index, no(), triggers, secured]);
     }
     for v in virtual_tables().filter(|v| !v.is_view) {
         rows.push([text(v.schema), text(v.name), text("root"), no(), no(), no(), no()]);
