@@ -174,6 +174,7 @@ impl Writer<'_> {
             Expr::Session { function, args } => match function {
                 CatalogFunction::CurrentUser => self.text("CURRENT_USER"),
                 CatalogFunction::SessionUser => self.text("SESSION_USER"),
+                CatalogFunction::TriggerDepth => self.text("pg_trigger_depth()"),
                 CatalogFunction::CurrentSetting => return self.call("current_setting", args),
                 _ => return None,
             },
