@@ -13,6 +13,10 @@ use crate::context::Ctx;
 /// Rows that are hashed between two looks for a cancellation.
 const STEP_ROWS: usize = 1 << 16;
 
+/// A scan of other nodes' rows sends them the filters that it has when it begins. With more rows than these that is worth more than
+/// beginning beside the right input.
+const ROWS_WORTH_A_ROUND_TRIP: f64 = 16_384.0;
+
 /// Keys of both sides and the hash table over the right ones.
 pub(super) struct HashKeys<'a> {
     left_exprs: &'a [Expr],
@@ -22,6 +26,8 @@ pub(super) struct HashKeys<'a> {
     /// Right rows with a NULL in the key.
     with_null: Vec<u32>,
     filters: bool,
+    /// The left input begins only when it has the filters.
+    pub(super) holds_back_left: bool,
 }
 
 impl<'a> HashKeys<'a> {
@@ -116,13 +122,15 @@ pub(super) struct HashJoinOp;
 impl HashJoinOp {
     #[allow(clippy::new_ret_no_self)]
     pub(super) fn new<'a>(ctx: Ctx<'a>, join: &'a HashJoin) -> Result<JoinOp<'a>> {
+        let filters = join.filters && ctx.stmt.planned.is_read_only;
         let keys = HashKeys {
             left_exprs: &join.left_keys,
             right_exprs: &join.right_keys,
             right: Vec::new(),
             chains: Chains::with_capacity(0),
             with_null: Vec::new(),
-            filters: join.filters && ctx.stmt.planned.is_read_only,
+            filters,
+            holds_back_left: filters && join.left.rows > ROWS_WORTH_A_ROUND_TRIP,
         };
         JoinOp::new(ctx, join.kind, &join.left, &join.right, join.on.as_ref(), Some(keys))
     }

@@ -230,7 +230,11 @@ impl<'a> JoinOp<'a> {
             held.push(first);
         }
         let reading = Self::read_fitting(self.ctx, &mut self.share, &mut input, &mut held);
-        let next = self.left.beside(self.ctx, reading).await?;
+        let next = if self.keys.as_ref().is_some_and(|keys| keys.holds_back_left) {
+            reading.await?
+        } else {
+            self.left.beside(self.ctx, reading).await?
+        };
         if let Some(next) = next {
             if self.splits && self.level < LEVELS {
                 held.push(next);

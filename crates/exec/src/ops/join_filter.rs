@@ -15,6 +15,9 @@ const EXACT_MAX: u64 = 1 << 23;
 /// Others have so many bits for each key, of which it sets one: one in so many other values passes.
 const BITS_OF_A_KEY: usize = 16;
 
+/// Fewer would save nothing.
+const BITS_MIN: usize = 4_096;
+
 /// With more keys the bits fit into no cache, and looking at them costs what probing does.
 const KEYS_MAX: usize = 1 << 20;
 
@@ -66,7 +69,7 @@ impl JoinFilter {
         let (spread, bits) = match range.end().abs_diff(*range.start()) {
             width if width < EXACT_MAX.min(1_024 * keys.len() as u64 + 2) => ((1, 0), width as usize + 1),
             _ => {
-                let bits = (keys.len() * BITS_OF_A_KEY).next_power_of_two();
+                let bits = (keys.len() * BITS_OF_A_KEY).next_power_of_two().max(BITS_MIN);
                 ((0x9e37_79b9_7f4a_7c15, 64 - bits.trailing_zeros()), bits)
             }
         };

@@ -90,6 +90,9 @@ impl Estimator<'_> {
         if keys.is_empty() {
             return 1.0;
         }
+        if let Some(most) = keys.iter().map(|key| values_at_most(key)).product::<Option<f64>>() {
+            return drawn(most, rows);
+        }
         let mut tables: Vec<(&Get, Vec<usize>)> = Vec::new();
         let mut distinct = 1.0;
         let mut is_known = false;
@@ -106,7 +109,7 @@ impl Estimator<'_> {
                         None => tables.push((get, vec![ordinal])),
                     }
                 }
-                None => distinct *= UNKNOWN_DISTINCT,
+                None => distinct *= values_at_most(key).unwrap_or(UNKNOWN_DISTINCT),
             }
         }
         if !is_known {
@@ -246,6 +249,13 @@ fn own_parts(c: &Expr, input: Input<'_>) -> Vec<Expr> {
         }
     }
     tables.iter().filter_map(|(_, cols)| said_by_all_arms(c, cols)).collect()
+}
+
+/// How many values an expression can have by its form alone: a CASE of constants has one for each arm.
+fn values_at_most(e: &Expr) -> Option<f64> {
+    let Expr::Case { branches, otherwise, .. } = e else { return None };
+    let arms = branches.iter().map(|(_, result)| result).chain([&**otherwise]);
+    arms.map(|arm| if arm.is_row_independent() { Some(1.0) } else { values_at_most(arm) }).sum()
 }
 
 /// How many of so many distinct values are among some rows that were drawn from all.
