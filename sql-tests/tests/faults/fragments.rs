@@ -129,7 +129,9 @@ async fn rows_are_filtered_and_aggregated_where_they_are() {
     // Without the node that it has asked so far.
     let expected = rows(&home, SHIPPED[0]).await;
     let leader =
-        single_i64(&home, "SELECT max(leader) FROM meridian.shards WHERE table_name = 'sale'").await.unwrap();
+        single_i64(&home, "SELECT max(leader)::bigint FROM meridian.shards WHERE table_name = 'sale'")
+            .await
+            .unwrap();
     let port = format!(
         "SELECT split_part(sql_address, ':', 2)::bigint FROM meridian.nodes WHERE node_id = {leader}"
     );
