@@ -104,6 +104,9 @@ static PAGES: LazyLock<Vec<CodePage>> = LazyLock::new(|| {
     pages.map(page).into()
 });
 
+/// The fields of a row say their own types, so a client's bytes would else decide how deep the stack gets.
+const DEPTH_MAX: usize = 100;
+
 fn no_equivalent(bytes: &[u8], from: &str, to: &str) -> SqlError {
     let bytes: Vec<String> = bytes.iter().map(|byte| format!("{byte:#04x}")).collect();
     let bytes = bytes.join(" ");
@@ -159,13 +162,27 @@ impl CodePage {
     /// The binary form of a value, with its texts in this encoding, or [out of it](Self::decode).
     ///
     /// # Errors
-    /// Those of `recode`.
+    /// Those of `recode`, and 54001 for values that lie in each other too deep.
     pub fn recode_binary<'a>(
         &self,
         recode: for<'b> fn(&Self, &'b [u8]) -> Result<Cow<'b, [u8]>>,
         bytes: &'a [u8],
         ty: &DataType,
     ) -> Result<Cow<'a, [u8]>> {
+        self.recode_within(recode, bytes, ty, DEPTH_MAX)
+    }
+
+    fn recode_within<'a>(
+        &self,
+        recode: for<'b> fn(&Self, &'b [u8]) -> Result<Cow<'b, [u8]>>,
+        bytes: &'a [u8],
+        ty: &DataType,
+        depth: usize,
+    ) -> Result<Cow<'a, [u8]>> {
+        let Some(depth) = depth.checked_sub(1) else {
+            let message = format!("binary values in {} may be nested at most {DEPTH_MAX} deep", self.name);
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+        };
         let ty = ty.base();
         let is_text =
             ty.is_string() && ty != DataType::InternalChar || ty.is_enum() || matches!(ty, DataType::Unknown);
@@ -189,7 +206,7 @@ impl CodePage {
             let from = at + typed + 4;
             // What is malformed is for the reader of the value to refuse.
             let Some(value) = bytes.get(from..from + len.max(0) as usize) else { break };
-            let recoded = self.recode_binary(recode, value, &of.unwrap_or(DataType::Bytea))?;
+            let recoded = self.recode_within(recode, value, &of.unwrap_or(DataType::Bytea), depth)?;
             out.extend_from_slice(&bytes[at..at + typed]);
             out.extend_from_slice(&len.min(0).saturating_add(recoded.len() as i32).to_be_bytes());
             out.extend_from_slice(&recoded);
@@ -242,6 +259,22 @@ mod tests {
             page("latin1").encode("€".as_bytes()).unwrap_err().state,
             SqlState::UNTRANSLATABLE_CHARACTER
         );
+    }
+
+    #[test]
+    fn rows_within_rows_end_at_a_depth() {
+        let page = Encoding::named("latin1").unwrap().page().unwrap();
+        let nested = |levels: usize| -> Vec<u8> {
+            let header = |below: usize| [1, DataType::Record.oid(), 12 * below as u32 + 4];
+            (0..levels).rev().flat_map(header).chain([0]).flat_map(u32::to_be_bytes).collect()
+        };
+        let recoded = |levels| {
+            page.recode_binary(CodePage::decode, &nested(levels), &DataType::Record).map(Cow::into_owned)
+        };
+        assert_eq!(recoded(DEPTH_MAX - 1).unwrap(), nested(DEPTH_MAX - 1));
+        for levels in [DEPTH_MAX, 200_000] {
+            assert_eq!(recoded(levels).unwrap_err().state, SqlState::STATEMENT_TOO_COMPLEX);
+        }
     }
 
     #[test]
