@@ -13,6 +13,7 @@ use meridian_plan::Expr;
 use super::encoded;
 use super::wire::{self, Form};
 use crate::eval::{Row, Scope};
+use crate::ops::partial::is_self_contained;
 
 /// Deeper ones would pass the limit of the decoder.
 const DEPTH_MAX: usize = 64;
@@ -95,17 +96,7 @@ fn encode_within(scope: Scope<'_>, e: &Expr, depth: usize) -> Option<wire::Expr>
     let typed = |form, types: &[&DataType]| {
         Some(wire::Expr { types: types.iter().map(|ty| encode_type(ty)).collect::<Option<_>>()?, ..of(form) })
     };
-    let asks = |e: &Expr| {
-        matches!(
-            e,
-            Expr::Outer { .. }
-                | Expr::Subquery(_)
-                | Expr::Routine { .. }
-                | Expr::Session { .. }
-                | Expr::Domain { .. }
-        )
-    };
-    if e.is_row_independent() && !e.is_volatile() && !e.any(&mut |e| asks(e)) {
+    if e.is_row_independent() && is_self_contained(e) {
         let values = encoded(&[scope.datum(e, Row::None).ok()?]);
         return Some(wire::Expr { values, number: 1, ..typed(Form::Const, &[&e.ty()])? });
     }

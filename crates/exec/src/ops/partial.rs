@@ -48,17 +48,16 @@ fn over_scan(e: &Expr, mut input: &Plan) -> Option<Expr> {
         replace(&mut e, exprs);
         input = below;
     }
-    let needs_more = |e: &Expr| {
-        matches!(
-            e,
-            Expr::Outer { .. }
-                | Expr::Subquery(_)
-                | Expr::Routine { .. }
-                | Expr::Session { .. }
-                | Expr::Domain { .. }
-        )
-    };
-    (!e.is_volatile() && !e.any(&mut |e| needs_more(e))).then_some(e)
+    is_self_contained(&e).then_some(e)
+}
+
+/// Whether an expression has its value from its row and the statement's parameters alone.
+pub(crate) fn is_self_contained(e: &Expr) -> bool {
+    use Expr::{Domain, Outer, Routine, Session, Subquery};
+    !e.is_volatile()
+        && !e.any(&mut |e| {
+            matches!(e, Outer { .. } | Subquery(_) | Routine { .. } | Session { .. } | Domain { .. })
+        })
 }
 
 impl Partial {
