@@ -372,7 +372,7 @@ pub trait KvTxn: Send + Sync {
         scan_each(self, spans, locking).await
     }
 
-    /// Cuts a span, in ascending order, by what this node remembers of the shards. It asks nobody.
+    /// Cuts a span, in ascending order, by what this node remembers of the shards. It sends no message.
     fn stretches(&self, span: Span) -> Vec<Stretch> {
         vec![Stretch { span, is_remote: false }]
     }

@@ -142,7 +142,7 @@ async fn rows_are_filtered_and_aggregated_where_they_are() {
     cluster.restart(process);
     cluster.wait_ready(process).await;
 
-    // With a replica of its own it asks nobody.
+    // The same answer with a replica of its own.
     far.batch_execute("ALTER TABLE sale SET PLACEMENT (read_only = 'far')").await.unwrap();
     until_far_has(&far, "read-only").await;
     assert_eq!(rows(&far, SHIPPED[0]).await, expected);

@@ -80,7 +80,7 @@ impl Binder<'_> {
     }
 
     /// The routines that a call of a name may mean. A built-in function hides one with the same arguments, unless the search path
-    /// has that one's schema before `pg_catalog`: else whoever may create a function could have everybody run it.
+    /// has that one's schema before `pg_catalog`: else any role that may create functions could have all others run one.
     pub(super) fn routines_named(&self, name: &str) -> Vec<Arc<RoutineDesc>> {
         let mut found = self.routines_on_path(name);
         if !found.is_empty() && !name.contains('.') && Callee::marked(name).is_none() {
