@@ -416,13 +416,7 @@ impl Inner {
             }
             ShardError::Unfit { reason: UnfitReason::Disk }
         })?;
-        // The horizon may have risen since the read was let in, and what it needed be gone.
-        let horizon = Timestamp::from_nanos(cell.horizon.load(Ordering::Acquire));
-        let at = read.oldest();
-        if at < horizon {
-            return Err(ShardError::BelowHorizon { at, horizon });
-        }
-        Ok(answer)
+        read.heed_horizon(answer, Timestamp::from_nanos(cell.horizon.load(Ordering::Acquire)))
     }
 
     /// Tells a waiter. One that is gone does not mind.

@@ -129,9 +129,26 @@ impl Serve {
         Serve { id, ops, at, registration: None, overlay, newest, skip, marks, changed }
     }
 
-    /// The oldest moment whose versions it needs: where the horizon has passed that by the time that the read is done, its
-    /// answer means nothing.
-    pub fn oldest(&self) -> Timestamp {
+    /// What its answer is worth under the horizon that the replica has when the read is done. That may have risen meanwhile.
+    ///
+    /// Below the horizon it is not known when a row came or went: tombstones are dropped, and the versions of a load count from
+    /// their writing once its mark has gone. So under locks no row is said to be older than the horizon.
+    ///
+    /// # Errors
+    /// Versions that it needed may have been gone.
+    pub fn heed_horizon(&self, mut answer: Response, horizon: Timestamp) -> Result<Response, ShardError> {
+        let at = self.oldest();
+        if at < horizon {
+            return Err(ShardError::BelowHorizon { at, horizon });
+        }
+        if let Response::Read { read_ts, registration: Some(_), .. } = &mut answer {
+            *read_ts = horizon.max(*read_ts);
+        }
+        Ok(answer)
+    }
+
+    /// The oldest moment whose versions it needs.
+    fn oldest(&self) -> Timestamp {
         let compared = self.ops.iter().filter_map(|op| match op {
             ReadOp::Changed { since, .. } => Some(*since),
             ReadOp::Changes { after, .. } => Some(after.snapshot()),

@@ -523,7 +523,7 @@ pub enum Response {
         /// In the order of the request.
         results: Vec<ReadResult>,
         /// At which timestamp a lock-free read was done. Under locking: when the newest row of the answer
-        /// came, or went.
+        /// came, or went, at the latest.
         read_ts: Timestamp,
         /// The transaction's registration, under locking.
         registration: Option<Registration>,

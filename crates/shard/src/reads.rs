@@ -318,10 +318,12 @@ impl Replica {
         };
         let marks = self.marks_for(&txn.id);
         let mut free = 0;
+        let is_forgotten = since < self.state.gc_horizon;
         let has_changed = |key: &Key, cx: &Step<'_>| {
             let look = || meridian_mvcc::look(cx.reader, key.as_bytes(), Timestamp::MAX, Some(&marks));
-            since < Timestamp::MAX
-                && look().expect("the data engine can be read").is_some_and(|seen| seen.since > since)
+            let is_newer =
+                || look().expect("the data engine can be read").is_some_and(|seen| seen.since > since);
+            is_forgotten || (since < Timestamp::MAX && is_newer())
         };
         // What is in flight counts as locked.
         let mut skip = self.overlaid_keys(&ops);

@@ -136,6 +136,21 @@ fn the_horizon_waits_for_a_load_and_settles_it() {
 }
 
 #[test]
+fn a_row_of_a_settled_load_is_not_said_to_be_older_than_its_commit() {
+    let mut shard = Shard::new();
+    let load = load(&mut shard, 10, vec![put("a", "1")]);
+    shard.pass(Duration::from_secs(1));
+    let s = shard.commit(load, vec![]).unwrap();
+    shard.pass(Duration::from_secs(1));
+    shard.step(Input::Collect(shard.time.saturating_sub(Duration::from_millis(10))));
+    let mode = ReadMode::Locking { txn: blind(20), mode: LockMode::Exclusive, wait: WaitPolicy::Wait };
+    let Ok(Response::Read { read_ts, .. }) = shard.call(Request::Read { mode, ops: get("a") }) else {
+        panic!("not read")
+    };
+    assert!(read_ts >= s, "a snapshot from before the commit would be taken to have shown the row");
+}
+
+#[test]
 fn a_prepared_load_outlives_its_leader_and_one_that_is_not_does_not() {
     let mut shard = Shard::new();
     let prepared = load(&mut shard, 10, vec![put("a", "1")]);

@@ -154,7 +154,8 @@ impl Shard {
             }
             for read in &out.serve {
                 let answer = serve(&self.engine, read).unwrap();
-                assert!(self.answers.insert(read.id, Ok(answer)).is_none(), "answered twice");
+                let answer = read.heed_horizon(answer, self.replica.gc_horizon());
+                assert!(self.answers.insert(read.id, answer).is_none(), "answered twice");
             }
             for (id, answer) in out.replies {
                 assert!(self.answers.insert(id, answer).is_none(), "{id:?} is answered twice");

@@ -281,12 +281,11 @@ impl Cluster {
             Event::Serve { life, group, serve } if self.lives_here(life, group) => {
                 let node = &self.nodes[&life.node];
                 let answer = meridian_shard::serve(&node.engine, &serve).expect("memory can be read");
-                // The horizon may have risen since the read was let in, and what it needed be gone.
+                let is_locking = serve.registration.is_some();
+                let bug =
+                    if is_locking { DriverBug::DateBelowHorizon } else { DriverBug::ReadPassedByHorizon };
                 let horizon = node.replicas[&group].replica.gc_horizon();
-                let at = serve.oldest();
-                let passed = at < horizon && !self.has_bug(DriverBug::ReadPassedByHorizon);
-                let too_late = ShardError::BelowHorizon { at, horizon };
-                let answer = if passed { Err(too_late) } else { Ok(answer) };
+                let answer = if self.has_bug(bug) { Ok(answer) } else { serve.heed_horizon(answer, horizon) };
                 self.reply(life.node, group, serve.id, answer);
             }
             Event::Erase { life, group } if self.lives(life) => self.erase(life.node, group),
