@@ -4,7 +4,8 @@ use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::routine::state_named;
 use meridian_plan::routine::syntax::{Condition, Level, Raise, Target};
 
-use super::steps::{Assigned, Run};
+use super::assign::Assigned;
+use super::steps::Run;
 
 impl<'h, 'b> Run<'h, 'b> {
     pub(super) async fn raise(&mut self, raise: &'b Raise) -> Result<()> {

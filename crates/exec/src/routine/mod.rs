@@ -10,6 +10,7 @@
 //!   DO, CALL ───── Session ─────── its host ────┘
 //! ```
 
+mod assign;
 mod cursors;
 mod definer;
 mod errors;

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{Authority, Mode, Parameter, Returns};
-use meridian_datum::func::parts;
-use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
 use meridian_plan::planned::CommandTag;
 use meridian_plan::routine::cursor_row;
 use meridian_plan::routine::syntax::{Action, Block, Declared, Into, Kept, Level, Source, Sql, Step, Target};
 use meridian_plan::routine::{Conflict, Routine, condition_matches};
 
+use super::assign::Assigned;
 use super::sql::{Path, Rows};
 use super::variables::{Frame, Place, RowValue, Slot};
 use super::{Host, is_void, shown};
@@ -184,7 +184,7 @@ impl<'h, 'b> Run<'h, 'b> {
     }
 
     /// Warns or fails, where `plpgsql.extra_warnings` or `plpgsql.extra_errors` asks for a check.
-    fn extra_check(&mut self, check: &str, error: impl FnOnce() -> SqlError) -> Result<()> {
+    pub(super) fn extra_check(&mut self, check: &str, error: impl FnOnce() -> SqlError) -> Result<()> {
         let session = &self.host.statement().session;
         let asks = |setting| {
             let list = session.setting(setting).unwrap_or_default();
@@ -495,142 +495,6 @@ impl<'h, 'b> Run<'h, 'b> {
         self.put_row(&into.targets, RowValue { fields, values: first }).await
     }
 
-    /// Gives a row to the variables of INTO: to one record, or field by field.
-    pub(super) async fn put_row(&mut self, targets: &[Target], row: RowValue) -> Result<()> {
-        if let [one] = targets {
-            let place = self.frame.place(one)?;
-            if self.frame.is_row(place) {
-                if let VariableType::Row(fields) = &self.frame.slot(place.slot).ty {
-                    self.check_width(fields.len(), &row)?;
-                }
-                return self.put_whole(place.slot, row).await;
-            }
-        }
-        self.check_width(targets.len(), &row)?;
-        for (at, target) in targets.iter().enumerate() {
-            let value = row.values.get(at).cloned().unwrap_or_default();
-            let ty = row.fields.get(at).map_or(DataType::Text, |(_, ty)| ty.clone());
-            self.give(target, Assigned::Value(value, ty)).await?;
-        }
-        Ok(())
-    }
-
-    fn check_width(&mut self, targets: usize, row: &RowValue) -> Result<()> {
-        let message = "number of source and target fields in assignment does not match";
-        let error = || SqlError::new(SqlState::DATATYPE_MISMATCH, message);
-        if targets == row.values.len() { Ok(()) } else { self.extra_check("strict_multi_assignment", error) }
-    }
-
-    async fn put_whole(&mut self, slot: usize, row: RowValue) -> Result<()> {
-        let VariableType::Row(fields) = self.frame.slot(slot).ty.clone() else {
-            self.frame.set_row(slot, row);
-            return Ok(());
-        };
-        let mut values = Vec::with_capacity(fields.len());
-        for (at, (_, ty)) in fields.iter().enumerate() {
-            let value = row.values.get(at).cloned().unwrap_or_default();
-            let from = row.fields.get(at).map_or(DataType::Text, |(_, ty)| ty.clone());
-            values.push(self.convert(value, &from, ty).await?);
-        }
-        self.frame.set_row(slot, RowValue { fields, values });
-        Ok(())
-    }
-
-    /// What an expression gives to an assignment. A record alone gives its row with the names of its fields.
-    pub(super) async fn assigned(&mut self, sql: &Sql) -> Result<Assigned> {
-        if let Some(slot) = self.frame.find(&sql.text)
-            && let Some(row) = self.frame.row_at(slot)
-        {
-            return Ok(Assigned::Row(row.clone()));
-        }
-        let (value, ty) = self.value(sql).await?;
-        Ok(Assigned::Value(value, ty))
-    }
-
-    pub(super) async fn give(&mut self, target: &Target, value: Assigned) -> Result<()> {
-        let place = self.frame.place(target)?;
-        if target.subscripts.is_empty() {
-            return self.put(place, value).await;
-        }
-        let Some(ty) = self.frame.type_at(place) else {
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "a record has no elements"));
-        };
-        let (declared, ty) = (ty.clone(), ty.base());
-        if ty == DataType::Jsonb {
-            return self.give_member(place, target, value).await;
-        }
-        let Some(element) = ty.element() else {
-            let message = format!("cannot subscript type {ty} because it does not support subscripting");
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-        };
-        let (value, from) = value.value();
-        let value = self.convert(value, &from, &element).await?;
-        let mut subscripts = Vec::with_capacity(target.subscripts.len());
-        for text in &target.subscripts {
-            let sql = Sql { text: text.clone(), line: 0, kept: Kept::default() };
-            let at = self.integer(&sql).await?;
-            subscripts.push(at.ok_or_else(|| {
-                SqlError::new(
-                    SqlState::NULL_VALUE_NOT_ALLOWED,
-                    "array subscript in assignment must not be null",
-                )
-            })?);
-        }
-        let array = self.frame.value_at(place);
-        let changed = parts::with_element(array.as_array(), &element, &subscripts, value)?;
-        let changed = self.convert(Datum::Array(Arc::new(changed)), &ty, &declared).await?;
-        self.frame.set(place, changed)
-    }
-
-    /// `document['key'][0] := value`
-    async fn give_member(&mut self, place: Place, target: &Target, value: Assigned) -> Result<()> {
-        let (value, from) = value.value();
-        let value = self.convert(value, &from, &DataType::Jsonb).await?;
-        let (mut path, mut begins_with_number) = (Vec::with_capacity(target.subscripts.len()), false);
-        for text in &target.subscripts {
-            let sql = Sql { text: text.clone(), line: 0, kept: Kept::default() };
-            let (step, ty) = self.value(&sql).await?;
-            begins_with_number |= path.is_empty() && ty.is_integer();
-            path.push(self.convert(step, &ty, &DataType::Text).await?);
-        }
-        let path = Datum::Array(Arc::new(ArrayValue::new(DataType::Text, path)));
-        let args = [self.frame.value_at(place), value, path, Datum::Bool(begins_with_number)];
-        let changed = (parts::WITH_MEMBER.eval)(&self.host.statement().eval, &args)?;
-        self.frame.set(place, changed)
-    }
-
-    async fn put(&mut self, place: Place, value: Assigned) -> Result<()> {
-        if !self.frame.is_row(place) {
-            let (value, from) = value.value();
-            let to = self.frame.type_at(place).unwrap_or(DataType::Text);
-            let value = self.convert(value, &from, &to).await?;
-            return self.frame.set(place, value);
-        }
-        let row = match value {
-            Assigned::Row(row) => row,
-            Assigned::Value(Datum::Null, _) => match &self.frame.slot(place.slot).ty {
-                VariableType::Row(fields) => {
-                    RowValue { fields: fields.clone(), values: vec![Datum::Null; fields.len()] }
-                }
-                _ => return Ok(()),
-            },
-            Assigned::Value(Datum::Record(values), ty) => {
-                let known = if ty.is_composite() { ty.fields() } else { &[] };
-                let field = |(at, value): (usize, &Datum)| match known.get(at) {
-                    Some(f) => (Arc::from(f.name.as_str()), f.ty.clone()),
-                    None => (Arc::from(format!("f{}", at + 1)), meridian_datum::natural_type(value)),
-                };
-                let fields = values.iter().enumerate().map(field).collect();
-                RowValue { fields, values: values.to_vec() }
-            }
-            Assigned::Value(..) => {
-                let message = "cannot assign non-composite value to a record variable";
-                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-            }
-        };
-        self.put_whole(place.slot, row).await
-    }
-
     pub(super) fn function_name(&self) -> String {
         self.routine.as_ref().map_or_else(String::new, |r| r.desc.head.name.clone())
     }
@@ -743,21 +607,6 @@ impl<'h, 'b> Run<'h, 'b> {
         self.memory.grow(rows.rows.iter().flatten().map(|d| d.heap_size() + size_of::<Datum>()).sum())?;
         self.rows.extend(rows.rows);
         Ok(())
-    }
-}
-
-/// What is assigned.
-pub(super) enum Assigned {
-    Value(Datum, DataType),
-    Row(RowValue),
-}
-
-impl Assigned {
-    fn value(self) -> (Datum, DataType) {
-        match self {
-            Assigned::Value(value, ty) => (value, ty),
-            Assigned::Row(row) => (Datum::Record(row.values.into()), DataType::Record),
-        }
     }
 }
 

@@ -8,7 +8,8 @@ use meridian_plan::routine::syntax::{Block, Sql};
 use meridian_plan::routine::{Variables, given_table};
 use meridian_plan::{PlanContext, VariableType};
 
-use super::steps::{Assigned, Flow, Run};
+use super::assign::Assigned;
+use super::steps::{Flow, Run};
 use super::variables::{Fields, Held, RowValue, Slot};
 use super::{Within, body, shown, stack};
 use crate::context::Statement;

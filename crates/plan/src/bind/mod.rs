@@ -90,6 +90,7 @@ mod recursive;
 mod region;
 mod role;
 mod routine;
+mod routine_ddl;
 mod row;
 mod sample;
 mod schema;

@@ -6,21 +6,23 @@
 //!
 //! What can be renamed stands in the text as a mark: see [`meridian_catalog::Sql`].
 
+mod calls;
 mod defined;
 mod expr;
 mod findings;
+mod from;
 mod names;
 mod node;
 
 use std::sync::LazyLock;
 
-use meridian_catalog::{ObjectId, Part, Relation, Sql, quote_ident};
+use meridian_catalog::{ObjectId, Part, Sql, quote_ident};
 use meridian_datum::{DataType, Result, SqlError};
-use sqlparser::ast::{self, JoinConstraint, JoinOperator, SelectItem, SetExpr, TableFactor};
+use sqlparser::ast::{self, SelectItem, SetExpr};
 
 pub(super) use findings::Findings;
-use names::{Level, alias_of, factors, fixed_name};
-use node::{ITEM, JOIN, Key, Node, STEP};
+use names::Level;
+use node::{ITEM, Key, Node, STEP};
 
 use super::column_name::column_name;
 use super::order::{direction, order_keys, ordinal};
@@ -696,218 +698,6 @@ impl<'q> Writer<'_, 'q> {
     /// The types of a subquery's columns.
     fn output_types(&self, query: &ast::Query) -> Vec<DataType> {
         self.findings.types(query).to_vec()
-    }
-
-    /// An item of FROM with its joins.
-    fn joined(&mut self, item: &'q ast::TableWithJoins) -> Result<()> {
-        // Joins are read from the left: the first has the innermost parentheses.
-        item.joins.iter().for_each(|_| self.open());
-        self.factor(&item.relation)?;
-        let mut left = Vec::new();
-        factors(&item.relation, &mut left);
-        for join in &item.joins {
-            self.join(join, &left)?;
-            self.close();
-            factors(&join.relation, &mut left);
-        }
-        Ok(())
-    }
-
-    /// Gives names to the columns that full joins merge: their values are those of neither side.
-    fn note_merged(&mut self, item: &'q ast::TableWithJoins) -> Result<()> {
-        let mut left = Vec::new();
-        factors(&item.relation, &mut left);
-        for join in &item.joins {
-            if let JoinOperator::FullOuter(constraint) = &join.join_operator {
-                for name in self.joined_by(constraint, &join.relation, &left)? {
-                    self.merged_name(&name, &left, &join.relation, true);
-                }
-            }
-            factors(&join.relation, &mut left);
-        }
-        for factor in left {
-            if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
-                self.note_merged(table_with_joins)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// The names of the columns that USING or NATURAL merges.
-    fn joined_by(
-        &self,
-        constraint: &JoinConstraint,
-        right: &TableFactor,
-        left: &[&'q TableFactor],
-    ) -> Result<Vec<String>> {
-        match constraint {
-            JoinConstraint::Using(names) => {
-                names.iter().map(|n| Ok(names_of(n)?.pop().unwrap_or_default())).collect()
-            }
-            JoinConstraint::Natural => Ok(self.natural_names(right, left)),
-            _ => Ok(Vec::new()),
-        }
-    }
-
-    fn join(&mut self, join: &'q ast::Join, left: &[&'q TableFactor]) -> Result<()> {
-        use JoinOperator as J;
-        let (word, constraint) = match &join.join_operator {
-            J::Join(c) | J::Inner(c) => (" JOIN ", Some(c)),
-            J::Left(c) | J::LeftOuter(c) => (" LEFT JOIN ", Some(c)),
-            J::Right(c) | J::RightOuter(c) => (" RIGHT JOIN ", Some(c)),
-            J::FullOuter(c) => (" FULL JOIN ", Some(c)),
-            _ => (" CROSS JOIN ", None),
-        };
-        let names = match constraint {
-            Some(constraint) => self.joined_by(constraint, &join.relation, left)?,
-            None => Vec::new(),
-        };
-        let is_cross =
-            matches!(constraint, Some(JoinConstraint::Natural)) && names.is_empty() && word == " JOIN ";
-        self.key_word(if is_cross { " CROSS JOIN " } else { word }, -STEP, STEP, JOIN);
-        let is_nested = matches!(&join.relation, TableFactor::NestedJoin { alias: None, .. });
-        self.text(if is_nested { "\0[" } else { "" });
-        self.factor(&join.relation)?;
-        self.text(if is_nested { "\0]" } else { "" });
-        if let Some(JoinConstraint::On(e)) = constraint {
-            self.text(" ON ");
-            self.open();
-            let node = self.coerced(e, &DataType::Bool)?;
-            self.node(&node, false)?;
-            self.close();
-        } else if !names.is_empty() {
-            let names = names.iter().map(|n| self.merged_name(n, left, &join.relation, false));
-            let names = names.collect::<Vec<_>>().join(", ");
-            self.texts(&[" USING (", &names, ")"]);
-        } else if word != " JOIN " && word != " CROSS JOIN " {
-            self.text(" ON TRUE");
-        }
-        Ok(())
-    }
-
-    fn natural_names(&self, right: &TableFactor, left: &[&'q TableFactor]) -> Vec<String> {
-        let names = |factor: &TableFactor| -> Vec<String> {
-            let scope = self.findings.item(factor);
-            let columns = scope.into_iter().flat_map(|s| &s.columns).filter(|(c, _)| !c.hidden);
-            columns.map(|(c, _)| c.name.to_string()).collect()
-        };
-        let right = names(right);
-        let mut common: Vec<String> = Vec::new();
-        for name in left.iter().flat_map(|factor| names(factor)) {
-            if right.contains(&name) && !common.contains(&name) {
-                common.push(name);
-            }
-        }
-        common
-    }
-
-    /// An item of FROM under its alias.
-    fn factor(&mut self, factor: &'q TableFactor) -> Result<()> {
-        let shown = self.item(factor).and_then(|item| item.shown.clone());
-        let alias = alias_of(factor);
-        let mut has_columns = alias.is_some_and(|a| !a.columns.is_empty());
-        let mut has_alias = true;
-        match factor {
-            TableFactor::Table { name, args: None, .. } => {
-                let relation = self.findings.relation(name).cloned();
-                let (text, own) = match &relation {
-                    Some(Relation::Table(t)) => (self.mark(t.id.into(), Part::Whole), None),
-                    Some(Relation::Object(o)) => (self.mark(o.id(), Part::Whole), None),
-                    _ => (fixed_name(name)?, names_of(name)?.pop()),
-                };
-                self.text(&text);
-                has_alias = alias.is_some() || own != shown;
-            }
-            TableFactor::Table { name, args: Some(args), with_ordinality, .. } => {
-                let function = |a: &'q ast::FunctionArg| match a {
-                    ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(e)) => Ok(e),
-                    _ => Err(SqlError::unsupported("this form of argument in a view")),
-                };
-                let args = args.args.iter().map(function).collect::<Result<Vec<_>>>()?;
-                self.table_function(name, &args, *with_ordinality)?;
-                has_columns = true;
-            }
-            TableFactor::Function { name, args, with_ordinality, .. } => {
-                let function = |a: &'q ast::FunctionArg| match a {
-                    ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(e)) => Ok(e),
-                    _ => Err(SqlError::unsupported("this form of argument in a view")),
-                };
-                let args = args.iter().map(function).collect::<Result<Vec<_>>>()?;
-                self.table_function(name, &args, *with_ordinality)?;
-                has_columns = true;
-            }
-            TableFactor::UNNEST { array_exprs, with_ordinality, .. } => {
-                let args: Vec<&ast::Expr> = array_exprs.iter().collect();
-                self.text(if args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
-                let call = self.call("unnest", &args)?;
-                self.node(&call, true)?;
-                self.text(if *with_ordinality { " WITH ORDINALITY" } else { "" });
-                has_columns = true;
-            }
-            TableFactor::Derived { lateral, subquery, .. } => {
-                self.text(if *lateral { "LATERAL (" } else { "(" });
-                self.nested(subquery, true)?;
-                self.text(")");
-            }
-            TableFactor::NestedJoin { table_with_joins, alias } => {
-                self.text(if alias.is_some() { "(" } else { "" });
-                self.joined(table_with_joins)?;
-                self.text(if alias.is_some() { ")" } else { "" });
-                has_alias = alias.is_some();
-            }
-            _ => return Err(SqlError::unsupported("this item of FROM in a view")),
-        }
-        if let Some(name) = shown.filter(|_| has_alias) {
-            self.texts(&[" ", &quote_ident(&name)]);
-            if has_columns {
-                let names = self.column_names(factor);
-                self.text(&names);
-            }
-        }
-        match factor {
-            TableFactor::Table { sample: Some(sample), .. } => self.sample(sample),
-            _ => Ok(()),
-        }
-    }
-
-    fn sample(&mut self, sample: &'q ast::TableSampleKind) -> Result<()> {
-        let (ast::TableSampleKind::BeforeTableAlias(sample) | ast::TableSampleKind::AfterTableAlias(sample)) =
-            sample;
-        let (method, args) = super::sample::method_of(sample)?;
-        self.texts(&[" TABLESAMPLE ", &method, " ("]);
-        let share = self.expr(args.first().expect("the binder has found one argument"))?;
-        self.node(&share, false)?;
-        self.text(")");
-        if let Some(seed) = &sample.seed {
-            self.texts(&[" REPEATABLE (", &seed.value.to_string(), ")"]);
-        }
-        Ok(())
-    }
-
-    fn table_function(
-        &mut self,
-        name: &ast::ObjectName,
-        args: &[&'q ast::Expr],
-        ordinality: bool,
-    ) -> Result<()> {
-        self.text(if args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
-        let mut parts = names_of(name)?;
-        let mut function = parts.join(".");
-        if self.b.routines_named(&function).is_empty() {
-            function = parts.pop().unwrap_or_default();
-        }
-        if function == crate::parse::ROWS_FROM {
-            let calls = args.iter().map(|call| self.expr(call)).collect::<Result<Vec<_>>>()?;
-            self.text("ROWS FROM(");
-            self.list(&calls)?;
-            self.text(")");
-        } else {
-            self.text(if parts.last().is_some_and(|schema| schema == "meridian") { "meridian." } else { "" });
-            let call = self.call(&function, args)?;
-            self.node(&call, true)?;
-        }
-        self.text(if ordinality { " WITH ORDINALITY" } else { "" });
-        Ok(())
     }
 }
 

@@ -1,0 +1,117 @@
+//! Sets of columns, and the columns that expressions read.
+
+use std::collections::HashMap;
+
+use super::ColId;
+use crate::expr::Expr;
+
+/// A set of columns.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct ColSet(Vec<u64>);
+
+impl ColSet {
+    pub(crate) fn new() -> Self {
+        ColSet(Vec::new())
+    }
+
+    pub(crate) fn from_cols(cols: impl IntoIterator<Item = ColId>) -> Self {
+        let mut s = ColSet::new();
+        s.extend(cols);
+        s
+    }
+
+    pub(crate) fn insert(&mut self, c: ColId) {
+        let word = c / 64;
+        if self.0.len() <= word {
+            self.0.resize(word + 1, 0);
+        }
+        self.0[word] |= 1 << (c % 64);
+    }
+
+    pub(crate) fn extend(&mut self, cols: impl IntoIterator<Item = ColId>) {
+        for c in cols {
+            self.insert(c);
+        }
+    }
+
+    pub(crate) fn contains(&self, c: ColId) -> bool {
+        self.0.get(c / 64).is_some_and(|w| w & (1 << (c % 64)) != 0)
+    }
+
+    pub(crate) fn union(&mut self, other: &ColSet) {
+        if self.0.len() < other.0.len() {
+            self.0.resize(other.0.len(), 0);
+        }
+        for (a, b) in self.0.iter_mut().zip(&other.0) {
+            *a |= b;
+        }
+    }
+
+    pub(crate) fn is_subset(&self, other: &ColSet) -> bool {
+        self.0.iter().enumerate().all(|(i, w)| w & !other.0.get(i).copied().unwrap_or(0) == 0)
+    }
+
+    pub(crate) fn intersects(&self, other: &ColSet) -> bool {
+        self.0.iter().zip(&other.0).any(|(a, b)| a & b != 0)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.iter().all(|w| *w == 0)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = ColId> + '_ {
+        self.0
+            .iter()
+            .enumerate()
+            .flat_map(|(i, w)| (0..64).filter(move |b| w & (1 << b) != 0).map(move |b| i * 64 + b))
+    }
+}
+
+impl Expr {
+    /// Adds the columns that the expression reads, with those that are free in its subqueries.
+    pub(crate) fn collect_cols(&self, out: &mut ColSet) {
+        match self {
+            Expr::Column { index, .. } => out.insert(*index),
+            Expr::Unplanned(u) => {
+                u.left.iter().for_each(|e| e.collect_cols(out));
+                let mut free = u.rel.free_cols();
+                if let Some(c) = &u.condition {
+                    let mut in_condition = ColSet::new();
+                    c.collect_cols(&mut in_condition);
+                    let own = ColSet::from_cols(u.left_cols.iter().chain(&u.cols).copied());
+                    for c in in_condition.iter().filter(|c| !own.contains(*c)) {
+                        free.insert(c);
+                    }
+                }
+                out.union(&free);
+            }
+            _ => self.for_each_child(&mut |c| c.collect_cols(out)),
+        }
+    }
+
+    /// The columns that the expression reads.
+    pub(crate) fn cols(&self) -> ColSet {
+        let mut s = ColSet::new();
+        self.collect_cols(&mut s);
+        s
+    }
+
+    /// Replaces columns, in subqueries too.
+    pub(crate) fn substitute(&mut self, map: &HashMap<ColId, Expr>) {
+        match self {
+            Expr::Column { index, .. } => {
+                if let Some(e) = map.get(index) {
+                    *self = e.clone();
+                }
+            }
+            Expr::Unplanned(u) => {
+                u.left.iter_mut().for_each(|e| e.substitute(map));
+                if let Some(c) = &mut u.condition {
+                    c.substitute(map);
+                }
+                u.rel.for_each_expr_mut(&mut |e| e.substitute(map));
+            }
+            _ => self.for_each_child_mut(&mut |c| c.substitute(map)),
+        }
+    }
+}
