@@ -56,6 +56,8 @@ pub(crate) struct Core {
     pub(crate) applied: Slot,
     /// The data engine has been told to make everything up to here durable.
     pub(crate) durable: Slot,
+    /// What was applied when logs were last looked at.
+    pub(crate) measured: Slot,
     /// Batches at the apply thread: while there are any, every later batch goes there too, to keep the order.
     pub(crate) applies_queued: usize,
     /// The group that the batch of the present step absorbs.
@@ -113,6 +115,7 @@ impl Cell {
                 is_leading: false,
                 applied,
                 durable: Slot::ZERO,
+                measured: Slot::ZERO,
                 applies_queued: 0,
                 absorbed: None,
                 rest: Rest::Awake,

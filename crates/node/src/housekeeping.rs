@@ -12,6 +12,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::cell::{Cell, Phase, Waiter};
 use crate::inner::Inner;
+use crate::log_shares::{Log, Shares};
 
 /// How often leaders tell followers what is closed: the age of a follower's data where it is not asked for fresher.
 pub(crate) const CLOSE_INTERVAL: Duration = Duration::from_millis(100);
@@ -179,14 +180,17 @@ impl Inner {
         if self.is_disk_failed() || self.snapshots.is_installing() {
             return;
         }
-        let due: Vec<(Arc<Cell>, Slot)> = self
-            .cells()
-            .into_iter()
-            .filter_map(|cell| {
-                let core = cell.core.lock();
-                let target = core.applied;
+        let cells = self.cells();
+        let logs: Vec<Log> = cells.iter().map(|cell| measure(cell)).collect();
+        let shares = Shares::of(&logs, self.options.log_bytes);
+        let due: Vec<(Arc<Cell>, Slot)> = (cells.into_iter().zip(logs))
+            .filter_map(|(cell, log)| {
+                let mut core = cell.core.lock();
+                let (target, share) = (core.applied, shares.for_log(log));
+                core.replica.set_log_bytes(share);
                 let is_due = target.get() >= core.durable.get() + step
-                    || (target > core.durable && core.replica.has_much_log());
+                    || (target > core.durable && core.replica.has_much_log())
+                    || log.bytes > share;
                 let is_due = is_due && core.phase == Phase::Serving;
                 drop(core);
                 is_due.then_some((cell, target))
@@ -206,6 +210,13 @@ impl Inner {
             self.step(&cell, Input::DataDurable(target));
         }
     }
+}
+
+fn measure(cell: &Cell) -> Log {
+    let mut core = cell.core.lock();
+    let applied = core.applied;
+    let is_written = std::mem::replace(&mut core.measured, applied) != applied;
+    Log { bytes: core.replica.log_bytes(), is_written }
 }
 
 /// Requests at a cell whose callers on this node are gone.

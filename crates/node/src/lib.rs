@@ -39,6 +39,7 @@ mod heat;
 mod housekeeping;
 mod inner;
 mod local;
+mod log_shares;
 mod log_store;
 mod log_writer;
 mod marks;

@@ -53,6 +53,8 @@ pub struct NodeOptions {
     /// Applied entries that stay in each log, so that a replica that was away for a moment catches up from the log
     /// instead of by a snapshot.
     pub log_retain: u64,
+    /// The memory that all logs together may take for that.
+    pub log_bytes: usize,
     /// While more bytes than this wait for the disk, what would add to them is refused.
     pub backlog_bytes: u64,
     /// Bytes of rows that are remembered in front of the data engine.
@@ -69,6 +71,7 @@ impl Default for NodeOptions {
     fn default() -> Self {
         NodeOptions {
             log_retain: 4_096,
+            log_bytes: 256 << 20,
             backlog_bytes: 64 << 20,
             row_cache_bytes: 64 << 20,
             memory_bytes: 2 << 30,

@@ -19,6 +19,8 @@ pub struct Config {
     pub recovery_pause_max: Duration,
     /// Applied entries that stay in the log, so that a member that was away for a moment needs no snapshot.
     pub log_retain: u64,
+    /// So many bytes of them stay at most, or what a follower lacks that is up.
+    pub log_bytes: usize,
     /// Requests that may wait in this replica, of each kind.
     pub waiters_max: usize,
     /// A commit of one shard releases its locks when it is proposed instead of when it is applied (docs/decisions/0024).
@@ -39,6 +41,7 @@ impl Config {
             recovery_after: Duration::from_millis(1_000),
             recovery_pause_max: Duration::from_millis(16_000),
             log_retain: 4_096,
+            log_bytes: crate::replica::LOG_BYTES_MAX,
             waiters_max: 4_096,
             releases_at_proposal: true,
             #[cfg(feature = "planted-bugs")]

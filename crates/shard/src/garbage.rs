@@ -47,6 +47,11 @@ impl Replica {
         self.config.log_retain = entries;
     }
 
+    /// Changes how many bytes these may have.
+    pub fn set_log_bytes(&mut self, bytes: usize) {
+        self.config.log_bytes = bytes;
+    }
+
     /// True where raising the horizon to this would remove rows that no schema reaches any more.
     pub fn would_purge(&self, horizon: Timestamp) -> bool {
         horizon > self.state.gc_horizon && self.state.has_abandoned(horizon)

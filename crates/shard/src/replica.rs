@@ -132,7 +132,8 @@ impl Replica {
             Input::DataDurable(slot) => {
                 self.data_durable = self.data_durable.max(slot);
                 let keep = Slot::new(self.data_durable.get().saturating_sub(self.config.log_retain));
-                let keep = keep.max(self.paxos.too_much_log(LOG_BYTES_MAX)).min(self.data_durable);
+                let most = self.config.log_bytes.max(self.paxos.lagging_bytes(cx.now)).min(LOG_BYTES_MAX);
+                let keep = keep.max(self.paxos.too_much_log(most)).min(self.data_durable);
                 if keep > self.paxos.truncated() {
                     self.paxos(paxos::Input::Truncate(keep), &mut cx);
                 }

@@ -65,6 +65,11 @@ impl Replica {
         (self.paxos.commit(), self.paxos.last_slot() > self.paxos.commit())
     }
 
+    /// The memory that the log takes.
+    pub fn log_bytes(&self) -> usize {
+        self.paxos.log_bytes()
+    }
+
     /// True when the log takes much memory, so that the data engine should be made durable soon.
     pub fn has_much_log(&self) -> bool {
         self.paxos.log_bytes() > 2 * crate::replica::LOG_BYTES_MAX

@@ -144,6 +144,27 @@ fn a_split_survives_the_loss_of_all_buffered_writes() {
     cluster.await_caught_up(2, right);
 }
 
+#[test]
+fn logs_are_cut_when_together_they_take_more_than_the_node_gives_them() {
+    let mut cluster = Cluster::new(NodeOptions { log_bytes: 10_000, ..NodeOptions::default() });
+    cluster.stop(2);
+    let large = "x".repeat(1_000);
+    let commits: Vec<Timestamp> = (0..40).map(|_| cluster.commit(0, GROUP, &[write("a", &large)])).collect();
+    let applied = cluster.applied(0, GROUP);
+    for i in [0, 1] {
+        cluster.await_caught_up(i, GROUP);
+        eventually("the log is cut", || {
+            cluster.node(i).truncate_logs();
+            let truncated = crate::log_store::truncated(&*cluster.engines[i].log, GROUP).unwrap();
+            (truncated.get() + 10 >= applied).then_some(())
+        });
+    }
+    cluster.start(2);
+    cluster.await_caught_up(2, GROUP);
+    assert_eq!(cluster.read_at(2, GROUP, commits[39], "a"), Some(Bytes::from(large)));
+    assert!(cluster.node(2).counters().snapshots_installed.get() > 0);
+}
+
 /// Node 2 was away while the shard was split, and the log no longer has the split. Of the right half node 0 has the only
 /// replica that runs, which can't lead alone: node 2 must get its own together with the left half's snapshot.
 #[test]
