@@ -13,7 +13,7 @@ use super::calls::{CallInput, CallState};
 use super::filter::project;
 use super::groups::{GroupTable, hash_row};
 use super::partial::Partial;
-use super::{BATCH_ROWS, BoxOperator, Next, Operator, Pieces, build};
+use super::{BATCH_ROWS, BoxOperator, JoinFilter, Next, Operator, Pieces, build};
 use crate::context::Ctx;
 use crate::memory::Share;
 use crate::spill::{LEVELS, Part, Partitions, Spent};
@@ -26,6 +26,8 @@ pub(super) struct AggregateOp<'a> {
     input: Option<BoxOperator<'a>>,
     /// What the input has made of its rows already.
     partial: Option<Arc<Partial>>,
+    /// What joins above have told of the keys.
+    joins: Vec<JoinFilter>,
     /// The first rows of the next table.
     carried: Option<Batch>,
     /// What is still to be answered, the next one last.
@@ -55,6 +57,7 @@ impl<'a> AggregateOp<'a> {
             key_types: plan.group_by.iter().map(meridian_plan::Expr::ty).collect(),
             input: Some(input),
             partial,
+            joins: Vec::new(),
             carried: None,
             rest: Vec::new(),
             pieces: Pieces::default(),
@@ -76,6 +79,14 @@ impl<'a> AggregateOp<'a> {
                 Some(_) => Batch::new(batch.columns()[..self.key_types.len()].to_vec(), batch.len()),
                 None => project(self.ctx, &self.plan.group_by, &batch).await?,
             };
+            // The input has dropped only some rows of these groups, and an aggregate of the rest might be an error.
+            if !self.joins.is_empty() {
+                let rows = JoinFilter::passing(&self.joins, &keys);
+                if rows.is_empty() {
+                    continue;
+                }
+                (batch, keys) = (batch.gather(&rows), keys.gather(&rows));
+            }
             if self.plan.input_sorted && sets[0].groups.len() >= BATCH_ROWS {
                 let last = batch.len() - 1;
                 let is_other = |row: &usize| !keys.columns().iter().all(|key| key.eq_rows(*row, key, last));
@@ -163,6 +174,17 @@ impl Operator for AggregateOp<'_> {
                 }
             }
         })
+    }
+
+    fn narrow(&mut self, filter: JoinFilter) {
+        if let Some(input) = &mut self.input
+            && self.plan.grouping_sets.is_none()
+            && filter.column < self.key_types.len()
+            && let Some(below) = filter.clone().below(&self.plan.group_by)
+        {
+            input.narrow(below);
+            self.joins.push(filter);
+        }
     }
 
     fn spent(&self) -> Spent {

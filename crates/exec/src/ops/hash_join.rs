@@ -1,8 +1,8 @@
 //! The keys of a hash join.
 
 use meridian_datum::{Batch, Column, Result};
-use meridian_plan::Expr;
-use meridian_plan::physical::HashJoin;
+use meridian_plan::physical::{HashJoin, Operator};
+use meridian_plan::{Expr, Plan};
 
 use super::filter::project;
 use super::groups::{Chains, columns_of, hash_rows};
@@ -116,6 +116,15 @@ async fn hashes(ctx: Ctx<'_>, exprs: &[Expr], rows: &Batch) -> Result<Vec<u64>> 
     Ok(hash_rows(&columns_of(&keys), rows.len()))
 }
 
+/// The rows that a filter of a plan's rows is applied to.
+fn rows_to_narrow(plan: &Plan) -> f64 {
+    match &plan.op {
+        Operator::Project { input, .. } | Operator::Filter { input, .. } => rows_to_narrow(input),
+        Operator::Aggregate(aggregate) => aggregate.input.rows,
+        _ => plan.rows,
+    }
+}
+
 /// An equi-join.
 pub(super) struct HashJoinOp;
 
@@ -130,7 +139,7 @@ impl HashJoinOp {
             chains: Chains::with_capacity(0),
             with_null: Vec::new(),
             filters,
-            holds_back_left: filters && join.left.rows > ROWS_WORTH_A_ROUND_TRIP,
+            holds_back_left: filters && rows_to_narrow(&join.left) > ROWS_WORTH_A_ROUND_TRIP,
         };
         JoinOp::new(ctx, join.kind, &join.left, &join.right, join.on.as_ref(), Some(keys))
     }

@@ -91,6 +91,17 @@ impl JoinFilter {
         &self.keys.range
     }
 
+    /// The rows whose keys pass all filters. Unlike [`JoinFilter::thin`] it treats all rows of a key alike.
+    pub(super) fn passing(filters: &[JoinFilter], batch: &Batch) -> Vec<u32> {
+        let passes = |filter: &JoinFilter, row: u32| match batch.column(filter.column) {
+            Column::Int(_, values) => values
+                .get(row as usize)
+                .is_some_and(|value| filter.range().contains(&value) && filter.keys.may_have(value)),
+            _ => true,
+        };
+        (0..batch.len() as u32).filter(|row| filters.iter().all(|filter| passes(filter, *row))).collect()
+    }
+
     /// Drops rows without a match, where they are enough to pay for copying the others.
     pub(crate) fn thin(filters: &[JoinFilter], batch: Batch) -> Batch {
         let mut rows: Option<Vec<u32>> = None;

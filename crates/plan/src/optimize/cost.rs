@@ -32,6 +32,9 @@ pub(crate) const EMIT: f64 = 0.3;
 pub(crate) const COMPARE: f64 = 0.1;
 /// Running a subquery, of which nothing is planned yet.
 const SUBQUERY: f64 = 200.0;
+/// What each run of a subquery costs besides its rows: its operators are made anew, and it waits for entries and then for rows,
+/// with nothing else to do meanwhile.
+pub(crate) const RUN: f64 = 1_000.0;
 /// Adding a row to its group.
 pub(crate) const GROUP: f64 = 1.0;
 

@@ -157,6 +157,7 @@ impl Grouped {
             .collect();
         let values = est.groups(&asked.iter().collect::<Vec<_>>(), Input::Rels(&[outer]), rows);
         let once = est.cost(&push_down::push_down(u.rel.clone(), Vec::new(), est));
+        let once = once + cost::RUN;
         let grouped = push_down::push_down(self.rel.clone(), Vec::new(), est);
         est.cost(&grouped) + cost::hash(rows, est.rows(&grouped)) < values * once
     }
