@@ -493,6 +493,10 @@ pub struct Folding {
     pub is_strict: bool,
     /// The result, over a row of the state.
     pub finish: Expr,
+    /// What undoes a step, over the same row.
+    pub inverse: Option<Expr>,
+    /// The form with an inverse, for frames that leave rows behind.
+    pub moving: Option<Box<Folding>>,
 }
 
 /// One aggregate.

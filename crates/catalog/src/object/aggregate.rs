@@ -13,7 +13,7 @@ pub struct AggregateDesc {
     pub forward: Fold,
     /// `COMBINEFUNC`. Rows of a group are never folded in parts, so only the catalog shows it.
     pub combine: Option<Callee>,
-    /// The fold for moving frames, with its inverse step. It has to give what `forward` gives, which runs in its place.
+    /// The fold for moving frames, with its inverse step. It has to give what `forward` gives.
     pub moving: Option<(Fold, Callee)>,
 }
 

@@ -93,6 +93,20 @@ pub struct AggregateFn {
 }
 
 impl AggregateFn {
+    /// How many of its arguments stand before WITHIN GROUP.
+    pub fn direct_arguments(&self) -> usize {
+        if self.order.is_empty() { 0 } else { self.arg_types.len() - self.order.len() }
+    }
+
+    /// Whether its states are small, and give the same digits in whichever groups its rows are merged.
+    pub fn is_associative(&self) -> bool {
+        use Kind as K;
+        matches!(self.kind, K::CountRows | K::Count | K::SumInt | K::SumIntNumeric | K::AvgInt)
+            || matches!(self.kind, K::SumNumeric | K::AvgNumeric | K::NumericMoment(_))
+            || matches!(self.kind, K::SumInterval | K::AvgInterval | K::Min | K::Max)
+            || matches!(self.kind, K::BoolAnd | K::BoolOr | K::BitAnd | K::BitOr | K::BitXor)
+    }
+
     /// Whether its result is made of all its arguments, and so grows with each row.
     pub fn collects(&self) -> bool {
         matches!(

@@ -1,6 +1,6 @@
 //! The states of users' aggregates. Their functions may run statements, so rows are taken in one at a time.
 
-use meridian_datum::{Column, Datum, Result};
+use meridian_datum::{Column, Datum, Result, SqlError, SqlState};
 use meridian_plan::physical::Folding;
 
 use crate::context::Ctx;
@@ -11,11 +11,13 @@ pub(super) struct Folded {
     value: Datum,
     /// There was no first state, and no row yet.
     is_empty: bool,
+    /// How many rows it has taken in, and not undone.
+    rows: usize,
 }
 
 impl Folded {
     pub(super) fn new(folding: &Folding) -> Self {
-        Folded { value: folding.initial.clone(), is_empty: folding.initial.is_null() }
+        Folded { value: folding.initial.clone(), is_empty: folding.initial.is_null(), rows: 0 }
     }
 
     pub(super) fn heap_size(&self) -> usize {
@@ -30,22 +32,51 @@ impl Folded {
         args: &[Column],
         row: usize,
     ) -> Result<()> {
-        let mut values = vec![Datum::Null];
-        values.extend(args.iter().map(|column| column.get(row)));
-        if folding.is_strict && values[1..].iter().any(Datum::is_null) {
-            return Ok(());
-        }
+        let Some(mut values) = arguments(folding, args, row) else { return Ok(()) };
+        self.rows += 1;
         if std::mem::take(&mut self.is_empty) && folding.is_strict && values.len() > 1 {
             self.value = values.swap_remove(1);
             return Ok(());
         }
         values[0] = std::mem::take(&mut self.value);
         self.value = ctx.value(&folding.step, Row::Values(&values)).await?;
+        // Of an inverse step, NULL says that it can't be done.
+        if folding.inverse.is_some() && self.value.is_null() {
+            let message = "moving-aggregate transition function must not return null";
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+        }
         Ok(())
+    }
+
+    /// Takes the oldest row out again: whether that was possible. If not, the state is of no further use.
+    pub(super) async fn undo(
+        &mut self,
+        ctx: Ctx<'_>,
+        folding: &Folding,
+        args: &[Column],
+        row: usize,
+    ) -> Result<bool> {
+        let Some(inverse) = &folding.inverse else { return Ok(false) };
+        let Some(mut values) = arguments(folding, args, row) else { return Ok(true) };
+        self.rows -= 1;
+        if self.rows == 0 {
+            *self = Folded::new(folding);
+            return Ok(true);
+        }
+        values[0] = std::mem::take(&mut self.value);
+        self.value = ctx.value(inverse, Row::Values(&values)).await?;
+        Ok(!self.value.is_null())
     }
 
     /// The result so far. More rows may follow.
     pub(super) async fn finish(&self, ctx: Ctx<'_>, folding: &Folding) -> Result<Datum> {
         ctx.value(&folding.finish, Row::Values(std::slice::from_ref(&self.value))).await
     }
+}
+
+/// A place for the state, and the arguments of a row; `None` for a row that is left out.
+fn arguments(folding: &Folding, args: &[Column], row: usize) -> Option<Vec<Datum>> {
+    let mut values = vec![Datum::Null];
+    values.extend(args.iter().map(|column| column.get(row)));
+    (!folding.is_strict || !values[1..].iter().any(Datum::is_null)).then_some(values)
 }

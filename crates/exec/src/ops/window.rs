@@ -3,15 +3,13 @@
 //! As many partitions are held and computed together as fit into memory. One that does not fit is written down
 //! ([`large`]), unless some function needs any of its rows at any time.
 
+mod aggregates;
 mod large;
 
-use super::fold::Folded;
 use std::ops::Range;
 
-use meridian_datum::{
-    AggregateFn, Batch, Column, DataType, Datum, Decimal, Interval, Result, SqlError, SqlState,
-};
-use meridian_plan::physical::Folding;
+use meridian_datum::{Batch, Column, DataType, Datum, Decimal, Interval, Result, SqlError, SqlState};
+use meridian_plan::Expr;
 use meridian_plan::physical::{
     FrameBound, FrameExclusion, FrameUnit, Window, WindowCall, WindowFrame, WindowFunction,
 };
@@ -21,6 +19,7 @@ use super::{BoxOperator, Next, Operator, Pieces, build};
 use crate::context::Ctx;
 use crate::memory::Share;
 use crate::spill::Spent;
+use aggregates::Framed;
 use large::{LargePartition, can_stream};
 
 /// Appends one column per window function to its input.
@@ -330,12 +329,15 @@ impl<'a> WindowOp<'a> {
         let mut out = Column::with_capacity(&call.ty, batch.len());
         for p in partitions {
             self.ctx.stmt.checkpoint().await?;
+            let rows = Framed { ctx: self.ctx, args: &args, passes: passes.as_deref(), p, frame: &frame };
             if let WindowFunction::Aggregate(function) = &call.function {
-                self.aggregate(function, &args, passes.as_deref(), p, &frame, &mut out)?;
+                rows.aggregate(function, &mut out)?;
                 continue;
             }
             if let WindowFunction::Fold(folding) = &call.function {
-                self.fold(folding, &args, passes.as_deref(), p, &frame, &mut out).await?;
+                // An inverse step has to get the very arguments of the step that it undoes.
+                let may_undo = !call.args.iter().chain(&call.filter).any(Expr::is_volatile);
+                rows.fold(folding, may_undo, &mut out).await?;
                 continue;
             }
             for row in p.rows.clone() {
@@ -343,88 +345,6 @@ impl<'a> WindowOp<'a> {
             }
         }
         Ok(out)
-    }
-
-    /// A user's aggregate over each frame of a partition.
-    async fn fold(
-        &self,
-        folding: &Folding,
-        args: &[Column],
-        passes: Option<&[bool]>,
-        p: &Partition,
-        frame: &Frame<'_>,
-        out: &mut Column,
-    ) -> Result<()> {
-        let mut state = Folded::new(folding);
-        let mut fed = p.rows.start..p.rows.start;
-        for row in p.rows.clone() {
-            self.ctx.stmt.checkpoint().await?;
-            let rows = frame.rows(p, row);
-            let grows = frame.plan.exclusion == FrameExclusion::None
-                && rows.start == fed.start
-                && rows.end >= fed.end;
-            let fresh: Vec<usize> = if grows {
-                (fed.end..rows.end).collect()
-            } else {
-                state = Folded::new(folding);
-                frame.pieces(p, row).into_iter().flatten().collect()
-            };
-            for at in fresh.into_iter().filter(|at| passes.is_none_or(|passes| passes[*at])) {
-                state.step(self.ctx, folding, args, at).await?;
-            }
-            fed = rows;
-            out.push(state.finish(self.ctx, folding).await?);
-        }
-        Ok(())
-    }
-
-    fn aggregate(
-        &self,
-        function: &AggregateFn,
-        args: &[Column],
-        passes: Option<&[bool]>,
-        p: &Partition,
-        frame: &Frame<'_>,
-        out: &mut Column,
-    ) -> Result<()> {
-        let columns: Vec<&Column> = args.iter().collect();
-        let len = args.first().map_or(p.rows.end, Column::len);
-        if frame.plan.exclusion != FrameExclusion::None {
-            // Each row's frame is another set: nothing of the last one can be kept.
-            for row in p.rows.clone() {
-                let rows = frame.pieces(p, row).into_iter().flatten();
-                let fed: Vec<u32> = rows.filter(|&r| passes.is_none_or(|f| f[r])).map(|r| r as u32).collect();
-                let mut state = function.init();
-                function.update_batch(&mut state, &columns, Some(&fed), len)?;
-                out.push_ref(&function.finish(&self.ctx.stmt.eval, &state)?);
-            }
-            return Ok(());
-        }
-        let mut state = function.init();
-        let mut fed = p.rows.start..p.rows.start;
-        let mut last: Option<(Range<usize>, Datum)> = None;
-        for row in p.rows.clone() {
-            let rows = frame.rows(p, row);
-            if let Some((range, value)) = &last
-                && *range == rows
-            {
-                out.push_ref(value);
-                continue;
-            }
-            // A frame that only grows at its end goes on from the state it had; any other starts again.
-            if rows.start != fed.start || rows.end < fed.end {
-                state = function.init();
-                fed = rows.start..rows.start;
-            }
-            let fresh: Vec<u32> =
-                (fed.end..rows.end).filter(|&r| passes.is_none_or(|f| f[r])).map(|r| r as u32).collect();
-            function.update_batch(&mut state, &columns, Some(&fresh), len)?;
-            fed = rows.clone();
-            let value = function.finish(&self.ctx.stmt.eval, &state)?;
-            out.push_ref(&value);
-            last = Some((rows, value));
-        }
-        Ok(())
     }
 }
 

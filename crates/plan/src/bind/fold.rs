@@ -16,6 +16,7 @@ use crate::expr::Expr;
 use crate::lower::Lowerer;
 use crate::parse::{ParameterSyntax, Setting, TableName};
 use crate::physical::Folding;
+use crate::routine::Routine;
 
 /// Options that tell PostgreSQL how to share, ship or size a state, or to use an index. None changes a result.
 const PLANNING: &[&str] =
@@ -51,10 +52,24 @@ impl Binder<'_> {
         let Some(routine) = self.find_routine(&call.written, &types, call.variadic, false, at)? else {
             return Ok(None);
         };
-        let Some(fold) = routine.desc.aggregate.as_ref().map(|a| &a.forward) else { return Ok(None) };
+        let Some(aggregate) = &routine.desc.aggregate else { return Ok(None) };
         let given = args.iter().map(|(a, _)| (None, a.clone())).collect();
         let args = self.routine_arguments(&routine, given, call.variadic, at)?;
+        let mut folding = self.folding_of(&routine, (&aggregate.forward, None), &args, at)?;
+        if let Some((fold, inverse)) = &aggregate.moving {
+            folding.moving = Some(Box::new(self.folding_of(&routine, (fold, Some(inverse)), &args, at)?));
+        }
+        Ok(Some((Arc::new(folding), args)))
+    }
 
+    /// One form of an aggregate, for the types of some arguments.
+    fn folding_of(
+        &mut self,
+        routine: &Routine,
+        (fold, inverse): (&Fold, Option<&Callee>),
+        args: &[Expr],
+        at: u32,
+    ) -> Result<Folding> {
         let cols = self.new_cols(1 + args.len());
         let types = std::iter::once(fold.state.of_values()).chain(args.iter().map(Expr::ty));
         let row: Vec<Expr> = cols.iter().zip(types).map(|(col, ty)| Expr::column(*col, ty)).collect();
@@ -65,6 +80,9 @@ impl Binder<'_> {
             _ => false,
         };
         let step = self.coerce(step, &fold.state, CastContext::Assignment, at)?;
+        let inverse = inverse.map(|inverse| self.call_callee(inverse, row.clone(), at)).transpose()?;
+        let inverse =
+            inverse.map(|e| self.coerce(e, &fold.state, CastContext::Assignment, at)).transpose()?;
         let finish = match &fold.finish {
             Some(finish) => {
                 let extra = args.iter().filter(|_| fold.finish_takes_arguments).map(|a| Expr::null(a.ty()));
@@ -76,14 +94,15 @@ impl Binder<'_> {
         let initial =
             fold.initial.as_ref().map(|text| parse_text(self.ctx.eval, text, &fold.state)).transpose()?;
         let lowered = |e: &Expr| Lowerer::new(self.ctx.snapshot).expr_over(e, &cols);
-        let folding = Folding {
+        Ok(Folding {
             aggregate: routine.desc.head.id,
             initial: initial.unwrap_or(Datum::Null),
             step: lowered(&step)?,
             is_strict,
             finish: lowered(&finish)?,
-        };
-        Ok(Some((Arc::new(folding), args)))
+            inverse: inverse.as_ref().map(lowered).transpose()?,
+            moving: None,
+        })
     }
 
     pub(super) fn create_aggregate(
@@ -131,6 +150,12 @@ impl Binder<'_> {
                 }
                 let types = [std::slice::from_ref(&fold.state), &inputs].concat();
                 let (inverse, undone) = self.callee(&inverse.function(self.source)?, &types)?;
+                let are_own = inverse.routine().is_some() && fold.step.routine().is_some();
+                if are_own && self.is_strict(&inverse) != self.is_strict(&fold.step) {
+                    return Err(invalid(
+                        "strictness of aggregate's forward and inverse transition functions must match",
+                    ));
+                }
                 if undone.polymorphic().is_none() && !undone.same_type(&fold.state) {
                     let message = format!("return type of inverse transition function is not {}", fold.state);
                     return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));

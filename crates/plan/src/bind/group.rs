@@ -235,6 +235,9 @@ impl Binder<'_> {
         items.iter().for_each(|i| i.named.expr.collect_cols(&mut used));
         sort.iter().for_each(|s| s.key.expr().collect_cols(&mut used));
         having.iter().for_each(|h| h.collect_cols(&mut used));
+        // What stands before WITHIN GROUP has one value for a group.
+        let direct = || aggs.iter().flat_map(|(_, call)| call.direct_arguments());
+        direct().for_each(|e| e.collect_cols(&mut used));
         if g.sets.is_none() {
             add_dependent_keys(&rel, &mut keys, &used);
         }
@@ -260,6 +263,9 @@ impl Binder<'_> {
             Some(h) => Some(self.grouped(h, &keys, &allowed, &g.own, g.since)?),
             None => None,
         };
+        for e in direct() {
+            self.grouped(e.clone(), &keys, &allowed, &g.own, g.since)?;
+        }
         let rel = Rel::Aggregate(Box::new(LogicalAggregate { input: rel, keys, sets: g.sets, aggs }));
         Ok(match having {
             Some(h) => rel.filter(conjuncts(h)),

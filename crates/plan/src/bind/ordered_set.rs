@@ -8,7 +8,8 @@ use super::expr::{Clause, Cx, position};
 use super::func::CallSyntax;
 use super::types::needs_order;
 use super::{At, Binder};
-use crate::physical::{AggregateCall, SortKey};
+use crate::expr::Expr;
+use crate::physical::{AggregateCall, Aggregation, SortKey};
 
 impl Binder<'_> {
     /// The parts of a call with WITHIN GROUP. Each row has the direct arguments before those that are ordered by.
@@ -51,7 +52,7 @@ impl Binder<'_> {
             None => None,
         };
         Ok(AggregateCall {
-            function: crate::physical::Aggregation::BuiltIn(Arc::new(function)),
+            function: Aggregation::BuiltIn(Arc::new(function)),
             name: call.name.as_str().into(),
             args: cast,
             distinct: false,
@@ -59,5 +60,15 @@ impl Binder<'_> {
             order_by,
             order_args,
         })
+    }
+}
+
+impl AggregateCall {
+    /// The arguments before WITHIN GROUP.
+    pub(super) fn direct_arguments(&self) -> &[Expr] {
+        match &self.function {
+            Aggregation::BuiltIn(function) => &self.args[..function.direct_arguments()],
+            Aggregation::Defined(_) => &[],
+        }
     }
 }
