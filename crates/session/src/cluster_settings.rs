@@ -63,6 +63,8 @@ enum Value {
 
 const AUDIT_LOG: &str = "audit.log";
 
+const BACKUP_RATE: &str = "backups.bytes_per_second";
+
 const SLOW_AFTER: &str = "log.slow_after";
 
 const GC_TTL: &str = "gc.ttl";
@@ -118,6 +120,12 @@ const KNOWN: &[Known] = &[
         default: "",
         range: Range::Classes,
         description: "Which statements are written to the log of their node: a list of ddl, role, write and read.",
+    },
+    Known {
+        name: BACKUP_RATE,
+        default: "32MB",
+        range: Range::Sizes(1 << 10, 16 << 20),
+        description: "How much a backup reads in a second.",
     },
     Known {
         name: SLOW_AFTER,
@@ -478,6 +486,7 @@ impl ClusterSettings {
     /// Hands on what others look at without a lock.
     fn hand_on(&self) {
         self.pace.set(self.duration(REST));
+        self.pace.set_backup_rate(self.bytes(BACKUP_RATE));
         if let Value::Count(rows) = self.parsed(SMALL_TABLE_ROWS) {
             self.pace.set_small_table_rows(usize::try_from(rows).unwrap_or_default());
         }

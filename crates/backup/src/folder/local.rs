@@ -13,6 +13,9 @@ use crate::{BackupError, Result};
 /// What a file is called until it is whole.
 const UNFINISHED: &str = ".unfinished";
 
+/// A file goes to the disk in pieces of this size, since a commit on the same disk waits for all that is on its way.
+const PIECE_BYTES: usize = 1 << 20;
+
 /// A folder of files.
 #[derive(Clone, Debug)]
 pub struct LocalFolder {
@@ -71,7 +74,10 @@ fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let mut unfinished = path.as_os_str().to_owned();
     unfinished.push(UNFINISHED);
     let written = std::fs::File::create(&unfinished).and_then(|mut file| {
-        file.write_all(bytes)?;
+        for piece in bytes.chunks(PIECE_BYTES) {
+            file.write_all(piece)?;
+            file.sync_data()?;
+        }
         file.sync_all()
     });
     if let Err(error) = written.and_then(|()| std::fs::rename(&unfinished, path)) {

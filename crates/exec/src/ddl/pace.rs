@@ -34,6 +34,9 @@ const AHEAD_MIN: meridian_types::Duration = meridian_types::Duration::from_milli
 /// The default of `schema_changes.small_table_rows`: so many rows are read and written in about a millisecond.
 const SMALL_TABLE_ROWS: usize = 100;
 
+/// The default of `backups.bytes_per_second`.
+const BACKUP_RATE: u64 = 32 << 20;
+
 /// The pace of a node's schema changes. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Pace(Arc<Shared>);
@@ -42,6 +45,8 @@ pub struct Pace(Arc<Shared>);
 struct Shared {
     /// Nanoseconds that jobs rest after each page of rows.
     rest: AtomicU64,
+    /// Bytes that a backup reads in a second.
+    backup_rate: AtomicU64,
     /// Nanoseconds that the slowest of the last activations needed from its announcement to its commit. Fades, so that
     /// one bad moment is not paid for forever.
     needed: AtomicU64,
@@ -63,6 +68,27 @@ pub(super) struct Activation {
     pub(super) tells_need: bool,
 }
 
+/// Keeps a backup at its rate.
+#[derive(Debug)]
+pub(super) struct Throttle {
+    pace: Pace,
+    /// When all that was read is paid for.
+    due: Instant,
+}
+
+impl Throttle {
+    /// So many bytes were read: waits until that is as the rate allows.
+    pub(super) async fn spend(&mut self, bytes: usize) {
+        let rate = self.pace.0.backup_rate.load(Ordering::Relaxed);
+        // A slow stretch is not made up for: that would be the burst that the rate is to prevent.
+        let now = Instant::now();
+        self.due = now.max(self.due + Duration::from_secs_f64(bytes as f64 / rate as f64));
+        if self.due > now {
+            tokio::time::sleep_until(self.due).await;
+        }
+    }
+}
+
 impl Default for Pace {
     fn default() -> Self {
         Self::on(None)
@@ -75,6 +101,7 @@ impl Pace {
         let needed = AtomicU64::new(NEEDED_AT_FIRST.as_nanos() as u64);
         Pace(Arc::new(Shared {
             rest: AtomicU64::new(0),
+            backup_rate: AtomicU64::new(BACKUP_RATE),
             needed,
             small_table_rows: AtomicUsize::new(SMALL_TABLE_ROWS),
             threads,
@@ -92,6 +119,16 @@ impl Pace {
     /// Sets the rest.
     pub fn set(&self, rest: meridian_types::Duration) {
         self.0.rest.store(rest.as_nanos(), Ordering::Relaxed);
+    }
+
+    /// Sets how many bytes a backup reads in a second.
+    pub fn set_backup_rate(&self, bytes: u64) {
+        self.0.backup_rate.store(bytes.max(1), Ordering::Relaxed);
+    }
+
+    /// For a backup that begins now.
+    pub(super) fn of_backup(&self) -> Throttle {
+        Throttle { pace: self.clone(), due: Instant::now() }
     }
 
     /// Sets how many rows a table must have for its changes to become jobs.
@@ -172,6 +209,21 @@ mod tests {
             before = pace.ahead();
         }
         assert_eq!(pace.ahead(), AHEAD_MIN, "quick ones bring it down, to the least");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backup_keeps_its_rate_and_does_not_make_up_for_a_pause() {
+        let pace = Pace::default();
+        pace.set_backup_rate(1_000);
+        let (mut throttle, begun) = (pace.of_backup(), Instant::now());
+        throttle.spend(500).await;
+        throttle.spend(1_500).await;
+        assert_eq!(begun.elapsed().as_secs(), 2);
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        pace.set_backup_rate(100);
+        throttle.spend(100).await;
+        throttle.spend(300).await;
+        assert_eq!(begun.elapsed().as_secs(), 65);
     }
 
     #[test]

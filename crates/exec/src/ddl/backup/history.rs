@@ -117,7 +117,7 @@ impl Historian<'_> {
             versions.write_from(FILE_BYTES).await?;
         }
 
-        let mut pages = 0;
+        let (mut pages, mut throttle) = (0, self.services.pace.of_backup());
         for (&storage, life) in &lives {
             let mut rows = life.is_new.then(|| Rows::new(kv, life.first, life.span.clone()));
             let mut changed = Versions::new(kv, life.span.clone(), (life.first, life.last), PIECE_BYTES);
@@ -135,6 +135,7 @@ impl Historian<'_> {
                         }
                     }
                     first_rows.write_from(FILE_BYTES).await?;
+                    throttle.spend(page.iter().map(|(key, value)| key.len() + value.len()).sum()).await;
                 } else if let Some(changes) = changed.next().await? {
                     for change in &changes {
                         if life.wants(change.key.as_bytes())? {
@@ -147,6 +148,10 @@ impl Historian<'_> {
                         }
                     }
                     versions.write_from(FILE_BYTES).await?;
+                    let sizes = changes
+                        .iter()
+                        .map(|c| c.key.as_bytes().len() + c.value.as_ref().map_or(0, |v| v.len()));
+                    throttle.spend(sizes.sum()).await;
                 } else {
                     break;
                 }

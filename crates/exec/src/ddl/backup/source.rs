@@ -72,8 +72,8 @@ impl Rows {
 
 /// What came of a step.
 pub(super) enum Step {
-    /// So many rows were looked at.
-    Rows(u64),
+    /// So many rows were looked at, for which so many bytes were read.
+    Rows { rows: u64, bytes: usize },
     /// There are no more.
     End,
     /// The earlier moment can't be read any more.
@@ -122,7 +122,7 @@ impl Changes {
                 filled => filled?,
             }
         }
-        let mut seen = 0;
+        let (mut seen, mut bytes) = (0, 0);
         let mut is_over = true;
         while !self.now.is_open() && !self.before.as_ref().is_some_and(Rows::is_open) {
             let old = self.before.as_ref().and_then(Rows::head);
@@ -133,6 +133,8 @@ impl Changes {
                 (Some((new, _)), Some((old, _))) => (new.min(old), new <= old, old <= new),
             };
             is_over = false;
+            let read = [self.now.head().filter(|_| in_now), old.filter(|_| in_before)];
+            bytes += read.iter().flatten().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             if self.is_wanted(key)? {
                 let value = self.now.head().filter(|_| in_now).map(|(_, value)| value);
                 seen += u64::from(in_now);
@@ -149,6 +151,6 @@ impl Changes {
         }
         file.see(storage, seen);
         let is_open = self.now.is_open() || self.before.as_ref().is_some_and(Rows::is_open);
-        Ok(if is_over && !is_open { Step::End } else { Step::Rows(seen) })
+        Ok(if is_over && !is_open { Step::End } else { Step::Rows { rows: seen, bytes } })
     }
 }

@@ -206,7 +206,7 @@ async fn write_once(
     running.count(seen.values().sum());
     let mut file = RowsWriter::default();
     let mut writing = Writing::default();
-    let mut pages = 0;
+    let (mut pages, mut throttle) = (0, services.pace.of_backup());
     // Where the last file was the last one, nothing but the manifest is missing.
     let is_read = next == Some(None);
     for (&storage, family) in families.iter().filter(|_| !is_read) {
@@ -232,9 +232,10 @@ async fn write_once(
                 stopped => return Ok(Some(stopped)),
             }
             match changes.next(storage, &mut file).await? {
-                Step::Rows(rows) => {
+                Step::Rows { rows, bytes } => {
                     *seen.entry(storage).or_default() += rows;
                     running.count(rows);
+                    throttle.spend(bytes).await;
                 }
                 Step::End => break,
                 Step::Forgotten => {
