@@ -305,13 +305,18 @@ fn regexp_count(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     Ok(Datum::Int(count))
 }
 
+/// The group that is asked for. The whole match is the first group of a pattern that has none.
+fn subexpression(spans: &Spans, wanted: Option<usize>) -> usize {
+    wanted.filter(|n| *n > 1 || spans.len() > 1).unwrap_or(0)
+}
+
 fn regexp_substr(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let s = text(&a[0]);
     let (start, n) = (counted(a, 2, "start", 1)?, counted(a, 3, "n", 1)?);
     let wanted = counted(a, 5, "subexpr", 0)?;
     let regex = compiled(text(&a[1]), options_without_global("regexp_substr", a, 4)?)?;
     let found = nth_match(&regex, s, place(s, start), n.unwrap_or(1))?;
-    Ok(found.map_or(Datum::Null, |spans| group(s, &spans, wanted.unwrap_or(0))))
+    Ok(found.map_or(Datum::Null, |spans| group(s, &spans, subexpression(&spans, wanted))))
 }
 
 fn regexp_instr(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
@@ -328,7 +333,7 @@ fn regexp_instr(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let wanted = counted(a, 6, "subexpr", 0)?;
     let regex = compiled(text(&a[1]), options_without_global("regexp_instr", a, 5)?)?;
     let found = nth_match(&regex, s, place(s, start), n.unwrap_or(1))?;
-    let span = found.and_then(|spans| spans.get(wanted.unwrap_or(0)).copied().flatten());
+    let span = found.and_then(|spans| spans.get(subexpression(&spans, wanted)).copied().flatten());
     let place =
         |(begin, end): (usize, usize)| s[..if after { end } else { begin }].chars().count() as i64 + 1;
     Ok(Datum::Int(span.map_or(0, place)))

@@ -117,7 +117,11 @@ impl Class {
     }
 
     pub(super) fn one(c: char, folds: bool) -> Class {
-        Class::new(Items { ranges: vec![(c, c)], folds, ..Items::default() })
+        let items = Items { ranges: vec![(c, c)], folds, ..Items::default() };
+        // Patterns consist mostly of these, and may differ from row to row: no other character of ASCII is asked.
+        let cases = [c, c.to_ascii_lowercase(), c.to_ascii_uppercase()];
+        let own = cases.into_iter().filter(|c| c.is_ascii() && items.contains(*c));
+        Class { ascii: own.fold(0, |set, c| set | 1 << u32::from(c)), items }
     }
 
     pub(super) fn contains(&self, c: char) -> bool {

@@ -15,7 +15,7 @@ pub(super) fn column_name(e: &ast::Expr) -> Option<String> {
 fn figure(e: &ast::Expr) -> (Option<String>, bool) {
     use ast::Expr as A;
     match e {
-        A::Nested(inner) => figure(inner),
+        A::Nested(inner) | A::Collate { expr: inner, .. } => figure(inner),
         A::Cast { expr, data_type, .. } => match figure(expr) {
             (Some(name), false) => (Some(name), false),
             _ => (Some(type_name(data_type)), true),
@@ -39,7 +39,6 @@ fn strong_name(e: &ast::Expr) -> Option<String> {
             name_of(parts.iter().rev().nth(1)?)
         }
         A::CompoundIdentifier(parts) => name_of(parts.last()?),
-        A::Collate { expr: inner, .. } => return column_name(inner),
         A::CompoundFieldAccess { root, access_chain } => {
             // Subscripts behind the last name leave it the name.
             match access_chain.iter().rfind(|access| matches!(access, ast::AccessExpr::Dot(_))) {
@@ -52,15 +51,7 @@ fn strong_name(e: &ast::Expr) -> Option<String> {
             names.last()?.clone()
         }
         A::Exists { negated: false, .. } => "exists".into(),
-        A::Subquery(q) => match &*q.body {
-            ast::SetExpr::Select(s) => match s.projection.first()? {
-                SelectItem::UnnamedExpr(e) => return column_name(e),
-                SelectItem::ExprWithAlias { alias, .. } => name_of(alias),
-                _ => return None,
-            },
-            ast::SetExpr::Values(_) => "column1".into(),
-            _ => return None,
-        },
+        A::Subquery(q) => return first_name(&q.body),
         A::Array(_) => "array".into(),
         A::Tuple(_) => "row".into(),
         A::Extract { .. } => "extract".into(),
@@ -78,6 +69,21 @@ fn strong_name(e: &ast::Expr) -> Option<String> {
         A::AtTimeZone { .. } => "timezone".into(),
         _ => return None,
     })
+}
+
+/// The name of a query's first column.
+fn first_name(body: &ast::SetExpr) -> Option<String> {
+    match body {
+        ast::SetExpr::Select(s) => match s.projection.first()? {
+            SelectItem::UnnamedExpr(e) => Some(column_name(e).unwrap_or_else(|| "?column?".into())),
+            SelectItem::ExprWithAlias { alias, .. } => Some(name_of(alias)),
+            _ => None,
+        },
+        ast::SetExpr::Query(q) => first_name(&q.body),
+        ast::SetExpr::SetOperation { left, .. } => first_name(left),
+        ast::SetExpr::Values(_) => Some("column1".into()),
+        _ => None,
+    }
 }
 
 /// `typname` of a type as written.
