@@ -14,7 +14,7 @@ use crate::region::{Locality, LocalityRecord, Regions, RegionsRecord};
 use crate::role::RoleId;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::{CatalogChange, CodecError};
-use crate::trigger::{TriggerDesc, TriggerRecord};
+use crate::trigger::{Enabled, SwitchRecord, TriggerDesc, TriggerRecord};
 
 /// An object, or something within it that has no descriptor of its own.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -50,6 +50,8 @@ pub struct Notes {
     pub security: RowSecurity,
     /// Of a table: what is called when its rows are written, in the order of the names. Plans depend on it, as on the policies.
     pub triggers: Vec<TriggerDesc>,
+    /// Of a partition: triggers of the tables above, by their oids, that were enabled or disabled for it and those below it.
+    pub switched: BTreeMap<u32, Enabled>,
     /// Of a table: `DISABLE TRIGGER ALL`. Foreign keys, which are triggers in PostgreSQL, do not look at writes to it.
     pub skips_keys: bool,
     /// Of a database: the extensions that were made in it, and in which schema.
@@ -208,6 +210,8 @@ pub(crate) struct NotesRecord {
     placements: Vec<PlacementRecord>,
     #[prost(bool, tag = "12")]
     skips_keys: bool,
+    #[prost(message, repeated, tag = "13")]
+    switched: Vec<SwitchRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -298,6 +302,7 @@ impl NotesRecord {
         Some(NotesRecord {
             extensions: notes.extensions.iter().map(extension).collect(),
             triggers: notes.triggers.iter().map(TriggerRecord::of).collect(),
+            switched: notes.switched.iter().map(SwitchRecord::of).collect(),
             hints: notes.hints.iter().map(HintRecord::of).collect(),
             comments: notes.comments.iter().map(comment).collect(),
             grants: notes.grants.iter().map(grant).collect(),
@@ -327,7 +332,7 @@ impl NotesRecord {
         };
         let record = record.unwrap_or_default();
         let NotesRecord { comments, grants, defaults, revocations, security, skips_keys, .. } = record;
-        let NotesRecord { extensions, triggers, hints, regions, locality, placements, .. } = record;
+        let NotesRecord { extensions, triggers, switched, hints, regions, locality, placements, .. } = record;
         Ok(Notes {
             comments: comments.into_iter().map(comment).collect::<Result<_, CodecError>>()?,
             grants: grants.into_iter().map(grant).collect::<Result<_, CodecError>>()?,
@@ -337,6 +342,7 @@ impl NotesRecord {
             hints: hints.into_iter().map(HintRecord::hint).collect::<Result<_, CodecError>>()?,
             extensions: extensions.into_iter().map(|e| (e.name, SchemaId(e.schema))).collect(),
             triggers: triggers.into_iter().map(TriggerRecord::trigger).collect::<Result<_, _>>()?,
+            switched: switched.iter().map(SwitchRecord::switch).collect(),
             security: security.map(SecurityRecord::security).transpose()?.unwrap_or_default(),
             regions: regions.map(RegionsRecord::regions).transpose()?,
             locality: locality.map(LocalityRecord::locality).transpose()?,

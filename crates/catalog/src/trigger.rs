@@ -12,6 +12,7 @@ use crate::functions::pretty::pretty;
 use crate::functions::quote_ident;
 use crate::ids::{ColumnId, ObjectId};
 use crate::memo::Memo;
+use crate::objects::derived_oid;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::CodecError;
 use crate::trigger_function::trigger_function_name;
@@ -57,6 +58,15 @@ impl Enabled {
     /// `true` if the trigger is called in a session that is a replica, or is none.
     pub fn holds_for(self, is_replica: bool) -> bool {
         self == Enabled::Always || self == if is_replica { Enabled::AtReplica } else { Enabled::AtOrigin }
+    }
+
+    fn from_record(is_disabled: bool, at_replica: bool) -> Enabled {
+        match (is_disabled, at_replica) {
+            (false, false) => Enabled::AtOrigin,
+            (false, true) => Enabled::Always,
+            (true, true) => Enabled::AtReplica,
+            (true, false) => Enabled::Never,
+        }
     }
 
     /// `pg_trigger.tgenabled`
@@ -120,15 +130,18 @@ impl CatalogSnapshot {
         let own = &table.notes.triggers;
         let above = if table.partition.is_some() { self.partition_ancestors(table) } else { Vec::new() };
         let mut all = Cow::Borrowed(own.as_slice());
-        for parent in above {
+        for (level, parent) in above.iter().enumerate() {
             for trigger in parent.notes.triggers.iter().filter(|trigger| trigger.is_of_rows) {
                 let here = |id: &ColumnId| {
                     let name = &parent.columns[parent.ordinal(*id)].name;
                     table.columns.iter().find(|c| !c.hidden && c.name == *name).map(|c| c.id)
                 };
                 let columns = trigger.columns.iter().filter_map(here).collect();
+                let mut below = std::iter::once(table).chain(above[..level].iter().map(|t| &***t));
+                let switched = below.find_map(|t| t.notes.switched.get(&trigger.oid).copied());
+                let enabled = switched.unwrap_or(trigger.enabled);
                 // Its condition is about columns in other places.
-                let trigger = TriggerDesc { columns, memo: Memo::default(), ..trigger.clone() };
+                let trigger = TriggerDesc { columns, enabled, memo: Memo::default(), ..trigger.clone() };
                 all.to_mut().push(trigger);
             }
         }
@@ -136,6 +149,20 @@ impl CatalogSnapshot {
             all.sort_by(|a, b| a.name.cmp(&b.name));
         }
         all
+    }
+
+    /// The same as `pg_trigger` lists them, each with the oid of the one above that it stands for, or 0.
+    pub(crate) fn listed_triggers(&self, table: &TableDesc) -> Vec<(TriggerDesc, u32)> {
+        let oid_at = |table: &TableDesc, oid: u32| match table.notes.triggers.iter().any(|t| t.oid == oid) {
+            true => oid,
+            false => derived_oid("trigger", &[&table.id.0.to_be_bytes(), &oid.to_be_bytes()]),
+        };
+        let list = |trigger: &TriggerDesc| {
+            let oid = oid_at(table, trigger.oid);
+            let parent = self.partitioned_parent(table).filter(|_| oid != trigger.oid);
+            (TriggerDesc { oid, ..trigger.clone() }, parent.map_or(0, |parent| oid_at(parent, trigger.oid)))
+        };
+        self.triggers(table).iter().map(list).collect()
     }
 }
 
@@ -320,16 +347,36 @@ impl TriggerRecord {
             is_of_rows: self.is_of_rows,
             condition: self.condition,
             arguments: self.arguments,
-            enabled: match (self.is_disabled, self.at_replica) {
-                (false, false) => Enabled::AtOrigin,
-                (false, true) => Enabled::Always,
-                (true, true) => Enabled::AtReplica,
-                (true, false) => Enabled::Never,
-            },
+            enabled: Enabled::from_record(self.is_disabled, self.at_replica),
             old_table: self.old_table,
             new_table: self.new_table,
             constraint,
             memo: Memo::default(),
         })
+    }
+}
+
+/// An entry of [`crate::Notes::switched`].
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct SwitchRecord {
+    #[prost(uint32, tag = "1")]
+    oid: u32,
+    #[prost(bool, tag = "2")]
+    is_disabled: bool,
+    #[prost(bool, tag = "3")]
+    at_replica: bool,
+}
+
+impl SwitchRecord {
+    pub(crate) fn of((oid, enabled): (&u32, &Enabled)) -> Self {
+        SwitchRecord {
+            oid: *oid,
+            is_disabled: !enabled.holds_for(false),
+            at_replica: enabled.holds_for(true),
+        }
+    }
+
+    pub(crate) fn switch(&self) -> (u32, Enabled) {
+        (self.oid, Enabled::from_record(self.is_disabled, self.at_replica))
     }
 }

@@ -49,8 +49,26 @@ struct Queue {
     own: usize,
     /// What the events hold.
     memory: Option<Reservation>,
-    /// The rows of the writes that are being made.
-    written: Vec<(TableId, TriggerEvent, Arc<Written>)>,
+    writes: Vec<Write>,
+}
+
+/// All that a statement does to a table in one way, in whichever of its parts and cascades. To triggers it is one write, until
+/// one of them has been shown its rows.
+#[derive(Debug)]
+struct Write {
+    of: (TableId, TriggerEvent),
+    has_begun: bool,
+    rows: Arc<Written>,
+}
+
+impl Queue {
+    fn write(&mut self, of: (TableId, TriggerEvent)) -> &mut Write {
+        let at = self.writes.iter().position(|write| write.of == of).unwrap_or_else(|| {
+            self.writes.push(Write { of, has_begun: false, rows: Arc::default() });
+            self.writes.len() - 1
+        });
+        &mut self.writes[at]
+    }
 }
 
 impl Events {
@@ -66,6 +84,11 @@ impl Events {
         queue.waiting.extend(event);
     }
 
+    /// Adds a call of a trigger.
+    pub(crate) fn call(&self, fired: Fired) {
+        self.0.lock().waiting.push_back(Event::Trigger(fired));
+    }
+
     /// Takes memory for events from a statement's account.
     ///
     /// # Errors
@@ -76,24 +99,34 @@ impl Events {
 
     /// Where the rows are kept that are written to a table.
     pub(crate) fn written(&self, table: TableId, event: TriggerEvent) -> Arc<Written> {
-        let written = &mut self.0.lock().written;
-        if let Some((.., known)) = written.iter().find(|(id, of, _)| (*id, *of) == (table, event)) {
-            return known.clone();
-        }
-        let new = Arc::new(Written::default());
-        written.push((table, event, new.clone()));
-        new
+        self.0.lock().write((table, event)).rows.clone()
     }
 
-    /// What is written to the table from now on belongs to another write.
-    pub(crate) fn end_write(&self, table: TableId, event: TriggerEvent) {
-        self.0.lock().written.retain(|(id, of, _)| (*id, *of) != (table, event));
+    /// Something is about to write to a table: whether it is the first part of its write.
+    pub(crate) fn begin_write(&self, table: TableId, event: TriggerEvent) -> bool {
+        !std::mem::replace(&mut self.0.lock().write((table, event)).has_begun, true)
+    }
+
+    /// A further part of a write is made: takes back the calls that were to follow its end.
+    pub(crate) fn prolong_write(&self, rows: &Arc<Written>) {
+        let mut queue = self.0.lock();
+        let ends = |e: &Event| matches!(e, Event::Trigger(fired) if fired.ends(rows));
+        queue.own -= queue.waiting.range(..queue.own).filter(|e| ends(e)).count();
+        queue.waiting.retain(|e| !ends(e));
+    }
+
+    /// A trigger is shown these rows. What is written to their table from now on belongs to another write.
+    pub(crate) fn end_write(&self, rows: &Arc<Written>) {
+        self.0.lock().writes.retain(|write| !Arc::ptr_eq(&write.rows, rows));
     }
 
     fn next(&self) -> Option<Event> {
         let mut queue = self.0.lock();
         let next = queue.waiting.pop_front();
         queue.own = queue.waiting.len();
+        if next.is_none() {
+            queue.writes.clear();
+        }
         next
     }
 }

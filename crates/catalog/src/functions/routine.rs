@@ -171,8 +171,8 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     if function == F::GetTriggerDef {
         let is_pretty = args.get(1).and_then(Datum::as_bool).unwrap_or(false);
         let find = |t: &crate::descriptor::TableRef| {
-            let trigger = t.notes.triggers.iter().find(|trigger| trigger.oid == oid)?;
-            Some(trigger.definition(t, scope.snapshot, trigger_function_text(trigger, scope), is_pretty))
+            let (trigger, _) = scope.snapshot.listed_triggers(t).into_iter().find(|(t, _)| t.oid == oid)?;
+            Some(trigger.definition(t, scope.snapshot, trigger_function_text(&trigger, scope), is_pretty))
         };
         let views = || {
             let object = |object: &Object| match object {

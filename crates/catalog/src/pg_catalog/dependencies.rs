@@ -142,6 +142,9 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         for c in columns(t).filter(|c| shown_default(c).is_some()) {
             push((DEFAULT, default_oid(t.id.into(), c.id), 0), (CLASS_OID, t.id.0, c.id.0), Bond::Auto);
         }
+        for (trigger, parent) in snapshot.listed_triggers(t).into_iter().filter(|(_, parent)| *parent != 0) {
+            push((TRIGGER, trigger.oid, 0), (TRIGGER, parent, 0), Bond::Auto);
+        }
         for s in identity_sequences(t) {
             push((CLASS_OID, s.oid, 0), (CLASS_OID, t.id.0, s.column.id.0), Bond::Internal);
         }

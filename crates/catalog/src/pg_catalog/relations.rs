@@ -94,7 +94,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             // Numbers of dropped columns count, as in PostgreSQL: attnum goes up to relnatts.
             int(columns(t).map(|c| c.id.0).max().unwrap_or(0)),
             int(t.checks.len()),
-            flag(has_foreign_keys(ctx.scope.snapshot, t) || !t.notes.triggers.is_empty()),
+            flag(has_foreign_keys(ctx.scope.snapshot, t) || !ctx.scope.snapshot.triggers(t).is_empty()),
             flag(t.materialized.as_ref().is_none_or(|m| m.is_populated)),
             text("d"),
             options(&t.storage_parameters),
@@ -412,7 +412,8 @@ pub(super) fn pg_tables(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for (t, schema) in ctx.tables().filter(|(t, _)| t.materialized.is_none()) {
         let has_index = flag(listed(t).next().is_some());
         let secured = flag(t.notes.security.enabled);
-        let triggers = flag(has_foreign_keys(ctx.scope.snapshot, t) || !t.notes.triggers.is_empty());
+        let triggers =
+            flag(has_foreign_keys(ctx.scope.snapshot, t) || !ctx.scope.snapshot.triggers(t).is_empty());
         rows.push([text(&*schema.name), text(&*t.name), text(&*t.owner), has_index, no(), triggers, secured]);
     }
     for v in virtual_tables().filter(|v| !v.is_view) {

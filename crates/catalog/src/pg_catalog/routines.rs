@@ -140,15 +140,16 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 pub(super) fn pg_trigger(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(
         table,
-        "oid tgrelid tgname tgfoid tgtype tgenabled tgnargs tgattr tgargs tgqual tgoldtable tgnewtable tgconstraint \
+        "oid tgparentid tgrelid tgname tgfoid tgtype tgenabled tgnargs tgattr tgargs tgqual tgoldtable tgnewtable tgconstraint \
          tgdeferrable tginitdeferred",
     );
     let tables = ctx.tables().map(|(t, _)| t.clone());
     let views = super::views::views(ctx).filter(|(view, _)| !view.head.notes.triggers.is_empty());
     for t in tables.chain(views.map(|(view, _)| view.as_table().into())) {
-        for trigger in &t.notes.triggers {
+        for (trigger, parent) in ctx.scope.snapshot.listed_triggers(&t) {
             rows.push([
                 oid(trigger.oid),
+                oid(parent),
                 oid(t.id.oid()),
                 text(&*trigger.name),
                 oid(trigger.function.0),

@@ -406,6 +406,7 @@ impl Alteration {
             }
             AlterAction::Detach { parent } => {
                 self.table.partition = None;
+                self.table.notes.switched.clear();
                 self.wholes.push(parent.clone());
             }
             AlterAction::DropCheck { name } => self.table.checks.retain(|c| c.name != *name),

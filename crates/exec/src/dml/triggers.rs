@@ -17,7 +17,7 @@ use meridian_plan::{PlannedValue, plan_value, trigger_rows};
 use super::TableRow;
 use crate::context::Statement;
 use crate::eval::Row;
-use crate::events::{Event, Written};
+use crate::events::Written;
 use crate::routine::{TriggerCall, fire, plan_context};
 
 /// The triggers of a table that are not disabled, in the order of their names.
@@ -34,6 +34,12 @@ pub(crate) struct Trigger {
     pub(crate) routine: Arc<Routine>,
 }
 
+impl Trigger {
+    fn is_shown_all_rows(&self) -> bool {
+        self.desc.old_table.is_some() || self.desc.new_table.is_some()
+    }
+}
+
 /// A call that is made when the statement has written everything.
 #[derive(Debug)]
 pub(crate) struct Fired {
@@ -42,7 +48,7 @@ pub(crate) struct Fired {
     event: TriggerEvent,
     old: Option<TableRow>,
     new: Option<TableRow>,
-    /// All rows of the write, where the function has names for them.
+    /// All rows of the write, where the call ends it or the function has names for them.
     written: Option<Arc<Written>>,
 }
 
@@ -124,8 +130,7 @@ impl Triggers {
         old: &[TableRow],
         new: &[TableRow],
     ) -> Result<()> {
-        let is_asked = |t: &Arc<Trigger>| t.desc.old_table.is_some() || t.desc.new_table.is_some();
-        if !self.all.iter().any(|t| t.desc.is_about(event) && is_asked(t)) {
+        if !self.all.iter().any(|t| t.desc.is_about(event) && t.is_shown_all_rows()) {
             return Ok(());
         }
         let written = stmt.events.written(self.table.id, event);
@@ -210,13 +215,13 @@ impl Triggers {
         let rows = old.iter().chain(&new).flatten();
         let held: usize = rows.map(|d| size_of::<Datum>() + d.heap_size()).sum();
         stmt.events.hold(&stmt.memory, held + size_of::<Fired>())?;
-        let has_names = trigger.desc.old_table.is_some() || trigger.desc.new_table.is_some();
-        let written = has_names.then(|| stmt.events.written(self.table.id, event));
+        let is_of_write = trigger.is_shown_all_rows() || !trigger.desc.is_of_rows;
+        let written = is_of_write.then(|| stmt.events.written(self.table.id, event));
         let fired = Fired { table: self.table.clone(), trigger: trigger.clone(), event, old, new, written };
         if stmt.deferred.waits(fired.constraint()) {
             return stmt.deferred.call(fired, held, &stmt.memory);
         }
-        stmt.events.push(Event::Trigger(fired), |_, event| Some(event));
+        stmt.events.call(fired);
         Ok(())
     }
 
@@ -227,6 +232,9 @@ impl Triggers {
         event: TriggerEvent,
         changed: &[usize],
     ) -> Result<()> {
+        if !stmt.events.begin_write(self.table.id, event) {
+            return Ok(());
+        }
         for trigger in self.meant(TriggerTime::Before, false, event) {
             if self.concerns(trigger, event, changed) && self.holds(stmt, trigger, None, None).await? {
                 let call =
@@ -244,12 +252,14 @@ impl Triggers {
         event: TriggerEvent,
         changed: &[usize],
     ) -> Result<()> {
+        if self.meant(TriggerTime::After, false, event).next().is_some() {
+            stmt.events.prolong_write(&stmt.events.written(self.table.id, event));
+        }
         for trigger in self.meant(TriggerTime::After, false, event) {
             if self.concerns(trigger, event, changed) && self.holds(stmt, trigger, None, None).await? {
                 self.note(stmt, trigger, event, None, None)?;
             }
         }
-        stmt.events.end_write(self.table.id, event);
         Ok(())
     }
 
@@ -288,10 +298,17 @@ impl Fired {
         (desc.oid, desc.constraint.unwrap_or_default())
     }
 
-    /// Calls the function; what it returns is for nobody.
+    /// Whether it is a call at the end of the write that has these rows.
+    pub(crate) fn ends(&self, rows: &Arc<Written>) -> bool {
+        !self.trigger.desc.is_of_rows && self.written.as_ref().is_some_and(|own| Arc::ptr_eq(own, rows))
+    }
+
+    /// Calls the function, and drops what it returns.
     pub(crate) async fn follow(&self, stmt: &Statement) -> Result<()> {
+        let shown = self.written.as_ref().filter(|_| self.trigger.is_shown_all_rows());
+        shown.into_iter().for_each(|rows| stmt.events.end_write(rows));
         let (old, new) = (self.old.as_ref(), self.new.as_ref());
-        let (table, trigger, written) = (&self.table, &self.trigger, self.written.as_deref());
+        let (table, trigger, written) = (&self.table, &self.trigger, shown.map(Arc::as_ref));
         let call = TriggerCall { table, trigger, event: self.event, old, new, written };
         Box::pin(fire(stmt, &call)).await.map(drop)
     }

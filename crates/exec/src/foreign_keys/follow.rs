@@ -84,7 +84,6 @@ impl KeyEvent {
             _ => (TriggerEvent::Update, &link.key().columns[..]),
         };
         let changed: Vec<usize> = set.iter().map(|id| link.child().ordinal(*id)).collect();
-        // To the triggers of the rows that follow, this is a statement of its own.
         let triggers = Triggers::of(stmt, link.child());
         if let Some(triggers) = &triggers {
             Box::pin(triggers.before_statement(stmt, event, &changed)).await?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Enabled, Memo, Object, ObjectId, Part, Privileges, Relation, Returns, TableRef, TriggerDesc,
+    Enabled, Memo, Notes, Object, ObjectId, Part, Privileges, Relation, Returns, TableRef, TriggerDesc,
     TriggerEvent, TriggerTime, must_be_owner, permission_denied, quote_ident, trigger_arguments_min,
     trigger_function_named,
 };
@@ -71,10 +71,17 @@ impl Binder<'_> {
         if !who.is(&table.owner) {
             return Err(must_be_owner(kind, &table.name));
         }
-        let (mut triggers, mut skips_keys) = (table.notes.triggers.clone(), table.notes.skips_keys);
+        let mut notes = table.notes.clone();
+        let triggers = &mut notes.triggers;
         match &s.action {
             TriggerAction::Create(_) => {}
             TriggerAction::Rename { name, to } => {
+                if let Some(above) = self.bequeathing(name, &table) {
+                    let message = format!("cannot rename trigger \"{name}\" on table \"{}\"", table.name);
+                    let hint =
+                        format!("Rename the trigger on the partitioned table \"{}\" instead.", above.name);
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint));
+                }
                 let at =
                     triggers.iter().position(|t| t.name == *name).ok_or_else(|| undefined(name, &table))?;
                 if triggers.iter().any(|t| t.name == *to) {
@@ -84,6 +91,15 @@ impl Binder<'_> {
                 triggers[at].name.clone_from(to);
             }
             TriggerAction::Drop { name, if_exists } => {
+                if let Some(above) =
+                    self.bequeathing(name, &table).and(self.ctx.snapshot.partitioned_parent(&table))
+                {
+                    let on =
+                        |table: &TableRef| format!("trigger {name} on table {}", quote_ident(&table.name));
+                    let message = format!("cannot drop {} because {} requires it", on(&table), on(above));
+                    return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                        .with_hint(format!("You can drop {} instead.", on(above))));
+                }
                 let before = triggers.len();
                 triggers.retain(|t| t.name != *name);
                 if triggers.len() == before {
@@ -117,18 +133,53 @@ impl Binder<'_> {
                         .with_hint("TRIGGER USER means all others."));
                 }
                 if *with_keys {
-                    skips_keys = has_keys && *enabled == Enabled::Never;
+                    notes.skips_keys = has_keys && *enabled == Enabled::Never;
                 }
-                if let Some(name) = name
-                    && !triggers.iter().any(|t| t.name == *name)
-                {
+                let mut meant = self.ctx.snapshot.triggers(&table).into_owned();
+                meant.retain(|t| name.as_ref().is_none_or(|name| t.name == *name));
+                if let Some(name) = name.as_ref().filter(|_| meant.is_empty()) {
                     return Err(undefined(name, &table));
                 }
-                let meant = triggers.iter_mut().filter(|t| name.as_ref().is_none_or(|name| t.name == *name));
-                meant.for_each(|t| t.enabled = *enabled);
+                for trigger in &meant {
+                    match triggers.iter_mut().find(|own| own.oid == trigger.oid) {
+                        Some(own) => own.enabled = *enabled,
+                        None => drop(notes.switched.insert(trigger.oid, *enabled)),
+                    }
+                }
+                meant.retain(|t| t.is_of_rows);
+                let mut changes = self.switch_below(&table, &meant, self.is_only(s.table.position));
+                if !changes.is_empty() {
+                    changes.push(changed(&table, notes));
+                    return Ok(Ddl::Several(changes));
+                }
             }
         }
-        Ok(changed(&table, triggers, skips_keys))
+        Ok(changed(&table, notes))
+    }
+
+    /// What changes in partitions when row triggers are enabled or disabled above them: with ONLY they stay as they were, and
+    /// otherwise they follow.
+    fn switch_below(&self, table: &TableRef, before: &[TriggerDesc], is_only: bool) -> Vec<Ddl> {
+        let snapshot = self.ctx.snapshot;
+        let below = if is_only { snapshot.partitions(table.id) } else { snapshot.partition_tree(table.id) };
+        let change = |partition: &TableRef| {
+            let mut notes = partition.notes.clone();
+            for trigger in before {
+                if is_only {
+                    notes.switched.entry(trigger.oid).or_insert(trigger.enabled);
+                } else {
+                    notes.switched.remove(&trigger.oid);
+                }
+            }
+            (notes.switched != partition.notes.switched).then(|| changed(partition, notes))
+        };
+        below.into_iter().filter_map(change).collect()
+    }
+
+    /// The table above a partition that has a row trigger of this name.
+    fn bequeathing(&self, name: &str, table: &TableRef) -> Option<&TableRef> {
+        let has_it = |above: &&TableRef| above.notes.triggers.iter().any(|t| t.is_of_rows && t.name == name);
+        self.ctx.snapshot.partition_ancestors(table).into_iter().find(has_it)
     }
 
     /// Partitions call the row triggers of the tables above them as their own, so that they share one set of names.
@@ -139,9 +190,7 @@ impl Binder<'_> {
         table: &TableRef,
     ) -> Result<()> {
         let snapshot = self.ctx.snapshot;
-        let inherited =
-            |above: &&TableRef| above.notes.triggers.iter().any(|t| t.is_of_rows && t.name == name);
-        if snapshot.partition_ancestors(table).iter().any(inherited) {
+        if self.bequeathing(name, table).is_some() {
             return Err(taken(name, table));
         }
         let has_it = |below: &&TableRef| is_of_rows && below.notes.triggers.iter().any(|t| t.name == name);
@@ -291,7 +340,7 @@ impl Binder<'_> {
             constraint: new.constraint,
             memo: Memo::default(),
         });
-        Ok(changed(table, triggers, table.notes.skips_keys))
+        Ok(changed(table, Notes { triggers, ..table.notes.clone() }))
     }
 }
 
@@ -388,7 +437,7 @@ pub(super) fn taken(name: &str, table: &TableRef) -> SqlError {
 }
 
 /// They are called in the order of their names.
-fn changed(table: &TableRef, mut triggers: Vec<TriggerDesc>, skips_keys: bool) -> Ddl {
+fn changed(table: &TableRef, Notes { mut triggers, switched, skips_keys, .. }: Notes) -> Ddl {
     triggers.sort_by(|a, b| a.name.cmp(&b.name));
-    Ddl::Triggers { table: table.id.into(), triggers, skips_keys }
+    Ddl::Triggers { table: table.id.into(), triggers, switched, skips_keys }
 }

@@ -140,6 +140,8 @@ pub enum Ddl {
         table: ObjectId,
         /// All of them, by name; new ones have no oid yet.
         triggers: Vec<TriggerDesc>,
+        /// See [`meridian_catalog::Notes::switched`].
+        switched: BTreeMap<u32, meridian_catalog::Enabled>,
         /// See [`meridian_catalog::Notes::skips_keys`].
         skips_keys: bool,
     },
