@@ -107,7 +107,7 @@ pub(crate) struct LogicalAggregate {
 pub(crate) struct LogicalSetOp {
     pub(crate) kind: SetOpKind,
     pub(crate) all: bool,
-    /// The rows of partitions one after the other: a UNION ALL that nobody has written.
+    /// The rows of partitions one after the other: a UNION ALL that the planner has made.
     pub(crate) appends: bool,
     pub(crate) left: Rel,
     pub(crate) right: Rel,
