@@ -80,6 +80,9 @@ pub(crate) const FILL_BYTES: usize = 128 << 10;
 /// keeps the thread that replicates busy for milliseconds, on every replica, and with eight in a row commits waited for 100 ms.
 pub(crate) const FILL_FILES_FROM: usize = FILL_BYTES;
 
+/// Bytes of new entries of one index from which on a load sends them as a sorted file. Taking one in costs each replica some syncs.
+pub(crate) const LOAD_FILES_FROM: usize = 512 << 10;
+
 /// Writes that are sorted between two awaits: a millisecond's work.
 pub(crate) const SORTED_AT_ONCE: usize = 8_192;
 

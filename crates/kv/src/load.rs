@@ -14,12 +14,16 @@
 //!   sort --> Hide{into_void} --refused--> Get* --none there--> Hide
 //!                                              --one is------> Withdraw of all that went with it
 //! ```
+//! Many new entries of one index go as [sorted files](files) where their shard has nothing between them.
+//!
 //! Savepoints cut a buffer into *layers*. What belongs to a savepoint that can still be returned to is hidden by itself:
 //!
 //! ```text
 //!   writes     a b | c | d      hidden as layers 5, 6, 7; returning to the second savepoint withdraws those from 7 on
 //!   savepoints     1   2
 //! ```
+
+mod files;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -73,6 +77,8 @@ enum Keys {
     Any,
     /// They must have none, which nobody has looked at yet.
     New,
+    /// They belong to rows that are known to be new.
+    OfNewRows,
 }
 
 /// How hiding has ended.
@@ -195,7 +201,7 @@ impl Txn {
 
     /// False where some of the rows are not new.
     async fn hide_rows(&self, layer: u32, rows: NewRows, patience: &Patience) -> Result<bool, KvError> {
-        for (pairs, keys) in [(rows.unique, Keys::New), (rows.others, Keys::Any)] {
+        for (pairs, keys) in [(rows.unique, Keys::New), (rows.others, Keys::OfNewRows)] {
             let count: usize = pairs.iter().map(KeyValues::len).sum();
             let pairs = sorted(pairs).await;
             let writes = pairs.shared().map(|(key, value)| Write { key, value: Some(value) }).collect();
@@ -254,10 +260,13 @@ impl Txn {
     async fn hide_part(
         &self,
         layer: u32,
-        part: Part,
+        mut part: Part,
         keys: Keys,
         patience: &Patience,
     ) -> Result<Hidden, Failure> {
+        if keys != Keys::Any {
+            Box::pin(self.hide_files(layer, &mut part, patience)).await?;
+        }
         let Part { shard, mut registration, writes, .. } = part;
         let group = shard.group();
         let hide = |registration, (writes, chunk): (Vec<Write>, u32)| {
@@ -265,10 +274,7 @@ impl Txn {
             async move {
                 match self.hide_checked(&part, (layer, chunk), &writes, keys, patience).await {
                     Ok(Some(given)) => {
-                        let mut state = self.live().state.lock();
-                        state.load.keys.insert(group, writes[0].key.clone());
-                        state.load.fills.note(group, &writes);
-                        state.register(group, given).map_err(Failure::GaveUp)?;
+                        self.note_hidden(group, given, &writes[0].key, &writes)?;
                         Ok((Hidden::All, Some(given)))
                     }
                     Ok(None) => Ok((Hidden::Met, None)),
@@ -293,6 +299,20 @@ impl Txn {
         let hidden =
             stream::iter(chunks.map(|chunk| hide(registration, chunk))).buffer_unordered(STAGES_IN_FLIGHT);
         hidden.try_fold(Hidden::All, |all, (one, _)| std::future::ready(Ok(all.and(one)))).await
+    }
+
+    /// A shard has a mark of this transaction at a key, and these writes.
+    fn note_hidden(
+        &self,
+        group: GroupId,
+        given: Registration,
+        key: &Key,
+        writes: &[Write],
+    ) -> Result<(), Failure> {
+        let mut state = self.live().state.lock();
+        state.load.keys.insert(group, key.clone());
+        state.load.fills.note(group, writes);
+        state.register(group, given).map_err(Failure::GaveUp)
     }
 
     /// Hides one chunk; `None` where a key that had to be new is not.
@@ -366,6 +386,18 @@ impl Txn {
 }
 
 impl Core {
+    /// A shard that has more to write than its disk takes says so, and a load has time.
+    async fn ask_for_load(
+        &self,
+        part: &Part,
+        patience: &Patience,
+        make: &(dyn Fn() -> Request + Sync),
+    ) -> Result<Response, Failure> {
+        let mut tries = Tries::within(BACKGROUND_WITHIN);
+        tries.patience = patience.clone();
+        self.ask(&part.shard, &mut tries, Resend::Always, make).await
+    }
+
     async fn hide_chunk(
         &self,
         id: TxnId,
@@ -375,10 +407,7 @@ impl Core {
         patience: &Patience,
     ) -> Result<Registration, Failure> {
         let make = || Request::Hide { txn: part.txn(id), chunk, layer, writes: writes.to_vec(), into_void };
-        // A shard that has more to write than its disk takes says so, and a load has time.
-        let mut tries = Tries::within(BACKGROUND_WITHIN);
-        tries.patience = patience.clone();
-        match self.ask(&part.shard, &mut tries, Resend::Always, &make).await? {
+        match self.ask_for_load(part, patience, &make).await? {
             Response::Staged { registration }
                 if part.registration.is_none_or(|known| known == registration) =>
             {

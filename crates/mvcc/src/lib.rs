@@ -36,7 +36,8 @@ pub use garbage::Garbage;
 pub use history::{HistoryOptions, history};
 pub use kept::KeptRows;
 pub use marks::{
-    Hidden, Marks, erase_versions, hidden_in, hide_version, hide_versions, marks_of, shown_versions,
+    Hidden, Marks, erase_versions, hidden_in, hide_version, hide_versions, marks_of, push_hidden,
+    shown_versions,
 };
 pub use scan::{Page, ScanOptions, scan};
 

@@ -68,13 +68,23 @@ pub fn hide_versions<'a>(
         (Vec::with_capacity(bytes.0 + 16 * count), Vec::with_capacity(bytes.1 + 9 * count));
     let mut ends = Vec::with_capacity(count);
     for (key, value) in writes {
-        version::push(&mut keys, key, at);
-        stored.push(if value.is_some() { crate::HIDDEN_VALUE } else { crate::HIDDEN_TOMBSTONE });
-        stored.extend_from_slice(&mark.as_nanos().to_be_bytes());
-        stored.extend_from_slice(value.unwrap_or_default());
+        push_hidden((&mut keys, &mut stored), key, (at, mark), value);
         ends.push((keys.len(), stored.len()));
     }
     batch.put_rows(KeyValues::new(keys, stored, ends));
+}
+
+/// As [`push_version`](crate::push_version), of a version that a mark hides.
+pub fn push_hidden(
+    (row, stored): (&mut Vec<u8>, &mut Vec<u8>),
+    key: &[u8],
+    (at, mark): (Timestamp, Timestamp),
+    value: Option<&[u8]>,
+) {
+    version::push(row, key, at);
+    stored.push(if value.is_some() { crate::HIDDEN_VALUE } else { crate::HIDDEN_TOMBSTONE });
+    stored.extend_from_slice(&mark.as_nanos().to_be_bytes());
+    stored.extend_from_slice(value.unwrap_or_default());
 }
 
 /// The marks of the hidden versions of `key` that lie above all others, newest first.

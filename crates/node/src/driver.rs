@@ -96,6 +96,7 @@ fn adds_data(request: &Request) -> bool {
         request,
         Request::Stage { .. }
             | Request::Hide { .. }
+            | Request::HideFile { .. }
             | Request::Commit { .. }
             | Request::Prepare { .. }
             | Request::Decide { .. }
@@ -265,7 +266,7 @@ impl Inner {
             batch.append(more.batch);
         }
         let job = ApplyJob { cell: cell.clone(), slot, batch, create, absorbed: core.absorbed.take() };
-        // What creates or absorbs a replica, or settles files, waits for the disk, which is not for a thread that holds the lock.
+        // What creates or absorbs a replica, or takes files in, waits for the disk, which is not for a thread that holds the lock.
         let is_big = job.batch.bytes() > INLINE_APPLY_BYTES || job.is_synced() || job.batch.moves_files();
         if core.applies_queued > 0 || is_big {
             core.applies_queued += 1;

@@ -1,4 +1,4 @@
-//! Sorted files, for fills of many versions: made for gateways, and put in place ahead at leaders.
+//! Sorted files, for loads and for fills of many versions: made for gateways. Those of fills are put in place ahead at leaders.
 //!
 //! ```text
 //!   gateway --Settle--> leader: place, beside everything else --> Replica: Settle into the log --> applied: nothing left to do
@@ -9,11 +9,12 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use meridian_keys::local;
 use meridian_rpc::SortedFile;
-use meridian_shard::{Input, Request, RequestId, ShardError};
-use meridian_storage::StorageError;
+use meridian_shard::{Input, Request, RequestId, ShardError, Write};
+use meridian_storage::{Room, StorageError};
 use meridian_types::{SortedKeyValues, Timestamp};
 use tokio::sync::mpsc;
 
@@ -21,35 +22,65 @@ use crate::background::Hurry;
 use crate::cell::{Cell, Phase};
 use crate::inner::Inner;
 
-/// Bytes of a sorted file, about: few files for many rows, and little enough that a commit behind one in the log is not
+/// Bytes of a file of a fill, about: few files for many rows, and little enough that a commit behind one in the log is not
 /// held up noticeably.
-const FILE_BYTES: usize = 512 << 10;
+const FILL_FILE_BYTES: usize = 512 << 10;
+
+/// The same of a load. Each is taken in by itself, and they are as large as the chunks that a load has under way together.
+const LOAD_FILE_BYTES: usize = 4 << 20;
 
 /// Files that are made before the first one is taken.
 const FILES_AHEAD: usize = 2;
 
-const _: () = assert!(FILE_BYTES <= meridian_types::limits::ENTRY_BYTES_MAX);
+const _: () = assert!(LOAD_FILE_BYTES <= meridian_types::limits::VALUE_BYTES_MAX);
+
+/// The key and the value of a version, as the data engine has them.
+type Buffers<'a> = (&'a mut Vec<u8>, &'a mut Vec<u8>);
 
 impl Inner {
-    /// Makes files of some of the pairs in the background. They end early where the disk fails, or the receiver is dropped.
-    pub(crate) fn sorted_files(
+    /// Makes files of some of the pairs, as versions at `at`.
+    pub(crate) fn fill_files(
         self: &Arc<Self>,
         at: Timestamp,
-        pairs: &Arc<SortedKeyValues>,
+        pairs: Arc<SortedKeyValues>,
         some: Range<usize>,
     ) -> mpsc::Receiver<SortedFile> {
+        self.sorted_files(FILL_FILE_BYTES, some, move |number, buffers| {
+            let (key, value) = pairs.get(number);
+            meridian_mvcc::push_version(buffers, key, at, Some(value));
+        })
+    }
+
+    /// Makes files of writes, as versions that lie at the mark which hides them.
+    pub(crate) fn load_files(
+        self: &Arc<Self>,
+        mark: Timestamp,
+        writes: Arc<Vec<Write>>,
+    ) -> mpsc::Receiver<SortedFile> {
+        self.sorted_files(LOAD_FILE_BYTES, 0..writes.len(), move |number, buffers| {
+            let Write { key, value } = &writes[number];
+            meridian_mvcc::push_hidden(buffers, key.as_bytes(), (mark, mark), value.as_deref());
+        })
+    }
+
+    /// Makes files of numbered versions in the background. They end early where the disk fails, or the receiver is dropped.
+    fn sorted_files(
+        self: &Arc<Self>,
+        bytes: usize,
+        some: Range<usize>,
+        push: impl Fn(usize, Buffers<'_>) + Send + 'static,
+    ) -> mpsc::Receiver<SortedFile> {
         let (sender, files) = mpsc::channel(FILES_AHEAD);
-        let (inner, pairs) = (self.clone(), pairs.clone());
+        let inner = self.clone();
         self.in_background("sorted-files".to_owned(), Hurry::None, async move {
             let mut from = some.start;
             while from < some.end && !inner.is_stopped() {
                 let mut end = from;
-                let made = inner.data.sorted_file(FILE_BYTES, &mut |row, stored| {
+                let made = inner.data.sorted_file(bytes, &mut |row, stored| {
                     if end == some.end {
                         return false;
                     }
-                    let (key, value) = pairs.get(end);
-                    meridian_mvcc::push_version((row, stored), key, at, Some(value));
+                    push(end, (row, stored));
                     end += 1;
                     true
                 });
@@ -67,6 +98,18 @@ impl Inner {
             }
         });
         files
+    }
+
+    /// Has the data engine merge small files in the background, unless it is at that still, or short of room.
+    pub(crate) fn merge_small_files(self: &Arc<Self>) {
+        if self.rooms.room() != Room::Ample || self.is_merging_files.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let inner = self.clone();
+        self.in_background("merge-files".to_owned(), Hurry::None, async move {
+            inner.data.merge_small_files();
+            inner.is_merging_files.store(false, Ordering::Release);
+        });
     }
 
     /// Puts the files that a replica keeps in place, and then passes on the request to settle them.

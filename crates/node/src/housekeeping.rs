@@ -32,6 +32,9 @@ const TRUNCATE_STEP: u64 = 500;
 /// How many of these intervals lie between two looks for versions that need not be kept any longer.
 const COLLECT_EVERY: u64 = 20;
 
+/// How many of these intervals lie between two looks for small files.
+const MERGE_FILES_EVERY: u64 = 300;
+
 /// A horizon is raised in steps of this part of the retention: each costs every shard that is written a log entry.
 const COLLECT_PART: u64 = 64;
 
@@ -93,6 +96,9 @@ impl Inner {
         }
         if rounds.done.is_multiple_of(COLLECT_EVERY) {
             self.collect_garbage();
+        }
+        if rounds.done.is_multiple_of(MERGE_FILES_EVERY) {
+            self.merge_small_files();
         }
         let written = self.counters.log_bytes.get();
         if rounds.done - rounds.last_sync >= SYNC_EVERY || written - rounds.log_bytes >= SYNC_LOG_BYTES {
@@ -188,9 +194,7 @@ impl Inner {
                 let mut core = cell.core.lock();
                 let (target, share) = (core.applied, shares.for_log(log));
                 core.replica.set_log_bytes(share);
-                let is_due = target.get() >= core.durable.get() + step
-                    || (target > core.durable && core.replica.has_much_log())
-                    || log.bytes > share;
+                let is_due = target.get() >= core.durable.get() + step || log.bytes > share;
                 let is_due = is_due && core.phase == Phase::Serving;
                 drop(core);
                 is_due.then_some((cell, target))

@@ -103,6 +103,7 @@ pub(crate) struct Inner {
     pub(crate) planted: OnceLock<crate::Planted>,
     disk_failed: AtomicBool,
     pub(crate) stopped: AtomicBool,
+    pub(crate) is_merging_files: AtomicBool,
 }
 
 impl Inner {
@@ -145,6 +146,7 @@ impl Inner {
             recovery: OnceLock::new(),
             disk_failed: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
+            is_merging_files: AtomicBool::new(false),
         })
     }
 

@@ -8,7 +8,7 @@ use meridian_paxos::MemberKind;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{PeerHandler, Transport};
 use meridian_rpc::{Call, ShardClient, SortedFile};
-use meridian_shard::{Input, LockStatus, ReplicaStatus, Request, ShardDescriptor};
+use meridian_shard::{Input, LockStatus, ReplicaStatus, Request, ShardDescriptor, Write};
 use meridian_storage::{Durability, Engine, Family, Reader, Space, StorageError};
 use meridian_types::{Duration, GroupId, Key, NodeId, SortedKeyValues, Span, Timestamp};
 use parking_lot::Mutex;
@@ -425,7 +425,11 @@ impl ShardClient for Node {
         pairs: &Arc<SortedKeyValues>,
         some: Range<usize>,
     ) -> Option<mpsc::Receiver<SortedFile>> {
-        Some(self.inner.sorted_files(at, pairs, some))
+        Some(self.inner.fill_files(at, pairs.clone(), some))
+    }
+
+    fn hidden_files(&self, mark: Timestamp, writes: &Arc<Vec<Write>>) -> Option<mpsc::Receiver<SortedFile>> {
+        Some(self.inner.load_files(mark, writes.clone()))
     }
 }
 

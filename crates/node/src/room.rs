@@ -68,11 +68,12 @@ pub(crate) fn adds_rows(request: &Request) -> bool {
         |writes: &[Write]| writes.iter().any(|w| w.value.is_some() && !is_system_key(w.key.as_bytes()));
     match request {
         Request::Stage { writes, .. }
+        | Request::Hide { writes, .. }
         | Request::Commit { writes, .. }
         | Request::Prepare { writes, .. }
         | Request::Decide { writes, .. }
         | Request::Fill { writes, .. } => adds(writes),
-        Request::FillFile { .. } => true,
+        Request::FillFile { .. } | Request::OpenMark { .. } | Request::HideFile { .. } => true,
         _ => false,
     }
 }

@@ -135,6 +135,7 @@ impl RowCache {
                 Mutation::Delete { family: Family::Data, key } => self.note_version(key, None),
                 Mutation::DeleteSpan { family: Family::Data, span } => self.forget(span),
                 Mutation::Settle { .. } => self.forget(&Span::ALL),
+                Mutation::Ingest { versions, .. } => self.forget_rows(versions),
                 Mutation::Put { .. } | Mutation::Delete { .. } | Mutation::DeleteSpan { .. } => {}
             }
         }
@@ -153,6 +154,18 @@ impl RowCache {
                 }
             }
             _ => stripe.forget(row),
+        }
+    }
+
+    /// A look at every row that is remembered, so that a load, which does this often, leaves other tables theirs.
+    fn forget_rows(&self, versions: &Span) {
+        self.pages.forget(versions);
+        for stripe in &self.stripes {
+            let stripe = &mut *stripe.lock();
+            stripe.ticket += 1;
+            for rows in [&mut stripe.young, &mut stripe.old] {
+                rows.retain(|row, _| !versions.contains(row));
+            }
         }
     }
 
@@ -241,6 +254,10 @@ impl Engine for RowCache {
 
     fn reclaim(&self, family: Family, span: &Span) {
         self.engine.reclaim(family, span);
+    }
+
+    fn merge_small_files(&self) {
+        self.engine.merge_small_files();
     }
 
     fn drop_files(&self, family: Family, first: &[u8], last: &[u8]) {

@@ -48,7 +48,7 @@ pub(crate) struct Traces {
 fn begin(parent: Context, kind: Kind, request: &Request, group: GroupId, node: NodeId) -> Span {
     let what = match request {
         Request::Read { .. } => "Read",
-        Request::Stage { .. } | Request::Hide { .. } => "Stage",
+        Request::Stage { .. } | Request::Hide { .. } | Request::HideFile { .. } => "Stage",
         Request::Commit { .. } => "Commit",
         Request::Prepare { .. } => "Prepare",
         Request::Decide { .. } => "Decide",

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use meridian_shard::{Request, Response, ShardError};
+use meridian_shard::{Request, Response, ShardError, Write};
 use meridian_types::{GroupId, NodeId, SortedKeyValues, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 
@@ -72,6 +72,15 @@ pub trait ShardClient: Send + Sync {
         _at: Timestamp,
         _pairs: &Arc<SortedKeyValues>,
         _some: Range<usize>,
+    ) -> Option<mpsc::Receiver<SortedFile>> {
+        None
+    }
+
+    /// The same for [`Request::HideFile`], of writes that are in order.
+    fn hidden_files(
+        &self,
+        _mark: Timestamp,
+        _writes: &Arc<Vec<Write>>,
     ) -> Option<mpsc::Receiver<SortedFile>> {
         None
     }

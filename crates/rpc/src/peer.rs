@@ -257,6 +257,7 @@ fn request_weight(request: &Request) -> usize {
         | Request::Commit { writes, .. }
         | Request::Prepare { writes, .. }
         | Request::Decide { writes, .. } => writes_weight(writes),
+        Request::FillFile { file, .. } | Request::HideFile { file, .. } => file.len(),
         Request::Read { ops, .. } => ops.len() * 48,
         _ => 0,
     }

@@ -53,10 +53,7 @@ pub(crate) enum Effect {
         txn: TxnId,
         chunk: u32,
     },
-    Hidden {
-        txn: TxnId,
-        chunk: u32,
-    },
+    Hidden,
     Erased,
     Prepared {
         txn: TxnId,
@@ -96,7 +93,7 @@ impl Effect {
             | Effect::Forgotten { .. }
             | Effect::RolledBack { .. } => true,
             Effect::Staged { .. }
-            | Effect::Hidden { .. }
+            | Effect::Hidden
             | Effect::Erased
             | Effect::Filled
             | Effect::Split { .. }
@@ -395,6 +392,8 @@ impl State {
                 Effect::Filled
             }
             Command::Hide(hidden) => self.apply_hide(hidden, batch),
+            Command::OpenMark { txn, layer, mark, keys } => self.cover(mark, (txn, layer), keys, batch),
+            Command::HideFile { mark, keys, file } => self.apply_file(mark, &keys, file, batch),
             Command::Withdraw { txn, layers } => {
                 self.withdraw_hidden(&txn, &layers, batch);
                 Effect::Filled
@@ -552,6 +551,7 @@ impl State {
             | Command::Seal { .. }
             | Command::Absorb { .. }
             | Command::Settle
+            | Command::HideFile { .. }
             | Command::Abandon { .. } => true,
             // It may settle files; and what erased the last hidden version must be there before reads take those of its mark for
             // committed ones.
@@ -560,6 +560,7 @@ impl State {
             }
             Command::Stage { .. }
             | Command::Hide(_)
+            | Command::OpenMark { .. }
             | Command::Withdraw { .. }
             | Command::Erase { .. }
             | Command::Prepare(_)

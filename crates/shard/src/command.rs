@@ -51,6 +51,10 @@ pub(crate) enum Command {
     Abandon { at: Timestamp, span: Span, unread: bool },
     /// A part of a load's writes.
     Hide(HiddenChunk),
+    /// A mark without versions, for files that are to come.
+    OpenMark { txn: TxnId, layer: u32, mark: Timestamp, keys: Span },
+    /// A part of a load's writes as a sorted file, whose versions lie at their mark.
+    HideFile { mark: Timestamp, keys: Span, file: Bytes },
     /// A load has undone what it hid in these layers.
     Withdraw { txn: TxnId, layers: Range<u32> },
     /// Versions of a mark that was dropped go. Others are left from `rest` on.
@@ -89,6 +93,8 @@ const SEAL: u8 = 20;
 const UNSEAL: u8 = 21;
 const ABSORB: u8 = 22;
 const OUTRANK: u8 = 23;
+const OPEN_MARK: u8 = 24;
+const HIDE_FILE: u8 = 25;
 
 /// A chunk of staged writes with the span that its transaction has locked for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -136,7 +142,11 @@ impl Command {
             Command::Hide(hidden) => &hidden.writes,
             _ => &Vec::new(),
         };
-        let file = if let Command::FillFile { file, .. } = self { file.len() } else { 0 };
+        let file = match self {
+            Command::FillFile { file, .. } => file.len(),
+            Command::HideFile { keys, file, .. } => file.len() + 2 * keys.start.as_bytes().len() + 64,
+            _ => 0,
+        };
         let mut e = Encoder::with_capacity(64 + size_of_writes(writes) + file);
         e.varint(origin.round).varint(u64::from(origin.node.get()));
         match self {
@@ -189,6 +199,12 @@ impl Command {
             Command::Hide(HiddenChunk { txn, chunk, layer, mark, at, writes }) => {
                 e.u8(HIDE).txn(txn).varint(u64::from(*chunk)).varint(u64::from(*layer));
                 e.timestamp(*mark).timestamp(*at).writes(writes);
+            }
+            Command::OpenMark { txn, layer, mark, keys } => {
+                e.u8(OPEN_MARK).txn(txn).varint(u64::from(*layer)).timestamp(*mark).span(keys);
+            }
+            Command::HideFile { mark, keys, file } => {
+                e.u8(HIDE_FILE).timestamp(*mark).span(keys).bytes(file);
             }
             Command::Withdraw { txn, layers } => {
                 e.u8(WITHDRAW).txn(txn).varint(u64::from(layers.start)).varint(u64::from(layers.end));
@@ -256,6 +272,13 @@ impl Command {
                 let (mark, at) = (d.timestamp()?, d.timestamp()?);
                 Command::Hide(HiddenChunk { txn, chunk, layer, mark, at, writes: d.writes()? })
             }
+            OPEN_MARK => Command::OpenMark {
+                txn: d.txn()?,
+                layer: d.varint32()?,
+                mark: d.timestamp()?,
+                keys: d.span()?,
+            },
+            HIDE_FILE => Command::HideFile { mark: d.timestamp()?, keys: d.span()?, file: d.bytes()? },
             WITHDRAW => Command::Withdraw { txn: d.txn()?, layers: d.varint32()?..d.varint32()? },
             ERASE => {
                 let (mark, rest) = (d.timestamp()?, d.keys()?.pop());
@@ -283,6 +306,8 @@ impl Command {
             | Command::Abandon { .. }
             | Command::Stage { .. }
             | Command::Hide(_)
+            | Command::OpenMark { .. }
+            | Command::HideFile { .. }
             | Command::Withdraw { .. }
             | Command::Erase { .. }
             | Command::Prepare(_)
@@ -312,6 +337,8 @@ impl Command {
             | Command::Rollback { .. } => true,
             Command::Stage { .. }
             | Command::Hide(_)
+            | Command::OpenMark { .. }
+            | Command::HideFile { .. }
             | Command::Withdraw { .. }
             | Command::Erase { .. }
             | Command::Fill { .. }
@@ -338,6 +365,8 @@ impl Command {
             | Command::FillFile { at: s, .. } => Some(*s),
             Command::Stage { .. }
             | Command::Hide(_)
+            | Command::OpenMark { .. }
+            | Command::HideFile { .. }
             | Command::Withdraw { .. }
             | Command::Erase { .. }
             | Command::Prepare(_)

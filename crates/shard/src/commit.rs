@@ -110,7 +110,9 @@ impl Replica {
         let forgets = self.config.has(Planted::ForgetRegistration) && matches!(work, Work::Commit { .. });
         let awaited = match work {
             Work::Read { .. } => None,
-            Work::Stage { chunk, .. } | Work::Hide { chunk, .. } => Some(Await::Stage(*chunk)),
+            Work::Stage { chunk, .. } | Work::Hide { chunk, .. } | Work::File { chunk, .. } => {
+                Some(Await::Stage(*chunk))
+            }
             Work::Commit { .. } | Work::Decide { .. } => Some(Await::Commit),
             Work::Prepare { .. } => Some(Await::Vote),
         };
@@ -123,9 +125,10 @@ impl Replica {
             state.last_heard = cx.now.mono;
             return match (state.phase, work) {
                 // A prepare that has its locks waits for room in the log, and this was given up before.
-                (Phase::Active, Work::Read { .. } | Work::Stage { .. } | Work::Hide { .. })
-                    if leader.locks.is_pinned(&txn.id) =>
-                {
+                (
+                    Phase::Active,
+                    Work::Read { .. } | Work::Stage { .. } | Work::Hide { .. } | Work::File { .. },
+                ) if leader.locks.is_pinned(&txn.id) => {
                     cx.abort(id, AbortReason::LocksLost);
                     Admission::Done
                 }
@@ -165,14 +168,14 @@ impl Replica {
         let (awaited, is_late) = match work {
             Work::Read { .. } | Work::Stage { .. } => return false,
             // A late copy of the first chunk would lock its keys for nobody.
-            Work::Hide { txn, .. } if txn.registration.is_none() => {
+            Work::Hide { txn, .. } | Work::File { txn, .. } if txn.registration.is_none() => {
                 let outcome = self.state.known_outcome(cx.reader, &txn.id);
                 if let Some(outcome) = outcome {
                     cx.reply(id, Err(ShardError::AlreadyDecided { outcome }));
                 }
                 return outcome.is_some();
             }
-            Work::Hide { .. } => return false,
+            Work::Hide { .. } | Work::File { .. } => return false,
             Work::Commit { .. } | Work::Decide { .. } => {
                 (Await::Commit, self.config.has(Planted::LateDecide))
             }
@@ -242,6 +245,10 @@ impl Replica {
                 needs.takes = true;
                 Discipline::WoundWait
             }
+            Work::File { .. } => {
+                needs.takes = true;
+                Discipline::WoundWait
+            }
             Work::Commit { writes, .. } | Work::Hide { writes, .. } => {
                 self.write_needs(txn, writes, &mut needs);
                 Discipline::WoundWait
@@ -285,12 +292,15 @@ impl Replica {
         if !matches!(work, Work::Read { .. }) && (!self.can_propose() || self.leader_mut().is_draining()) {
             return self.put_off(id, work, deadline, cx);
         }
-        if let Some(load) = self.load_in_the_way(&work, cx) {
-            return self.meet_load(load, id, work, deadline, cx);
+        match self.load_in_the_way(&work, cx) {
+            Some(load) if self.has_file_under_way(&load) => return self.put_off(id, work, deadline, cx),
+            Some(load) => return self.meet_load(load, id, work, deadline, cx),
+            None => {}
         }
         match work {
             Work::Read { .. } => self.read_locked(id, work, cx),
             Work::Hide { .. } => self.hide(id, work, deadline, cx),
+            Work::File { .. } => self.hide_file(id, work, deadline, cx),
             Work::Stage { txn, chunk, lock, writes } => {
                 let staged = StagedChunk { lock: lock.clone(), writes };
                 let flight = InFlight { spans: vec![lock], ..InFlight::default() };

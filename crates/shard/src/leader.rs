@@ -19,6 +19,7 @@ use meridian_locks::{LockTable, Ticket};
 use meridian_types::{Ballot, Key, NodeId, Slot, Span, Timestamp, TxnId};
 use smallvec::SmallVec;
 
+use crate::load_files::FileStep;
 use crate::loads::{Hiding, Load};
 use crate::merge::Merging;
 use crate::overlay::{Dependant, Overlay};
@@ -84,6 +85,13 @@ pub(crate) enum Work {
         writes: Vec<Write>,
         into_void: bool,
     },
+    /// A step of hiding sorted files.
+    File {
+        txn: TxnRef,
+        chunk: u32,
+        keys: Span,
+        step: FileStep,
+    },
     Commit {
         txn: TxnRef,
         writes: Vec<Write>,
@@ -116,6 +124,7 @@ impl Work {
             Work::Read { txn, .. }
             | Work::Stage { txn, .. }
             | Work::Hide { txn, .. }
+            | Work::File { txn, .. }
             | Work::Commit { txn, .. }
             | Work::Prepare { txn, .. }
             | Work::Decide { txn, .. } => *txn,
@@ -128,6 +137,7 @@ impl Work {
             Work::Stage { lock, writes, .. } => {
                 span.contains_span(lock) && writes.iter().all(|w| lock.contains(w.key.as_bytes()))
             }
+            Work::File { keys, .. } => span.contains_span(keys),
             Work::Hide { writes, .. }
             | Work::Commit { writes, .. }
             | Work::Prepare { writes, .. }

@@ -53,6 +53,7 @@ mod fill;
 mod garbage;
 mod hand_over;
 mod leader;
+mod load_files;
 mod loads;
 mod marks;
 mod membership;

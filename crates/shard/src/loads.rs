@@ -53,14 +53,36 @@ pub(crate) struct Hiding {
     /// Whose locks it has. The transaction may have lost them and come back since.
     registration: Option<Registration>,
     chunk: u32,
+    keys: Keys,
+}
+
+/// The keys of a chunk.
+#[derive(Debug)]
+pub(crate) enum Keys {
     /// Ascending.
-    keys: Vec<Key>,
+    Listed(Vec<Key>),
+    /// Any of a span: a file is not looked into.
+    InFile(Span),
+    /// Those that files will bring under this mark.
+    ToCome(Span, Timestamp),
 }
 
 impl Hiding {
     fn touches(&self, span: &Span) -> bool {
-        let first = self.keys.partition_point(|key| *key < span.start);
-        self.keys.get(first).is_some_and(|key| span.contains(key.as_bytes()))
+        match &self.keys {
+            Keys::Listed(keys) => {
+                let first = keys.partition_point(|key| *key < span.start);
+                keys.get(first).is_some_and(|key| span.contains(key.as_bytes()))
+            }
+            Keys::InFile(keys) | Keys::ToCome(keys, _) => keys.overlaps(span),
+        }
+    }
+
+    fn has(&self, key: &Key) -> bool {
+        match &self.keys {
+            Keys::Listed(keys) => keys.binary_search(key).is_ok(),
+            Keys::InFile(keys) | Keys::ToCome(keys, _) => keys.contains(key.as_bytes()),
+        }
     }
 }
 
@@ -70,50 +92,84 @@ impl Replica {
         let Work::Hide { txn, chunk, layer, writes, into_void } = work else {
             unreachable!("the caller matched")
         };
-        let leader = self.leader_mut();
-        if leader.orphans.contains(&txn.id) {
-            // What an earlier leader has of it is about to be dropped, and this would be, too.
-            self.drop_txn(txn.id, cx);
-            return cx.abort(id, AbortReason::LocksLost);
-        }
-        let state = leader.txns.get(&txn.id).expect("it was admitted");
-        if state.load.as_ref().is_some_and(|load| load.chunks.contains(&chunk)) {
-            let is_under_way = leader.hiding.values().any(|h| h.txn == txn.id && h.chunk == chunk);
-            if is_under_way {
-                return leader.wait_for(txn.id, id, Await::Stage(chunk));
-            }
-            let registration = leader.registration(&txn.id).expect("it was admitted");
-            return cx.reply(id, Ok(Response::Staged { registration }));
+        if !self.admit_chunk(id, txn.id, chunk, cx) {
+            return;
         }
         if into_void && !self.is_void(&span_of(&writes), cx) {
             return cx.reply(id, Err(ShardError::WouldBlock));
-        }
-        // A load has time. Followers that it left behind would need a copy of the whole shard once the log is truncated.
-        if self.paxos.lagging_bytes(cx.now) > LOG_BYTES_MAX / 2 {
-            return cx.reply(id, Err(ShardError::Overloaded));
         }
         // Above the present, too: fills have come as far as that.
         let Ok(at) = self.assign(cx.now.latest(), Timestamp::MAX, cx) else {
             return self.put_off(id, Work::Hide { txn, chunk, layer, writes, into_void }, deadline, cx);
         };
-        let state = self.leader_mut().txns.get_mut(&txn.id).expect("it was admitted");
-        state.may_have_staged = true;
-        let load = state.load.get_or_insert_default();
-        load.chunks.insert(chunk);
+        let load = self.load_of(&txn.id);
         load.mark.take_if(|(other, _)| *other != layer);
         let (_, mark) = *load.mark.get_or_insert((layer, at));
         let mut keys: Vec<Key> = writes.iter().map(|w| w.key.clone()).collect();
         keys.sort_unstable();
         let hidden = HiddenChunk { txn: txn.id, chunk, layer, mark, at, writes };
-        let slot = self.propose(Command::Hide(hidden), InFlight::default(), cx);
+        self.propose_chunk(id, (txn.id, chunk), Keys::Listed(keys), Command::Hide(hidden), cx);
+    }
+
+    /// False where a chunk is not to be proposed, and its request is dealt with.
+    pub(crate) fn admit_chunk(&mut self, id: RequestId, txn: TxnId, chunk: u32, cx: &mut Step<'_>) -> bool {
+        // A load has time. Followers that it left behind would need a copy of the whole shard once the log is truncated.
+        let is_ahead = self.paxos.lagging_bytes(cx.now) > LOG_BYTES_MAX / 2;
         let leader = self.leader_mut();
-        let registration = leader.registration(&txn.id);
-        leader.hiding.insert(slot, Hiding { txn: txn.id, registration, chunk, keys });
-        leader.wait_for(txn.id, id, Await::Stage(chunk));
+        let load = leader.txns.get(&txn).expect("it was admitted").load.as_ref();
+        if leader.orphans.contains(&txn) {
+            // What an earlier leader has of it is about to be dropped, and this would be, too.
+            self.drop_txn(txn, cx);
+            cx.abort(id, AbortReason::LocksLost);
+        } else if !load.is_some_and(|load| load.chunks.contains(&chunk)) {
+            if !is_ahead {
+                return true;
+            }
+            cx.reply(id, Err(ShardError::Overloaded));
+        } else if leader.hiding.values().any(|h| h.txn == txn && h.chunk == chunk) {
+            leader.wait_for(txn, id, Await::Stage(chunk));
+        } else {
+            let registration = leader.registration(&txn).expect("it was admitted");
+            cx.reply(id, Ok(Response::Staged { registration }));
+        }
+        false
+    }
+
+    fn load_of(&mut self, txn: &TxnId) -> &mut Load {
+        let state = self.leader_mut().txns.get_mut(txn).expect("it was admitted");
+        state.may_have_staged = true;
+        state.load.get_or_insert_default()
+    }
+
+    /// The request is answered when the entry is applied.
+    pub(crate) fn propose_chunk(
+        &mut self,
+        id: RequestId,
+        (txn, chunk): (TxnId, u32),
+        keys: Keys,
+        command: Command,
+        cx: &mut Step<'_>,
+    ) {
+        let load = self.load_of(&txn);
+        // Another copy of what opens a mark opens another one, which does no harm.
+        if !matches!(keys, Keys::ToCome(..)) {
+            load.chunks.insert(chunk);
+        }
+        let slot = self.propose(command, InFlight::default(), cx);
+        let leader = self.leader_mut();
+        let registration = leader.registration(&txn);
+        leader.hiding.insert(slot, Hiding { txn, registration, chunk, keys });
+        leader.wait_for(txn, id, Await::Stage(chunk));
+    }
+
+    /// True while it is not known which keys of some span a load has. Waiting for that is better than waiting for its end.
+    pub(crate) fn has_file_under_way(&self, load: &TxnId) -> bool {
+        let mut chunks = self.leader.iter().flat_map(|leader| leader.hiding.values());
+        chunks.any(|chunk| chunk.txn == *load && !matches!(chunk.keys, Keys::Listed(_)))
     }
 
     /// True when no row of a span has a version, and none is about to get one by an entry that is proposed.
-    fn is_void(&self, span: &Span, cx: &Step<'_>) -> bool {
+    pub(crate) fn is_void(&self, span: &Span, cx: &Step<'_>) -> bool {
         let all = ReadOp::Changed { span: span.clone(), since: Timestamp::ZERO };
         !self.is_hiding_in(span)
             && !self.is_blocked(&[all], Timestamp::MAX, Timestamp::MAX)
@@ -129,9 +185,14 @@ impl Replica {
         else {
             return;
         };
+        let response = match keys {
+            Keys::ToCome(_, mark) => Response::MarkOpened { registration, mark },
+            Keys::Listed(_) | Keys::InFile(_) => Response::Staged { registration },
+        };
         for id in leader.take_awaits(&txn, |what| what == Await::Stage(chunk)) {
-            cx.reply(id, Ok(Response::Staged { registration }));
+            cx.reply(id, Ok(response.clone()));
         }
+        let Keys::Listed(keys) = keys else { return };
         let mut events = Vec::new();
         self.leader_mut().locks.release_points(txn, keys, &mut events);
         self.on_lock_events(events, cx);
@@ -190,7 +251,7 @@ impl Replica {
             others().any(|other| other.txn == mark.txn).then_some(mark.txn)
         };
         let point = |key: &Key| {
-            if let Some(chunk) = chunks().find(|chunk| chunk.keys.binary_search(key).is_ok()) {
+            if let Some(chunk) = chunks().find(|chunk| chunk.has(key)) {
                 return Some(chunk.txn);
             }
             if !others().any(|mark| mark.span.contains(key.as_bytes())) {
@@ -222,6 +283,8 @@ impl Replica {
                 | ReadOp::Changes { span: scanned, .. } => span(scanned),
             }),
             Work::Stage { lock, .. } => span(lock),
+            // It goes into a void, or nowhere.
+            Work::File { .. } => None,
             Work::Hide { writes, .. }
             | Work::Commit { writes, .. }
             | Work::Prepare { writes, .. }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   Hide{mark}        mark: Open        its versions are written, each at a timestamp of its own above `mark`
+//!   OpenMark{mark}    mark: Open        its versions come as files (HideFile), all at `mark`
 //!   Withdraw          ... Withdrawn     a savepoint was returned to; the versions go on locking their keys
 //!   Commit{s}, ...    ... Shown(s)      all versions of the transaction are seen from s on
 //!                         -Collect{horizon >= s}-> no mark: the versions are like all others
@@ -18,7 +19,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_keys::local;
+use meridian_keys::{local, version};
 use meridian_mvcc::Marks;
 use meridian_storage::{Family, WriteBatch};
 use meridian_types::{GroupId, Key, Span, Timestamp, TxnId};
@@ -264,8 +265,23 @@ pub(crate) fn span_of(writes: &[Write]) -> Span {
 
 impl State {
     pub(crate) fn apply_hide(&mut self, hidden: HiddenChunk, batch: &mut WriteBatch) -> Effect {
-        let HiddenChunk { txn, chunk, layer, mark, at, writes } = hidden;
-        let span = span_of(&writes);
+        let HiddenChunk { txn, layer, mark, at, writes, .. } = hidden;
+        let effect = self.cover(mark, (txn, layer), span_of(&writes), batch);
+        if effect == Effect::Hidden {
+            let versions = writes.iter().map(|w| (w.key.as_bytes(), w.value.as_deref()));
+            meridian_mvcc::hide_versions(batch, at, mark, versions);
+        }
+        effect
+    }
+
+    /// Lets a mark reach over a span, and opens it if it is new. Without effect where it is not open any more.
+    pub(crate) fn cover(
+        &mut self,
+        mark: Timestamp,
+        (txn, layer): (TxnId, u32),
+        span: Span,
+        batch: &mut WriteBatch,
+    ) -> Effect {
         assert!(self.descriptor.span.contains_span(&span), "{span:?} is hidden in another shard");
         let known = self.marks.get(mark);
         if known.is_some_and(|known| known.fate != Fate::Open) {
@@ -273,12 +289,6 @@ impl State {
         }
         let span = known.map_or_else(|| span.clone(), |known| hull(&known.span, &span));
         assert!(known.is_some() || mark > self.gc_horizon, "versions are hidden below the horizon");
-        meridian_mvcc::hide_versions(
-            batch,
-            at,
-            mark,
-            writes.iter().map(|w| (w.key.as_bytes(), w.value.as_deref())),
-        );
         let is_new = known.is_none();
         let known = Mark { txn, layer, span, fate: Fate::Open };
         put(self.group, mark, &known, batch);
@@ -286,7 +296,22 @@ impl State {
         if is_new {
             self.marks.refresh(self.gc_horizon);
         }
-        Effect::Hidden { txn, chunk }
+        Effect::Hidden
+    }
+
+    pub(crate) fn apply_file(
+        &self,
+        mark: Timestamp,
+        keys: &Span,
+        file: Bytes,
+        batch: &mut WriteBatch,
+    ) -> Effect {
+        let Some(known) = self.marks.get(mark).filter(|known| known.fate == Fate::Open) else {
+            return Effect::None;
+        };
+        assert!(known.span.contains_span(keys), "a file lies beyond its mark");
+        batch.ingest(version::versions_in(keys), file);
+        Effect::Hidden
     }
 
     fn change_marks(&mut self, batch: &mut WriteBatch, new: impl Fn(Timestamp, &Mark) -> Option<Fate>) {

@@ -304,6 +304,31 @@ pub enum Request {
         /// the answer is [`ShardError::WouldBlock`], and the chunk may come again.
         into_void: bool,
     },
+    /// Opens a mark under which a transaction is about to send sorted files (docs/decisions/0063). Answered with
+    /// [`Response::MarkOpened`] once applied, or with [`ShardError::WouldBlock`] where the span has versions or others' locks.
+    OpenMark {
+        /// Whose.
+        txn: TxnRef,
+        /// As of [`Request::Hide`].
+        chunk: u32,
+        /// As of [`Request::Hide`].
+        layer: u32,
+        /// All files lie in there.
+        keys: Span,
+    },
+    /// As a [`Request::Hide`] into the void, for a sorted file. It is refused where others have locks in its span, too.
+    HideFile {
+        /// Whose.
+        txn: TxnRef,
+        /// As of [`Request::Hide`].
+        chunk: u32,
+        /// The mark that its versions name, and their timestamp.
+        mark: Timestamp,
+        /// From its least key to its greatest.
+        keys: Span,
+        /// The file.
+        file: Bytes,
+    },
     /// Undoes what a transaction hid in some layers. Answered with [`Response::Closed`] once applied.
     Withdraw {
         /// Whose.
@@ -528,10 +553,17 @@ pub enum Response {
         /// The transaction's registration, under locking.
         registration: Option<Registration>,
     },
-    /// To `Stage`.
+    /// To `Stage`, `Hide` and `HideFile`.
     Staged {
         /// The transaction's registration.
         registration: Registration,
+    },
+    /// To `OpenMark`.
+    MarkOpened {
+        /// The transaction's registration.
+        registration: Registration,
+        /// What its files are to name.
+        mark: Timestamp,
     },
     /// To `Commit` and `Decide`.
     Committed {

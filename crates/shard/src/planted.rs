@@ -56,6 +56,8 @@ pub enum Planted {
     OverwriteHidden,
     /// Chunks that are on their way into the data are no locks (breaks two-phase locking).
     PassOverChunks,
+    /// A sorted file is taken where its keys have versions, which may be newer than its own (breaks two-phase locking).
+    FileAmongRows,
     /// The right half of a split does not know what is hidden in it (breaks atomicity).
     LoseMarks,
     /// A commit does not look whether its plain reads still hold (breaks I-7).

@@ -364,7 +364,7 @@ impl Replica {
                 leader.erasing.take_if(|erasing| *erasing == slot);
                 if effect == Effect::Filled {
                     self.on_filled(slot, cx);
-                } else if matches!(effect, Effect::Hidden { .. }) {
+                } else if effect == Effect::Hidden {
                     self.on_hidden(slot, cx);
                 } else {
                     // A chunk whose mark was dropped before it.
@@ -382,7 +382,7 @@ impl Replica {
             Effect::None
             | Effect::RolledBack { .. }
             | Effect::Filled
-            | Effect::Hidden { .. }
+            | Effect::Hidden
             | Effect::Erased
             | Effect::Reshaped
             | Effect::Membership => {}
@@ -457,6 +457,7 @@ impl Replica {
     fn dispatch(&mut self, id: RequestId, request: Request, cx: &mut Step<'_>) {
         use crate::ReadMode;
         use crate::leader::Work;
+        use crate::load_files::FileStep;
         let is_for_sealed = matches!(
             request,
             Request::Unseal { .. }
@@ -482,6 +483,12 @@ impl Replica {
             }
             Request::Hide { txn, chunk, layer, writes, into_void } => {
                 self.start(id, Work::Hide { txn, chunk, layer, writes, into_void }, cx);
+            }
+            Request::OpenMark { txn, chunk, layer, keys } => {
+                self.start(id, Work::File { txn, chunk, keys, step: FileStep::Open { layer } }, cx);
+            }
+            Request::HideFile { txn, chunk, mark, keys, file } => {
+                self.start(id, Work::File { txn, chunk, keys, step: FileStep::Hide { mark, file } }, cx);
             }
             Request::Withdraw { txn, layers } => self.withdraw(id, txn, layers, cx),
             Request::Commit { txn, writes, staged_chunks, max_ts, since, reads } => {

@@ -70,11 +70,6 @@ impl Replica {
         self.paxos.log_bytes()
     }
 
-    /// True when the log takes much memory, so that the data engine should be made durable soon.
-    pub fn has_much_log(&self) -> bool {
-        self.paxos.log_bytes() > 2 * crate::replica::LOG_BYTES_MAX
-    }
-
     /// The slot that the data engine has.
     pub fn applied_slot(&self) -> Slot {
         self.state.confirmed

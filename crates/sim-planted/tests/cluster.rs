@@ -460,6 +460,12 @@ fn chunks_on_their_way_that_lock_nothing_are_found_within_40_seeds() {
 }
 
 #[test]
+fn files_that_are_taken_among_rows_are_found_within_40_seeds() {
+    let found = with_loads(Shard::FileAmongRows, 40);
+    assert!(is_anomaly(&found), "{found}");
+}
+
+#[test]
 fn marks_that_are_lost_in_a_split_are_found_within_100_seeds() {
     let found = with_loads(Shard::LoseMarks, 100);
     assert!(is_anomaly(&found) || breaks_replicas(&found), "{found}");

@@ -14,7 +14,7 @@ use crate::cursor::{RocksCursor, Source};
 use crate::failure::{Health, io_error, open_error, storage_error};
 use crate::files::Files;
 use crate::space::{self, Ballast, Reserve, SpaceGuard};
-use crate::{wal_ahead, wal_check};
+use crate::{small_files, wal_ahead, wal_check};
 
 /// Stands for "beyond every key" where RocksDB wants an end. Keyspaces start with bytes far below `ff`, and
 /// [`Engine::write`] asserts it.
@@ -183,7 +183,7 @@ impl RocksEngine {
                     let end = files.end.as_ref().map_or(&INFINITY[..], |e| e.as_bytes());
                     rocks.delete_range_cf(self.handle(Family::Files), files.start.as_bytes(), end);
                 }
-                Mutation::DeleteSpan { .. } | Mutation::Settle { .. } => {}
+                Mutation::DeleteSpan { .. } | Mutation::Settle { .. } | Mutation::Ingest { .. } => {}
             }
         }
         rocks
@@ -259,6 +259,10 @@ impl Engine for RocksEngine {
         options.set_exclusive_manual_compaction(false);
         let end = span.end.as_ref().map(|e| e.as_bytes());
         self.db.compact_range_cf_opt(self.handle(family), Some(span.start.as_bytes()), end, &options);
+    }
+
+    fn merge_small_files(&self) {
+        small_files::merge(&self.db, self.handle(Family::Data));
     }
 
     fn drop_files(&self, family: Family, first: &[u8], last: &[u8]) {

@@ -12,11 +12,12 @@
 //! with the same values.
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use meridian_storage::{Cursor, Family, Mutation, NextRow, StorageError, WriteBatch};
+use meridian_storage::{Cursor, Engine, Family, Mutation, NextRow, StorageError, WriteBatch};
 use meridian_types::Span;
 use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{ErrorKind, IngestExternalFileOptions, SstFileWriter};
@@ -102,6 +103,16 @@ impl RocksEngine {
         Ok(())
     }
 
+    /// Takes in one file that no family keeps. An ingestion is durable by itself, and must not outlive what was written before it.
+    fn take_in(&self, file: &[u8]) -> Result<(), StorageError> {
+        let path = Removed(vec![self.files.path()?]);
+        std::fs::write(&path.0[0], file).map_err(io_error)?;
+        // Here, and not by RocksDB while writes stand still.
+        File::open(&path.0[0]).and_then(|file| file.sync_data()).map_err(io_error)?;
+        self.sync()?;
+        self.ingest(&path.0)
+    }
+
     fn ingest(&self, paths: &[PathBuf]) -> Result<(), StorageError> {
         let data = self.handle(Family::Data);
         let mut options = IngestExternalFileOptions::default();
@@ -125,6 +136,9 @@ impl RocksEngine {
     ) -> Result<Option<MutexGuard<'_, BTreeSet<Bytes>>>, StorageError> {
         if !batch.moves_files() {
             return Ok(None);
+        }
+        if let Some(Mutation::Ingest { file, .. }) = batch.mutations().first() {
+            self.take_in(file)?;
         }
         let mut placed = self.files.placed.lock();
         for (i, mutation) in batch.mutations().iter().enumerate() {

@@ -40,6 +40,7 @@ mod failure;
 mod files;
 mod garbage;
 mod options;
+mod small_files;
 mod space;
 mod wal_ahead;
 mod wal_check;

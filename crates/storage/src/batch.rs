@@ -41,6 +41,13 @@ pub enum Mutation {
         /// Where the files are.
         files: Span,
     },
+    /// Puts the rows of a sorted file into [`Family::Data`].
+    Ingest {
+        /// Where its rows are. No row has versions on both sides of an end.
+        versions: Span,
+        /// The file.
+        file: Bytes,
+    },
 }
 
 /// Changes that take effect together, in order.
@@ -97,8 +104,25 @@ impl WriteBatch {
         self.mutations.push(Mutation::Settle { files });
     }
 
+    /// Puts the rows of a sorted file into [`Family::Data`]. Unlike other changes this is not atomic with its batch: the rows may be
+    /// seen, and outlive a crash, without it. All earlier batches are durable then.
+    ///
+    /// # Panics
+    /// When it is not the first change of the batch.
+    pub fn ingest(&mut self, versions: Span, file: Bytes) {
+        assert!(self.is_empty(), "a file is taken in before all else of its batch");
+        self.moves_files = true;
+        self.bytes += file.len();
+        self.mutations.push(Mutation::Ingest { versions, file });
+    }
+
     /// Appends all of `other`.
+    ///
+    /// # Panics
+    /// When that [takes in a file](Self::ingest), and this one is not empty.
     pub fn append(&mut self, mut other: WriteBatch) {
+        let ingests = matches!(other.mutations.first(), Some(Mutation::Ingest { .. }));
+        assert!(self.is_empty() || !ingests, "a file is taken in before all else of its batch");
         self.bytes += other.bytes;
         self.moves_files |= other.moves_files;
         self.deletes_rows |= other.deletes_rows;
@@ -120,7 +144,7 @@ impl WriteBatch {
         self.bytes
     }
 
-    /// True when sorted files may be settled or removed by this batch, which takes an engine longer than other changes.
+    /// True when sorted files may be taken in or removed by this batch, which takes an engine longer than other changes.
     pub fn moves_files(&self) -> bool {
         self.moves_files
     }
@@ -132,7 +156,10 @@ impl WriteBatch {
 
     /// True when something is put: the rest makes room, sooner or later.
     pub fn puts(&self) -> bool {
-        self.mutations.iter().any(|m| matches!(m, Mutation::Put { .. } | Mutation::PutRows { .. }))
+        let puts = |m: &Mutation| {
+            matches!(m, Mutation::Put { .. } | Mutation::PutRows { .. } | Mutation::Ingest { .. })
+        };
+        self.mutations.iter().any(puts)
     }
 
     /// True when there is nothing to do.

@@ -29,6 +29,7 @@ pub fn run<E: Engine>(make: &mut dyn FnMut() -> E) {
     files_are_settled_once(&make());
     files_that_were_placed_may_be_removed(&make());
     files_may_overlap(&make());
+    a_file_is_taken_in_before_the_rest_of_its_batch(&make());
     for seed in 0..SEEDS {
         matches_an_ordered_map(&make(), seed);
     }
@@ -232,6 +233,20 @@ fn files_that_were_placed_may_be_removed(engine: &dyn Engine) {
     put_file(engine, "1", made);
     settle(engine, Span::ALL);
     assert_eq!(rows(engine, Family::Data), "a=1 b=1", "what was placed before is gone, and is placed again");
+}
+
+fn a_file_is_taken_in_before_the_rest_of_its_batch(engine: &dyn Engine) {
+    fill(engine, Family::Data, &["a", "c"]);
+    let mut batch = WriteBatch::new();
+    batch.delete_span(Family::Data, span("b", "z"));
+    ok(engine.write(batch, Durability::Buffered));
+    let mut batch = WriteBatch::new();
+    batch.ingest(span("b", "e"), file(engine, &["b", "c", "d"], "1"));
+    batch.delete(Family::Data, &b"d"[..]);
+    for _as_after_a_crash in 0..2 {
+        ok(engine.write_kept(&batch, Durability::Buffered));
+        assert_eq!(rows(engine, Family::Data), "a=a b=1 c=1");
+    }
 }
 
 /// As when a writer's answer was lost, and it comes again with the same; and among what others write.

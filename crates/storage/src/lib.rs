@@ -16,7 +16,8 @@
 //!   put(Files, key, file) ----> [place: the rows are in Data] ----> settle: the rows are in Data, the file is gone
 //!                                 at leisure, or not at all           atomic with its batch
 //! ```
-//! A crash between any two of these loses nothing: a file is there until its rows are.
+//! A crash between any two of these loses nothing: a file is there until its rows are. The files of a load are read by their
+//! transaction right away, and are [taken in](WriteBatch::ingest) as they come.
 //!
 //! The seam knows nothing of versions, transactions or SQL. Implementations: [`MemoryEngine`] here and
 //! `meridian-storage-rocksdb`.
@@ -202,8 +203,8 @@ pub trait Engine: Reader {
     /// A view that later writes do not change.
     fn snapshot(&self) -> Box<dyn Reader + '_>;
 
-    /// Makes a file of rows of [`Family::Data`], in ascending order of keys, for [`WriteBatch::settle`]: much cheaper for
-    /// whoever takes them in than as many puts. `next` gives them one by one, until it has none or the file has `bytes`,
+    /// Makes a file of rows of [`Family::Data`], in ascending order of keys, for [`WriteBatch::settle`] or [`WriteBatch::ingest`]:
+    /// much cheaper to take in than as many puts. `next` gives them one by one, until it has none or the file has `bytes`,
     /// about. Engines of the same kind and build read each other's files.
     fn sorted_file(&self, bytes: usize, next: &mut NextRow<'_>) -> Result<Bytes, StorageError>;
 
@@ -224,6 +225,9 @@ pub trait Engine: Reader {
 
     /// Gives the space of a span's deleted rows back to the device now, instead of at leisure. Takes as long as reading them.
     fn reclaim(&self, _family: Family, _span: &Span) {}
+
+    /// Merges some of the sorted files that were taken in, where they have become too many. Takes as long as writing them.
+    fn merge_small_files(&self) {}
 
     /// Removes the files that hold nothing but rows from `first` to `last`, both included: it takes no room, as to merge them would.
     /// Only for rows that were deleted and that nobody reads any more, even if some come back, in a span that is not written again.

@@ -97,6 +97,12 @@ impl Families {
                 }
                 self.apply(Mutation::DeleteSpan { family: Family::Files, span: files });
             }
+            Mutation::Ingest { versions, file } => {
+                for (key, value) in rows_of(file) {
+                    assert!(versions.contains(&key), "a row lies outside of the span of its file");
+                    self.0[Family::Data as usize].insert_mut(key, value);
+                }
+            }
         }
     }
 

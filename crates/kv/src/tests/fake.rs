@@ -251,30 +251,44 @@ impl ShardClient for Fake {
         !self.state.lock().dead.contains(&node)
     }
 
-    /// Files of two writes each.
     fn sorted_files(
         &self,
         _: Timestamp,
         pairs: &Arc<SortedKeyValues>,
         some: Range<usize>,
     ) -> Option<mpsc::Receiver<SortedFile>> {
-        let mut state = self.state.lock();
-        let (sender, files) = mpsc::channel(some.len());
-        for from in some.clone().step_by(2) {
-            let range = from..some.end.min(from + 2);
-            let writes = range.clone().map(|at| pairs.get(at)).map(|(key, value)| Write {
-                key: Key::copy_from(key),
-                value: Some(Bytes::copy_from_slice(value)),
-            });
-            state.files.push(writes.collect());
-            let bytes = Bytes::from(vec![state.files.len() as u8 - 1]);
-            sender.try_send(SortedFile { pairs: range, bytes }).unwrap();
-        }
-        Some(files)
+        let write =
+            |(key, value)| Write { key: Key::copy_from(key), value: Some(Bytes::copy_from_slice(value)) };
+        Some(self.state.lock().make_files(some, |at| write(pairs.get(at))))
+    }
+
+    fn hidden_files(&self, _: Timestamp, writes: &Arc<Vec<Write>>) -> Option<mpsc::Receiver<SortedFile>> {
+        Some(self.state.lock().make_files(0..writes.len(), |at| writes[at].clone()))
     }
 }
 
 impl State {
+    /// Files of two writes each.
+    fn make_files(
+        &mut self,
+        some: Range<usize>,
+        write: impl Fn(usize) -> Write,
+    ) -> mpsc::Receiver<SortedFile> {
+        let (sender, files) = mpsc::channel(some.len());
+        for from in some.clone().step_by(2) {
+            let range = from..some.end.min(from + 2);
+            self.files.push(range.clone().map(&write).collect());
+            let bytes = Bytes::from(vec![self.files.len() as u8 - 1]);
+            sender.try_send(SortedFile { pairs: range, bytes }).unwrap();
+        }
+        files
+    }
+
+    fn has_rows(&self, span: Span) -> bool {
+        let scan = ReadOp::Scan { span, reverse: false, limit_rows: 1, limit_bytes: 1 };
+        matches!(self.read_op(scan, Timestamp::MAX), ReadResult::Rows { rows, .. } if !rows.is_empty())
+    }
+
     fn read(&self, key: &Key, at: Timestamp) -> Option<Bytes> {
         self.data.get(key)?.range(..=at).next_back()?.1.clone()
     }
@@ -369,13 +383,20 @@ impl State {
             }
             Request::Hide { txn, layer, writes, into_void, .. } => {
                 let span = Span::new(writes[0].key.clone(), Some(writes[writes.len() - 1].key.next()));
-                let between = ReadOp::Scan { span, reverse: false, limit_rows: 1, limit_bytes: 1 };
-                if into_void
-                    && matches!(self.read_op(between, Timestamp::MAX), ReadResult::Rows { rows, .. } if !rows.is_empty())
-                {
+                if into_void && self.has_rows(span) {
                     return Err(ShardError::WouldBlock);
                 }
                 self.hidden.entry((g, txn.id)).or_default().entry(layer).or_default().extend(writes);
+                Ok(Response::Staged { registration })
+            }
+            Request::OpenMark { keys, .. } if self.has_rows(keys.clone()) => Err(ShardError::WouldBlock),
+            // A mark is named by its layer.
+            Request::OpenMark { layer, .. } => {
+                Ok(Response::MarkOpened { registration, mark: Timestamp::from_nanos(layer.into()) })
+            }
+            Request::HideFile { txn, mark, file, .. } => {
+                let layer = self.hidden.entry((g, txn.id)).or_default().entry(mark.as_nanos() as u32);
+                layer.or_default().extend(self.files[usize::from(file[0])].clone());
                 Ok(Response::Staged { registration })
             }
             Request::Withdraw { txn, layers } => {
@@ -628,6 +649,8 @@ impl State {
             Request::Fill { at, writes, .. } => {
                 format!("Fill {} at {}", render_writes(writes, 0), at.as_nanos())
             }
+            Request::OpenMark { keys, .. } => format!("OpenMark {}", render_span(keys)),
+            Request::HideFile { keys, .. } => format!("HideFile {}", render_span(keys)),
             Request::FillFile { at, keys, .. } => {
                 format!("FillFile {} at {}", render_span(keys), at.as_nanos())
             }
@@ -666,7 +689,11 @@ fn keys_of(request: &Request) -> Vec<Span> {
         | Request::Prepare { writes, .. }
         | Request::Decide { writes, .. }
         | Request::Fill { writes, .. } => of_writes(writes),
-        Request::FillFile { keys, .. } | Request::Settle { keys } | Request::Abandon { span: keys, .. } => {
+        Request::OpenMark { keys, .. }
+        | Request::HideFile { keys, .. }
+        | Request::FillFile { keys, .. }
+        | Request::Settle { keys }
+        | Request::Abandon { span: keys, .. } => {
             vec![keys.clone()]
         }
         Request::QueryOutcome { key, .. }

@@ -132,6 +132,29 @@ async fn new_rows_are_written_all_or_none() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn large_lots_go_as_files_and_what_is_refused_follows_in_chunks() {
+    let (fake, gateway) = warm_cluster().await;
+    let (keys, value) = (["b1", "b2", "b3", "b4", "b5"], "x".repeat(200 << 10));
+    let unique = vec![keys.iter().map(|key| (key, value.as_str())).collect()];
+    let txn: Arc<dyn KvTxn> = begin(&gateway).into();
+    fake.answer("HideFile [b3", Err(ShardError::WouldBlock));
+    fake.trace();
+    assert!(txn.clone().begin_load(NewRows { unique, others: Vec::new() }).await.unwrap().await.unwrap());
+    expect(
+        &fake.trace(),
+        &[
+            "n1 g2 OpenMark [b1,b5\\x00)",
+            "n1 g2 HideFile [b1,b2\\x00)",
+            "n1 g2 HideFile [b3,b4\\x00)",
+            "n1 g2 Hide t4 r2 #3 in 1 3 writes",
+        ],
+    );
+    txn.commit().await.unwrap();
+    settle().await;
+    assert!(keys.iter().all(|key| fake.value(key).as_deref() == Some(value.as_bytes())));
+}
+
+#[tokio::test(start_paused = true)]
 async fn rows_that_were_given_up_on_their_way_are_never_committed() {
     let (_, gateway) = warm_cluster().await;
     let txn: Arc<dyn KvTxn> = begin(&gateway).into();

@@ -335,6 +335,16 @@ impl From<Request> for proto::Request {
             Request::Hide { txn, chunk, layer, writes, into_void } => {
                 K::Hide(q::Hide { txn: Some(txn.into()), chunk, layer, writes: each(writes), into_void })
             }
+            Request::OpenMark { txn, chunk, layer, keys } => {
+                K::OpenMark(q::OpenMark { txn: Some(txn.into()), chunk, layer, keys: Some(keys.into()) })
+            }
+            Request::HideFile { txn, chunk, mark, keys, file } => K::HideFile(q::HideFile {
+                txn: Some(txn.into()),
+                chunk,
+                mark: mark.as_nanos(),
+                keys: Some(keys.into()),
+                file,
+            }),
             Request::Withdraw { txn, layers } => K::Withdraw(q::Withdraw {
                 txn: Some(txn.into()),
                 from_layer: layers.start,
@@ -437,6 +447,19 @@ impl TryFrom<proto::Request> for Request {
                 into_void: m.into_void,
                 writes: each(m.writes),
             },
+            K::OpenMark(m) => Request::OpenMark {
+                txn: txn(m.txn, "open_mark.txn")?,
+                chunk: m.chunk,
+                layer: m.layer,
+                keys: need(m.keys, "open_mark.keys")?.into(),
+            },
+            K::HideFile(m) => Request::HideFile {
+                txn: txn(m.txn, "hide_file.txn")?,
+                chunk: m.chunk,
+                mark: ts(m.mark),
+                keys: need(m.keys, "hide_file.keys")?.into(),
+                file: m.file,
+            },
             K::Withdraw(m) => {
                 Request::Withdraw { txn: txn(m.txn, "withdraw.txn")?, layers: m.from_layer..m.to_layer }
             }
@@ -536,6 +559,10 @@ impl From<Response> for proto::Response {
                 registration: registration.map(Into::into),
             }),
             Response::Staged { registration } => K::Staged(registration.into()),
+            Response::MarkOpened { registration, mark } => K::MarkOpened(r::MarkOpened {
+                registration: Some(registration.into()),
+                mark: mark.as_nanos(),
+            }),
             Response::Committed { commit_ts, waited } => {
                 waited_ns = waited.as_nanos();
                 K::Committed(commit_ts.as_nanos())
@@ -572,6 +599,10 @@ impl TryFrom<proto::Response> for Response {
                 registration: maybe(m.registration)?,
             },
             K::Staged(m) => Response::Staged { registration: m.try_into()? },
+            K::MarkOpened(m) => Response::MarkOpened {
+                registration: need(m.registration, "mark_opened.registration")?.try_into()?,
+                mark: ts(m.mark),
+            },
             K::Committed(at) => Response::Committed { commit_ts: ts(at), waited },
             K::Voted(vote) => Response::Voted(vote.into()),
             K::Outcome(m) => Response::Outcome(maybe(m.outcome)?),

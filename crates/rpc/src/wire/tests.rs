@@ -116,6 +116,14 @@ fn requests() -> Vec<Request> {
         },
         Request::Stage { txn: txn_ref(), chunk: 2, lock: Span::point(&key("z")), writes: writes() },
         Request::Hide { txn: txn_ref(), chunk: 3, layer: 4, writes: writes(), into_void: true },
+        Request::OpenMark { txn: txn_ref(), chunk: 3, layer: 4, keys: Span::point(&key("z")) },
+        Request::HideFile {
+            txn: txn_ref(),
+            chunk: 3,
+            mark: ts(8),
+            keys: Span::point(&key("z")),
+            file: Bytes::from_static(b"file"),
+        },
         Request::Withdraw { txn: txn_ref(), layers: 4..7 },
         Request::Commit {
             since: ts(9),
@@ -203,6 +211,7 @@ fn responses() -> Vec<Response> {
         },
         Response::Read { results: vec![], read_ts: ts(0), registration: None },
         Response::Staged { registration: registration() },
+        Response::MarkOpened { registration: registration(), mark: ts(8) },
         Response::Committed { commit_ts: ts(5), waited: Duration::from_nanos(7) },
         Response::Voted(Vote { prepare_ts: ts(1), max_ts: Timestamp::MAX }),
         Response::Outcome(None),

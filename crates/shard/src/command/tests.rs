@@ -87,6 +87,23 @@ fn commands() -> Vec<(Command, Vec<u8>)> {
             }),
             [b"\x01\x07\x02\x11", TXN, b"\x01\x02", &t(7), &t(9), WRITES].concat(),
         ),
+        (
+            Command::OpenMark {
+                txn: txn(),
+                layer: 2,
+                mark: at(7),
+                keys: Span::new(key("a"), Some(key("c"))),
+            },
+            [b"\x01\x07\x02\x18", TXN, b"\x02", &t(7), b"\x01a\x01\x01c"].concat(),
+        ),
+        (
+            Command::HideFile {
+                mark: at(7),
+                keys: Span::new(key("a"), Some(key("c"))),
+                file: Bytes::from_static(b"f"),
+            },
+            [b"\x01\x07\x02\x19", &t(7)[..], b"\x01a\x01\x01c\x01f"].concat(),
+        ),
         (Command::Withdraw { txn: txn(), layers: 2..4 }, [b"\x01\x07\x02\x12", TXN, b"\x02\x04"].concat()),
         (
             Command::Erase { mark: at(7), versions: vec![(key("a"), at(9))], rest: Some(key("b")) },

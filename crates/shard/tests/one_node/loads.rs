@@ -207,6 +207,62 @@ fn a_chunk_for_a_void_is_refused_where_any_row_lies_between_its_keys() {
     assert_eq!(values.each_ref().map(value), [Some("new"), Some("old"), None, None]);
 }
 
+fn open_mark(shard: &mut Shard, txn: TxnRef, keys: [&str; 2]) -> Result<(TxnRef, Timestamp), ShardError> {
+    let keys = Span::new(key(keys[0]), Some(key(keys[1]).next()));
+    match shard.call(Request::OpenMark { txn, chunk: 0, layer: 0, keys })? {
+        Response::MarkOpened { registration, mark } => {
+            Ok((TxnRef { registration: Some(registration), ..txn }, mark))
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+/// A file of two rows.
+fn hide_file((txn, mark): (TxnRef, Timestamp), chunk: u32, keys: [&str; 2]) -> Request {
+    let mut left = keys.iter();
+    let file = MemoryEngine::new().sorted_file(usize::MAX, &mut |row, stored| {
+        let push =
+            |k: &&str| meridian_mvcc::push_hidden((row, stored), k.as_bytes(), (mark, mark), Some(b"file"));
+        left.next().map(push).is_some()
+    });
+    let keys = Span::new(key(keys[0]), Some(key(keys[1]).next()));
+    Request::HideFile { txn, chunk, mark, keys, file: file.unwrap() }
+}
+
+#[test]
+fn the_rows_of_a_file_are_hidden_and_locked_as_those_of_a_chunk() {
+    let mut shard = Shard::new();
+    let opened @ (load, _) = open_mark(&mut shard, blind(10), ["a", "z"]).unwrap();
+    shard.call(hide_file(opened, 1, ["a", "c"])).unwrap();
+    shard.call(hide_file(opened, 1, ["a", "c"])).expect("a second copy is answered as the first");
+    shard.call(hide(load, 2, 0, vec![put("c", "later")])).unwrap();
+    assert_eq!(shard.strong("a").0, None);
+    let mode = ReadMode::Locking { txn: blind(20), mode: LockMode::Shared, wait: WaitPolicy::NoWait };
+    assert_eq!(shard.call(Request::Read { mode, ops: get("a") }), Err(ShardError::WouldBlock));
+    shard.commit(blind(30), vec![put("b", "between")]).expect("what is not in the file is not locked");
+    shard.commit(load, vec![]).unwrap();
+    let values = ["a", "b", "c"].map(|key| shard.strong(key).0);
+    assert_eq!(values.each_ref().map(value), [Some("file"), Some("between"), Some("later")]);
+}
+
+#[test]
+fn a_file_is_refused_where_others_have_come_since_its_mark_was_opened() {
+    let mut shard = Shard::new();
+    let opened @ (load, _) = open_mark(&mut shard, blind(10), ["a", "w"]).unwrap();
+    shard.commit(blind(20), vec![put("b", "other")]).unwrap();
+    let read = shard.lock(blind(30), LockMode::Shared, get("n"));
+    shard.locked(read);
+    for (keys, why) in [(["a", "c"], "a row"), (["m", "o"], "a lock"), (["w", "x"], "beyond the mark")] {
+        assert_eq!(shard.call(hide_file(opened, 1, keys)), Err(ShardError::WouldBlock), "{why}");
+    }
+    assert_eq!(open_mark(&mut shard, load, ["a", "c"]), Err(ShardError::WouldBlock));
+    shard.call(hide_file(opened, 1, ["d", "e"])).unwrap();
+    shard.call(Request::Withdraw { txn: load, layers: 0..1 }).unwrap();
+    assert_eq!(shard.call(hide_file(opened, 2, ["f", "g"])), Err(ShardError::WouldBlock), "it is withdrawn");
+    shard.commit(load, vec![]).unwrap();
+    assert_eq!(["a", "d", "f"].map(|key| shard.strong(key).0), [None, None, None]);
+}
+
 #[test]
 fn a_shard_splits_only_beyond_what_a_load_has() {
     let mut shard = Shard::new();

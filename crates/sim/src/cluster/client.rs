@@ -144,6 +144,8 @@ impl Call {
         match &self.request {
             Request::Read { mode: ReadMode::Locking { txn, .. }, .. }
             | Request::Hide { txn, .. }
+            | Request::OpenMark { txn, .. }
+            | Request::HideFile { txn, .. }
             | Request::Withdraw { txn, .. }
             | Request::Commit { txn, .. }
             | Request::Prepare { txn, .. }

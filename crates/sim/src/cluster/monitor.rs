@@ -132,6 +132,7 @@ fn digest(batch: &WriteBatch) -> u64 {
                 let end = files.end.as_ref().map(meridian_types::Key::as_bytes);
                 (3_u8, files.start.as_bytes(), end).hash(&mut mixer);
             }
+            Mutation::Ingest { file, .. } => (5_u8, &file[..]).hash(&mut mixer),
         }
     }
     mixer.finish()

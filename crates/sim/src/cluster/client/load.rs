@@ -1,13 +1,34 @@
 //! Writes that go to the shards ahead of the commit and lie hidden there (docs/decisions/0037). Some are first written wrong, and
-//! undone as if a savepoint had been returned to.
+//! undone as if a savepoint had been returned to. Some are offered as sorted files first, which only keys without versions take.
+
+use meridian_storage::{Engine, MemoryEngine};
 
 use super::*;
 
 /// One request of a load.
 #[derive(Clone, Debug)]
 enum Part {
-    Hide { key: Key, value: Bytes, layer: u32 },
+    Hide { key: Key, value: Bytes, layer: u32, way: Way },
     Withdraw { key: Key, from: u32 },
+}
+
+/// How a write is sent next.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Way {
+    OpenMark,
+    File(Timestamp),
+    Chunk,
+}
+
+/// A file of one write.
+fn file_of(key: &Key, mark: Timestamp, value: &[u8]) -> Bytes {
+    let mut keys = std::iter::once(key.as_bytes());
+    let file = MemoryEngine::new().sorted_file(usize::MAX, &mut |row, stored| {
+        keys.next()
+            .map(|key| meridian_mvcc::push_hidden((row, stored), key, (mark, mark), Some(value)))
+            .is_some()
+    });
+    file.expect("memory has room")
 }
 
 /// What of a transaction's writes is hidden.
@@ -43,11 +64,14 @@ impl Client {
         for (layer, step) in (0..).step_by(2).zip(&txn.steps) {
             let Some(value) = step.write.clone().filter(|_| w.rng.chance(2, 3)) else { continue };
             let key = step.key.clone();
+            // A key that was read and had a value would be refused anyway.
+            let has_value = txn.reads.iter().any(|(read, found)| *read == key && found.is_some());
+            let way = if has_value { Way::Chunk } else { Way::OpenMark };
             if w.rng.chance(1, 4) {
-                parts.push(Part::Hide { key: key.clone(), value: Bytes::from_static(b"undone"), layer });
+                parts.push(Part::Hide { key: key.clone(), value: Bytes::from_static(b"undone"), layer, way });
                 parts.push(Part::Withdraw { key: key.clone(), from: layer });
             }
-            parts.push(Part::Hide { key, value, layer: layer + 1 });
+            parts.push(Part::Hide { key, value, layer: layer + 1, way });
         }
         parts.reverse();
         txn.load.parts = parts;
@@ -66,10 +90,19 @@ impl Client {
         let group = txn.load.group_of(&key).unwrap_or_else(|| w.group_of(&key));
         let reference = txn.reference(group);
         let request = match part {
-            Part::Hide { key, value, layer } => {
+            Part::Hide { key, value, layer, way } => {
                 txn.load.chunk += 1;
-                let writes = vec![Write { key, value: Some(value) }];
-                Request::Hide { txn: reference, chunk: txn.load.chunk, layer, writes, into_void: false }
+                let (txn, chunk, keys) = (reference, txn.load.chunk, Span::point(&key));
+                match way {
+                    Way::OpenMark => Request::OpenMark { txn, chunk, layer, keys },
+                    Way::File(mark) => {
+                        Request::HideFile { txn, chunk, mark, keys, file: file_of(&key, mark, &value) }
+                    }
+                    Way::Chunk => {
+                        let writes = vec![Write { key, value: Some(value) }];
+                        Request::Hide { txn, chunk, layer, writes, into_void: false }
+                    }
+                }
             }
             Part::Withdraw { from, .. } => Request::Withdraw { txn: reference, layers: from..from + 1 },
         };
@@ -79,18 +112,27 @@ impl Client {
 
     pub(super) fn on_hidden(&mut self, call: &Call, answer: Result<Response, ShardError>, w: &mut World<'_>) {
         let txn = self.txn();
+        let next = match answer {
+            Ok(Response::MarkOpened { mark, .. }) => Some(Way::File(mark)),
+            Err(ShardError::WouldBlock) => Some(Way::Chunk),
+            _ => None,
+        };
         match answer {
-            Ok(Response::Staged { registration }) => {
+            Ok(Response::Staged { registration } | Response::MarkOpened { registration, .. }) => {
                 let known = txn.registrations.entry(call.group).or_insert((registration, call.key.clone()));
                 if known.0 != registration {
                     return self.abort(w);
                 }
                 txn.load.keys.insert(call.key.clone(), call.group);
             }
-            Ok(Response::Closed { .. }) => {}
+            Ok(Response::Closed { .. }) | Err(ShardError::WouldBlock) => {}
             _ => return self.abort(w),
         }
-        txn.load.parts.pop();
+        match (next, txn.load.parts.last_mut()) {
+            (Some(next), Some(Part::Hide { way, .. })) if *way != Way::Chunk => *way = next,
+            (Some(_), _) => return self.abort(w),
+            (None, _) => drop(txn.load.parts.pop()),
+        }
         if !self.hide_next(w) {
             self.finish_txn(w);
         }

@@ -1,0 +1,59 @@
+//! Merging the small files of loads and index builds.
+//!
+//! A sorted file that overlaps no other goes straight to the last level, where no compaction comes for it. That is why loads are
+//! cheap, and it would leave a terabyte in a million files. So rows of small files are written once more, when there are many
+//! side by side.
+
+use meridian_storage::Family;
+use rocksdb::{BottommostLevelCompaction, ColumnFamily, CompactOptions, DB, LiveFile};
+
+/// RocksDB has seven.
+const LAST_LEVEL: i32 = 6;
+
+/// A file is small below this part of its level, and below this size: compactions of the last level make larger ones, so what was
+/// merged is not merged again.
+const SMALL_PART: usize = 1_024;
+const SMALL_BYTES_MAX: usize = 8 << 20;
+
+/// Files that are merged at a time. The most take some seconds, which a node that stops has to wait for.
+const RUN_MIN: usize = 32;
+const RUN_MAX: usize = 128;
+
+/// Merges one run of small files, if there is one.
+pub(crate) fn merge(db: &DB, data: &ColumnFamily) {
+    let mut files = db.live_files().unwrap_or_default();
+    files.retain(|file| file.level == LAST_LEVEL && file.column_family_name == Family::Data.name());
+    files.sort_by(|a, b| a.start_key.cmp(&b.start_key));
+    let Some([first, .., last]) = run_of_small(&files, |file: &LiveFile| file.size) else { return };
+    let mut options = CompactOptions::default();
+    options.set_exclusive_manual_compaction(false);
+    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    db.compact_range_cf_opt(data, first.start_key.as_ref(), last.end_key.as_ref(), &options);
+}
+
+/// The neighbours that are to be merged next.
+fn run_of_small<F>(files: &[F], size: impl Fn(&F) -> usize) -> Option<&[F]> {
+    let small = (files.iter().map(&size).sum::<usize>() / SMALL_PART).min(SMALL_BYTES_MAX);
+    let longest = files.split(|file| size(file) >= small).max_by_key(|run| run.len())?;
+    (longest.len() >= RUN_MIN).then(|| &longest[..longest.len().min(RUN_MAX)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Of so many files of so many megabytes each, one kind after the other.
+    fn merged(kinds: &[(usize, usize)]) -> Vec<usize> {
+        let sizes: Vec<usize> = kinds.iter().flat_map(|&(count, mb)| vec![mb << 20; count]).collect();
+        run_of_small(&sizes, |size| *size).unwrap_or_default().iter().map(|size| size >> 20).collect()
+    }
+
+    #[test]
+    fn small_files_are_merged_where_they_are_many_and_side_by_side() {
+        assert_eq!(merged(&[(1_000, 1)]), [], "few in all");
+        assert_eq!(merged(&[(2_000, 1)]), [1; RUN_MAX]);
+        assert_eq!(merged(&[(40, 1), (500, 32), (50, 4)]), [4; 50]);
+        assert_eq!(merged(&[(20, 1), (500, 32), (20, 1)]), [], "they lie apart");
+        assert_eq!(merged(&[(50_000, 16)]), [], "compactions make no larger ones");
+    }
+}
