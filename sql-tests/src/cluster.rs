@@ -112,6 +112,16 @@ impl Cluster {
         cluster
     }
 
+    /// A cluster of processes that take each other, and those that are added, for machines of their own.
+    pub async fn start_as_machines(name: &str) -> Cluster {
+        let mut cluster = Self::processes(new_folder(name), None, None);
+        for (command, number) in cluster.commands[..NODES].iter_mut().zip(1..) {
+            command.extend(["--machine".to_owned(), format!("m{number}")]);
+        }
+        cluster.begin(true).await;
+        cluster
+    }
+
     /// A cluster of processes that may have so many files and connections open.
     pub async fn start_limited(name: &str, open_files: u32) -> Cluster {
         let mut cluster = Self::processes(new_folder(name), None, None);
@@ -275,6 +285,9 @@ impl Cluster {
         set("--listen", format!("127.0.0.1:{}", ports[2]));
         set("--pg", format!("127.0.0.1:{}", ports[0]));
         set("--http", format!("127.0.0.1:{}", ports[1]));
+        if self.commands[0].iter().any(|flag| flag == "--machine") {
+            set("--machine", format!("m{}", i + 1));
+        }
         command.extend(flags.iter().map(ToString::to_string));
         self.commands.push(command);
         self.children.lock().push(None);

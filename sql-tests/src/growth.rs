@@ -5,6 +5,7 @@
 //!   probe     changes one of the newest rows after the other, at whichever node answers, and notes its longest wait
 //!   bank      transfers, for the checker
 //!   mishaps   one after the other, each when a further part of the rows is there and the last one is mended
+//!   readers   at the end, at every node: they ask for all rows alike, until all nodes do about the same
 //! ```
 
 use std::collections::BTreeMap;
@@ -16,11 +17,12 @@ use std::time::{Duration, Instant};
 use meridian_history::Isolation;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
+use tokio::task::JoinSet;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Error};
 
 use crate::chaos::UnderWatch;
-use crate::{Cluster, ClusterKind, connect};
+use crate::{Cluster, connect};
 
 /// A batch is a quarter of a megabyte that no compression makes smaller.
 const ROW_BYTES: usize = 2 << 10;
@@ -34,8 +36,15 @@ const STAY: i64 = 64;
 /// The rows are to end up in about so many shards.
 const SHARDS: i64 = 32;
 
+/// With fewer megabytes, shards are too few and too unequal to be led evenly.
+const EVEN_WORK_FROM: i64 = 1_000;
+
 /// Nodes whose bytes differ by less are not made even.
 const DIFFERENCE_MIN: i64 = 64 << 20;
+
+/// Rows that a reader asks for at once, and the looks at what nodes do that are taken together.
+const READ_ROWS: i64 = 64;
+const LOOKS: usize = 10;
 
 const PATIENCE: Duration = Duration::from_secs(600);
 
@@ -149,6 +158,17 @@ async fn probe(mut client: Wanderer) -> Duration {
     longest
 }
 
+/// Reads all batches alike. Steps of the golden ratio spread the reads of each second more evenly than chance would.
+async fn read(mut client: Wanderer, batches: i64) {
+    let mut place = client.turn as f64 / 5.0;
+    loop {
+        place = (place + (5f64.sqrt() - 1.0) / 2.0).fract();
+        let first = first_key((place * batches as f64) as i64);
+        let keys: Vec<i64> = (first..first + READ_ROWS).collect();
+        client.execute("SELECT sum(touched) FROM grown WHERE id = ANY ($1)", &[&keys]).await;
+    }
+}
+
 /// The nodes, and who looks after them.
 struct Soak {
     cluster: Cluster,
@@ -165,12 +185,14 @@ impl Soak {
         *self.clients.urls.lock().unwrap() = self.nodes.iter().map(|node| self.cluster.url(*node)).collect();
     }
 
-    /// The row of numbers that the first node to answer gives.
+    /// The numbers that the first node to answer gives.
     async fn numbers(&self, sql: &str) -> Option<Vec<i64>> {
         for node in &self.nodes {
             let Ok(client) = connect(&self.cluster.url(*node)).await else { continue };
-            let Ok(row) = client.query_one(sql, &[]).await else { continue };
-            return Some((0..row.len()).map(|column| row.get(column)).collect());
+            let Ok(rows) = client.query(sql, &[]).await else { continue };
+            return Some(
+                rows.iter().flat_map(|row| (0..row.len()).map(|column| row.get::<_, i64>(column))).collect(),
+            );
         }
         None
     }
@@ -250,20 +272,38 @@ impl Soak {
         self.until("all replicas are equal", is_equal).await;
     }
 
-    /// Waits until no node is a fifth off the mean, or differences are too small to be worth a copy. Returns the emptiest node's
-    /// bytes, the mean and the fullest one's.
-    async fn until_even(&mut self) -> Vec<i64> {
-        let bytes = "SELECT min(b), avg(b)::bigint, max(b) FROM (
-                       SELECT coalesce(sum(bytes), 0)::bigint AS b FROM meridian.nodes
-                       LEFT JOIN meridian.shards ON node_id = ANY (replicas) WHERE is_live GROUP BY node_id) AS nodes";
-        let mut last = Vec::new();
+    /// Waits until no node is a fifth off the mean, nor further than `little`, in what a query gives as `part` by `node_id`. Returns
+    /// the least, the mean and the most.
+    async fn until_even(&mut self, what: &str, parts: &str, little: i64) -> [i64; 3] {
+        let sums = format!(
+            "SELECT coalesce(sum(part), 0)::bigint FROM meridian.nodes LEFT JOIN ({parts}) AS parts USING (node_id)
+             WHERE is_live GROUP BY node_id ORDER BY node_id"
+        );
+        let (mut looks, mut last) = (Vec::new(), [0; 3]);
         let is_even = async |soak: &Soak| {
-            last = soak.numbers(bytes).await.unwrap_or_default();
-            let [least, mean, most] = last[..] else { return false };
-            (mean - least).max(most - mean) <= (mean / 5).max(DIFFERENCE_MIN)
+            looks.extend(soak.numbers(&sums).await.filter(|look| look.len() == soak.nodes.len()));
+            let Some(looks) = looks.last_chunk::<LOOKS>() else { return false };
+            let of_node = |node| looks.iter().map(|look: &Vec<i64>| look[node]).sum::<i64>() / LOOKS as i64;
+            let nodes: Vec<i64> = (0..soak.nodes.len()).map(of_node).collect();
+            let mean = nodes.iter().sum::<i64>() / nodes.len() as i64;
+            last = [*nodes.iter().min().unwrap(), mean, *nodes.iter().max().unwrap()];
+            mean > 0 && (mean - last[0]).max(last[2] - mean) <= (mean / 5).max(little)
         };
-        self.until("nodes hold about the same", is_even).await;
+        self.until(what, is_even).await;
         last
+    }
+
+    async fn until_bytes_are_even(&mut self) -> [i64; 3] {
+        let parts = "SELECT unnest(replicas) AS node_id, bytes AS part FROM meridian.shards";
+        self.until_even("nodes hold about the same", parts, DIFFERENCE_MIN).await
+    }
+
+    /// Under readers at every node.
+    async fn until_work_is_even(&mut self, batches: i64) -> [i64; 3] {
+        let reader = |turn| read(Wanderer { clients: self.clients.clone(), turn, connection: None }, batches);
+        let _readers: JoinSet<()> = (0..self.nodes.len()).map(reader).collect();
+        let parts = "SELECT leader AS node_id, reads + writes AS part FROM meridian.hot_ranges";
+        self.until_even("nodes do about the same", parts, 0).await
     }
 }
 
@@ -283,12 +323,14 @@ fn flip_bits(folder: &std::path::Path) {
 
 /// Lets a table grow to so many megabytes, with these mishaps on the way.
 pub async fn run(megabytes: i64, mishaps: &[Mishap], seed: u64) -> Grown {
-    let cluster = Cluster::start(ClusterKind::Processes, "growth").await.without_limit();
+    let cluster = Cluster::start_as_machines("growth").await.without_limit();
     let client = connect(&cluster.url(0)).await.unwrap();
     for statement in [
         &format!("SET CLUSTER SETTING shards.bytes_max = '{}MB'", (2 * megabytes / SHARDS).max(8)),
         "SET CLUSTER SETTING placement.dead_after = '15s'",
         "SET CLUSTER SETTING scrubs.bytes_per_second = '256MB'",
+        // Each of five nodes takes the machine's memory for its own.
+        "SET CLUSTER SETTING scans.cache_percent = 2",
         "CREATE TABLE grown (id bigint PRIMARY KEY, body bytea, digest text, touched int)",
     ] {
         client.batch_execute(statement).await.unwrap();
@@ -315,7 +357,14 @@ pub async fn run(megabytes: i64, mishaps: &[Mishap], seed: u64) -> Grown {
     clients.allowed.store(batches, Relaxed);
     soak.until("all rows are added", async |_| clients.done.load(Relaxed) == batches).await;
     let (mut wrong, codes) = watched.finish("growth").await;
-    let bytes: Vec<i64> = soak.until_even().await.iter().map(|bytes| bytes >> 20).collect();
+    let bytes = soak.until_bytes_are_even().await.map(|bytes| bytes >> 20);
+    if megabytes >= EVEN_WORK_FROM {
+        let (at, work) = (begun.elapsed(), soak.until_work_is_even(batches).await);
+        println!(
+            "{at:.0?}: readers; after {:.0?} nodes lead for so many rows a second: {work:?}",
+            begun.elapsed() - at
+        );
+    }
     clients.stop.store(true, Relaxed);
     for filler in fillers {
         filler.await.unwrap();

@@ -103,6 +103,14 @@ pub(crate) struct DemoArgs {
     otlp: Option<Collector>,
 }
 
+fn machine_name(name: &str) -> Result<String, &'static str> {
+    if name.is_empty() || name.contains(':') {
+        Err("a machine has a name, without a colon")
+    } else {
+        Ok(name.to_owned())
+    }
+}
+
 impl From<DemoArgs> for DemoOptions {
     fn from(args: DemoArgs) -> Self {
         DemoOptions {
@@ -145,6 +153,9 @@ pub(crate) struct StartArgs {
     /// This node's zone.
     #[arg(long, env = "MERIDIAN_ZONE", default_value = "default")]
     zone: String,
+    /// The machine that this node runs on, where the host name does not tell, as in a container. Voters keep apart by machines.
+    #[arg(long, env = "MERIDIAN_MACHINE", value_parser = machine_name)]
+    machine: Option<String>,
     /// Addresses of the time masters; those that begin with https:// are asked over TLS.
     #[arg(long, env = "MERIDIAN_TIME_MASTERS", value_delimiter = ',', conflicts_with = "clock")]
     time_masters: Vec<String>,
@@ -217,6 +228,7 @@ impl TryFrom<StartArgs> for StartOptions {
             join: args.join,
             region: or_default(args.region),
             zone: or_default(args.zone),
+            machine: args.machine,
             clock,
             certs: args.certs,
             hba: args.hba,

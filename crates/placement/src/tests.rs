@@ -255,22 +255,27 @@ fn what_several_nodes_ask_for_is_led_where_least_is_done() {
         steps.first().map_or("nothing".to_owned(), |(group, to)| format!("{group}: {to}"))
     };
     assert_eq!(
-        eased("shard 1 1 1 2 3 work=9000 \n shard 2 1 1 2 3 work=5000"),
+        eased("shard 1 1 1 2 3 work=9001 \n shard 2 1 1 2 3 work=5000"),
         "2: 2",
         "node 3 is no other machine"
     );
     assert_eq!(
-        eased("shard 1 1 1 2 3 work=9000 \n shard 2 1 1 2 3 work=5001"),
+        eased("shard 1 1 1 2 3 work=9001 \n shard 2 1 1 2 3 work=5001"),
         "nothing",
         "its clients are here"
     );
     assert_eq!(eased("shard 1 1 1 2 3 work=9000"), "nothing", "it would only be the other one's");
     assert_eq!(
-        eased("shard 1 1 1 2 3 work=900 \n shard 2 1 1 2 3 work=500"),
+        eased("shard 1 1 1 2 3 work=600 \n shard 2 1 1 2 3 work=300"),
         "nothing",
         "it is not worth it"
     );
     assert_eq!(eased("shard 1 1 1 2 3 work=9000 \n shard 2 1 2 1 3 work=8000"), "nothing", "even enough");
+    assert_eq!(
+        eased("shard 1 1 1 2 3 work=9000 \n shard 2 1 2 1 3 work=4000 \n shard 3 1 2 1 3 work=4001"),
+        "2: 3",
+        "the busiest node has nothing to give, and another one has"
+    );
 }
 
 #[test]

@@ -11,17 +11,17 @@ use meridian_types::{Duration, GroupId, NodeId, Timestamp};
 use crate::cluster::Cluster;
 use crate::view::NodeState;
 
-/// A node gives leadership away when it does so much more than the mean, in per cent,
-const MORE_PER_CENT: u64 = 25;
+/// Leadership moves when its node does so much more than the mean, or the node that takes it so much less, in per cent,
+const OFF_PER_CENT: u64 = 15;
 
-/// and so many rows a second more than the node that takes it: transactions that hold locks are run again.
-const DIFFERENCE_MIN: u64 = 2_000;
+/// and the two differ by so many rows a second: transactions that hold locks are run again.
+const DIFFERENCE_MIN: u64 = 1_000;
 
 /// Leadership that was given for work stays for so long.
 const STAY: Duration = Duration::from_secs(60);
 
 impl Cluster {
-    /// A shard of the node that does most, and the node that had better lead it.
+    /// A shard, and a node that does less than its leader and had better lead it: of the two that differ most.
     pub(crate) fn ease(&self, now: Timestamp) -> Option<(GroupId, NodeId)> {
         let live = self.nodes.iter().filter(|(_, node)| node.view.state == NodeState::Live);
         let mut work: BTreeMap<NodeId, u64> = live.map(|(id, _)| (*id, 0)).collect();
@@ -30,29 +30,28 @@ impl Cluster {
                 *sum += shard.work;
             }
         }
-        let (busiest, most) = work.iter().map(|(node, sum)| (*node, *sum)).max_by_key(|(_, sum)| *sum)?;
-        let mean = work.values().sum::<u64>() / work.len() as u64;
-        if most <= mean + mean / 100 * MORE_PER_CENT {
-            return None;
-        }
+        let mean = work.values().sum::<u64>().checked_div(work.len() as u64)?;
+        let off = mean / 100 * OFF_PER_CENT;
         let rests = |group: &GroupId| self.led_until.get(group).is_some_and(|until| *until > now);
         let mut best = None;
         for shard in self.busy.iter().map(|group| &self.shards[group]) {
-            let may_go =
-                shard.leader == Some(busiest) && shard.is_shared && !shard.is_loading && !rests(&shard.group);
+            let may_go = shard.is_shared && !shard.is_loading && !rests(&shard.group);
+            let Some((giver, given)) = shard.leader.and_then(|leader| work.get_key_value(&leader)) else {
+                continue;
+            };
             if !may_go || self.moving.contains_key(&shard.group) {
                 continue;
             }
-            for (node, _) in shard.members.iter().filter(|(_, kind)| *kind == MemberKind::Voter) {
-                let Some(theirs) = work.get(node).copied().filter(|_| self.can_lead_for(busiest, *node))
-                else {
+            for node in shard.of_kind(MemberKind::Voter) {
+                let Some(theirs) = work.get(&node).filter(|_| self.can_lead_for(*giver, node)) else {
                     continue;
                 };
-                let is_home = shard.policy.home.as_deref().is_none_or(|home| self.region(*node) == home);
-                // The receiver stays the idler one of the two, so that this ends.
-                let is_better = theirs + shard.work <= most - shard.work && most - theirs >= DIFFERENCE_MIN;
-                if is_home && is_better {
-                    best = best.max(Some((shard.work, u64::MAX - theirs, shard.group, *node)));
+                let is_home = shard.policy.home.as_deref().is_none_or(|home| self.region(node) == home);
+                let is_off = *given > mean + off || theirs + off < mean;
+                // What is left of the difference is half of the shard's work at most if it turns round, so that this ends.
+                let difference = given.saturating_sub(*theirs);
+                if is_home && is_off && difference >= DIFFERENCE_MIN.max(shard.work + shard.work / 2) {
+                    best = best.max(Some((difference, shard.work, shard.group, node)));
                 }
             }
         }

@@ -173,7 +173,7 @@ async fn prepare(
         zone: "demo".into(),
         version: env!("CARGO_PKG_VERSION").into(),
         folder: folder.id,
-        home: folder.home(),
+        home: folder.home(None),
         starts: folder.incarnation,
     };
     let peers = Peers::new(Security::none());

@@ -365,10 +365,10 @@ impl Folder {
     }
 
     /// Where the folder is: the machine's name and the path. Empty where the machine has no name.
-    pub(crate) fn home(&self) -> String {
+    pub(crate) fn home(&self, machine: Option<&str>) -> String {
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let path = self.path.canonicalize().unwrap_or_else(|_| self.path.clone());
-        match host.trim() {
+        match machine.unwrap_or(host.trim()) {
             "" => String::new(),
             host => format!("{host}:{}", path.display()),
         }

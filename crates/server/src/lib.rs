@@ -102,6 +102,8 @@ pub struct StartOptions {
     pub region: String,
     /// The node's zone.
     pub zone: String,
+    /// The name of its machine; `None` for the host name.
+    pub machine: Option<String>,
     /// Where time comes from.
     pub clock: ClockSource,
     /// Certificates; without them nothing is encrypted and anybody is let in.

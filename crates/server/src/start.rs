@@ -116,7 +116,7 @@ async fn run(
         zone: options.zone.clone(),
         version: env!("CARGO_PKG_VERSION").into(),
         folder: folder.id,
-        home: folder.home(),
+        home: folder.home(options.machine.as_deref()),
         starts: folder.incarnation,
     };
     let admin = Admin::new(me, options.join.clone(), folder.clone(), peers.clone());
