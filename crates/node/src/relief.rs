@@ -56,9 +56,9 @@ impl Inner {
         }
         let room = space.room;
         self.rooms.set_space(space);
-        // Before it is needed, and not where nobody would notice.
-        if round.is_multiple_of(RECLAIM_EVERY) && space.free < space.total / 4 {
-            self.reclaim();
+        if round.is_multiple_of(RECLAIM_EVERY) {
+            // Rows before it is needed, and not where nobody would notice.
+            self.reclaim(space.free < space.total / 4);
         }
         self.choose_savers(room);
         if room == Room::Ample {
@@ -193,13 +193,13 @@ impl Inner {
         }
     }
 
-    /// Gives the space of deleted rows back to the disk, in the background.
-    fn reclaim(self: &Arc<Self>) {
+    /// Gives the space of snapshots that were received back to the disk, in the background, and perhaps that of deleted rows.
+    fn reclaim(self: &Arc<Self>, with_rows: bool) {
         if self.rooms.is_reclaiming.swap(true, Ordering::AcqRel) {
             return;
         }
         // No others: to rewrite rows that stay takes room.
-        let spans = self.rooms.take_deleted();
+        let spans = if with_rows { self.rooms.take_deleted() } else { Vec::new() };
         let has_shortened = self.rooms.shortened.swap(false, Ordering::AcqRel);
         let has_discarded = self.rooms.discarded.swap(false, Ordering::AcqRel);
         if spans.is_empty() && !has_shortened && !has_discarded {

@@ -9,6 +9,7 @@
 //!   chunk* -> mark -> erase, chunk rows* -> sync
 //!   ^ crash: drop     ^ crash: do again
 //! ```
+//! Versions go in as sorted files. Where nothing was in their place, no compaction has to write them again.
 
 use bytes::{Buf, BufMut, Bytes};
 use meridian_keys::{local, version};
@@ -19,6 +20,13 @@ use meridian_types::{GroupId, Key, Span};
 
 /// Bytes of one chunk, about.
 const CHUNK_BYTES: usize = 256 << 10;
+
+/// Bytes of versions that make one sorted file. What is left at an end is written as it is, unless that is much, too.
+const FILE_BYTES: usize = 32 << 20;
+const FILE_BYTES_MIN: usize = 1 << 20;
+
+/// Writes a batch. It may wait for room: what was begun can't be left halfway.
+type Writer<'a> = &'a dyn Fn(&WriteBatch) -> Result<(), StorageError>;
 
 /// Where a group's rows are.
 fn parts(group: GroupId, span: &Span) -> [(Family, Span); 4] {
@@ -134,12 +142,12 @@ fn erasure_of(row: SnapshotRow) -> Option<(GroupId, Span)> {
     Some((GroupId::new(u64::from_be_bytes(*group)), span))
 }
 
-/// Puts the chunks in the place of what is in `erase`. `write` may wait for room: what was begun can't be left halfway.
+/// Puts the chunks in the place of what is in `erase`.
 pub(crate) fn install(
     engine: &dyn Engine,
     group: GroupId,
     erase: &[(GroupId, Span)],
-    write: &dyn Fn(&WriteBatch) -> Result<(), StorageError>,
+    write: Writer<'_>,
 ) -> Result<(), StorageError> {
     let rows: Vec<SnapshotRow> = erase.iter().map(erasure_row).collect();
     let mut batch = WriteBatch::new();
@@ -152,32 +160,88 @@ fn put_in_place(
     engine: &dyn Engine,
     group: GroupId,
     erase: &[(GroupId, Span)],
-    write: &dyn Fn(&WriteBatch) -> Result<(), StorageError>,
+    write: Writer<'_>,
 ) -> Result<(), StorageError> {
     let mut batch = WriteBatch::new();
     for (group, span) in erase {
         batch.delete_span(Family::State, local::group_span(*group));
         batch.delete_span(Family::Staged, local::group_span(*group));
         batch.delete_span(Family::Files, local::group_span(*group));
-        erase_span(&mut batch, span);
+        // Files would come to lie above the deletion, and be merged with it.
+        if !meridian_mvcc::is_empty(engine, span)? {
+            erase_span(&mut batch, span);
+        }
     }
     write(&batch)?;
     let mut cursor = engine.cursor(Family::Node, &local::snapshot_chunks(group));
+    let mut versions = Versions::default();
     let mut more = cursor.first()?;
     while more {
         let mut batch = WriteBatch::new();
         for row in decode_rows(cursor.value()).ok_or_else(|| corrupt(cursor.key()))? {
-            batch.put(family_of(row.family).ok_or_else(|| corrupt(cursor.key()))?, row.key, row.value);
+            match family_of(row.family).ok_or_else(|| corrupt(cursor.key()))? {
+                Family::Data => versions.push(row, engine, write)?,
+                family => batch.put(family, row.key, row.value),
+            }
         }
-        write(&batch)?;
+        if !batch.is_empty() {
+            write(&batch)?;
+        }
         more = cursor.next()?;
     }
     drop(cursor);
+    versions.write(engine, write)?;
     let mut batch = WriteBatch::new();
     batch.delete_span(Family::Node, local::snapshot_chunks(group));
     batch.delete(Family::Node, local::snapshot_complete(group));
     write(&batch)?;
     engine.sync()
+}
+
+/// Versions that are not in place yet, in ascending order.
+#[derive(Default)]
+struct Versions {
+    rows: Vec<SnapshotRow>,
+    bytes: usize,
+}
+
+impl Versions {
+    fn push(&mut self, row: SnapshotRow, engine: &dyn Engine, write: Writer<'_>) -> Result<(), StorageError> {
+        // Groups come in no order.
+        if self.bytes >= FILE_BYTES || self.rows.last().is_some_and(|last| last.key >= row.key) {
+            std::mem::take(self).write(engine, write)?;
+        }
+        self.bytes += row.key.len() + row.value.len();
+        self.rows.push(row);
+        Ok(())
+    }
+
+    fn write(self, engine: &dyn Engine, write: Writer<'_>) -> Result<(), StorageError> {
+        let mut batch = WriteBatch::new();
+        match self.file(engine)? {
+            Some((versions, file)) => batch.ingest(versions, file),
+            None => self.rows.into_iter().for_each(|row| batch.put(Family::Data, row.key, row.value)),
+        }
+        write(&batch)
+    }
+
+    /// `None` where they are few, or there is no room to make one.
+    fn file(&self, engine: &dyn Engine) -> Result<Option<(Span, Bytes)>, StorageError> {
+        let ([first, .., last], FILE_BYTES_MIN..) = (&self.rows[..], self.bytes) else { return Ok(None) };
+        let start = version::row_prefix(&first.key).unwrap_or(&first.key);
+        let span = Span::new(Key::copy_from(start), Some(Key::copy_from(&last.key).next()));
+        let mut rows = self.rows.iter();
+        let made = engine.sorted_file(usize::MAX, &mut |key, value| {
+            let Some(row) = rows.next() else { return false };
+            key.extend_from_slice(&row.key);
+            value.extend_from_slice(&row.value);
+            true
+        });
+        match made {
+            Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => Ok(None),
+            made => Ok(Some((span, made?))),
+        }
+    }
 }
 
 /// Finishes or drops what a crash left unfinished.
@@ -259,7 +323,7 @@ fn decode_rows(bytes: &[u8]) -> Option<Vec<SnapshotRow>> {
 #[cfg(test)]
 mod tests {
     use meridian_mvcc::{get, put_version};
-    use meridian_storage::{CrashPoint, MemoryEngine, NextRow};
+    use meridian_storage::{CrashPoint, MemoryEngine, Mutation, NextRow};
     use meridian_types::Timestamp;
 
     use super::*;
@@ -312,6 +376,25 @@ mod tests {
         assert_eq!(found, [expect("old"), expect("new"), expect("new"), None, expect("old")]);
         assert_eq!(to.get(Family::State, &local::applied(GROUP)).unwrap(), expect("new"));
         assert_eq!(to.get(Family::State, &local::applied(GroupId::new(5))).unwrap(), expect("other"));
+    }
+
+    #[test]
+    fn many_versions_go_in_as_files_and_an_empty_span_is_not_erased() {
+        let large = vec![7; FILE_BYTES_MIN];
+        let (from, to) = (engine(&large), MemoryEngine::new());
+        copy(&from, &to);
+        let files = std::cell::Cell::new(0);
+        let write = |batch: &WriteBatch| {
+            assert!(!batch.deletes_rows());
+            files.set(files.get() + usize::from(matches!(batch.mutations(), [Mutation::Ingest { .. }])));
+            to.write_kept(batch, Durability::Buffered)
+        };
+        install(&to, GROUP, &[(GROUP, span())], &write).unwrap();
+        assert_eq!(files.get(), 1);
+        assert_eq!(
+            ["a", "b", "c"].map(|key| value(&to, key).is_some_and(|v| v == large)),
+            [false, true, true]
+        );
     }
 
     /// Whatever prefix of the batches survives, recovery finds the old rows or the new ones, never a mixture.

@@ -44,7 +44,7 @@ impl SharedCache {
 /// Bytes of a block of rows, before they are packed.
 const DATA_BLOCK_BYTES: usize = 8 << 10;
 /// The same in sorted files. They pass through the logs of all replicas, and entries of an index that lie side by side are much alike:
-/// blocks of this size may pack them into half as much. Merges make smaller ones of them.
+/// blocks of this size may pack them into half as much.
 const SORTED_BLOCK_BYTES: usize = 32 << 10;
 
 /// Files that hold garbage and are never part of a compaction are rewritten at this age.
@@ -219,6 +219,9 @@ impl Options {
                 table.set_bloom_filter(10.0, false);
                 options.set_write_buffer_size(self.memtable(16 * MIB));
                 options.set_max_write_buffer_number(4);
+                if family == Family::Node {
+                    tune_for_snapshots(&mut options);
+                }
             }
         }
         options.set_block_based_table_factory(&table);
@@ -263,6 +266,16 @@ impl Options {
             options.set_periodic_compaction_seconds(REWRITE_SECONDS);
         }
     }
+}
+
+/// The chunks of a snapshot are written once, read once, and deleted. They lie in files of their own, which compactions do not
+/// rewrite. However many come, they must not make RocksDB slow down the writes of all families: leases would run out behind them.
+fn tune_for_snapshots(options: &mut rocksdb::Options) {
+    options.set_enable_blob_files(true);
+    options.set_min_blob_size(16 << 10);
+    options.set_blob_compression_type(DBCompressionType::Lz4);
+    options.set_level_zero_slowdown_writes_trigger(i32::MAX / 2);
+    options.set_level_zero_stop_writes_trigger(i32::MAX / 2);
 }
 
 /// The name is kept in every file: files of another extractor are not asked.

@@ -43,7 +43,7 @@ pub enum Mutation {
     },
     /// Puts the rows of a sorted file into [`Family::Data`].
     Ingest {
-        /// Where its rows are. No row has versions on both sides of an end.
+        /// Where its rows are, from the prefix that the versions of the first one share.
         versions: Span,
         /// The file.
         file: Bytes,
