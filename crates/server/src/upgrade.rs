@@ -1,10 +1,13 @@
 //! `meridian upgrade check`: whether the next node may be renewed, and whether the cluster's version may rise.
 
-use meridian_types::{Spoken, Version};
+use meridian_types::{Spoken, Version, limits};
 
 use crate::ServerError;
 use crate::commands::{Target, ask_all};
 use crate::http::Seen;
+
+/// A node that has started grants no lease for a lease length. Were another one stopped meanwhile, no shard would have a leader.
+const SETTLED_AFTER_NS: u64 = 2 * limits::LEASE.as_nanos();
 
 /// Shows what each node speaks, and what is to be done next.
 ///
@@ -34,6 +37,7 @@ struct Node {
     /// What it speaks, and the cluster's version as it knows it; `None` while it is away.
     versions: Option<(Spoken, Version)>,
     disk_failed: bool,
+    is_starting: bool,
 }
 
 impl Node {
@@ -42,6 +46,7 @@ impl Node {
             id: seen.address.node.get(),
             versions: seen.status.as_ref().map(|status| (status.spoken, status.version)),
             disk_failed: seen.status.as_ref().is_some_and(|status| status.disk_failed),
+            is_starting: seen.status.as_ref().is_some_and(|status| status.uptime_ns < SETTLED_AFTER_NS),
         }
     }
 }
@@ -74,6 +79,12 @@ fn advise(nodes: &[Node], mine: Spoken) -> Result<String, String> {
             list(unfit)
         ));
     }
+    if let Some(node) = nodes.iter().find(|n| n.is_starting) {
+        return Err(format!(
+            "wait some seconds before you stop a node: node {} has just started, and does not vote yet",
+            node.id
+        ));
+    }
     let common = known.map(|(spoken, _)| spoken.newest).min().unwrap_or(cluster);
     if common > cluster {
         return Ok(format!(
@@ -101,7 +112,12 @@ mod tests {
     }
 
     fn node(id: u32, newest: u32, cluster: u32) -> Node {
-        Node { id, versions: Some((spoken(newest - 1, newest), Version::new(cluster))), disk_failed: false }
+        Node {
+            id,
+            versions: Some((spoken(newest - 1, newest), Version::new(cluster))),
+            disk_failed: false,
+            is_starting: false,
+        }
     }
 
     #[test]
@@ -118,6 +134,7 @@ mod tests {
         assert!(says(&[node(1, 4, 4), node(2, 4, 4)], "can be renewed"));
         assert!(!says(&[node(1, 4, 3), Node { versions: None, ..node(2, 4, 3) }], "away"));
         assert!(!says(&[Node { disk_failed: true, ..node(7, 4, 3) }], "node 7"));
+        assert!(!says(&[Node { is_starting: true, ..node(7, 4, 3) }], "node 7 has just started"));
         assert!(!says(&[node(1, 3, 2)], "release between"));
         assert!(!says(&[node(1, 5, 5)], "newer build"));
         assert!(!says(&[node(1, 2, 1)], "stop all nodes"));
