@@ -160,6 +160,8 @@ pub struct NodeStatus {
     pub sessions: u64,
     /// Open read-write transactions.
     pub transactions: u64,
+    /// The memory of the pages that it keeps for scans.
+    pub page_bytes: u64,
     /// Its log can't be written: it votes and leads no more.
     pub disk_failed: bool,
     /// The device of its data folder.

@@ -253,6 +253,7 @@ impl Running for RunningMember {
         status.replicas = node.status_within(within);
         status.sessions = (self.open_sessions)() as u64;
         status.transactions = gateway.local_transactions(usize::MAX).len() as u64;
+        status.page_bytes = node.page_bytes() as u64;
         status.draining = self.store.is_drained();
         status.disk_failed = node.is_disk_failed();
         let Space { free, total, room } = node.space();

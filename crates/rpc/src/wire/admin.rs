@@ -273,6 +273,7 @@ impl From<NodeStatus> for proto::NodeStatusReply {
             replicas: each(s.replicas),
             sessions: s.sessions,
             transactions: s.transactions,
+            page_bytes: s.page_bytes,
             disk_failed: s.disk_failed,
             disk: Some(proto::Disk {
                 free: s.disk.free,
@@ -304,6 +305,7 @@ impl TryFrom<proto::NodeStatusReply> for NodeStatus {
             replicas: all(s.replicas)?,
             sessions: s.sessions,
             transactions: s.transactions,
+            page_bytes: s.page_bytes,
             disk_failed: s.disk_failed,
             disk: s.disk.map_or_else(DiskStatus::default, |d| DiskStatus {
                 free: d.free,

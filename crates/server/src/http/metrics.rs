@@ -34,6 +34,7 @@ pub(crate) fn render(status: &NodeStatus, certificate_ends: Option<SystemTime>) 
     gauge("prepared_transactions", "Prepared and undecided transactions.", sum(|r| r.prepared));
     gauge("lock_holders", "Transactions that hold locks here.", sum(|r| r.lock_holders));
     gauge("lock_waiters", "Requests that wait for a lock here.", sum(|r| r.lock_waiters));
+    gauge("page_cache_bytes", "Memory of the pages that are kept for scans.", status.page_bytes as f64);
     gauge("disk_failed", "1 when the log cannot be written.", f64::from(u8::from(status.disk_failed)));
     gauge("disk_free_bytes", "Free on the device of the data folder.", status.disk.free as f64);
     gauge("disk_total_bytes", "Size of the device of the data folder.", status.disk.total as f64);
