@@ -37,6 +37,10 @@ const SPLIT_EVERY: Duration = Duration::from_secs(2);
 const PLACE_EVERY: Duration = Duration::from_secs(5);
 const LOOKS_BEFORE_LOST: u32 = 4;
 
+/// A look asks every node about every replica. While all is in its place, looks lie further apart by this much for each shard.
+const CALM_PAUSE_A_SHARD: Duration = Duration::from_millis(3);
+const CALM_PAUSE_MAX: Duration = Duration::from_secs(60);
+
 /// Copies that are made at a time.
 const MOVES_MAX: usize = 2;
 
@@ -90,6 +94,15 @@ struct Placer {
     small: Small,
     /// The merges of one look, or the adding of voters, while they go on.
     chores: JoinSet<()>,
+    /// The last look has found all nodes there, and nothing to do.
+    is_calm: bool,
+}
+
+impl Placer {
+    fn calm_pause(&self) -> Duration {
+        let shards = if self.is_calm { u32::try_from(self.generations.len()).unwrap_or(u32::MAX) } else { 0 };
+        (CALM_PAUSE_A_SHARD * shards).min(CALM_PAUSE_MAX)
+    }
 }
 
 impl Placing {
@@ -100,7 +113,8 @@ impl Placing {
         let mut placer = None;
         loop {
             let lost_after = Duration::from(this.settings.lost_after());
-            tokio::time::sleep(PLACE_EVERY.min(lost_after / LOOKS_BEFORE_LOST)).await;
+            let pause = PLACE_EVERY.max(placer.as_ref().map_or(Duration::ZERO, Placer::calm_pause));
+            tokio::time::sleep(pause.min(lost_after / LOOKS_BEFORE_LOST)).await;
             if !this.settings.places_replicas() || !this.node.led_groups().contains(&ROOT_GROUP) {
                 // What goes on stops, and is finished by the next one.
                 placer = None;
@@ -115,6 +129,7 @@ impl Placing {
     }
 
     async fn look(self: &Arc<Self>, placer: &mut Placer, now: Timestamp) -> Result<(), KvError> {
+        placer.is_calm = false;
         let reports = self.nodes.reports().await?;
         self.note_nodes(placer, &reports, now);
         self.note_shards(placer, &reports, now).await?;
@@ -153,7 +168,12 @@ impl Placing {
             placer.known.begin(step);
             self.start(placer, step, info);
         }
-        for (group, to) in placer.known.hand_overs(now) {
+        let hand_overs = placer.known.hand_overs(now);
+        placer.is_calm = hand_overs.is_empty()
+            && placer.stops.is_empty()
+            && placer.chores.is_empty()
+            && reports.iter().all(|report| report.load.is_some());
+        for (group, to) in hand_overs {
             match self.cluster.lead_from(group, to).await {
                 Ok(()) => tracing::info!(group = group.get(), to = to.get(), "leadership was moved"),
                 Err(error) => tracing::debug!(group = group.get(), to = to.get(), %error, "leadership stays"),

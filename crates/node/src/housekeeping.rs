@@ -32,6 +32,9 @@ const TRUNCATE_STEP: u64 = 500;
 /// How many of these intervals lie between two looks for versions that need not be kept any longer.
 const COLLECT_EVERY: u64 = 20;
 
+/// What has to look at all replicas does so less often for each so many of them.
+const REPLICAS_A_LOOK: usize = 1_000;
+
 /// How many of these intervals lie between two looks for small files.
 const MERGE_FILES_EVERY: u64 = 300;
 
@@ -89,12 +92,15 @@ impl Inner {
         self.broadcast_closed();
         self.send_beats(rounds.done);
         self.peers().into_iter().for_each(|peer| self.ask_for_agreement(peer));
+        let stretch = 1 + (self.cell_count() / REPLICAS_A_LOOK) as u64;
         if rounds.done.is_multiple_of(SWEEP_EVERY) {
             self.keep_marks();
-            self.sweep();
+            // Only reads wait at replicas that rest, and hold nothing meanwhile.
+            let is_all = rounds.done.is_multiple_of(SWEEP_EVERY * stretch);
+            self.sweep(if is_all { self.cells() } else { self.awake_cells() });
             self.give_up_silent_streams();
         }
-        if rounds.done.is_multiple_of(COLLECT_EVERY) {
+        if rounds.done.is_multiple_of(COLLECT_EVERY * stretch) {
             self.collect_garbage();
         }
         if rounds.done.is_multiple_of(MERGE_FILES_EVERY) {
@@ -112,13 +118,14 @@ impl Inner {
     /// others, and as a sign of life, there are beats.
     fn broadcast_closed(&self) {
         let mut by_peer: BTreeMap<NodeId, Vec<GroupClosed>> = BTreeMap::new();
-        for cell in self.busy_leaders() {
+        let busy = self.busy_leaders();
+        for cell in &busy {
             let mut core = cell.core.lock();
             if core.phase != Phase::Serving {
                 continue;
             }
             let now = self.clock.now();
-            self.consider_rest(&cell, &mut core, now);
+            self.consider_rest(cell, &mut core, busy.len(), now);
             let Some(closed) = core.replica.closed_for_broadcast(now) else { continue };
             for (node, _) in &core.replica.descriptor().replicas {
                 if *node != self.node {
@@ -132,8 +139,8 @@ impl Inner {
     }
 
     /// Tells replicas, here and elsewhere, of callers that wait no more.
-    fn sweep(self: &Arc<Self>) {
-        for cell in self.cells() {
+    fn sweep(self: &Arc<Self>, cells: Vec<Arc<Cell>>) {
+        for cell in cells {
             for id in gone(&cell) {
                 self.step(&cell, Input::Cancel(id));
             }

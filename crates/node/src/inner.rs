@@ -1,6 +1,6 @@
 //! What the threads of a node share.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -103,6 +103,8 @@ pub(crate) struct Inner {
     pub(crate) planted: OnceLock<crate::Planted>,
     disk_failed: AtomicBool,
     pub(crate) stopped: AtomicBool,
+    /// Those that are led from here and do not rest.
+    pub(crate) awake_leaders: Mutex<BTreeSet<GroupId>>,
     pub(crate) is_merging_files: AtomicBool,
 }
 
@@ -146,6 +148,7 @@ impl Inner {
             recovery: OnceLock::new(),
             disk_failed: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
+            awake_leaders: Mutex::default(),
             is_merging_files: AtomicBool::new(false),
         })
     }
@@ -191,7 +194,21 @@ impl Inner {
 
     /// The leaders that do not rest.
     pub(crate) fn busy_leaders(&self) -> Vec<Arc<Cell>> {
-        self.leading.lock().values().filter(|cell| !cell.rests.load(Ordering::Acquire)).cloned().collect()
+        let awake: Vec<GroupId> = self.awake_leaders.lock().iter().copied().collect();
+        let leading = self.leading.lock();
+        awake.iter().filter_map(|group| leading.get(group).cloned()).collect()
+    }
+
+    /// As [`Inner::cells`], without those that rest.
+    pub(crate) fn awake_cells(&self) -> Vec<Arc<Cell>> {
+        let is_awake = |cell: &&Arc<Cell>| !cell.rests.load(Ordering::Acquire);
+        let mut cells: Vec<Arc<Cell>> = self.cells.read().values().filter(is_awake).cloned().collect();
+        cells.sort_unstable_by_key(|cell| cell.group);
+        cells
+    }
+
+    pub(crate) fn cell_count(&self) -> usize {
+        self.cells.read().len()
     }
 
     pub(crate) fn leading_cells(&self) -> Vec<Arc<Cell>> {
@@ -199,11 +216,13 @@ impl Inner {
     }
 
     pub(crate) fn note_leading(&self, cell: &Arc<Cell>, leading: bool) {
-        let mut all = self.leading.lock();
+        let (mut all, mut awake) = (self.leading.lock(), self.awake_leaders.lock());
         if leading {
             all.insert(cell.group, cell.clone());
+            awake.insert(cell.group);
         } else {
             all.remove(&cell.group);
+            awake.remove(&cell.group);
         }
     }
 

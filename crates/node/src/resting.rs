@@ -26,6 +26,11 @@ use crate::inner::Inner;
 /// leave all the time.
 const IDLE: Duration = Duration::from_millis(2_000);
 
+/// Where more leaders than this are awake, they rest as soon as a round has found nothing new: their heartbeats would be more
+/// messages than their commits are.
+const AWAKE_MAX: usize = 64;
+const IDLE_AMONG_MANY: Duration = Duration::from_millis(50);
+
 /// How far closed timestamps of resting groups lag behind the clock, as those of others do.
 const CLOSE_LAG: Duration = Duration::from_millis(100);
 
@@ -123,6 +128,9 @@ impl Inner {
         core.idle_since = now.mono;
         core.replica.rouse();
         cell.rests.store(false, Ordering::Release);
+        if core.is_leading {
+            self.awake_leaders.lock().insert(cell.group);
+        }
     }
 
     /// Wakes replicas, and lets them go on.
@@ -136,8 +144,8 @@ impl Inner {
         }
     }
 
-    /// Lists a leader that has had nothing to do for a while. The caller holds the cell's lock.
-    pub(crate) fn consider_rest(&self, cell: &Cell, core: &mut Core, now: Now) {
+    /// Lists a leader that has had nothing to do for a while, among so many that are awake. The caller holds the cell's lock.
+    pub(crate) fn consider_rest(&self, cell: &Cell, core: &mut Core, awake: usize, now: Now) {
         if core.rest != Rest::Awake || core.phase != Phase::Serving {
             return;
         }
@@ -146,7 +154,7 @@ impl Inner {
             core.idle_at = last;
             core.idle_since = now.mono;
         }
-        if now.mono.since(core.idle_since) < IDLE {
+        if now.mono.since(core.idle_since) < if awake > AWAKE_MAX { IDLE_AMONG_MANY } else { IDLE } {
             return;
         }
         let Some(point) = core.replica.resting_point(now) else { return };
@@ -162,6 +170,7 @@ impl Inner {
     fn rest(&self, cell: &Cell, core: &mut Core) {
         core.replica.rest();
         core.rest = Rest::Leading;
+        self.awake_leaders.lock().remove(&cell.group);
         cell.rests.store(true, Ordering::Release);
     }
 
