@@ -24,6 +24,9 @@ node() { echo "host=127.0.0.1 port=$((port + $1)) user=root dbname=defaultdb"; }
 any_node="host=127.0.0.1,127.0.0.1,127.0.0.1 port=$((port + 1)),$((port + 2)),$((port + 3)) user=root dbname=defaultdb"
 sql() { psql -X -q -At -v ON_ERROR_STOP=1 "$1" "${@:2}"; }
 is_true() { [ "$(sql "$1" -c "$2")" = t ]; }
+needs() { command -v "$1" >/dev/null || { echo "skipped: $1 is not installed ($2)" >&2; exit 0; }; }
+request() { curl -sS --fail-with-body --noproxy '*' "$@"; }
+expect() { [ "$1" = "$2" ] && [ -n "$1" ] || { echo "expected '$1', found '$2'" >&2; return 1; }; }
 patiently() {
     for _ in $(seq 360); do "$@" >/dev/null 2>&1 && return; sleep 0.5; done
     echo "not within three minutes: $*" >&2
