@@ -8,6 +8,9 @@
 # and after it, once:
 #
 #   kubectl exec meridian-0 -- meridian init
+#
+# `image` has to name what deploy/oci/build has made, in a registry that the machines reach. Where pods do not get ready,
+# `kubectl exec meridian-0 -- meridian status` says why, such as that a machine's clock is not synchronised.
 apiVersion: v1
 kind: Service
 metadata:
@@ -51,6 +54,8 @@ spec:
   replicas: 3
   # The first start needs all of them. Updates go one by one all the same, each waiting for the last one to be ready.
   podManagementPolicy: Parallel
+  # A node that came back is ready at once, but votes for nobody for a lease length. The next one must not go before that.
+  minReadySeconds: 10
   selector: {matchLabels: {app: meridian}}
   template:
     metadata:
@@ -73,6 +78,8 @@ spec:
         runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001
+        # Otherwise each start opens all data to the group, and the node closes it again with a warning.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       # More than the 10 s that a node takes at most, and the hand-over before.
       terminationGracePeriodSeconds: 60
