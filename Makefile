@@ -50,13 +50,19 @@ failover: release
 	$(TARGET)/release/chaos failover
 
 # On demand: the operator's pages of docs, followed in a fresh folder, moves between Meridian and PostgreSQL under load,
-# a change stream read by psycopg2 (needs python3-psycopg2), backups on an S3 server (needs minio), the console in a browser
-# (needs chromium), and an upgrade from the release before.
+# a change stream read by psycopg2 (needs python3-psycopg2), backups in object stores (need minio and azurite), the files for
+# Compose and Kubernetes (docs/running.md says what they need), the console in a browser (needs chromium), and an upgrade from
+# the release before.
 drills: release
 	./deploy/drills/manual
 	./deploy/drills/postgres
 	./deploy/drills/psycopg2
 	./deploy/drills/s3
+	./deploy/drills/gs
+	./deploy/drills/azure key
+	./deploy/drills/azure signature
+	./deploy/drills/compose
+	./deploy/drills/kubernetes
 	./deploy/drills/console
 	./deploy/drills/upgrade "$$(./deploy/release-before)"
 
