@@ -368,6 +368,24 @@ fn versions_file(engine: &RocksEngine, at: u64, rows: std::ops::Range<u32>) -> b
     file.unwrap()
 }
 
+#[test]
+fn files_that_overlap_nothing_go_to_the_last_level_where_small_ones_are_merged() {
+    let Temporary { engine, _folder } = Temporary::with(&all_families());
+    let ingest = |rows| {
+        let mut batch = WriteBatch::new();
+        batch.ingest(Span::ALL, versions_file(&engine, 1, rows));
+        engine.write(batch, Durability::Buffered).unwrap();
+    };
+    let levels = || engine.db().live_files().unwrap().iter().map(|file| file.level).collect::<Vec<_>>();
+    (0..40).for_each(|row| ingest(row..row + 1));
+    engine.merge_small_files();
+    assert_eq!(levels(), [6; 40], "they are few in all");
+    ingest(40..600_000);
+    engine.merge_small_files();
+    assert_eq!(levels(), [6; 2]);
+    assert!((0..=40).all(|row| value(&engine, row).is_some()));
+}
+
 fn put_file(engine: &RocksEngine, key: &'static [u8], file: bytes::Bytes) {
     let mut batch = WriteBatch::new();
     batch.put(Family::Files, key, file);

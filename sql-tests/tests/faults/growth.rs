@@ -36,6 +36,45 @@ async fn shards_are_split_ahead_of_a_load() {
     assert_eq!(single_i64(&other, "SELECT sum(id) FROM wide").await.unwrap(), 50_000 * 50_001 / 2);
 }
 
+/// The primary key's entries go as sorted files, and those of the index in chunks.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_is_killed_during_a_load_ends_with_the_same_rows() {
+    let mut cluster = Cluster::start(ClusterKind::Processes, "files").await;
+    let client = connect(&cluster.url(0)).await.unwrap();
+    for statement in [
+        "SET CLUSTER SETTING scrubs.bytes_per_second = '256MB'",
+        "CREATE TABLE loaded (id int PRIMARY KEY, body text, scattered int)",
+        "CREATE INDEX ON loaded (scattered)",
+        "SELECT meridian.transfer_leader(shard, 1) FROM meridian.shards",
+        "BEGIN",
+    ] {
+        client.batch_execute(statement).await.unwrap();
+    }
+    let follower = 2;
+    for part in 0..3 {
+        let load = format!(
+            "INSERT INTO loaded SELECT {part} * 140000 + n, md5(n::text), n % 997 FROM generate_series(1, 140000) n"
+        );
+        client.batch_execute(&load).await.unwrap();
+        match part {
+            0 => cluster.kill(follower),
+            1 => cluster.restart(follower),
+            _ => client.batch_execute("COMMIT").await.unwrap(),
+        }
+    }
+    eventually("all replicas are equal", Duration::from_secs(120), || async {
+        client.query_one("SELECT meridian.scrub()", &[]).await.is_ok_and(|row| row.get(0))
+    })
+    .await;
+    let mended = "SELECT count(*) FROM meridian.scrubs WHERE differed IS NOT NULL";
+    assert_eq!(single_i64(&client, mended).await.unwrap(), 0);
+    assert_eq!(single_i64(&client, "SELECT sum(id) FROM loaded").await.unwrap(), 420_000 * 420_001 / 2);
+    assert_eq!(
+        single_i64(&client, "SELECT count(*) FROM loaded WHERE scattered = 1").await.unwrap(),
+        3 * 141
+    );
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_gets_the_voters_and_witnesses_that_its_placement_names() {
     let mut cluster = Cluster::start(ClusterKind::Processes, "placement").await;
