@@ -64,9 +64,10 @@ impl Client {
         for (layer, step) in (0..).step_by(2).zip(&txn.steps) {
             let Some(value) = step.write.clone().filter(|_| w.rng.chance(2, 3)) else { continue };
             let key = step.key.clone();
-            // A key that was read and had a value would be refused anyway.
+            // A key that was read and had a value would be refused anyway. Files come where gateways vanish, which leaves
+            // marks without versions, too; the other runs keep their loads short.
             let has_value = txn.reads.iter().any(|(read, found)| *read == key && found.is_some());
-            let way = if has_value { Way::Chunk } else { Way::OpenMark };
+            let way = if w.vanishes && !has_value { Way::OpenMark } else { Way::Chunk };
             if w.rng.chance(1, 4) {
                 parts.push(Part::Hide { key: key.clone(), value: Bytes::from_static(b"undone"), layer, way });
                 parts.push(Part::Withdraw { key: key.clone(), from: layer });
