@@ -32,6 +32,7 @@ const LOAD_FILE_BYTES: usize = 4 << 20;
 /// Files that are made before the first one is taken.
 const FILES_AHEAD: usize = 2;
 
+const _: () = assert!(FILL_FILE_BYTES <= meridian_types::limits::ENTRY_BYTES_MAX);
 const _: () = assert!(LOAD_FILE_BYTES <= meridian_types::limits::VALUE_BYTES_MAX);
 
 /// The key and the value of a version, as the data engine has them.

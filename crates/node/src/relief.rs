@@ -57,7 +57,7 @@ impl Inner {
         let room = space.room;
         self.rooms.set_space(space);
         if round.is_multiple_of(RECLAIM_EVERY) {
-            // Rows before it is needed, and not where nobody would notice.
+            // The space of deleted rows only once the disk begins to fill.
             self.reclaim(space.free < space.total / 4);
         }
         self.choose_savers(room);
