@@ -54,7 +54,7 @@ spec:
   replicas: 3
   # The first start needs all of them. Updates go one by one all the same, each waiting for the last one to be ready.
   podManagementPolicy: Parallel
-  # A node that came back is ready at once, but votes for nobody for a lease length. The next one must not go before that.
+  # A node that came back is ready at once, but does not vote for a lease length. The next one must not go before that.
   minReadySeconds: 10
   selector: {matchLabels: {app: meridian}}
   template:
