@@ -39,6 +39,7 @@ pub mod session;
 mod steering;
 pub mod subscription;
 mod template;
+mod walk;
 
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, EvalContext};

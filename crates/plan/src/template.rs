@@ -22,10 +22,11 @@
 use std::ops::ControlFlow;
 
 use meridian_datum::DataType;
-use sqlparser::ast::{self, Value, ValueWithSpan, VisitMut, VisitorMut};
+use sqlparser::ast::{self, Value, ValueWithSpan};
 
 use crate::parse::{Opaque, ParsedStatement, Syntax};
 use crate::planner::DEEP_STACK;
+use crate::walk::{StepMut, walk_mut};
 
 /// Bytes of a text that is looked at: longer ones hold lists of values, of which no two are alike.
 const TEXT_BYTES_MAX: usize = 2048;
@@ -92,7 +93,8 @@ impl Template {
         let replace = || {
             let mut syntax = syntax.clone();
             let mut replacer = Replacer { template: self, is_met: vec![false; self.literals.len()] };
-            let whole = syntax.visit(&mut replacer).is_continue() && replacer.is_met.iter().all(|met| *met);
+            let walked = walk_mut(&mut syntax, &mut |step| replacer.visit(step));
+            let whole = walked.is_continue() && replacer.is_met.iter().all(|met| *met);
             whole.then_some(syntax)
         };
         let syntax = if statement.is_deep { stacker::grow(DEEP_STACK, replace) } else { replace() }?;
@@ -260,36 +262,19 @@ impl Replacer<'_> {
             },
         }
     }
-}
 
-impl VisitorMut for Replacer<'_> {
-    type Break = ();
-
-    fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
-        match expr {
-            ast::Expr::Value(value) => self.replace(value),
-            ast::Expr::Interval(_) | ast::Expr::TypedString(_) => ControlFlow::Break(()),
-            _ => ControlFlow::Continue(()),
-        }
-    }
-
-    fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<()> {
-        let is_plain = query.with.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
+    /// Replaces a literal, or breaks at a clause in which a literal can't become a parameter.
+    fn visit(&mut self, step: StepMut<'_>) -> ControlFlow<()> {
+        let is_plain = match step {
+            StepMut::Expr(ast::Expr::Value(value)) => return self.replace(value),
+            StepMut::Expr(ast::Expr::Interval(_) | ast::Expr::TypedString(_)) | StepMut::OrderBy => false,
+            StepMut::Expr(_) | StepMut::ExprEnd(_) => true,
+            StepMut::Query(query) => {
+                query.with.is_none() && query.limit_clause.is_none() && query.fetch.is_none()
+            }
+            StepMut::Select(select) => select.distinct.is_none(),
+            StepMut::GroupBy(by) => matches!(by, ast::GroupByExpr::Expressions(exprs, _) if exprs.is_empty()),
+        };
         if is_plain { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    }
-
-    fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<()> {
-        if select.distinct.is_none() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    }
-
-    fn pre_visit_order_by(&mut self, _: &mut ast::OrderBy) -> ControlFlow<()> {
-        ControlFlow::Break(())
-    }
-
-    fn pre_visit_group_by(&mut self, group_by: &mut ast::GroupByExpr) -> ControlFlow<()> {
-        match group_by {
-            ast::GroupByExpr::Expressions(exprs, _) if exprs.is_empty() => ControlFlow::Continue(()),
-            _ => ControlFlow::Break(()),
-        }
     }
 }

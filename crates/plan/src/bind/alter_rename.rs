@@ -9,6 +9,7 @@ use super::stored::plain_ident;
 use crate::ddl::RenamedText;
 use crate::expr::Expr;
 use crate::parse::WHOLE_ROW;
+use crate::walk::rewrite_exprs;
 
 /// The checks that mention a column, with its name replaced.
 pub(super) fn renamed_checks(table: &TableRef, from: &str, to: &str) -> Result<Vec<(String, String)>> {
@@ -62,7 +63,7 @@ pub(super) fn renamed_texts(table: &TableRef, from: &str, to: &str) -> Result<Ve
 fn renamed(text: &str, from: &str, to: &str) -> Result<Option<String>> {
     let mut ast = crate::parse::parse_expression(text)?;
     let mut changed = false;
-    let _ = ast::visit_expressions_mut(&mut ast, |e| {
+    rewrite_exprs(&mut ast, |e| {
         let ident = match e {
             ast::Expr::Identifier(i) => Some(i),
             ast::Expr::CompoundIdentifier(parts) => parts.last_mut(),
@@ -74,7 +75,6 @@ fn renamed(text: &str, from: &str, to: &str) -> Result<Option<String>> {
             *i = plain_ident(to);
             changed = true;
         }
-        std::ops::ControlFlow::<()>::Continue(())
     });
     Ok(changed.then(|| ast.to_string().replace(&format!("\"{WHOLE_ROW}\""), "*")))
 }

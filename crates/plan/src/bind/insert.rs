@@ -1,7 +1,6 @@
 //! INSERT.
 
 use std::collections::HashMap;
-use std::ops::ControlFlow;
 
 use meridian_catalog::{Identity, IndexId, PolicyCommand, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
@@ -16,6 +15,7 @@ use super::{At, Binder, BoundQuery, name_of, names_of, pos, position_of};
 use crate::expr::Expr;
 use crate::logical::{ColId, LogicalAction, LogicalConflict, LogicalConflictUpdate, LogicalModify, Rel};
 use crate::parse::Overriding;
+use crate::walk::any_expr;
 
 impl Binder<'_> {
     pub(super) fn insert(&mut self, i: &ast::Insert, parent: &Scope<'_>) -> Result<BoundQuery> {
@@ -184,11 +184,8 @@ impl Binder<'_> {
             }),
             _ => false,
         };
-        let found = ast::visit_expressions(&row.content, |e| {
-            if is_set(e) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        });
         // DEFAULT has no meaning in a select list.
-        if found.is_continue() || row.content.iter().any(is_default) {
+        if !any_expr(&row.content, is_set) || row.content.iter().any(is_default) {
             return Ok(None);
         }
         let mut query = q.clone();

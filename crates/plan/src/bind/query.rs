@@ -13,6 +13,7 @@ use super::{At, Binder, name_of, pos};
 use crate::expr::Expr;
 use crate::logical::{ColId, LogicalSetOp, Order, Rel};
 use crate::physical::SetOpKind;
+use crate::walk::{Step, walk};
 
 /// A query with its output.
 #[derive(Clone, Debug)]
@@ -404,13 +405,14 @@ pub(super) fn cte_columns(
 /// How often each unqualified relation name occurs in a query, whatever it means there.
 pub(super) fn count_relations<V: ast::Visit>(q: &V) -> HashMap<String, usize> {
     let mut counts = HashMap::new();
-    let _ = ast::visit_relations(q, |name| {
-        if let [part] = name.0.as_slice()
+    let _ = walk(q, &mut |step| {
+        if let Step::Relation(name) = step
+            && let [part] = name.0.as_slice()
             && let Some(i) = part.as_ident()
         {
             *counts.entry(name_of(i)).or_insert(0) += 1;
         }
-        std::ops::ControlFlow::<()>::Continue(())
+        std::ops::ControlFlow::Continue(())
     });
     counts
 }

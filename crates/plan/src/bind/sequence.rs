@@ -1,6 +1,5 @@
 //! Sequences: definitions, those that come with columns, and what ALTER changes of them.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use meridian_catalog::{
@@ -15,6 +14,7 @@ use super::schema::undefined_schema;
 use super::{At, Binder, function_names};
 use crate::ddl::{AlterAction, Ddl};
 use crate::parse::{IdentityChange, SequenceChange, SequenceOption, SequenceOptions, TableName};
+use crate::walk::try_rewrite_exprs;
 
 /// The default of a column whose sequence is yet to be made: the executor puts its oid in.
 pub(super) const NEXT_OF_NEW: &str = "nextval('0'::regclass)";
@@ -430,14 +430,8 @@ impl Binder<'_> {
     /// A default in which relations stand by their oids, so that it needs no change when they get other names.
     pub(super) fn with_oids(&self, e: &ast::Expr) -> Result<ast::Expr> {
         let mut copy = e.clone();
-        let found = ast::visit_expressions_mut(&mut copy, |e| match self.name_by_oid(e) {
-            Ok(()) => ControlFlow::Continue(()),
-            Err(error) => ControlFlow::Break(error),
-        });
-        match found {
-            ControlFlow::Continue(()) => Ok(copy),
-            ControlFlow::Break(error) => Err(error),
-        }
+        try_rewrite_exprs(&mut copy, |e| self.name_by_oid(e))?;
+        Ok(copy)
     }
 
     fn name_by_oid(&self, e: &mut ast::Expr) -> Result<()> {

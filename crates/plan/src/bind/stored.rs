@@ -7,11 +7,9 @@
 //! The text is brought into one form: columns without their table's name, which may change, and parentheses where
 //! PostgreSQL prints them.
 
-use std::ops::ControlFlow;
-
 use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc, quote_ident};
 use meridian_datum::{DataType, EvalContext, Result, SqlError, SqlState, TimeZone, Volatility};
-use sqlparser::ast::{self, BinaryOperator, UnaryOperator, VisitMut, VisitorMut};
+use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::ddl::definition_of;
 use super::definition::{Definition, row_scope};
@@ -24,6 +22,7 @@ use crate::ddl::{NewColumn, NewExpression};
 use crate::expr::Expr;
 use crate::lower::Lowerer;
 use crate::same::same_expr;
+use crate::walk::{rewrite_exprs, try_rewrite_exprs};
 
 impl Binder<'_> {
     /// The condition of a partial index to be made, as text.
@@ -290,13 +289,12 @@ fn prints_by_style(ty: &DataType) -> bool {
 /// An expression over one table without the table's name, which may change.
 pub(super) fn unqualified(e: &ast::Expr) -> ast::Expr {
     let mut copy = e.clone();
-    let _ = ast::visit_expressions_mut(&mut copy, |e| {
+    rewrite_exprs(&mut copy, |e| {
         if let ast::Expr::CompoundIdentifier(parts) = e
             && let Some(column) = parts.last().map(name_of)
         {
             *e = ast::Expr::Identifier(plain_ident(&column));
         }
-        ControlFlow::<()>::Continue(())
     });
     copy
 }
@@ -304,11 +302,8 @@ pub(super) fn unqualified(e: &ast::Expr) -> ast::Expr {
 /// The text of an expression that was bound.
 fn canonical(e: &ast::Expr, columns: &[NewColumn]) -> Result<String> {
     let mut copy = e.clone();
-    let mut form = Form { columns };
-    match copy.visit(&mut form) {
-        ControlFlow::Continue(()) => Ok(copy.to_string()),
-        ControlFlow::Break(e) => Err(e),
-    }
+    try_rewrite_exprs(&mut copy, |e| to_stored_form(e, columns))?;
+    Ok(copy.to_string())
 }
 
 /// Whether an expression is printed as a call, as PostgreSQL has it.
@@ -328,71 +323,63 @@ fn is_call(e: &ast::Expr) -> bool {
     }
 }
 
-/// Brings an expression into its stored form, from the leaves up.
-struct Form<'a> {
-    columns: &'a [NewColumn],
-}
-
-impl VisitorMut for Form<'_> {
-    type Break = SqlError;
-
-    fn post_visit_expr(&mut self, e: &mut ast::Expr) -> ControlFlow<SqlError> {
-        use ast::Expr as A;
-        match e {
-            A::Identifier(i) => {
-                let name = name_of(i);
-                if !self.columns.iter().any(|c| c.name == name) {
-                    let what = format!("\"{name}\" in an index, which is no column,");
-                    return ControlFlow::Break(SqlError::unsupported(what));
-                }
-                *i = plain_ident(&name);
+/// Brings an expression whose children are in their stored form into its own.
+fn to_stored_form(e: &mut ast::Expr, columns: &[NewColumn]) -> Result<()> {
+    use ast::Expr as A;
+    match e {
+        A::Identifier(i) => {
+            let name = name_of(i);
+            if !columns.iter().any(|c| c.name == name) {
+                let what = format!("\"{name}\" in an index, which is no column,");
+                return Err(SqlError::unsupported(what));
             }
-            A::CompoundIdentifier(parts) => {
-                let name = parts.last().map(name_of).unwrap_or_default();
-                *e = A::Identifier(plain_ident(&name));
-            }
-            A::Nested(_) => {
-                let A::Nested(inner) = std::mem::replace(e, A::Identifier(plain_ident(""))) else {
-                    unreachable!("just matched")
-                };
-                *e = *inner;
-            }
-            A::BinaryOp { left, op, .. } => {
-                // A chain of one connective has one pair of parentheses.
-                if matches!(op, BinaryOperator::And | BinaryOperator::Or)
-                    && let A::Nested(inner) = &mut **left
-                    && matches!(&**inner, A::BinaryOp { op: below, .. } if below == op)
-                {
-                    let inner = std::mem::replace(&mut **inner, A::Identifier(plain_ident("")));
-                    **left = inner;
-                }
-                nest(e);
-            }
-            A::UnaryOp { op: UnaryOperator::Minus | UnaryOperator::Plus, expr }
-                if matches!(**expr, A::Value(_)) => {}
-            A::UnaryOp { .. }
-            | A::IsNull(_)
-            | A::IsNotNull(_)
-            | A::IsTrue(_)
-            | A::IsNotTrue(_)
-            | A::IsFalse(_)
-            | A::IsNotFalse(_)
-            | A::IsUnknown(_)
-            | A::IsNotUnknown(_)
-            | A::IsDistinctFrom(..)
-            | A::IsNotDistinctFrom(..)
-            | A::InList { .. }
-            | A::Between { .. }
-            | A::Like { .. }
-            | A::ILike { .. }
-            | A::SimilarTo { .. }
-            | A::AnyOp { .. }
-            | A::AllOp { .. }
-            | A::AtTimeZone { .. } => nest(e),
-            _ => {}
+            *i = plain_ident(&name);
         }
-        ControlFlow::Continue(())
+        A::CompoundIdentifier(parts) => {
+            let name = parts.last().map(name_of).unwrap_or_default();
+            *e = A::Identifier(plain_ident(&name));
+        }
+        A::Nested(_) => {
+            let A::Nested(inner) = std::mem::replace(e, A::Identifier(plain_ident(""))) else {
+                unreachable!("just matched")
+            };
+            *e = *inner;
+        }
+        A::BinaryOp { left, op, .. } => {
+            // A chain of one connective has one pair of parentheses.
+            if matches!(op, BinaryOperator::And | BinaryOperator::Or)
+                && let A::Nested(inner) = &mut **left
+                && matches!(&**inner, A::BinaryOp { op: below, .. } if below == op)
+            {
+                let inner = std::mem::replace(&mut **inner, A::Identifier(plain_ident("")));
+                **left = inner;
+            }
+            nest(e);
+        }
+        A::UnaryOp { op: UnaryOperator::Minus | UnaryOperator::Plus, expr }
+            if matches!(**expr, A::Value(_)) => {}
+        A::UnaryOp { .. }
+        | A::IsNull(_)
+        | A::IsNotNull(_)
+        | A::IsTrue(_)
+        | A::IsNotTrue(_)
+        | A::IsFalse(_)
+        | A::IsNotFalse(_)
+        | A::IsUnknown(_)
+        | A::IsNotUnknown(_)
+        | A::IsDistinctFrom(..)
+        | A::IsNotDistinctFrom(..)
+        | A::InList { .. }
+        | A::Between { .. }
+        | A::Like { .. }
+        | A::ILike { .. }
+        | A::SimilarTo { .. }
+        | A::AnyOp { .. }
+        | A::AllOp { .. }
+        | A::AtTimeZone { .. } => nest(e),
+        _ => {}
     }
+    Ok(())
 }
 
 fn nest(e: &mut ast::Expr) {

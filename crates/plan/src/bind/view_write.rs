@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use meridian_catalog::{CheckOption, ColumnDesc, ColumnId, Object, ObjectId, TableId, TableRef, ViewDesc};
 use meridian_datum::{DataType, Result, SqlError, SqlState, is_aggregate};
-use sqlparser::ast::{self, Visit, Visitor};
+use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
 use super::from::{conjuncts, marked, named, table_columns};
@@ -19,6 +19,7 @@ use super::view_query::is_set;
 use super::{At, Binder, function_names, name_of, pos};
 use crate::expr::Expr;
 use crate::logical::{ColId, Rel};
+use crate::walk::{Step, walk};
 
 /// A kind of write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -320,8 +321,7 @@ fn why_not_written(query: &ast::Query) -> Option<&'static str> {
     if let Some((_, why)) = clauses.iter().find(|(is_there, _)| *is_there) {
         return Some(why);
     }
-    let mut calls = Calls::default();
-    let _ = select.projection.visit(&mut calls);
+    let calls = Calls::of(&select.projection);
     let functions = [
         (calls.aggregates, "Views that return aggregate functions are not automatically updatable."),
         (calls.windows, "Views that return window functions are not automatically updatable."),
@@ -343,34 +343,29 @@ fn is_plain_table(factor: &ast::TableFactor) -> bool {
 /// Which kinds of calls a select list has, subqueries aside.
 #[derive(Default)]
 struct Calls {
-    depth: usize,
     aggregates: bool,
     windows: bool,
     sets: bool,
 }
 
-impl Visitor for Calls {
-    type Break = ();
-
-    fn pre_visit_query(&mut self, _: &ast::Query) -> ControlFlow<()> {
-        self.depth += 1;
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_query(&mut self, _: &ast::Query) -> ControlFlow<()> {
-        self.depth -= 1;
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_expr(&mut self, e: &ast::Expr) -> ControlFlow<()> {
-        if let ast::Expr::Function(f) = e
-            && self.depth == 0
-        {
-            let name = function_names(&f.name).ok().and_then(|mut n| n.pop()).unwrap_or_default();
-            self.windows |= f.over.is_some();
-            self.aggregates |= f.over.is_none() && (is_aggregate(&name) || !f.within_group.is_empty());
-            self.sets |= is_set_returning(&name);
-        }
-        ControlFlow::Continue(())
+impl Calls {
+    fn of(list: &Vec<ast::SelectItem>) -> Calls {
+        let (mut calls, mut depth) = (Calls::default(), 0);
+        let _ = walk(list, &mut |step| {
+            match step {
+                Step::Query => depth += 1,
+                Step::QueryEnd => depth -= 1,
+                Step::Expr(ast::Expr::Function(f)) if depth == 0 => {
+                    let name = function_names(&f.name).ok().and_then(|mut n| n.pop()).unwrap_or_default();
+                    calls.windows |= f.over.is_some();
+                    calls.aggregates |=
+                        f.over.is_none() && (is_aggregate(&name) || !f.within_group.is_empty());
+                    calls.sets |= is_set_returning(&name);
+                }
+                _ => {}
+            }
+            ControlFlow::Continue(())
+        });
+        calls
     }
 }

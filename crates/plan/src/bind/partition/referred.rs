@@ -1,7 +1,5 @@
 //! Foreign keys that refer to the rows of a partition that is detached.
 
-use std::ops::ControlFlow;
-
 use meridian_catalog::{ForeignKeyDesc, Reader, TableDesc, quote_ident};
 use meridian_datum::Result;
 use sqlparser::ast;
@@ -10,6 +8,7 @@ use super::super::{Binder, name_of};
 use crate::ddl::{AlterAction, Ddl};
 use crate::parse::parse_expression;
 use crate::partition::UNREFERENCED_CHECK;
+use crate::walk::rewrite_exprs;
 
 impl Binder<'_> {
     /// Checks of the tables that refer to one above this partition: none of their keys may lie within its bound.
@@ -56,13 +55,12 @@ fn refers_elsewhere(
     }
     parts.extend_from_slice(bound);
     let mut outside = parse_expression(&format!("NOT (({}))", parts.join(") AND (")))?;
-    let _ = ast::visit_expressions_mut(&mut outside, |e| {
+    rewrite_exprs(&mut outside, |e| {
         if let ast::Expr::Identifier(ident) = e
             && let Some((_, value)) = values.iter().find(|(name, _)| name_of(ident) == **name)
         {
             *e = value.clone();
         }
-        ControlFlow::<()>::Continue(())
     });
     Ok(outside)
 }

@@ -12,6 +12,7 @@ use crate::bind::ops::operator_symbol;
 use crate::bind::types::common_type;
 use crate::bind::{name_of, names_of};
 use crate::parse::SYMMETRIC;
+use crate::walk::any_expr;
 
 type Nodes<'q> = Vec<Node<'q>>;
 
@@ -351,12 +352,7 @@ impl<'q> Writer<'_, 'q> {
 
     /// Whether an expression reads a column of this query.
     pub(super) fn has_column(&self, e: &ast::Expr) -> bool {
-        let mut found = false;
-        let _ = ast::visit_expressions(e, |e| {
-            found |= self.findings.expr(e).and_then(|f| f.col).is_some_and(|col| self.is_own(col));
-            std::ops::ControlFlow::<()>::Continue(())
-        });
-        found
+        any_expr(e, |e| self.findings.expr(e).and_then(|f| f.col).is_some_and(|col| self.is_own(col)))
     }
 
     fn between(
