@@ -18,6 +18,7 @@ mod missing_values;
 mod modes;
 mod partitions;
 mod protocol;
+mod pruning;
 mod random_alter;
 mod replace;
 mod replay;

@@ -2,10 +2,14 @@
 //!
 //! What is constant is compared with the partition's bound while the plan is made. What is a parameter is compared when it runs:
 //! its condition mentions no column, and is looked at once, before the first row.
+//!
+//! Datums of two types have no common order, and their operator may depend on the session's time zone. So a constant
+//! whose type is not [like](is_like) the key's is treated as a parameter.
 
 use std::sync::Arc;
 
 use meridian_catalog::{Bound, Edge, PartitionMap, Strategy, ValueBound};
+use meridian_datum::calendar::US_PER_DAY;
 use meridian_datum::{DataType, Datum, lookup_function, lookup_operator};
 
 use super::{Estimator, strip_relabel};
@@ -105,6 +109,52 @@ struct Compared<'e> {
     part: usize,
     operator: &'static str,
     value: &'e Expr,
+    /// The type of the key's part.
+    key_type: DataType,
+}
+
+impl Compared<'_> {
+    /// The value, if it is a constant that can be compared with bounds as a datum.
+    fn constant(&self) -> Option<&Datum> {
+        self.value.as_const().filter(|_| is_like(&self.key_type, &self.value.ty()))
+    }
+
+    /// `value operator bound`, where there is such an operator for the two types.
+    fn against(&self, operator: &str, bound: Datum) -> Option<Expr> {
+        let ty = self.value.ty();
+        // `varchar` has no operators of its own.
+        let bound_type = if is_text(&self.key_type) && is_text(&ty) { &ty } else { &self.key_type };
+        let function = lookup_operator(operator, Some(&ty), bound_type).ok()?;
+        if !function.arg_types.iter().zip([&ty, bound_type]).all(|(arg, ty)| arg.same_type(ty)) {
+            return None;
+        }
+        let args = vec![self.value.clone(), Expr::Const(bound, bound_type.clone())];
+        Some(Expr::Call { function: Arc::new(function), args })
+    }
+
+    /// An end of a range, moved outwards by `days` where local times are compared with an instant. A time that the
+    /// clocks skip counts as a later instant than the times that follow it, by a day at most.
+    fn widened(&self, end: &Datum, days: i32) -> Option<Datum> {
+        if !self.value.ty().same_type(&DataType::TimestampTz) {
+            return Some(end.clone());
+        }
+        match *end {
+            Datum::Date(i32::MIN | i32::MAX) | Datum::Timestamp(i64::MIN | i64::MAX) => None,
+            Datum::Date(day) => day.checked_add(days).map(Datum::Date),
+            Datum::Timestamp(us) => us.checked_add(i64::from(days) * US_PER_DAY).map(Datum::Timestamp),
+            _ => Some(end.clone()),
+        }
+    }
+}
+
+fn is_text(ty: &DataType) -> bool {
+    matches!(ty, DataType::Text | DataType::Varchar(_) | DataType::Name)
+}
+
+/// `true` if values of both types are datums of one kind, which compare and hash as SQL compares them.
+fn is_like(a: &DataType, b: &DataType) -> bool {
+    let is_integer = |ty: &DataType| matches!(ty, DataType::Int2 | DataType::Int4 | DataType::Int8);
+    a.same_type(b) || is_integer(a) && is_integer(b) || is_text(a) && is_text(b)
 }
 
 fn turned(operator: &str) -> Option<&'static str> {
@@ -119,10 +169,17 @@ fn turned(operator: &str) -> Option<&'static str> {
 }
 
 impl Place {
-    fn part(&self, get: &Get, e: &Expr) -> Option<usize> {
+    /// The part of the key that an expression is, with its type.
+    fn part(&self, get: &Get, e: &Expr) -> Option<(usize, DataType)> {
         let Expr::Column { index, .. } = strip_relabel(e) else { return None };
         let ordinal = get.ordinal(*index)?;
-        self.keys.iter().position(|key| *key == Some(ordinal))
+        let part = self.keys.iter().position(|key| *key == Some(ordinal))?;
+        Some((part, get.table.columns[ordinal].ty.of_values()))
+    }
+
+    /// The same where values of type `ty` can be compared with its bounds as datums.
+    fn part_like(&self, get: &Get, e: &Expr, ty: &DataType) -> Option<usize> {
+        self.part(get, e).filter(|(_, key_type)| is_like(key_type, ty)).map(|(part, _)| part)
     }
 
     fn compared<'e>(&self, get: &Get, cond: &'e Expr) -> Option<Compared<'e>> {
@@ -134,11 +191,11 @@ impl Place {
             matches!(e, Expr::Const(..))
                 || !e.cols().intersects(&own()) && !e.has_subquery() && !e.is_volatile()
         };
-        if let Some(part) = self.part(get, left).filter(|_| is_fixed(right)) {
-            return Some(Compared { part, operator: turned(back)?, value: right });
+        if let Some((part, key_type)) = self.part(get, left).filter(|_| is_fixed(right)) {
+            return Some(Compared { part, operator: turned(back)?, value: right, key_type });
         }
-        let part = self.part(get, right).filter(|_| is_fixed(left))?;
-        Some(Compared { part, operator: back, value: left })
+        let (part, key_type) = self.part(get, right).filter(|_| is_fixed(left))?;
+        Some(Compared { part, operator: back, value: left, key_type })
     }
 
     fn bound(&self) -> &ValueBound {
@@ -152,13 +209,13 @@ impl Place {
             Expr::And(parts) => parts.iter().any(|part| self.excludes(get, part)),
             Expr::Or(arms) => arms.iter().all(|arm| self.excludes(get, arm)),
             Expr::IsNull { input, negated } => {
-                self.part(get, input).is_some_and(|part| self.has_no(part, *negated))
+                self.part(get, input).is_some_and(|(part, _)| self.has_no(part, *negated))
             }
             Expr::InSet { input, set, negated: false, .. } => self
-                .part(get, input)
+                .part_like(get, input, &input.ty())
                 .is_some_and(|part| set.iter().all(|value| !self.may_have(part, "=", value))),
             Expr::AnyAll { all: false, function, left, array } if function.def.name == "=" => {
-                let part = self.part(get, left);
+                let part = function.arg_types.get(1).and_then(|ty| self.part_like(get, left, ty));
                 match (part, array.as_const()) {
                     (Some(part), Some(Datum::Array(array))) => {
                         array.elements().iter().all(|value| !self.may_have(part, "=", value))
@@ -166,10 +223,9 @@ impl Place {
                     _ => false,
                 }
             }
-            _ => self.compared(get, cond).is_some_and(|c| match c.value {
-                Expr::Const(value, _) => !self.may_have(c.part, c.operator, value),
-                _ => false,
-            }),
+            _ => self
+                .compared(get, cond)
+                .is_some_and(|c| c.constant().is_some_and(|value| !self.may_have(c.part, c.operator, value))),
         }
     }
 
@@ -220,7 +276,7 @@ impl Place {
         let value = |part: usize| {
             let fixed = conds.iter().filter_map(|c| self.compared(get, c));
             let mut fixed = fixed.filter(|c| c.part == part && c.operator == "=");
-            fixed.find_map(|c| c.value.as_const().cloned())
+            fixed.find_map(|c| c.constant().cloned())
         };
         let key: Option<Vec<Datum>> = (0..self.keys.len()).map(value).collect();
         key.is_some_and(|key| self.map.find(&key) != Some(self.at))
@@ -234,7 +290,7 @@ impl Place {
         let (mut low, mut high, mut is_closed) = (Edge::Min, Edge::Max, false);
         let mut is_known = false;
         for c in conds.iter().filter_map(|c| self.compared(get, c)) {
-            let Some(value) = c.value.as_const().filter(|v| !v.is_null()) else { continue };
+            let Some(value) = c.constant().filter(|v| !v.is_null()) else { continue };
             let value = Edge::Value(value.clone());
             is_known = true;
             match c.operator {
@@ -258,17 +314,17 @@ impl Place {
     /// Adds what parameters must be like for the partition to have such a row.
     fn ask(&self, get: &Get, conds: &[Expr], out: &mut Vec<Expr>) {
         let compared: Vec<Compared<'_>> = conds.iter().filter_map(|c| self.compared(get, c)).collect();
-        if compared.iter().all(|c| c.value.as_const().is_some()) {
+        if compared.iter().all(|c| c.constant().is_some()) {
             return;
         }
         if self.map.strategy() == Strategy::Hash {
             out.extend(self.ask_hash(&compared));
             return;
         }
-        for c in compared.iter().filter(|c| c.value.as_const().is_none()) {
+        for c in compared.iter().filter(|c| c.constant().is_none()) {
             match self.bound() {
                 Bound::List(values) if c.operator == "=" && values.len() <= LIST_MAX => {
-                    let arms = values.iter().filter(|v| !v.is_null()).map(|v| compare(c.value, "=", v));
+                    let arms = values.iter().filter(|v| !v.is_null()).map(|v| c.against("=", v.clone()));
                     if let Some(arms) = arms.collect::<Option<Vec<Expr>>>() {
                         out.push(crate::bind::disjunction(arms));
                     }
@@ -282,9 +338,9 @@ impl Place {
                         ">" => (None, Some("<")),
                         _ => (None, Some(below_end)),
                     };
-                    for (operator, edge) in [(low, &from[0]), (high, &to[0])] {
+                    for (operator, edge, outwards) in [(low, &from[0], -1), (high, &to[0], 1)] {
                         if let (Some(operator), Edge::Value(edge)) = (operator, edge) {
-                            out.extend(compare(c.value, operator, edge));
+                            out.extend(c.widened(edge, outwards).and_then(|end| c.against(operator, end)));
                         }
                     }
                 }
@@ -298,22 +354,13 @@ impl Place {
         let number = |n: u32| Expr::Const(Datum::Int(i64::from(n)), DataType::Int4);
         let mut args = vec![number(*modulus), number(*remainder)];
         for part in 0..self.keys.len() {
-            let fixed = compared.iter().find(|c| c.part == part && c.operator == "=")?;
+            let is_hashed_alike = |c: &Compared<'_>| is_like(&c.key_type, &c.value.ty());
+            let fixed =
+                compared.iter().find(|c| c.part == part && c.operator == "=" && is_hashed_alike(c))?;
             args.push(fixed.value.clone());
         }
         let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
         let function = lookup_function("meridian_hash_partition", &types).ok()?;
         Some(Expr::Call { function: Arc::new(function), args })
     }
-}
-
-/// `value operator constant`, where there is such an operator of the value's type.
-fn compare(value: &Expr, operator: &str, constant: &Datum) -> Option<Expr> {
-    let ty = value.ty();
-    let function = lookup_operator(operator, Some(&ty), &ty).ok()?;
-    if !function.arg_types.iter().all(|arg| arg.same_type(&ty)) {
-        return None;
-    }
-    let args = vec![value.clone(), Expr::Const(constant.clone(), ty)];
-    Some(Expr::Call { function: Arc::new(function), args })
 }
