@@ -65,6 +65,24 @@ pub trait SessionView: SessionInfo + Send + Sync {
         false
     }
 
+    /// [`SessionInfo::set_setting`] with the rights of `definer`, the owner of the SECURITY DEFINER function that runs.
+    ///
+    /// # Errors
+    /// Those of `SET`.
+    fn set_setting_as(
+        &self,
+        definer: Option<&str>,
+        name: &str,
+        value: Option<&str>,
+        local: bool,
+    ) -> Result<String>;
+
+    /// Gives a setting back the value that it had before a function's SET clause. That takes no rights.
+    ///
+    /// # Errors
+    /// The setting does not take the value.
+    fn restore_setting(&self, name: &str, value: Option<&str>) -> Result<()>;
+
     /// For how long old versions of rows are kept.
     fn retention(&self) -> Duration;
 

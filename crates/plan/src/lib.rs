@@ -53,7 +53,7 @@ pub use explain::{Form, Met, MetPlans, Outcome, explain_met};
 pub use expr::{DomainRules, Expr};
 pub use logical::Unplanned;
 pub use optimize::Probe;
-pub use parse::{ParsedStatement, SQL_BYTES_MAX, masked, parse};
+pub use parse::{ParsedStatement, SQL_BYTES_MAX, masked, parse, without_passwords};
 pub use physical::{Operator, Plan};
 pub use planned::{CommandTag, OutputColumn, PlannedStatement, StatementPlan};
 pub use planner::{PlannedValue, plan_check, plan_default, plan_statement, plan_value};

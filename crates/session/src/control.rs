@@ -122,7 +122,7 @@ impl Session {
                 self.set_constraints(constraints.as_deref(), *is_deferred, sink).await?
             }
             SessionStatement::Set { name, value, local } => {
-                self.check_role_setting(name, value.as_deref())?;
+                self.as_setter(|setter| setter.check(name, value.as_deref()))?;
                 self.set(name, value.as_deref(), *local, sink)?
             }
             SessionStatement::Reset(name) => self.reset(name.as_deref())?,
@@ -487,10 +487,6 @@ impl Session {
             }
             _ => {}
         }
-        if name.eq_ignore_ascii_case("session_replication_role") && !self.is_superuser() {
-            let message = "permission denied to set parameter \"session_replication_role\"";
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-        }
         let is_block = self.transaction.as_ref().is_some_and(|t| t.is_block());
         if local && !is_block {
             self.notice(sink, Severity::Warning, &only_in_block("SET LOCAL"));
@@ -508,7 +504,10 @@ impl Session {
     fn reset(&mut self, name: Option<&str>) -> Result<&'static str, SqlError> {
         match name {
             None => self.settings.lock().reset_all(),
-            Some(name) => self.settings.lock().set(name, None, false)?,
+            Some(name) => {
+                self.as_setter(|setter| setter.check(name, None))?;
+                self.settings.lock().set(name, None, false)?;
+            }
         }
         self.bump_settings();
         self.note_superuser();

@@ -26,7 +26,7 @@ use crate::replication::Replication;
 use crate::roles::{self, Login};
 use crate::sequences::NodeSequences;
 use crate::session::Session;
-use crate::settings::{Effective, Settings};
+use crate::settings::{Effective, Setter, Settings};
 use crate::statistics::{Distribution, Statistics};
 use crate::wall_clock::WallClock;
 use crate::written::Written;
@@ -156,6 +156,7 @@ pub struct SessionInfo {
 
 impl SessionInfo {
     fn status(&self, node: NodeId) -> SessionStatus {
+        let query = meridian_plan::without_passwords(&self.query);
         SessionStatus {
             node,
             id: self.id,
@@ -165,7 +166,7 @@ impl SessionInfo {
             application: self.application.to_string(),
             client: self.client,
             state: self.state.to_owned(),
-            query: self.query[..self.query.floor_char_boundary(SHOWN_BYTES)].to_owned(),
+            query: query[..query.floor_char_boundary(SHOWN_BYTES)].to_owned(),
             started: self.started,
             transaction_started: self.transaction_started,
             query_started: self.query_started,
@@ -280,7 +281,9 @@ impl SessionFactory {
     /// Begins a session of a role that is let in.
     pub(crate) fn open_as(&self, params: SessionParams, login: Login) -> Result<Session, SqlError> {
         let defaults = &self.shared.server.defaults;
-        let settings = Settings::of_role(&params.user, defaults, &login.settings, &params.settings)?;
+        let catalog = self.shared.catalog.latest();
+        let setter = Setter::at_login(&catalog, &params.user, login.is_unlisted);
+        let settings = Settings::at_login(setter, defaults, &login.settings, &params.settings)?;
         let id = self.shared.next_session.fetch_add(1, Ordering::Relaxed);
         let seed = self.shared.rng.lock().random();
         let session = Session::new(self.shared.clone(), (id, seed), params, settings, login.is_unlisted);

@@ -176,7 +176,7 @@ impl SessionFactory {
     /// What jobs need that are no statement.
     pub(crate) fn job_services(&self) -> Result<DdlServices, SqlError> {
         let shared = self.shared.clone();
-        let settings = Settings::new(ROOT, &shared.server.defaults, &[])?;
+        let settings = Settings::new(ROOT, &shared.server.defaults)?;
         let memory = shared.memory_limits(settings.effective());
         let database: Arc<str> = "defaultdb".into();
         let info = SessionInfo {

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 
 use meridian_catalog::{
     Authority, CatalogSnapshot, DatabaseDesc, ObjectId, Part, Privileges, ROOT, RoleDesc, permission_denied,
+    settings_in,
 };
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::sql_error;
@@ -20,7 +21,7 @@ use meridian_plan::role::RoleChange;
 use crate::api::SessionParams;
 use crate::factory::{SessionFactory, Shared};
 use crate::session::Session;
-use crate::settings::{Effective, Settings};
+use crate::settings::{Effective, Setter};
 
 /// What the newest row says of a role; `None` where there is no such role.
 ///
@@ -51,53 +52,20 @@ pub(crate) struct Known {
 
 static NUMBERS: AtomicU64 = AtomicU64::new(1);
 
-/// Why a setting may not name a role, or have this value.
-fn refused(wanted: &str) -> SqlError {
-    SqlError::invalid_parameter(format!("role \"{wanted}\" does not exist"))
-}
-
-/// Whether a session of `login` may set `role` or `session_authorization` to a value; every value of other settings.
-pub(crate) fn check_role_setting(
-    catalog: &CatalogSnapshot,
-    login: (&str, bool),
-    settings: &Settings,
-    (name, value): (&str, Option<&str>),
-) -> Result<(), SqlError> {
-    let (login, is_unlisted) = login;
-    let is_session = match &*name.to_ascii_lowercase() {
-        "role" => false,
-        "session_authorization" => true,
-        "log_min_duration_statement" => {
-            let role = &settings.effective().role;
-            if Authority::of(catalog, role, "", is_unlisted && **role == *login).is_superuser() {
-                return Ok(());
-            }
-            let message = "permission denied to set parameter \"log_min_duration_statement\"";
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-        }
-        _ => return Ok(()),
-    };
-    let Some(wanted) = value.filter(|wanted| *wanted != "none" && *wanted != login) else { return Ok(()) };
-    let Some(role) = catalog.roles().named(wanted) else { return Err(refused(wanted)) };
-    let as_whom = if is_session { login } else { &*settings.effective().session_user };
-    let who = Authority::of(catalog, as_whom, "", is_unlisted && as_whom == login);
-    if who.is_superuser() || !is_session && catalog.roles().closure(who.role, false).contains(&role.id) {
-        return Ok(());
-    }
-    let what =
-        if is_session { "set session authorization".to_owned() } else { format!("set role \"{wanted}\"") };
-    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to {what}")))
-}
-
 impl Session {
     /// The role whose privileges count.
     pub(crate) fn role(&self) -> Arc<str> {
         self.settings.lock().effective().role.clone()
     }
 
-    pub(crate) fn check_role_setting(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
-        let login = (&*self.user, self.is_unlisted);
-        check_role_setting(&self.snapshot(), login, &self.settings.lock(), (name, value))
+    /// Asks `check` whether the session, as it is now, may change settings.
+    pub(crate) fn as_setter(
+        &self,
+        check: impl FnOnce(Setter<'_>) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        let (catalog, effective) = (self.snapshot(), self.settings.lock().effective().clone());
+        let at_login = Setter::at_login(&catalog, &self.user, self.is_unlisted);
+        check(Setter { session_user: &effective.session_user, role: &effective.role, ..at_login })
     }
 
     /// What the current role may do. It is worked out anew when the role or the catalog is another.
@@ -181,22 +149,39 @@ impl Session {
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{role}\" does not exist")))
     }
 
-    /// Settings of a role or a database are ones that there are, with values that they take.
+    /// Refuses settings of a role or a database that are unknown, invalid, or for superusers to change. A stored `role`
+    /// is checked at each login instead.
     pub(crate) fn check_settings_of_roles(&self, ddl: &Ddl) -> Result<(), SqlError> {
-        if let Ddl::Hint { hints, .. } = ddl {
-            let mut settings = self.settings.lock().clone();
-            let all = meridian_catalog::settings_in(hints);
-            return all.iter().try_for_each(|(name, value)| settings.set(name, Some(value), false));
+        let catalog = self.snapshot();
+        match ddl {
+            Ddl::Hint { table: id, hints } => {
+                let database = catalog.databases().find(|database| ObjectId::from(database.id) == *id);
+                let before = database.map(|database| settings_in(&database.notes.hints)).unwrap_or_default();
+                self.check_stored_settings(&before, &settings_in(hints), |(name, value)| (name, value))
+            }
+            Ddl::Roles(changes) => changes.iter().try_for_each(|change| {
+                let (RoleChange::Create { role, .. } | RoleChange::Replace { role, .. }) = change else {
+                    return Ok(());
+                };
+                let before = catalog.roles().get(role.id).map_or(&[][..], |before| &before.settings);
+                self.check_stored_settings(before, &role.settings, |s| (&s.name, &s.value))
+            }),
+            _ => Ok(()),
         }
-        let Ddl::Roles(changes) = ddl else { return Ok(()) };
-        let mut settings = self.settings.lock().clone();
-        for change in changes {
-            let (RoleChange::Create { role, .. } | RoleChange::Replace { role, .. }) = change else {
-                continue;
-            };
-            role.settings.iter().try_for_each(|s| settings.set(&s.name, Some(&s.value), false))?;
+    }
+
+    fn check_stored_settings<S: PartialEq>(
+        &self,
+        before: &[S],
+        after: &[S],
+        name_and_value: fn(&S) -> (&str, &str),
+    ) -> Result<(), SqlError> {
+        let mut trial = self.settings.lock().clone();
+        for (name, value) in after.iter().map(name_and_value) {
+            trial.set(name, Some(value), false)?;
         }
-        Ok(())
+        let mut changed = before.iter().chain(after).filter(|s| !(before.contains(s) && after.contains(s)));
+        self.as_setter(|setter| changed.try_for_each(|s| setter.check_superuser_setting(name_and_value(s).0)))
     }
 }
 

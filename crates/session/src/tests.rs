@@ -24,6 +24,7 @@ mod replace;
 mod replay;
 mod schema_time;
 mod sequences;
+mod setting_rights;
 mod several;
 mod slow;
 mod small_tables;

@@ -20,10 +20,9 @@ use tokio::runtime::Handle;
 
 use crate::advisory::{SessionLocks, Wanted};
 use crate::factory::{SessionInfo, Shared};
-use crate::roles::check_role_setting;
 use crate::routines::severity;
 use crate::sequences::SessionSequences;
-use crate::settings::Settings;
+use crate::settings::{Setter, Settings};
 use crate::transaction::read_only_violation;
 
 /// What functions and virtual tables ask of the session.
@@ -118,11 +117,7 @@ impl meridian_catalog::SessionInfo for View {
     }
 
     fn set_setting(&self, name: &str, value: Option<&str>, local: bool) -> Result<String, SqlError> {
-        let mut settings = self.settings.lock();
-        let login = (&*self.user, self.is_unlisted);
-        check_role_setting(&self.shared.catalog.latest(), login, &settings, (name, value))?;
-        settings.set(name, value, local)?;
-        Ok(settings.show(name)?.1.to_string())
+        self.set_setting_as(None, name, value, local)
     }
 
     fn cursor_place(&self, cursor: &str) -> Option<CursorPlace> {
@@ -137,6 +132,26 @@ impl meridian_catalog::SessionInfo for View {
 
 #[async_trait]
 impl SessionView for View {
+    fn set_setting_as(
+        &self,
+        definer: Option<&str>,
+        name: &str,
+        value: Option<&str>,
+        local: bool,
+    ) -> Result<String, SqlError> {
+        let mut settings = self.settings.lock();
+        let (catalog, effective) = (self.shared.catalog.latest(), settings.effective().clone());
+        let at_login = Setter::at_login(&catalog, &self.user, self.is_unlisted);
+        Setter { session_user: &effective.session_user, role: &effective.role, definer, ..at_login }
+            .check(name, value)?;
+        settings.set(name, value, local)?;
+        Ok(settings.show(name)?.1.to_string())
+    }
+
+    fn restore_setting(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
+        self.settings.lock().set(name, value, true)
+    }
+
     fn long_statements(&self) -> Option<&Handle> {
         self.shared.server.long_statements.as_ref()
     }

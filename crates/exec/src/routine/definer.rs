@@ -71,7 +71,7 @@ impl SessionInfo for AsOwner {
     }
 
     fn set_setting(&self, name: &str, value: Option<&str>, local: bool) -> Result<String> {
-        self.session.set_setting(name, value, local)
+        self.session.set_setting_as(Some(&self.owner), name, value, local)
     }
 
     fn cursor_place(&self, cursor: &str) -> Option<CursorPlace> {
@@ -91,6 +91,20 @@ impl SessionView for AsOwner {
 
     fn is_unlisted(&self) -> bool {
         self.session.is_unlisted() && *self.owner == *self.session.user()
+    }
+
+    fn set_setting_as(
+        &self,
+        definer: Option<&str>,
+        name: &str,
+        value: Option<&str>,
+        local: bool,
+    ) -> Result<String> {
+        self.session.set_setting_as(definer.or(Some(&self.owner)), name, value, local)
+    }
+
+    fn restore_setting(&self, name: &str, value: Option<&str>) -> Result<()> {
+        self.session.restore_setting(name, value)
     }
 
     fn retention(&self) -> meridian_types::Duration {

@@ -40,18 +40,19 @@ impl<'s> Within<'s> {
             only_reads: only_reads(desc),
             settings: Vec::new(),
         };
+        let mut session = outer.session.clone();
+        if desc.is_definer {
+            session = Arc::new(AsOwner { session, owner: desc.head.owner.clone() });
+        }
         for (name, value) in &desc.settings {
-            host.settings.push((name.clone(), outer.session.setting(name)));
-            if let Err(e) = outer.session.set_setting(name, Some(value), true) {
+            let before = session.setting(name);
+            if let Err(e) = session.set_setting(name, Some(value), true) {
                 host.restore()?;
                 return Err(e);
             }
+            host.settings.push((name.clone(), before));
         }
-        let mut environment = outer.within(Vec::new());
-        if desc.is_definer {
-            let session = outer.session.clone();
-            environment.session = Arc::new(AsOwner { session, owner: desc.head.owner.clone() });
-        }
+        let environment = Environment { session, ..outer.within(Vec::new()) };
         host.own = Some(outer.nested(outer.planned.clone(), environment, outer.depth + 1));
         Ok(host)
     }
@@ -67,7 +68,7 @@ impl<'s> Within<'s> {
     /// Brings the settings back.
     pub(super) fn restore(&mut self) -> Result<()> {
         for (name, value) in std::mem::take(&mut self.settings).into_iter().rev() {
-            self.outer.session.set_setting(&name, value.as_deref(), true)?;
+            self.outer.session.restore_setting(&name, value.as_deref())?;
         }
         Ok(())
     }

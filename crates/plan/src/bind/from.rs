@@ -433,10 +433,13 @@ impl Binder<'_> {
         }
     }
 
+    /// Notes the rights that reading a virtual table takes, whether it is written as a table or as a function.
+    pub(super) fn note_virtual_read(&mut self, v: &VirtualTable) {
+        self.needs.extend(meridian_catalog::secret(v).map(Need::Superuser));
+    }
+
     fn virtual_item(&mut self, v: &Arc<VirtualTable>, alias: Option<&ast::TableAlias>) -> Result<FromItem> {
-        if let Some(secret) = meridian_catalog::secret(v) {
-            self.needs.push(Need::Superuser(secret));
-        }
+        self.note_virtual_read(v);
         let cols = self.new_cols(v.columns.len());
         let mut columns: Vec<ScopeColumn> = v
             .columns

@@ -1,5 +1,7 @@
 //! Statements without what people have put into them, for places where no password may stand.
 
+use std::borrow::Cow;
+
 use sqlparser::tokenizer::Token;
 
 use super::lexer;
@@ -40,9 +42,41 @@ pub fn masked(sql: &str) -> Option<String> {
     Some(out)
 }
 
+/// A statement as other sessions may see it: [`masked`] if it may hold a password, and as it is otherwise.
+///
+/// The text decides, not the parsed statement, because passwords also stand in statements that do not parse, in bodies
+/// of DO blocks and in connection strings.
+pub fn without_passwords(sql: &str) -> Cow<'_, str> {
+    const WORD: &[u8] = b"password";
+    let has_word = sql.as_bytes().windows(WORD.len()).any(|bytes| bytes.eq_ignore_ascii_case(WORD));
+    // A URL has credentials before an `@`, or among its parameters.
+    let has_credentials = |after_scheme: &str| {
+        after_scheme.chars().take_while(|c| !c.is_whitespace()).any(|c| matches!(c, '@' | '?'))
+    };
+    if !has_word && !sql.split("://").skip(1).any(has_credentials) {
+        return Cow::Borrowed(sql);
+    }
+    masked(sql).map_or(Cow::Borrowed("<a statement that may hold a password>"), Cow::Owned)
+}
+
 #[cfg(test)]
 mod tests {
-    use super::masked;
+    use super::{masked, without_passwords};
+
+    #[test]
+    fn only_statements_that_may_hold_a_password_are_masked() {
+        let all = [
+            ("select 'http://a/b', 1", "select 'http://a/b', 1"),
+            ("create user ann PassWord 'x'", "create user ann PassWord _"),
+            ("do $$ begin alter role ann password 'x'; end $$", "do _"),
+            ("alter subscription s connection 'postgresql://ann:x@b/c'", "alter subscription s connection _"),
+            ("backup into 's3://b/c?key=x'", "backup into _"),
+            ("alter role ann password 'x", "<a statement that may hold a password>"),
+        ];
+        for (sql, right) in all {
+            assert_eq!(without_passwords(sql), right);
+        }
+    }
 
     #[test]
     fn values_and_comments_are_left_out() {

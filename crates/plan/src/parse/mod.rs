@@ -90,7 +90,7 @@ pub(crate) use hooks::{Hooks, InterleaveClause, is_empty_list, is_mere_name};
 pub(crate) use keywords::{Category, all as key_words, key_word};
 pub(crate) use like::{LikeClause, like_number};
 pub(crate) use limits::too_complex;
-pub use masked::masked;
+pub use masked::{masked, without_passwords};
 pub(crate) use merge::inserts_defaults;
 pub(crate) use opaque::Opaque;
 pub(crate) use owner::OwnerSyntax;

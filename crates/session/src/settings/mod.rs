@@ -9,6 +9,7 @@
 
 pub(crate) mod list;
 pub(crate) mod network;
+mod rights;
 pub(crate) mod staleness;
 mod table;
 pub(crate) mod value;
@@ -22,6 +23,7 @@ use meridian_datum::{
 };
 use meridian_text::Config;
 
+pub(crate) use rights::Setter;
 pub use table::SERVER_VERSION;
 use table::{Access, SETTINGS, Setting};
 use value::Unit;
@@ -153,24 +155,41 @@ fn refuse(setting: &Setting) -> SqlError {
 }
 
 impl Settings {
-    /// The settings of a session whose start-up packet said `startup`; names not known there are ignored, since
-    /// drivers send their own.
-    pub(crate) fn new(
-        user: &str,
-        server: &[(String, String)],
-        startup: &[(String, String)],
-    ) -> Result<Self, SqlError> {
-        Self::of_role(user, server, &[], startup)
+    /// The settings of the node's own work, which no client has a say in.
+    pub(crate) fn new(user: &str, server: &[(String, String)]) -> Result<Self, SqlError> {
+        Ok(Self::with_defaults(Self::server_defaults(user, server)?))
     }
 
-    /// The same for a role that has settings of its own. Those that are not valid any more are passed over, so that the role
-    /// can log in.
-    pub(crate) fn of_role(
-        user: &str,
+    /// The settings of a session that logs in: the server's, then `stored`, which its database and its role have, then
+    /// those of the start-up packet. A stored one that is not valid or not allowed is passed over, so that the role can
+    /// log in and mend it.
+    pub(crate) fn at_login(
+        setter: Setter<'_>,
         server: &[(String, String)],
-        role: &[(String, String)],
+        stored: &[(String, String)],
         startup: &[(String, String)],
     ) -> Result<Self, SqlError> {
+        let mut defaults = Self::server_defaults(setter.login, server)?;
+        for (name, value) in stored {
+            let allowed = setter.check_identity(name, Some(value));
+            if let Err(error) = allowed.and_then(|()| Self::start_value(&mut defaults, name, value)) {
+                tracing::info!(user = setter.login, %error, "a setting of a role is passed over");
+            }
+        }
+        for (name, value) in startup {
+            let given = match name.eq_ignore_ascii_case("options") {
+                true => parse_options(value),
+                false => vec![(name.clone(), value.clone())],
+            };
+            for (name, value) in given {
+                setter.check(&name, Some(&value))?;
+                Self::start_value(&mut defaults, &name, &value)?;
+            }
+        }
+        Ok(Self::with_defaults(defaults))
+    }
+
+    fn server_defaults(user: &str, server: &[(String, String)]) -> Result<Layer, SqlError> {
         let mut defaults = Layer::new();
         defaults.insert("session_authorization".to_owned(), user.into());
         defaults.insert("timezone_release".to_owned(), zone_release().into());
@@ -179,14 +198,10 @@ impl Settings {
             let normal = normalise(setting, value, setting.default)?;
             defaults.insert(setting.name.to_owned(), normal.into());
         }
-        for (name, value) in role {
-            if let Err(error) = Self::start_value(&mut defaults, name, value) {
-                tracing::info!(user, %error, "a setting of a role is passed over");
-            }
-        }
-        for (name, value) in startup {
-            Self::start_value(&mut defaults, name, value)?;
-        }
+        Ok(defaults)
+    }
+
+    fn with_defaults(defaults: Layer) -> Self {
         let empty: Arc<Layer> = Arc::default();
         let mut settings = Settings {
             defaults: Arc::new(defaults),
@@ -199,16 +214,10 @@ impl Settings {
         };
         settings.recompute();
         settings.changed_reports();
-        Ok(settings)
+        settings
     }
 
     fn start_value(defaults: &mut Layer, name: &str, value: &str) -> Result<(), SqlError> {
-        if name.eq_ignore_ascii_case("options") {
-            for (name, value) in parse_options(value) {
-                Self::start_value(defaults, &name, &value)?;
-            }
-            return Ok(());
-        }
         match table::find(name) {
             Some(s) if !s.can_be_set() => Err(refuse(s)),
             Some(s) => {
@@ -257,7 +266,8 @@ impl Settings {
         SETTINGS.iter().map(|s| (s.name.to_owned(), self.value(s.name).to_string())).collect()
     }
 
-    /// `SET [LOCAL] name = value`; `None` is `TO DEFAULT`, which is RESET.
+    /// `SET [LOCAL] name = value`; `None` is `TO DEFAULT`, which is RESET. A name that comes from a client passes
+    /// [`Setter::check`] first.
     pub(crate) fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<(), SqlError> {
         let (key, normal) = match table::find(name) {
             Some(s) if !s.can_be_set() => return Err(refuse(s)),
@@ -541,8 +551,13 @@ fn parse_options(options: &str) -> Vec<(String, String)> {
 mod tests {
     use super::*;
 
+    fn logged_in(user: &str, startup: &[(String, String)]) -> Settings {
+        let catalog = meridian_catalog::CatalogSnapshot::default();
+        Settings::at_login(Setter::at_login(&catalog, user, true), &[], &[], startup).unwrap()
+    }
+
     fn settings() -> Settings {
-        Settings::new("root", &[], &[("application_name".into(), "psql".into())]).unwrap()
+        logged_in("root", &[("application_name".into(), "psql".into())])
     }
 
     #[test]
@@ -629,7 +644,7 @@ mod tests {
     fn the_startup_packet_gives_defaults() {
         let startup =
             [("options".to_owned(), r#"-c search_path="a\ b",public --enable-seqscan=off"#.to_owned())];
-        let mut s = Settings::new("app", &[], &startup).unwrap();
+        let mut s = logged_in("app", &startup);
         assert_eq!(s.effective().search_path, ["a b", "public"]);
         s.set("enable_seqscan", Some("on"), false).unwrap();
         s.set("enable_seqscan", None, false).unwrap();

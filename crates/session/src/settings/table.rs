@@ -11,6 +11,8 @@ use super::value::{Kind, Unit};
 pub(crate) enum Access {
     /// `SET` at any time.
     User,
+    /// `SET` by superusers alone (42501).
+    Superuser,
     /// `SET` to the default alone (0A000): what other values do in PostgreSQL does not exist here.
     Fixed,
     /// Never (55P02): a property of the server.
@@ -37,12 +39,16 @@ pub(crate) struct Setting {
 impl Setting {
     /// Whether `SET` may name it.
     pub(crate) fn can_be_set(&self) -> bool {
-        matches!(self.access, Access::User | Access::Fixed)
+        matches!(self.access, Access::User | Access::Superuser | Access::Fixed)
     }
 }
 
 const fn user(name: &'static str, default: &'static str, kind: Kind) -> Setting {
     Setting { name, default, kind, access: Access::User, reported: false }
+}
+
+const fn superuser(name: &'static str, default: &'static str, kind: Kind) -> Setting {
+    Setting { name, default, kind, access: Access::Superuser, reported: false }
 }
 
 const fn reported(name: &'static str, default: &'static str, kind: Kind) -> Setting {
@@ -234,7 +240,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     fixed("log_executor_stats", "off", B),
     fixed("log_lock_waits", "off", B),
     fixed("log_min_duration_sample", "-1", milliseconds(-1)),
-    user("log_min_duration_statement", "-1", milliseconds(-1)),
+    superuser("log_min_duration_statement", "-1", milliseconds(-1)),
     fixed("log_min_error_statement", "error", LEVELS),
     fixed("log_min_messages", "warning", LEVELS),
     fixed("log_parameter_max_length", "-1", number(-1, 1_073_741_823)),
@@ -286,7 +292,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     internal("server_version_num", "150000"),
     reported("session_authorization", "root", T),
     fixed("session_preload_libraries", "", T),
-    user("session_replication_role", "origin", Kind::Enum(&["origin", "replica", "local"])),
+    superuser("session_replication_role", "origin", Kind::Enum(&["origin", "replica", "local"])),
     user("shards_per_table", "0", Kind::Int { min: 0, max: 1024, unit: Unit::None }),
     server("shared_preload_libraries", ""),
     user("spanner.read_only_staleness", "STRONG", Kind::SpannerStaleness),

@@ -267,10 +267,11 @@ const PG_WAL_BYTES: usize = 34;
 
 /// The text of a statement with `_` for its literals.
 fn shape_text(statement: &str) -> String {
-    let mut text = match Template::of(statement) {
+    let text = match Template::of(statement) {
         Some(template) => template.text.replace(|c: char| c.is_control() && !c.is_whitespace(), "_"),
         None => statement.to_owned(),
     };
+    let mut text = meridian_plan::without_passwords(&text).into_owned();
     if text.len() > TEXT_BYTES_MAX {
         text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     }

@@ -100,14 +100,9 @@ impl SessionFactory {
             setting("datestyle", "ISO"),
             setting("search_path", "pg_catalog"),
         ];
-        let params = SessionParams {
-            user: subscription.owner.clone(),
-            database,
-            settings,
-            ..SessionParams::default()
-        };
+        let params = SessionParams { user: subscription.owner.clone(), database, ..SessionParams::default() };
         let is_unlisted = catalog.roles().named(&subscription.owner).is_none();
-        let session = self.open_as(params, Login { is_unlisted, settings: Vec::new() })?;
+        let session = self.open_as(params, Login { is_unlisted, settings })?;
         let mut applier = Applier::new(session, subscription.clone(), followed);
         let ended = run(
             &mut applier,

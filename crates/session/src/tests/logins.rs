@@ -171,3 +171,45 @@ async fn sessions_begin_with_the_settings_of_their_database() {
     let is_gone = "select current_setting('app.tenant', true) is null as s";
     assert_eq!(last(&mut ann, &[is_gone]).await, "[s]\nt\nSELECT 1\n");
 }
+
+#[tokio::test]
+async fn a_table_for_superusers_is_closed_as_a_function_too() {
+    let (world, _root) = world().await;
+    let mut ann = open(&world, "ann").await.unwrap();
+    let closed: Vec<_> = meridian_catalog::virtual_tables()
+        .filter(|table| table.schema == "meridian" && meridian_catalog::secret(table).is_some())
+        .collect();
+    assert!(closed.len() >= 4);
+    for name in closed.iter().map(|table| table.name) {
+        for sql in [
+            format!("select * from meridian.{name}"),
+            format!("select * from meridian.{name}()"),
+            format!("select (select count(*) from meridian.{name}() s)"),
+            format!("copy (select * from meridian.{name}()) to stdout"),
+        ] {
+            let denied = format!("ERROR 42501: permission denied for table {name}\n");
+            assert_eq!(last(&mut ann, &[&sql]).await, denied, "{sql}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_list_of_statements_shows_a_password() {
+    let (world, mut root) = world().await;
+    let mut watcher = world.session().await;
+    for sql in [
+        "create user bob password 'blue-heron'",
+        "alter role ann with login encrypted password $$blue-heron$$",
+        "alter role ann pasword password 'blue-heron'",
+        "do $$ begin alter role ann password 'blue-heron'; end $$",
+        "do $$ begin execute format('alter role ann password %L', 'blue-heron'); end $$",
+    ] {
+        run_block(&mut root, sql).await;
+        for list in ["meridian.statements", "meridian.sessions", "pg_stat_activity"] {
+            let shown = last(&mut watcher, &[&format!("select * from {list}")]).await;
+            assert!(!shown.contains("ERROR") && !shown.contains("heron"), "{list} after {sql}: {shown}");
+        }
+    }
+    let shown = last(&mut watcher, &["select statement from meridian.statements"]).await;
+    assert!(shown.contains("create user bob password _"), "{shown}");
+}

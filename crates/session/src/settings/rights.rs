@@ -1,0 +1,83 @@
+//! Which role may give a setting which value.
+//!
+//! Every route by which a client names a setting asks [`Setter::check`]: SET and RESET, `set_config`, a function's SET
+//! clause, the options of a connection, and the settings of roles and databases.
+
+use meridian_catalog::{Authority, CatalogSnapshot};
+use meridian_datum::{SqlError, SqlState};
+
+use super::table::{self, Access};
+
+/// The roles of a session that changes a setting.
+#[derive(Clone, Copy)]
+pub(crate) struct Setter<'a> {
+    pub(crate) catalog: &'a CatalogSnapshot,
+    /// The name that the client logged in with.
+    pub(crate) login: &'a str,
+    /// The client was let in although `login` is no role, and may do everything under that name.
+    pub(crate) is_unlisted: bool,
+    pub(crate) session_user: &'a str,
+    pub(crate) role: &'a str,
+    /// The owner of the SECURITY DEFINER function that is running. Its rights count instead of those of `role`.
+    pub(crate) definer: Option<&'a str>,
+}
+
+fn denied(message: String) -> SqlError {
+    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+}
+
+impl<'a> Setter<'a> {
+    /// A session that has just logged in.
+    pub(crate) fn at_login(catalog: &'a CatalogSnapshot, login: &'a str, is_unlisted: bool) -> Self {
+        Setter { catalog, login, is_unlisted, session_user: login, role: login, definer: None }
+    }
+
+    fn authority(&self, role: &str) -> Authority {
+        Authority::of(self.catalog, role, "", self.is_unlisted && role == self.login)
+    }
+
+    /// Refuses a value that the session may not give; `None` is the default. Unknown names pass.
+    pub(crate) fn check(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
+        self.check_superuser_setting(name)?;
+        self.check_identity(name, value)
+    }
+
+    /// Refuses a setting that only superusers change. Roles and databases are asked when they get such a setting, and
+    /// not at login, so that a superuser can set it for others.
+    pub(crate) fn check_superuser_setting(&self, name: &str) -> Result<(), SqlError> {
+        let Some(setting) = table::find(name).filter(|s| s.access == Access::Superuser) else {
+            return Ok(());
+        };
+        if self.authority(self.definer.unwrap_or(self.role)).is_superuser() {
+            return Ok(());
+        }
+        Err(denied(format!("permission denied to set parameter \"{}\"", setting.name)))
+    }
+
+    /// Refuses a `role` or `session_authorization` that the session may not take.
+    pub(super) fn check_identity(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
+        let Some(name @ ("role" | "session_authorization")) = table::find(name).map(|s| s.name) else {
+            return Ok(());
+        };
+        if self.definer.is_some() {
+            return Err(denied(format!("cannot set parameter \"{name}\" within security-definer function")));
+        }
+        let is_role = name == "role";
+        let Some(wanted) = value.filter(|wanted| *wanted != self.login && !(is_role && *wanted == "none"))
+        else {
+            return Ok(());
+        };
+        let roles = self.catalog.roles();
+        let Some(role) = roles.named(wanted) else {
+            return Err(SqlError::invalid_parameter(format!("role \"{wanted}\" does not exist")));
+        };
+        let who = self.authority(if is_role { self.session_user } else { self.login });
+        if who.is_superuser() || is_role && roles.closure(who.role, false).contains(&role.id) {
+            return Ok(());
+        }
+        Err(denied(match is_role {
+            true => format!("permission denied to set role \"{wanted}\""),
+            false => "permission denied to set session authorization".to_owned(),
+        }))
+    }
+}
