@@ -1,5 +1,5 @@
-//! Whether RocksDB was built with the flags of `.cargo/config.toml`. Cargo reads that file from the folder it is called in, and
-//! leaves variables alone that are set already, so that a build can miss them without a word.
+//! Whether RocksDB was built with the flags that Meridian counts on. This crate's build script sets them. It does not
+//! run where cargo misses `.cargo/config.toml`, as in `cargo install --git`; then `CXXFLAGS` has to have them.
 
 /// A flag, the variable it belongs to, and what its absence costs.
 type Flag = (&'static str, &'static str, &'static str);
@@ -12,6 +12,9 @@ const RANGE_SYNC: Flag = (
 
 /// The flags that the build has missed, each with what it costs.
 pub fn missing_build_flags() -> Vec<String> {
+    if cfg!(own_rocksdb_build) {
+        return Vec::new();
+    }
     let general = option_env!("CXXFLAGS").unwrap_or_default();
     let mut missing = missing(general, RANGE_SYNC);
     if cfg!(all(target_arch = "x86_64", target_env = "gnu")) {
@@ -40,6 +43,5 @@ mod tests {
         assert!(missing("-O2 -DROCKSDB_RANGESYNC_PRESENT", RANGE_SYNC).is_empty());
         let [line] = &missing("-O2", RANGE_SYNC)[..] else { panic!("one flag is missing") };
         assert!(line.contains("without -DROCKSDB_RANGESYNC_PRESENT in CXXFLAGS"), "{line}");
-        assert_eq!(missing_build_flags(), Vec::<String>::new(), "this very build");
     }
 }

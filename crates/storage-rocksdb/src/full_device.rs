@@ -17,7 +17,9 @@ impl Device {
         let size = format!("size={size}");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&path).output();
         if !mounted.is_ok_and(|out| out.status.success()) {
-            println!("skipped: a small file system can't be mounted here (needs root)");
+            let reason = "a small file system can't be mounted here (needs root)";
+            assert!(std::env::var_os("MERIDIAN_NO_SKIPS").is_none(), "no test may be skipped: {reason}");
+            println!("skipped: {reason}");
             return None;
         }
         Some(Device(path))

@@ -453,11 +453,7 @@ fn writers_go_on_while_files_come_beneath_what_they_write() {
 /// Without it `bytes_per_sync` has no effect, and nothing else tells (docs/decisions/0034).
 #[test]
 fn rocksdb_is_told_of_sync_file_range() {
-    let flags = option_env!("CXXFLAGS").unwrap_or_default();
-    assert!(
-        flags.contains("-DROCKSDB_RANGESYNC_PRESENT"),
-        "add what .cargo/config.toml says to CXXFLAGS: {flags:?}"
-    );
+    assert_eq!(crate::missing_build_flags(), Vec::<String>::new());
 }
 
 /// Each write to a log has a checksum. RocksDB says in its own log whether the processor computes it.
@@ -468,10 +464,8 @@ fn rocksdb_has_checksums_computed_by_the_processor() {
     drop(open(&folder.0));
     let log = std::fs::read_to_string(folder.0.join("LOG")).unwrap();
     let line = log.lines().find(|line| line.contains("Fast CRC32 supported"));
-    assert!(
-        line.is_some_and(|line| line.contains("supported: Supported")),
-        "add what .cargo/config.toml says to CXXFLAGS_x86_64_unknown_linux_gnu: {line:?}"
-    );
+    let is_fast = line.unwrap().contains("supported: Supported");
+    assert_eq!(is_fast, is_x86_feature_detected!("sse4.2"), "{line:?}");
 }
 
 #[test]

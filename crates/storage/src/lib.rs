@@ -25,7 +25,6 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod batch;
-#[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 mod memory;
 mod pages;
