@@ -27,10 +27,21 @@ fn hunt(bug: Planted, load: Option<Load>, seeds: u64) -> Box<Violation> {
     hunt_under(faults, bug, load, seeds)
 }
 
+/// The seeds below `seeds`, beginning with those that `leads.txt` names for the bug. The order saves time and decides
+/// nothing: a lead that a change of the simulation has made stale is one more seed that passes.
+fn likeliest_first(bug: Planted, seeds: u64) -> impl Iterator<Item = u64> {
+    let name = format!("{bug:?}");
+    let lines = include_str!("leads.txt").lines().filter_map(|line| line.split_once(": seed "));
+    let leads: Vec<u64> =
+        lines.filter(|(of, _)| *of == name).map(|(_, seed)| seed.parse().expect("a seed")).collect();
+    let (first, rest): (Vec<u64>, Vec<u64>) = (0..seeds).partition(|seed| leads.contains(seed));
+    first.into_iter().chain(rest)
+}
+
 /// Runs seeds until one fails, which it must do because of the bug.
 fn hunt_under(faults: Faults, bug: Planted, load: Option<Load>, seeds: u64) -> Box<Violation> {
     let options = Options { faults, load, planted: Some(bug), ..Options::default() };
-    let found = (0..seeds).find_map(|seed| run(seed, &options).err());
+    let found = likeliest_first(bug, seeds).find_map(|seed| run(seed, &options).err());
     let found = found.unwrap_or_else(|| panic!("{bug:?} was not found in {seeds} seeds"));
     println!("{bug:?}: {found}");
     let without = run(found.seed, &Options { planted: None, ..options });
