@@ -1,16 +1,21 @@
 # The public commands. CARGO_TARGET_DIR is honoured everywhere.
 CARGO  ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
+PHASE  := ./deploy/phase
 
-.PHONY: setup install deb demo test chaos failover drills migrations differential release check fmt bench
+# Every build selects the same crates. Cargo unifies features over the selection, and another one would compile all of
+# SQL again. The benches and the planted bugs bring features of their own.
+CRATES := --locked --workspace --exclude meridian-benches --exclude meridian-sim-planted
+# The build that `demo` and `test` share (docs/decisions/0007).
+DEMO   := --profile demo $(CRATES)
+
+.PHONY: setup release install deb demo slt test chaos failover drills migrations differential check fmt bench
 
 setup:
 	@./deploy/setup
 
-# --workspace although one binary is wanted: cargo unifies features over what is selected, and a selection of its own
-# would compile RocksDB once more than the tests do.
 release: setup
-	$(CARGO) build --release --locked --workspace --bin meridian
+	@$(PHASE) "release build" $(CARGO) build --release $(CRATES) --bin meridian
 
 # As root, after `make release`: the program with the user and the configuration of its systemd units.
 install:
@@ -21,32 +26,35 @@ deb: release
 	./deploy/setup deb
 	./deploy/debian/build
 
-demo: release
-	$(TARGET)/release/meridian demo
+demo: setup
+	@$(PHASE) "demo build" $(CARGO) build $(DEMO) --bin meridian
+	@echo 'This is the demo build, which compiles quickly. `make release` builds a server that runs quicker.' >&2
+	$(TARGET)/demo/meridian demo
 
-# One profile for everything: RocksDB is compiled once, and the simulation wants optimised code. Programs and tests are
-# built in one command, and always from the whole workspace: another selection would get other features of third-party
-# crates, and compile all of SQL again. The planted bugs come apart, so that no other test is built with the feature that
-# holds them. Then the simulation: the same seeds every time, and as many new ones as fit into a minute; a failing one
-# is printed with its replay.
+# The loop for editing: an unoptimised, incremental build, and the files F on a cluster each.
+slt: setup
+	@test -n "$(F)" || { echo 'usage: make slt F=sql-tests/sql/views.slt' >&2; exit 2; }
+	@$(PHASE) "dev build" $(CARGO) build $(CRATES) --bin meridian --bin slt
+	MERIDIAN_BIN=$(TARGET)/debug/meridian $(TARGET)/debug/slt demo $(F)
+
 test: setup
-	$(CARGO) build --release --locked --workspace --exclude meridian-sim-planted --bins --tests
-	$(CARGO) test --release --locked --workspace --exclude meridian-sim-planted
-	$(CARGO) test --release --locked --workspace --test 'planted_*'
+	@CARGO=$(CARGO) $(PHASE) "make test" ./deploy/test
+
+# On demand: more seeds of the simulations, every workload under every fault on real processes and on the network
+# between them, the drill of backups, and a cluster that grows to 5 GB (needs 30 GB of disk).
+chaos: release
 	$(TARGET)/release/meridian sim --seed 1 --count 250 --quiet
 	$(TARGET)/release/meridian sim --for 60s
-
-# On demand: every workload under every fault on real processes and on the network between them, the drill of
-# backups, a cluster that grows to 5 GB (needs 30 GB of disk), and the time without writes after SIGKILL of a leader.
-chaos: release
-	$(CARGO) build --release --locked --workspace --bin chaos
+	MORE_SEEDS=1 $(CARGO) test --release $(CRATES) --test whole_nodes
+	$(CARGO) build --release $(CRATES) --bin chaos
 	$(TARGET)/release/chaos run
 	$(TARGET)/release/chaos network
 	$(TARGET)/release/chaos backup
 	$(TARGET)/release/chaos growth
 
+# On demand: the time without writes after SIGKILL of a leader.
 failover: release
-	$(CARGO) build --release --locked --workspace --bin chaos
+	$(CARGO) build --release $(CRATES) --bin chaos
 	$(TARGET)/release/chaos failover
 
 # On demand: the operator's pages of docs, followed in a fresh folder, moves between Meridian and PostgreSQL under load,
@@ -72,12 +80,12 @@ migrations: release
 
 # On demand: random statements, new ones for a minute, whose answers have to be PostgreSQL's.
 differential: release
-	$(CARGO) build --release --locked --workspace --bin differential
+	$(CARGO) build --release $(CRATES) --bin differential
 	./deploy/differential
 
 check: setup
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --release --locked --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --profile demo --locked --workspace --all-targets -- -D warnings
 
 fmt:
 	$(CARGO) fmt --all

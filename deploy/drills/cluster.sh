@@ -1,10 +1,10 @@
 # Three nodes and a time master on loopback, in a fresh folder that is kept where the drill fails. Drills source this file.
 #
-#   MERIDIAN_BIN  the binary (target/release/meridian)
+#   MERIDIAN_BIN  the binary (see deploy/binary)
 #   PORT          the first of eleven ports (15960); the drill itself may use that one
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../.." && pwd)
-binary=${MERIDIAN_BIN:-${CARGO_TARGET_DIR:-$root/target}/release/meridian}
+binary=$("$root/deploy/binary")
 port=${PORT:-15960}
 folder=$(mktemp -d)
 cd "$folder"

@@ -20,7 +20,7 @@ pub fn meridian_binary() -> PathBuf {
     }
     let exe = std::env::current_exe().unwrap();
     let profile = exe.ancestors().find(|dir| dir.join("meridian").is_file());
-    profile.expect("build the binary first: cargo build --release --bin meridian").join("meridian")
+    profile.expect("build the binary `meridian` first, in the same profile").join("meridian")
 }
 
 /// Connects with tokio-postgres and drives the connection in the background.
@@ -136,9 +136,7 @@ impl Cluster {
         let network = match Network::create(NODES) {
             Ok(network) => network,
             Err(error) => {
-                // Not by a macro, whose output tests that pass do not show.
-                let line = format!("skipped: no network namespaces can be made here (needs root): {error}\n");
-                std::io::stderr().write_all(line.as_bytes()).unwrap();
+                crate::skip(&format!("no network namespaces can be made here (needs root): {error}"));
                 return None;
             }
         };

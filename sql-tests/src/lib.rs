@@ -15,10 +15,12 @@ pub mod isolation;
 mod network;
 mod processes;
 mod score;
+mod skips;
 mod soak;
 
 pub use client::{SltClient, SltError, run_file};
 pub use cluster::{Cluster, ClusterKind, connect, eventually, meridian_binary, package_folder};
 pub use network::Network;
 pub use score::{Score, score_file};
+pub use skips::{skip, skip_outside_data};
 pub use soak::{objects, soak};

@@ -29,7 +29,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use meridian_sql_tests::isolation::{Conflicts, Report, Spec, Verdict, run_spec};
-use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually, package_folder, run_file};
+use meridian_sql_tests::{
+    Cluster, ClusterKind, connect, eventually, package_folder, run_file, skip_outside_data,
+};
 use tokio_postgres::SimpleQueryMessage;
 
 /// Drops everything, so that each file starts from nothing.
@@ -86,7 +88,7 @@ async fn sql_files_answer_as_postgresql() {
 #[tokio::test]
 async fn sqlite_select_files() {
     let Some(dir) = sqlite_corpus() else {
-        println!("skipped: SQLite's corpus is not here (set SQLITE_CORPUS)");
+        skip_outside_data("SQLite's corpus is not here (set SQLITE_CORPUS)");
         return;
     };
     let cluster = Cluster::start(ClusterKind::Demo, "sqlite").await;
@@ -176,7 +178,7 @@ async fn isolation_anomalies_do_not_occur() {
     failures.extend(postgresql_specs(&urls).await);
     let hermitage = corpus("isolation.tar.xz", "isolation/hermitage/postgres.md");
     let Some(document) = hermitage.map(|path| std::fs::read_to_string(path).unwrap()) else {
-        println!("skipped: Hermitage's scripts are not here");
+        skip_outside_data("Hermitage's scripts are not here");
         return assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     };
     let scenarios = Spec::hermitage(&document);
@@ -212,7 +214,7 @@ async fn postgresql_specs(urls: &[String]) -> Vec<String> {
         "total-cash",
     ];
     let Some(folder) = corpus("postgres15.tar.xz", "postgres15/isolation/specs") else {
-        println!("skipped: PostgreSQL's isolation specs are not here");
+        skip_outside_data("PostgreSQL's isolation specs are not here");
         return Vec::new();
     };
     let mut failures = Vec::new();

@@ -1,11 +1,11 @@
-//! Seeds of whole nodes. `SEED=n` runs one alone.
+//! Seeds of whole nodes. `SEED=n` runs one alone, and `MORE_SEEDS=1` as many as `make chaos` does.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use meridian_sim_nodes::{Moves, Options, Planted, moves, run, scrubs, set_back, upgrades};
 use meridian_types::{GroupId, NodeId};
 
-/// How long fresh seeds are run.
+/// How long fresh seeds are run where more seeds are asked for.
 const FRESH: Duration = Duration::from_secs(40);
 
 /// The shard of the workload's table that holds its rows; those that were split off it are empty.
@@ -48,6 +48,10 @@ fn leaders_follow_their_clients() {
     }
 }
 
+fn more_seeds() -> bool {
+    std::env::var_os("MORE_SEEDS").is_some()
+}
+
 fn run_seed(seed: u64) {
     match run(seed, &Options::default()) {
         Ok(report) => println!("seed {seed}: {report}"),
@@ -60,7 +64,8 @@ fn seeds() {
     listen();
     let seeds: Vec<u64> = match std::env::var("SEED") {
         Ok(seed) => vec![seed.parse().expect("SEED is a number")],
-        Err(_) => (1..=10).collect(),
+        Err(_) if more_seeds() => (1..=10).collect(),
+        Err(_) => (1..=3).collect(),
     };
     seeds.into_iter().for_each(run_seed);
 }
@@ -109,7 +114,7 @@ fn a_replica_that_differs_is_named_and_rebuilt() {
     }
 }
 
-/// Seeds that nobody has run before, as many as fit into a while.
+/// A seed that nobody has run before, or as many as fit into a while.
 #[test]
 fn fresh_seeds() {
     if std::env::var_os("SEED").is_some() {
@@ -118,5 +123,5 @@ fn fresh_seeds() {
     listen();
     let first = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_millis() as u64;
     let begun = Instant::now();
-    (first..).take_while(|_| begun.elapsed() < FRESH).for_each(run_seed);
+    (first..).take_while(|seed| *seed == first || more_seeds() && begun.elapsed() < FRESH).for_each(run_seed);
 }

@@ -1,12 +1,14 @@
 //! Runs sqllogictest files against any server that speaks the Postgres protocol, or records their expected output.
 //!
 //! ```text
+//! slt demo   FILE...
 //! slt run    'host=127.0.0.1 port=15432 user=root dbname=defaultdb' FILE...
 //! slt record 'host=127.0.0.1 port=5432 user=postgres dbname=postgres' FILE...
 //! slt score  'host=127.0.0.1 port=15432 user=root dbname=defaultdb' FILE...
 //! slt failures 'host=127.0.0.1 port=15432 user=root dbname=defaultdb' FILE...
 //! slt specs  'URL of a node;URL of another' FILE...
 //! ```
+//! `demo` runs each file on a new `meridian demo`, as `make slt` does.
 //! `specs` runs PostgreSQL's isolation specs, and prints for each whether the transactions that committed are serializable;
 //! with `HIDDEN_RETRIES` set, the server is left to run transactions again that lose a conflict.
 //! `score` gives each file a database of its own, goes on after failures, and ends with their most frequent causes;
@@ -14,19 +16,24 @@
 
 #![allow(clippy::unwrap_used, reason = "a developer's tool")]
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
 use meridian_sql_tests::isolation::{Conflicts, Spec, Verdict, run_spec};
-use meridian_sql_tests::{Score, SltClient, run_file, score_file};
+use meridian_sql_tests::{Cluster, ClusterKind, Score, SltClient, run_file, score_file};
 use sqllogictest::Runner;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
+    if let [mode, files @ ..] = args.as_slice()
+        && mode == "demo"
+    {
+        return on_demo_clusters(files).await;
+    }
     let [mode, url, files @ ..] = args.as_slice() else {
-        eprintln!("usage: slt run|record|score|failures|specs URL FILE...");
+        eprintln!("usage: slt run|record|score|failures|specs URL FILE..., or slt demo FILE...");
         return ExitCode::from(2);
     };
     if mode == "specs" {
@@ -37,7 +44,6 @@ async fn main() -> ExitCode {
     }
     let mut failed = 0;
     for file in files.iter().map(PathBuf::from) {
-        let start = Instant::now();
         if mode == "record" {
             let url = url.clone();
             let mut runner = Runner::new(move || {
@@ -56,15 +62,34 @@ async fn main() -> ExitCode {
                 .unwrap();
             continue;
         }
-        match run_file(url, &file).await {
-            Ok(n) => println!("{}: {n} records, {:?}", file.display(), start.elapsed()),
-            Err(error) => {
-                failed += 1;
-                println!("{}: FAILED\n{error}", file.display());
-            }
-        }
+        failed += usize::from(!passes(url, &file).await);
     }
-    println!("{} passed, {failed} failed", files.len() - failed);
+    summary(files.len(), failed)
+}
+
+async fn on_demo_clusters(files: &[String]) -> ExitCode {
+    let mut failed = 0;
+    for file in files {
+        let cluster = Cluster::start(ClusterKind::Demo, "slt").await;
+        // Not the node that leads, so that requests cross the transport.
+        failed += usize::from(!passes(&cluster.url(1), Path::new(file)).await);
+    }
+    summary(files.len(), failed)
+}
+
+/// Runs a file, and prints how it went.
+async fn passes(url: &str, file: &Path) -> bool {
+    let start = Instant::now();
+    let records = run_file(url, file).await;
+    match &records {
+        Ok(n) => println!("{}: {n} records, {:?}", file.display(), start.elapsed()),
+        Err(error) => println!("{}: FAILED\n{error}", file.display()),
+    }
+    records.is_ok()
+}
+
+fn summary(files: usize, failed: usize) -> ExitCode {
+    println!("{} passed, {failed} failed", files - failed);
     ExitCode::from(u8::from(failed > 0))
 }
 

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use meridian_sql_tests::{Cluster, ClusterKind, chaos, connect, eventually};
+use meridian_sql_tests::{Cluster, ClusterKind, chaos, connect, eventually, skip};
 
 use super::bank::{Load, check_bank, create_bank, single_i64};
 use super::members::await_replacement;
@@ -130,7 +130,7 @@ async fn cluster_on_small_disks(name: &str, size: &str) -> Option<(Cluster, Vec<
     let disks: Option<Vec<SmallDisk>> =
         (1..=3).map(|i| SmallDisk::mount(data.join(format!("n{i}")), size)).collect();
     let Some(disks) = disks else {
-        println!("skipped: a small file system can't be mounted here (needs root)");
+        skip("a small file system can't be mounted here (needs root)");
         return None;
     };
     Some((Cluster::start_in(ClusterKind::Processes, &data).await, disks))

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use meridian_sql_tests::{Cluster, ClusterKind, meridian_binary};
+use meridian_sql_tests::{Cluster, ClusterKind, meridian_binary, skip};
 
 /// Wrong flags, a taken port, a locked and a foreign data folder: one line, exit status 1 (2 for usage).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -32,7 +32,7 @@ async fn start_refuses_what_it_must() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn psql_backslash_commands() {
     if Command::new("psql").arg("--version").output().is_err() {
-        println!("skipped: psql is not installed");
+        skip("psql is not installed");
         return;
     }
     let cluster = Cluster::start(ClusterKind::Demo, "psql").await;
@@ -76,7 +76,7 @@ async fn psql_backslash_commands() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_and_passwords_keep_strangers_out() {
     if Command::new("psql").arg("--version").output().is_err() {
-        println!("skipped: psql is not installed");
+        skip("psql is not installed");
         return;
     }
     let mut cluster = Cluster::start(ClusterKind::Secure, "secure").await;
@@ -176,7 +176,7 @@ async fn certificates_and_passwords_keep_strangers_out() {
 /// Node 3 has `--http-login`, and the others have not. Root's password is `geheim`.
 fn the_console_asks_who_it_is(cluster: &Cluster) {
     if Command::new("curl").arg("--version").output().is_err() {
-        println!("skipped: curl is not installed");
+        skip("curl is not installed");
         return;
     }
     let certs = cluster.certs().display();

@@ -34,7 +34,7 @@ async fn world(columns: &str) -> (World, Session) {
         let rows = format!("select g, g, g % 10 from generate_series(1, {ROWS}) g");
         run(&mut s, &format!("insert into {name} (id, a, b) {rows}")).await;
     }
-    run(&mut s, "set cluster setting schema_changes.rest = '60ms'").await;
+    run(&mut s, "set cluster setting schema_changes.rest = '150ms'").await;
     (world, s)
 }
 
