@@ -420,6 +420,7 @@ pub(crate) fn position(e: &ast::Expr) -> u32 {
     while let ast::Expr::BinaryOp { left, .. }
     | ast::Expr::IsNull(left)
     | ast::Expr::IsNotNull(left)
+    | ast::Expr::InList { expr: left, .. }
     | ast::Expr::AtTimeZone { timestamp: left, .. } = first
     {
         first = left;
@@ -433,8 +434,12 @@ pub(crate) fn position(e: &ast::Expr) -> u32 {
 /// Behind which column an expression ends.
 fn end(e: &ast::Expr) -> u64 {
     let mut last = e;
-    while let ast::Expr::BinaryOp { right, .. } = last {
-        last = right;
+    loop {
+        last = match last {
+            ast::Expr::BinaryOp { right, .. } => right,
+            ast::Expr::InList { list, .. } if !list.is_empty() => &list[list.len() - 1],
+            _ => break,
+        };
     }
     match last.span().end.column {
         0 => e.span().end.column,

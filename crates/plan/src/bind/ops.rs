@@ -240,7 +240,7 @@ impl Binder<'_> {
         negated: bool,
         cx: &mut Cx<'_, '_>,
     ) -> Result<Expr> {
-        let at = list.first().map_or(position(whole), |f| self.operator_position(e, f));
+        let at = list.first().map_or_else(|| position(whole), |f| self.operator_position(e, f));
         let left = self.expr(e, cx)?;
         let mut items = Vec::with_capacity(list.len());
         for i in list {
@@ -256,9 +256,10 @@ impl Binder<'_> {
         {
             return Ok(set);
         }
-        let parts = items
-            .into_iter()
-            .map(|(i, _)| self.compare("=", left.clone(), i, at))
+        // The last comparison takes `left` itself, so that a chain of lists with one item copies nothing.
+        let parts = std::iter::repeat_n(left, items.len())
+            .zip(items)
+            .map(|(left, (i, _))| self.compare("=", left, i, at))
             .collect::<Result<Vec<_>>>()?;
         if self.verbatim {
             let found = if let [_] = parts.as_slice() {
