@@ -1,18 +1,71 @@
 //! Emptying a node for good.
 //!
 //! ```text
-//!   every replica on it -> moved to the live node with the fewest, in its region where there is one -> none left
+//!   noted as leaving -> every replica moved to the live node with the fewest, in its region where there is one -> none left
 //! ```
 //! A node that is dead is emptied in the same way: a move adds before it removes, and needs a quorum of the shard, not the
 //! node. What was done is not done again, so whoever is interrupted asks again.
+//!
+//! A node that is leaving is given no replica and no vote. The note runs out unless it is renewed, so that a node whose
+//! decommission was broken off is an ordinary one again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use meridian_kv_api::{KvError, NodeInfo};
+use bytes::Bytes;
+use meridian_kv_api::{KvError, KvWrite, NodeInfo};
+use meridian_paxos::MemberKind;
 use meridian_shard::ShardDescriptor;
-use meridian_types::NodeId;
+use meridian_types::{NodeId, Timestamp};
+use serde_json::{Value, json};
 
 use crate::admin::ClusterAdmin;
+use crate::membership::{has_spare_vote, kind_of, refuse, votes};
+use crate::meta::ROOT_GROUP;
+use crate::nodes;
+use crate::notes::{self, Note};
+use crate::planted::Planted;
+use crate::relocation::Ending;
+
+/// A node counts as leaving for so long after the note was last renewed.
+const LEAVING_FOR: Duration = Duration::from_secs(60);
+const RENEW_EVERY: Duration = Duration::from_secs(15);
+
+/// The pause after a move that was refused, before another destination is chosen.
+const REFUSED_PAUSE: Duration = Duration::from_millis(100);
+
+/// The nodes that a note names, each with the time until which it is leaving, where that is after `now`. Persisted.
+fn still_leaving(note: Option<Value>, now: Timestamp) -> BTreeMap<u32, u64> {
+    let mut all: BTreeMap<u32, u64> =
+        note.and_then(|note| serde_json::from_value(note).ok()).unwrap_or_default();
+    all.retain(|_, until| *until > now.as_nanos());
+    all
+}
+
+/// How a replica leaves its node.
+enum Way {
+    To(NodeId),
+    /// No node can take it, and the shard is as safe without it.
+    Dropped,
+}
+
+/// The way of the replica on `node`, to one of `nodes`; `None` where the shard needs it and none can take it.
+fn way(
+    shard: &ShardDescriptor,
+    node: NodeId,
+    nodes: &[NodeInfo],
+    loads: &BTreeMap<NodeId, usize>,
+) -> Option<Way> {
+    let kind = kind_of(shard, node)?;
+    if let Some(to) = destination(shard, node, nodes, loads) {
+        return Some(Way::To(to));
+    }
+    if !kind.votes() || has_spare_vote(shard) {
+        return Some(Way::Dropped);
+    }
+    let learner = if kind.holds_data() { MemberKind::ReadOnly } else { MemberKind::Observer };
+    nodes.iter().find(|n| n.is_live && kind_of(shard, n.node) == Some(learner)).map(|n| Way::To(n.node))
+}
 
 /// Where a replica that leaves `node` goes; `None` where every live node has one of the shard.
 pub(crate) fn destination(
@@ -32,38 +85,112 @@ pub(crate) fn destination(
 }
 
 impl ClusterAdmin {
-    /// Moves one replica away from `node`; how many are left.
+    /// The nodes that are being decommissioned, or have been.
+    ///
+    /// # Errors
+    /// The system shard can't be read.
+    pub async fn leaving(&self) -> Result<BTreeSet<NodeId>, KvError> {
+        if self.gateway.core.has(Planted::ForgetLeaving) {
+            return Ok(BTreeSet::new());
+        }
+        let note = notes::get(&self.gateway, Note::Leaving, ROOT_GROUP).await?;
+        let noted = still_leaving(note, self.gateway.core.now()?.earliest());
+        let mut leaving = nodes::gone(&self.gateway).await?;
+        leaving.extend(noted.into_keys().map(NodeId::new));
+        Ok(leaving)
+    }
+
+    /// Notes that a node is leaving for so long from now.
+    async fn note_leaving(&self, node: NodeId, time: Duration) -> Result<(), KvError> {
+        let (key, now) = (Note::Leaving.key(ROOT_GROUP), self.gateway.core.now()?.earliest());
+        let change = |stored: Vec<Option<Bytes>>| {
+            let note = stored.iter().flatten().find_map(|row| serde_json::from_slice(row).ok());
+            let mut all = still_leaving(note, now);
+            all.insert(node.get(), (now + time.into()).as_nanos());
+            Ok(vec![KvWrite { key: key.clone(), value: Some(json!(all).to_string().into()) }])
+        };
+        self.gateway.update(vec![key.clone()], change).await
+    }
+
+    /// Moves one replica away from `node`, or waits for a move that is in the way; how many are left.
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where no live node can take one of them, before anything is moved; and where a shard has no
     /// quorum.
     pub async fn move_one_away(&self, node: NodeId) -> Result<usize, KvError> {
-        let nodes = self.nodes.nodes().await?;
-        let shards = self.whole_map().await?;
+        self.note_leaving(node, LEAVING_FOR).await?;
+        let renew = async {
+            loop {
+                tokio::time::sleep(RENEW_EVERY).await;
+                if let Err(error) = self.note_leaving(node, LEAVING_FOR).await {
+                    return error;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            left = self.vacate_one(node) => left,
+            error = renew => Err(error),
+        }
+    }
+
+    async fn vacate_one(&self, node: NodeId) -> Result<usize, KvError> {
+        let (mut nodes, leaving) = (self.nodes.nodes().await?, self.leaving().await?);
+        nodes.retain(|info| info.node == node || !leaving.contains(&info.node));
+        let mut shards = self.whole_map().await?;
         let mut loads: BTreeMap<NodeId, usize> = BTreeMap::new();
         for (member, _) in shards.iter().flat_map(|s| &s.replicas) {
             *loads.entry(*member).or_default() += 1;
         }
-        let mut moves = Vec::new();
-        for shard in shards.iter().filter(|s| s.replicas.iter().any(|(member, _)| *member == node)) {
-            let Some(to) = destination(shard, node, &nodes, &loads) else {
-                let detail = format!(
-                    "every live node has a replica of group {} already: start another node first",
-                    shard.group
-                );
-                return Err(KvError::Unavailable { detail });
-            };
-            moves.push((shard.group.get(), to));
+        shards.retain(|shard| kind_of(shard, node).is_some());
+        let mut first = None;
+        for shard in &shards {
+            let group = shard.group.get();
+            if let Some(way) = way(shard, node, &nodes, &loads) {
+                first.get_or_insert((shard, way));
+            } else if self.finish_move(group).await? || self.has_changed(shard).await? {
+                return Ok(shards.len());
+            } else {
+                // The node stays, and has to be able to take replicas.
+                self.note_leaving(node, Duration::ZERO).await?;
+                return refuse(format!(
+                    "every live node has a replica of group {group} already: start another node first"
+                ));
+            }
         }
-        let Some((group, to)) = moves.first().copied() else { return Ok(0) };
-        self.move_replica_of(group, node, to).await?;
-        Ok(moves.len() - 1)
+        let Some((shard, way)) = first else { return Ok(0) };
+        let group = shard.group.get();
+        // The way was chosen for members that were about to change.
+        if self.finish_move(group).await? {
+            return Ok(shards.len());
+        }
+        match way {
+            Way::To(to) => {
+                if let Ending::Refused(reason) = self.relocate(group, node, to).await? {
+                    tracing::info!(
+                        group,
+                        reason,
+                        "a replica of a node that leaves needs another destination"
+                    );
+                    tokio::time::sleep(REFUSED_PAUSE).await;
+                    return Ok(shards.len());
+                }
+            }
+            Way::Dropped => match self.remove_surplus(group, node, votes(shard) - 1).await {
+                Err(_) if self.has_changed(shard).await? => return Ok(shards.len()),
+                removed => removed?,
+            },
+        }
+        Ok(shards.len() - 1)
+    }
+
+    async fn has_changed(&self, shard: &ShardDescriptor) -> Result<bool, KvError> {
+        Ok(self.shard_of(shard.group.get()).await?.descriptor.generation != shard.generation)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use meridian_paxos::MemberKind;
     use meridian_types::{GroupId, Span};
 
     use super::*;

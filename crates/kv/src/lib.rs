@@ -61,6 +61,7 @@ mod plain;
 mod planted;
 mod read;
 mod recovery;
+mod relocation;
 mod repair;
 mod rescue;
 mod router;

@@ -1,13 +1,7 @@
-//! Changing where a shard's replicas live.
+//! Changing the members of a shard, one at a time. `relocation` makes moves of these changes.
 //!
-//! ```text
-//!   move_replica:  add the new node read-only -> it catches up -> promote it -> hand over, if the old one leads
-//!                  -> remove the old one
-//! ```
-//! A witness is added as an observer first, and moved as one.
-//!
-//! Every step is one change in the shard's own log, followed by the shard map. Steps that are done already are passed
-//! over, so a move that was interrupted is finished by asking for it again.
+//! Each is one change in the shard's own log, followed by the shard map. A member that is to vote is added without a vote
+//! first, and catches up.
 //!
 //! A change names the generation that the map has, and a leader whose own is another refuses it. So the map is never
 //! more than one change behind the shard: whoever looks for the leader finds, in each quorum, a member that the map
@@ -23,17 +17,29 @@ use meridian_types::{GroupId, NodeId};
 use crate::admin::{ClusterAdmin, newest};
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::news::News;
+use crate::rescue::VOTERS;
 use crate::router::Shard;
 
 /// How long a new voter may take to get the data. Whoever asked for it may give up earlier, and ask again.
-const CATCH_UP_WITHIN: Duration = Duration::from_secs(3_600);
+pub(crate) const CATCH_UP_WITHIN: Duration = Duration::from_secs(3_600);
 
-fn refuse<T>(detail: String) -> Result<T, KvError> {
+pub(crate) fn refuse<T>(detail: String) -> Result<T, KvError> {
     Err(KvError::Unavailable { detail })
 }
 
-fn kind_of(descriptor: &ShardDescriptor, node: NodeId) -> Option<MemberKind> {
+pub(crate) fn kind_of(descriptor: &ShardDescriptor, node: NodeId) -> Option<MemberKind> {
     descriptor.replicas.iter().find(|(n, _)| *n == node).map(|(_, kind)| *kind)
+}
+
+/// How many members vote, with data or without.
+pub(crate) fn votes(descriptor: &ShardDescriptor) -> usize {
+    descriptor.replicas.iter().filter(|(_, kind)| kind.votes()).count()
+}
+
+/// An even number of votes bears no more failures than one less, so that one is what a move has left behind.
+pub(crate) fn has_spare_vote(descriptor: &ShardDescriptor) -> bool {
+    let votes = votes(descriptor);
+    votes > VOTERS && votes.is_multiple_of(2)
 }
 
 impl ClusterAdmin {
@@ -57,24 +63,14 @@ impl ClusterAdmin {
         }
     }
 
-    pub(crate) async fn move_replica_of(&self, group: u64, from: NodeId, to: NodeId) -> Result<(), KvError> {
-        let shard = self.shard_of(group).await?;
-        let Some(kind) = kind_of(&shard.descriptor, from) else {
-            // Perhaps the end of a move that was interrupted.
-            return match kind_of(&shard.descriptor, to) {
-                Some(_) => Ok(()),
-                None => refuse(format!("group {group} has no replica on node {from}")),
-            };
-        };
-        if from == to {
-            return Ok(());
-        }
-        if kind_of(&shard.descriptor, to).is_none() {
-            let first = if kind.holds_data() { MemberKind::ReadOnly } else { MemberKind::Observer };
-            self.change(group, to, Some(first)).await?;
-        }
-        self.change(group, to, Some(kind)).await?;
-        self.change(group, from, None).await
+    /// Removes a member that is one too many, after the shard's move that is under way. What was one too many when the caller
+    /// looked may be needed by now, so `votes_min` members have to vote afterwards.
+    ///
+    /// # Errors
+    /// [`KvError::Unavailable`] where fewer would, and where the shard has no quorum.
+    pub async fn remove_surplus(&self, group: u64, node: NodeId, votes_min: usize) -> Result<(), KvError> {
+        self.finish_move(group).await?;
+        self.change(group, (node, None), votes_min).await
     }
 
     pub(crate) async fn change_replica_of(
@@ -102,7 +98,7 @@ impl ClusterAdmin {
             }
             (ReplicaChange::AddWitness, found) => {
                 if found.is_none() {
-                    self.change(group, node, Some(MemberKind::Observer)).await?;
+                    self.change(group, (node, Some(MemberKind::Observer)), 0).await?;
                 }
                 Some(MemberKind::Witness)
             }
@@ -113,48 +109,78 @@ impl ClusterAdmin {
             (ReplicaChange::Promote, Some(_)) => Some(MemberKind::Voter),
             (ReplicaChange::Remove, _) => None,
         };
-        self.change(group, node, kind).await
+        self.change(group, (node, kind), 0).await
     }
 
-    /// One change in the shard's log, and then in the map. A leader that would lose its own vote hands over first.
-    async fn change(&self, group: u64, node: NodeId, kind: Option<MemberKind>) -> Result<(), KvError> {
+    /// Makes a node a member of a kind, or none. It loses its vote only if `votes_min` others have one.
+    pub(crate) async fn change(
+        &self,
+        group: u64,
+        (node, kind): (NodeId, Option<MemberKind>),
+        votes_min: usize,
+    ) -> Result<(), KvError> {
         let nodes = self.member_nodes().await?;
         if kind.is_some() && !nodes.contains(&node) {
             return refuse(format!("there is no node {node}"));
         }
-        let core = &self.gateway.core;
         let mut tries = Tries::within(CATCH_UP_WITHIN);
         let mut hand_overs = 0;
         loop {
             let shard = self.shard_of(group).await?;
-            let generation = Some(shard.descriptor.generation);
-            let make = || Request::ChangeReplica { node, kind, generation };
-            match core.ask(&shard, &mut tries, Resend::Always, &make).await {
-                Ok(response @ Response::Changed { .. }) => {
-                    let news = News::of_response(response);
-                    self.gateway.publish(&news).await?;
-                    core.router.learn_all(&news);
-                    return Ok(());
-                }
-                Ok(other) => return Err(unexpected("ChangeReplica", &other)),
-                Err(Failure::Refused(ShardError::UnsoundChange)) => {
-                    let is_leader = shard.leader() == Some(node) && kind != Some(MemberKind::Voter);
-                    let successor = shard.voters().find(|voter| *voter != node);
-                    let (true, Some(successor), true) = (is_leader, successor, hand_overs < 3) else {
-                        return refuse(format!("the members of group {group} can't be changed so"));
-                    };
-                    hand_overs += 1;
-                    self.transfer(group, successor).await?;
-                }
-                Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
-                    // The author of an earlier change did not get to the map.
-                    let news: Vec<News> = News::of_refusal(&error).into_iter().collect();
-                    self.gateway.publish(&news).await?;
-                }
-                Err(Failure::Moved | Failure::Unanswered | Failure::Refused(ShardError::OutcomeUnknown)) => {}
-                Err(failure) => return Err(failure.into()),
+            let before = kind_of(&shard.descriptor, node);
+            let (voted, will_vote) =
+                (before.is_some_and(MemberKind::votes), kind.is_some_and(MemberKind::votes));
+            if voted && !will_vote && votes(&shard.descriptor) <= votes_min {
+                return refuse(format!("group {group} needs its voter on node {node}"));
             }
-            tries.pause(core, "the members of a shard can't be changed").await?;
+            let gains = (before.is_none() && kind.is_some()) || (will_vote && !voted);
+            if gains && self.leaving().await?.contains(&node) {
+                return refuse(format!("node {node} is being decommissioned"));
+            }
+            if self.try_change(&shard, (node, kind), &mut tries, &mut hand_overs).await? {
+                return Ok(());
+            }
+            tries.pause(&self.gateway.core, "the members of a shard can't be changed").await?;
         }
+    }
+
+    /// One change in the log of a shard that still is as described, and then in the map; false where it has to be decided anew.
+    /// A leader that would lose its own vote hands over instead.
+    pub(crate) async fn try_change(
+        &self,
+        shard: &Shard,
+        (node, kind): (NodeId, Option<MemberKind>),
+        tries: &mut Tries,
+        hand_overs: &mut u32,
+    ) -> Result<bool, KvError> {
+        let (core, group) = (&self.gateway.core, shard.group());
+        let generation = Some(shard.descriptor.generation);
+        let make = || Request::ChangeReplica { node, kind, generation };
+        match core.ask(shard, tries, Resend::Always, &make).await {
+            Ok(response @ Response::Changed { .. }) => {
+                let news = News::of_response(response);
+                self.gateway.publish(&news).await?;
+                core.router.learn_all(&news);
+                return Ok(true);
+            }
+            Ok(other) => return Err(unexpected("ChangeReplica", &other)),
+            Err(Failure::Refused(ShardError::UnsoundChange)) => {
+                let is_leader = shard.leader() == Some(node) && kind != Some(MemberKind::Voter);
+                let successor = shard.voters().find(|voter| *voter != node);
+                let (true, Some(successor), true) = (is_leader, successor, *hand_overs < 3) else {
+                    return refuse(format!("the members of group {group} can't be changed so"));
+                };
+                *hand_overs += 1;
+                self.transfer(group.get(), successor).await?;
+            }
+            Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
+                // The author of an earlier change did not get to the map.
+                let news: Vec<News> = News::of_refusal(&error).into_iter().collect();
+                self.gateway.publish(&news).await?;
+            }
+            Err(Failure::Moved | Failure::Unanswered | Failure::Refused(ShardError::OutcomeUnknown)) => {}
+            Err(failure) => return Err(failure.into()),
+        }
+        Ok(false)
     }
 }

@@ -19,6 +19,7 @@ use meridian_types::{GroupId, Key, NodeId};
 use crate::admin::ClusterAdmin;
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Gateway;
+use crate::membership::votes;
 use crate::meta::ROOT_GROUP;
 use crate::news::News;
 use crate::notes::{self, Note};
@@ -148,9 +149,9 @@ impl ClusterAdmin {
         }
         for (node, kind) in &shard.replicas {
             match kind_in(like, *node) {
-                None => self.change_replica_of(group, *node, ReplicaChange::Remove).await?,
+                None => self.change(group, (*node, None), votes(like)).await?,
                 Some(MemberKind::ReadOnly) if *kind == MemberKind::Voter => {
-                    self.change_replica_of(group, *node, ReplicaChange::Demote).await?;
+                    self.change(group, (*node, Some(MemberKind::ReadOnly)), votes(like)).await?;
                 }
                 Some(_) => {}
             }

@@ -22,6 +22,10 @@ pub(crate) enum Note {
     Scrub,
     /// Under the root group: a recovery has left shards with too few voters.
     Recovered,
+    /// The move of a replica that is under way.
+    Move,
+    /// Under the root group: the nodes that are being decommissioned.
+    Leaving,
 }
 
 impl Note {
@@ -31,10 +35,12 @@ impl Note {
             Note::Automatic => "automatic",
             Note::Scrub => "scrub",
             Note::Recovered => "recovered",
+            Note::Move => "move",
+            Note::Leaving => "leaving",
         }
     }
 
-    fn key(self, group: GroupId) -> Key {
+    pub(crate) fn key(self, group: GroupId) -> Key {
         SystemKey::Placement(format!("{}/{}", self.name(), group.get())).encode()
     }
 }

@@ -21,25 +21,25 @@ use crate::news::{Claim, News, settle};
 use crate::planted::Planted;
 
 /// A transaction that is tried until it succeeds.
-struct Attempts<'a> {
+pub(crate) struct Attempts<'a> {
     gateway: &'a Gateway,
     tries: Tries,
     retry_of: Option<TxnId>,
 }
 
 impl<'a> Attempts<'a> {
-    fn of(gateway: &'a Gateway) -> Self {
+    pub(crate) fn of(gateway: &'a Gateway) -> Self {
         Attempts { gateway, tries: Tries::new(), retry_of: None }
     }
 
-    fn begin(&mut self) -> Box<dyn KvTxn> {
+    pub(crate) fn begin(&mut self) -> Box<dyn KvTxn> {
         let txn = self.gateway.begin(ReadWriteOptions { retry_of: self.retry_of, ..Default::default() });
         self.retry_of = txn.id();
         txn
     }
 
     /// Commits where all went well. False when it is to be tried again, after a pause.
-    async fn end(&mut self, txn: &dyn KvTxn, done: Result<(), KvError>) -> Result<bool, KvError> {
+    pub(crate) async fn end(&mut self, txn: &dyn KvTxn, done: Result<(), KvError>) -> Result<bool, KvError> {
         let done = match done {
             Ok(()) => txn.commit().await.map(drop),
             Err(error) => Err(error),

@@ -249,12 +249,20 @@ impl ClusterAdmin {
         self.gateway.update(vec![key.clone()], change).await
     }
 
+    /// True from a recovery until [`ClusterAdmin::restore_voters`] has given all shards their voters.
+    ///
+    /// # Errors
+    /// The system shard can't be read.
+    pub async fn is_recovering(&self) -> Result<bool, KvError> {
+        Ok(notes::get(&self.gateway, Note::Recovered, ROOT_GROUP).await?.is_some())
+    }
+
     /// After a recovery, gives shards with fewer than [`VOTERS`] voters more of them, as far as there are nodes.
     ///
     /// # Errors
     /// A shard, or the shard map, does not answer in time.
     pub async fn restore_voters(&self) -> Result<(), KvError> {
-        if notes::get(&self.gateway, Note::Recovered, ROOT_GROUP).await?.is_none() {
+        if !self.is_recovering().await? {
             return Ok(());
         }
         let (nodes, mut shards) = (self.nodes.nodes().await?, self.whole_map().await?);

@@ -6,6 +6,7 @@ mod commit;
 mod fake;
 mod fill;
 mod load;
+mod moves;
 mod one_round;
 mod overlay;
 mod patience;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_catalog::CatalogCache;
-use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, NodeReport, ROOT_GROUP, VOTERS, moves};
+use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, NodeReport, ROOT_GROUP, moves};
 use meridian_kv_api::{Cluster as _, Kv, KvError, MoveInfo, ReplicaChange};
 use meridian_node::Node;
 use meridian_paxos::MemberKind;
@@ -49,6 +49,9 @@ const REST: meridian_types::Duration = meridian_types::Duration::from_secs(600);
 
 /// Members that have been the same for so long are not being changed by hand.
 const STEADY_AFTER: meridian_types::Duration = meridian_types::Duration::from_secs(60);
+
+/// A shard that has lost a voter gets another after so long, so that an operator can put a witness in its place.
+const CHANGING_FOR: meridian_types::Duration = meridian_types::Duration::from_secs(10);
 
 /// Shards that are split for their policies at each look.
 const SPLITS_MAX: usize = 16;
@@ -131,7 +134,7 @@ impl Placing {
     async fn look(self: &Arc<Self>, placer: &mut Placer, now: Timestamp) -> Result<(), KvError> {
         placer.is_calm = false;
         let reports = self.nodes.reports().await?;
-        self.note_nodes(placer, &reports, now);
+        self.note_nodes(placer, &reports, &self.cluster.leaving().await?, now);
         self.note_shards(placer, &reports, now).await?;
         while let Some(ended) = placer.running.try_join_next() {
             let group = ended.expect("a move ends without a panic");
@@ -166,7 +169,8 @@ impl Placing {
             // What is not recorded does not begin.
             moves::record(&self.gateway, &info).await?;
             placer.known.begin(step);
-            self.start(placer, step, info);
+            let votes_min = placer.known.votes(step.group).saturating_sub(1);
+            self.start(placer, step, info, votes_min);
         }
         let hand_overs = placer.known.hand_overs(now);
         placer.is_calm = hand_overs.is_empty()
@@ -182,7 +186,13 @@ impl Placing {
         Ok(())
     }
 
-    fn note_nodes(&self, placer: &mut Placer, reports: &[NodeReport], now: Timestamp) {
+    fn note_nodes(
+        &self,
+        placer: &mut Placer,
+        reports: &[NodeReport],
+        leaving: &BTreeSet<NodeId>,
+        now: Timestamp,
+    ) {
         let place = |r: &NodeReport| Place {
             region: r.region.clone(),
             zone: r.zone.clone(),
@@ -196,7 +206,7 @@ impl Placing {
             let view = NodeView {
                 place,
                 state,
-                takes: load.is_some_and(|load| load.takes),
+                takes: load.is_some_and(|load| load.takes) && !leaving.contains(&report.node),
                 free: load.map_or(0, |load| load.free),
                 total: load.map_or(0, |load| load.total),
             };
@@ -240,7 +250,7 @@ impl Placing {
         let policies = Policies::new(&self.catalog.latest());
         let mut borders = Vec::new();
         let mut measured = Vec::new();
-        let mut lacks_voters = false;
+        let is_recovering = self.cluster.is_recovering().await?;
         for (group, (generation, members, span)) in newest {
             let since = placer.generations.entry(group).or_insert((generation, now));
             if since.0 != generation {
@@ -253,8 +263,6 @@ impl Placing {
                     Arc::default()
                 }
             };
-            let voters = members.iter().filter(|(_, kind)| kind.votes()).count();
-            lacks_voters |= policy.votes.is_none() && voters < VOTERS && voters < reports.len();
             let led = leaders.get(&group).copied();
             let bytes = sizes.get(&group).copied().unwrap_or_default();
             if !placer.stops.contains_key(&group) {
@@ -274,6 +282,7 @@ impl Placing {
                 is_shared: led.is_some_and(|(_, work)| work.is_shared),
                 is_loading: led.is_some_and(|(_, work)| work.is_loading),
                 is_steady: now.since(since.1) >= STEADY_AFTER,
+                is_changing: is_recovering || now.since(since.1) < CHANGING_FOR,
                 bytes,
                 rests_until: Timestamp::ZERO,
             });
@@ -288,7 +297,7 @@ impl Placing {
         }
         measured.sort_by(|a, b| a.span.start.cmp(&b.span.start));
         self.merge_small(placer, &measured, &policies, now);
-        if lacks_voters && placer.chores.is_empty() {
+        if is_recovering && placer.chores.is_empty() {
             let cluster = self.cluster.clone();
             // Ends with the last shard, or with the placer.
             placer.chores.spawn(async move {
@@ -342,17 +351,19 @@ impl Placing {
         let (group, from) = (GroupId::new(info.group), info.from);
         let to = Some(info.to).filter(|to| Some(*to) != from);
         match placer.known.resume(group, from, to, info.bytes) {
-            Some(step) => self.start(placer, step, info),
+            // A voter that was one too many for the earlier placer may be needed now, so that is decided anew.
+            Some(step) => self.start(placer, step, info, usize::MAX),
             None => self.finish(info, Some("given up: its node or shard is gone".into())).await,
         }
     }
 
-    fn start(self: &Arc<Self>, placer: &mut Placer, step: Move, info: MoveInfo) {
+    /// Carries a move out beside the next looks. A member that just goes has to leave `votes_min` votes behind.
+    fn start(self: &Arc<Self>, placer: &mut Placer, step: Move, info: MoveInfo, votes_min: usize) {
         let (this, stop) = (self.clone(), CancellationToken::new());
         placer.stops.insert(step.group, (step, stop.clone()));
         // Ends with the move, with its token, or with the placer.
         placer.running.spawn(async move {
-            let carried_out = stop.run_until_cancelled(this.carry_out(step)).await;
+            let carried_out = stop.run_until_cancelled(this.carry_out(step, votes_min)).await;
             let error = match carried_out {
                 Some(Ok(())) => None,
                 Some(Err(error)) => Some(error.to_string()),
@@ -373,7 +384,7 @@ impl Placing {
         });
     }
 
-    async fn carry_out(&self, step: Move) -> Result<(), KvError> {
+    async fn carry_out(&self, step: Move, votes_min: usize) -> Result<(), KvError> {
         let group = step.group.get();
         match (step.from, step.to) {
             (Some(from), Some(to)) => self.cluster.move_replica(group, from, to).await,
@@ -388,7 +399,7 @@ impl Placing {
                 }
                 Ok(())
             }
-            (Some(from), None) => self.cluster.change_replica(group, from, ReplicaChange::Remove).await,
+            (Some(from), None) => self.cluster.remove_surplus(group, from, votes_min).await,
             (None, None) => panic!("a move of group {group} has no end"),
         }
     }

@@ -121,11 +121,16 @@ async fn replace(
     loop {
         let shards = cluster.whole_map().await?;
         let has_it = |shard: &ShardDescriptor| shard.replicas.iter().any(|(node, _)| *node == earlier);
-        let left: Vec<u64> = shards.into_iter().filter(has_it).map(|shard| shard.group.get()).collect();
+        let mut left: Vec<ShardDescriptor> = shards.into_iter().filter(has_it).collect();
         if left.is_empty() {
             break;
         }
-        for group in left {
+        // A shard that has a voter here already would lose a vote by the move, so another node takes that replica.
+        left.retain(|shard| !shard.replicas.iter().any(|(node, kind)| *node == me && kind.votes()));
+        if left.is_empty() {
+            cluster.move_one_away(earlier).await?;
+        }
+        for group in left.iter().map(|shard| shard.group.get()) {
             cluster.move_replica(group, earlier, me).await?;
             tracing::info!(group, earlier = earlier.get(), "replica moved here");
         }

@@ -214,6 +214,11 @@ impl Cluster {
         }
     }
 
+    /// How many members of a shard vote, by the news that moves are decided on.
+    pub fn votes(&self, group: GroupId) -> usize {
+        self.shards.get(&group).map_or(0, |shard| shard.voting().count())
+    }
+
     /// How many moves are under way.
     pub fn moving(&self) -> usize {
         self.moving.len()

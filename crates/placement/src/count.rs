@@ -2,21 +2,32 @@
 //!
 //! Members are added before others go, and those with data before those without, so that a shard is never weaker than both what
 //! it was and what it is to be. Where there is no node to spare, one member goes first and makes room.
+//!
+//! Where no policy names a number, a shard keeps the members that it has, and gets voters until [`VOTES_MIN`] members vote.
 
 use meridian_paxos::MemberKind::{self, Observer, Voter, Witness};
 
 use crate::cluster::Cluster;
-use crate::view::{Move, ShardView, Votes, Why};
+use crate::planted::Planted;
+use crate::view::{Move, NodeState, ShardView, Votes, Why};
+
+/// With fewer members that vote, the loss of one node stops a shard.
+const VOTES_MIN: usize = 3;
 
 impl ShardView {
     fn count(&self) -> Votes {
         Votes { voters: self.of_kind(Voter).count(), witnesses: self.of_kind(Witness).count() }
     }
 
+    pub(crate) fn lacks_votes(&self) -> bool {
+        self.voting().count() < VOTES_MIN
+    }
+
     pub(crate) fn is_miscounted(&self) -> bool {
-        self.policy
-            .votes
-            .is_some_and(|wanted| wanted != self.count() || self.of_kind(Observer).next().is_some())
+        match self.policy.votes {
+            Some(wanted) => wanted != self.count() || self.of_kind(Observer).next().is_some(),
+            None => self.lacks_votes() && !self.is_changing,
+        }
     }
 }
 
@@ -24,7 +35,8 @@ impl Cluster {
     /// Adds a member that votes, or takes one away.
     pub(crate) fn recount(&self) -> Option<Move> {
         self.movable(&self.miscounted).find_map(|shard| {
-            let (wanted, now) = (shard.policy.votes?, shard.count());
+            let Some(wanted) = shard.policy.votes else { return self.replenish(shard) };
+            let now = shard.count();
             let missing = match (now.voters < wanted.voters, now.witnesses < wanted.witnesses) {
                 (true, _) => Some(Voter),
                 (false, true) => Some(Witness),
@@ -49,6 +61,18 @@ impl Cluster {
                     .filter(|step| has_enough && self.is_whole(shard) && can_return(step))
             })
         })
+    }
+
+    /// Adds a voter to a shard whose policy names no number. A second one is added only where a third can follow, since two
+    /// stop more often than one.
+    fn replenish(&self, shard: &ShardView) -> Option<Move> {
+        let others = self.nodes.iter().filter(|(id, _)| !shard.votes(**id));
+        let takers = others.filter(|(_, node)| node.view.state == NodeState::Live && node.view.takes);
+        let missing = VOTES_MIN - shard.voting().count();
+        if takers.take(missing).count() < missing || self.has(Planted::CountNamedOnly) {
+            return None;
+        }
+        Some(shard.join(self.destination(shard, None, Voter)?, Voter, Why::TooFew))
     }
 
     /// Takes away the member of a kind that is missed least.

@@ -6,7 +6,7 @@
 //! A move comes from the first of these that asks for one:
 //!
 //! 1. a member is on a node that is lost: fewest living voters first,
-//! 2. a shard has more or fewer voters or witnesses than its [`Policy`] wants,
+//! 2. a shard has more or fewer voters or witnesses than its [`Policy`] wants, or fewer than three where that names no number,
 //! 3. a voter is in another region than the policy wants,
 //! 4. two voters share a machine or a zone although there is another,
 //! 5. a region that reads the shard has no replica, or a read-only one is not needed,

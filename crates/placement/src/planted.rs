@@ -15,6 +15,8 @@ pub enum Planted {
     ForgetHome,
     /// A node gives so much that the receiver has more than it afterwards, and gives it back.
     GiveAll,
+    /// Voters are counted only where a policy names their number.
+    CountNamedOnly,
 }
 
 impl Cluster {

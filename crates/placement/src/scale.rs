@@ -56,6 +56,7 @@ impl Run {
                 is_shared: false,
                 is_loading: false,
                 is_steady: true,
+                is_changing: false,
                 bytes: (64 + run.rng.below(448)) * MB,
                 rests_until: Timestamp::ZERO,
             });

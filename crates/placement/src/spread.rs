@@ -126,7 +126,7 @@ impl Cluster {
     fn candidates(&self, shard: &ShardView, from: Option<NodeId>, kind: MemberKind) -> Vec<NodeId> {
         // A member that is there for the policy, and lacks only its vote, may be given one.
         let learner = match kind {
-            MemberKind::Voter if shard.policy.is_set() => Some(MemberKind::ReadOnly),
+            MemberKind::Voter if shard.policy.is_set() || shard.lacks_votes() => Some(MemberKind::ReadOnly),
             MemberKind::Witness => Some(MemberKind::Observer),
             _ => None,
         };

@@ -11,7 +11,8 @@ use crate::{Away, Cluster, Move, NodeState, NodeView, Place, Policy, ShardView, 
 const GIB: u64 = 1 << 30;
 
 /// Members and a policy from words: `N` votes and the first one leads, `N+` serves reads only, `N-` is a witness, `home=R`,
-/// `spread=R,R`, `read=R,R`, `votes=VOTERS+WITNESSES`, `work=ROWS` (several nodes ask for them if their number is round), `loading=on`.
+/// `spread=R,R`, `read=R,R`, `votes=VOTERS+WITNESSES`, `work=ROWS` (several nodes ask for them if their number is round), `loading=on`,
+/// `changing=on`.
 fn shard(group: GroupId, bytes: u64, words: &[&str]) -> ShardView {
     let regions = |list: &str| list.split(',').map(str::to_owned).collect::<BTreeSet<_>>();
     let (mut members, mut policy, mut work, mut is_loading) = (Vec::new(), Policy::default(), 0, false);
@@ -26,6 +27,7 @@ fn shard(group: GroupId, bytes: u64, words: &[&str]) -> ShardView {
                     Some(Votes { voters: voters.parse().unwrap(), witnesses: witnesses.parse().unwrap() });
             }
             Some(("loading", _)) => is_loading = true,
+            Some(("changing", _)) => {}
             Some((_, list)) => policy.readers = regions(list),
             None => {
                 let id = word.trim_end_matches(['+', '-']);
@@ -39,8 +41,21 @@ fn shard(group: GroupId, bytes: u64, words: &[&str]) -> ShardView {
         }
     }
     let (leader, policy) = (members.first().map(|(node, _)| *node), Arc::new(policy));
+    let is_changing = words.contains(&"changing=on");
     let (rests_until, is_shared, is_steady) = (Timestamp::ZERO, work % 10 == 0, true);
-    ShardView { group, members, leader, policy, work, is_shared, is_loading, is_steady, bytes, rests_until }
+    ShardView {
+        group,
+        members,
+        leader,
+        policy,
+        work,
+        is_shared,
+        is_loading,
+        is_steady,
+        is_changing,
+        bytes,
+        rests_until,
+    }
 }
 
 /// A cluster from lines `node ID REGION/ZONE/MACHINE live|away|lost FREE` and `shard ID GIB WORD...`, sizes in GiB; disks have 100.
@@ -354,4 +369,18 @@ fn whatever_happens_moves_mend_it_and_end() {
         .map(|seed| trial::run(seed, Cluster::new()).unwrap_or_else(|e| panic!("seed {seed}: {e}")))
         .sum();
     assert!(moves > 2_000, "{moves} moves in 80 clusters");
+}
+
+#[test]
+fn a_shard_gets_three_voters_where_no_policy_names_a_number() {
+    let two = "node 1 a/a1/m1 live 50\n node 2 a/a2/m2 live 50";
+    let three = format!("{two}\n node 3 a/a3/m3 live 50");
+    let of = |nodes: &str, members: &str| next(&format!("{nodes}\n shard 1 1 {members}"));
+    assert_eq!(of(&three, "1 2"), "1: new -> 3, TooFew");
+    assert_eq!(of(&three, "1 2 3+"), "1: new -> 3, TooFew", "one that lacks only its vote");
+    assert_eq!(of(&three, "1"), "1: new -> 2, TooFew");
+    assert_eq!(of(&three, "1 2 3-"), "nothing", "a witness votes");
+    assert_eq!(of(&three, "1 2 changing=on"), "nothing", "whoever has removed one may add the next");
+    assert_eq!(of(two, "1"), "nothing", "two voters stop more often than one");
+    assert_eq!(of(&format!("{three}\n node 4 a/a4/m4 live 50"), "1 2 3 4"), "nothing");
 }

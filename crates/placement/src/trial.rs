@@ -55,8 +55,10 @@ impl Trial {
         for group in 1..=shards {
             let mut ids: Vec<NodeId> = trial.nodes.keys().copied().collect();
             let mut any = || (ids.swap_remove(trial.rng.below(ids.len() as u64) as usize), MemberKind::Voter);
-            let members = vec![any(), any(), any()];
+            let mut members = vec![any(), any(), any()];
             let (bytes, policy) = (trial.rng.below(512 * MIB), trial.any_policy());
+            // Some have lost a voter.
+            members.truncate(if group.is_multiple_of(10) { 2 } else { 3 });
             trial.shards.insert(GroupId::new(group), Shard { members, bytes, policy });
             trial.tell(GroupId::new(group));
         }
@@ -103,6 +105,7 @@ impl Trial {
             is_shared: true,
             is_loading: false,
             is_steady: true,
+            is_changing: false,
             bytes,
             rests_until,
         };
@@ -240,6 +243,9 @@ impl Trial {
                 && !free.is_empty()
             {
                 return Err(format!("group {group} is left on node {lost}, which is lost"));
+            }
+            if voters.len() == 2 && !free.is_empty() {
+                return Err(format!("group {group} is left with two voters"));
             }
             if let Some(Votes { voters: with_data, witnesses }) = shard.policy.votes {
                 let counts = (shard.count(MemberKind::Voter), shard.count(MemberKind::Witness));

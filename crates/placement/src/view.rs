@@ -99,6 +99,8 @@ pub struct ShardView {
     pub is_loading: bool,
     /// The members have been the same for a while: nobody is changing them.
     pub is_steady: bool,
+    /// The members have changed a moment ago, or somebody else is adding voters: what is missing may be about to come.
+    pub is_changing: bool,
     /// What it takes on a disk.
     pub bytes: u64,
     /// Until then it stays where it is, unless something is wrong.
@@ -150,7 +152,7 @@ pub enum Why {
     Lost,
     /// Its region is not one that the policy names for it.
     Astray,
-    /// The policy wants more members that vote.
+    /// The policy wants more members that vote, or there are too few to survive the loss of one.
     TooFew,
     /// The policy wants fewer.
     TooMany,

@@ -31,3 +31,8 @@ fn moves_to_and_fro_are_found() {
 fn voters_that_are_taken_from_home_are_found() {
     assert!(found(Planted::ForgetHome).contains("there is no end to it"));
 }
+
+#[test]
+fn too_few_voters_without_a_policy_are_found() {
+    assert!(found(Planted::CountNamedOnly).contains("left with two voters"));
+}

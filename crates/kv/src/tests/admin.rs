@@ -17,8 +17,9 @@ use crate::nodes::{self, node_record};
 use crate::{Clock, ClusterAdmin, Gateway, NodeAdmin, Recoverer};
 
 /// The nodes of the fake cluster.
-struct Nodes {
+pub(super) struct Nodes {
     fake: Arc<Fake>,
+    count: u32,
     published: Mutex<Vec<(NodeId, u64)>>,
     /// Does not answer.
     hanging: Mutex<Option<NodeId>>,
@@ -49,7 +50,7 @@ impl Nodes {
 #[async_trait]
 impl NodeAdmin for Nodes {
     async fn nodes(&self) -> Result<Vec<NodeInfo>, KvError> {
-        Ok([1, 2, 3].map(info).to_vec())
+        Ok((1..=self.count).map(|n| NodeInfo { is_live: self.check(node(n)).is_ok(), ..info(n) }).collect())
     }
 
     async fn replicas(&self, node: NodeId) -> Result<Vec<ReplicaStatus>, KvError> {
@@ -111,9 +112,18 @@ impl NodeAdmin for Nodes {
 }
 
 async fn admin() -> (Arc<Fake>, Gateway, Arc<Nodes>, ClusterAdmin) {
+    admin_of(3).await
+}
+
+/// A cluster of so many nodes, whose shards are on the first three.
+pub(super) async fn admin_of(count: u32) -> (Arc<Fake>, Gateway, Arc<Nodes>, ClusterAdmin) {
     let (fake, gateway) = warm_cluster().await;
-    let nodes =
-        Arc::new(Nodes { fake: Arc::clone(&fake), published: Mutex::default(), hanging: Mutex::default() });
+    let nodes = Arc::new(Nodes {
+        fake: Arc::clone(&fake),
+        count,
+        published: Mutex::default(),
+        hanging: Mutex::default(),
+    });
     let admin = ClusterAdmin::new(gateway.clone(), Arc::clone(&nodes) as _, Duration::from_secs(7));
     (fake, gateway, nodes, admin)
 }
@@ -245,6 +255,7 @@ async fn a_replica_moves_in_single_steps_and_a_leader_hands_over_first() {
     }
     assert!(admin.change_replica(4, node(1), ReplicaChange::Add).await.is_err(), "it is a voter there");
     // The shard that holds the map is no exception.
+    admin.change_replica(1, node(3), ReplicaChange::Remove).await.unwrap();
     admin.move_replica(1, node(1), node(3)).await.unwrap();
     let shards = admin.shards().await.unwrap();
     assert_eq!(shards.iter().find(|s| s.group == 1).unwrap().replicas, [node(2), node(3)]);

@@ -87,6 +87,8 @@ pub(super) struct State {
     pub(super) shards: Vec<ShardDescriptor>,
     pub(super) leaders: BTreeMap<GroupId, NodeId>,
     pub(super) dead: BTreeSet<NodeId>,
+    /// Nodes that do not catch up, and so get no vote.
+    pub(super) lagging: Vec<NodeId>,
     /// Answers to the next requests whose text contains the word, in order.
     script: Vec<(&'static str, Answer)>,
     /// Requests whose text contains the word are carried out, and then the connection breaks.
@@ -311,10 +313,17 @@ impl State {
         g: GroupId,
         node: NodeId,
         kind: Option<MemberKind>,
+        generation: Option<u64>,
     ) -> Result<Response, ShardError> {
+        if kind == Some(MemberKind::Voter) && self.lagging.contains(&node) {
+            return Err(ShardError::Overloaded);
+        }
         let is_leader = self.leaders[&g] == node;
         let shard = self.shards.iter_mut().find(|d| d.group == g).unwrap();
         let before = shard.replicas.iter().find(|(n, _)| *n == node).map(|(_, k)| *k);
+        if before != kind && generation != Some(shard.generation) {
+            return Err(ShardError::Outdated { descriptor: shard.clone() });
+        }
         let is_stranger = before.is_none() && kind == Some(MemberKind::Voter);
         if is_stranger || is_leader && kind != Some(MemberKind::Voter) {
             return Err(ShardError::UnsoundChange);
@@ -472,7 +481,9 @@ impl State {
                 self.data.retain(|key, _| !span.contains(key.as_bytes()));
                 Ok(Response::Closed { closed: Timestamp::ZERO, through: meridian_types::Slot::ZERO })
             }
-            Request::ChangeReplica { node, kind, .. } => self.change_replica(g, node, kind),
+            Request::ChangeReplica { node, kind, generation } => {
+                self.change_replica(g, node, kind, generation)
+            }
             Request::Seal { .. }
             | Request::Absorb { .. }
             | Request::Unseal { .. }

@@ -1,0 +1,113 @@
+//! Moves of replicas and decommissions that meet each other.
+
+use std::time::Duration;
+
+use meridian_kv_api::{Cluster, ReplicaChange};
+use meridian_paxos::MemberKind;
+
+use super::admin::admin_of;
+use super::fake::*;
+use crate::ClusterAdmin;
+
+/// The members of a group; one without a vote has a `+`.
+fn members(fake: &Fake, g: u64) -> String {
+    let state = fake.state.lock();
+    let shard = state.shards.iter().find(|shard| shard.group == group(g)).unwrap();
+    let word = |(node, kind): &(_, MemberKind)| format!("{node}{}", if kind.votes() { "" } else { "+" });
+    shard.replicas.iter().map(word).collect::<Vec<_>>().join(" ")
+}
+
+/// Begins a move of group 3 whose author is gone before the new node has caught up.
+async fn interrupt(fake: &Fake, admin: &ClusterAdmin, from: u32, to: u32) {
+    fake.state.lock().lagging.push(node(to));
+    let moving = admin.move_replica(3, node(from), node(to));
+    assert!(tokio::time::timeout(Duration::from_secs(1), moving).await.is_err());
+    fake.state.lock().lagging.clear();
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_moves_to_one_node_the_second_is_refused() {
+    let (fake, _, _, admin) = admin_of(4).await;
+    fake.state.lock().lagging.push(node(4));
+    let catch_up = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        fake.state.lock().lagging.clear();
+    };
+    let (first, second, ()) = tokio::join!(
+        biased;
+        admin.move_replica(3, node(1), node(4)),
+        admin.move_replica(3, node(3), node(4)),
+        catch_up
+    );
+    assert_eq!(first, Ok(()));
+    assert!(second.unwrap_err().to_string().contains("has a replica on node 4 already"));
+    assert_eq!(members(&fake, 3), "2 3 4");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_move_is_finished_by_itself_or_by_the_next() {
+    let (fake, _, _, admin) = admin_of(5).await;
+    interrupt(&fake, &admin, 1, 4).await;
+    assert_eq!(members(&fake, 3), "1 2 3 4+");
+    admin.change_replica(3, node(4), ReplicaChange::Promote).await.unwrap();
+    admin.move_replica(3, node(1), node(4)).await.unwrap();
+    assert_eq!(members(&fake, 3), "2 3 4");
+    interrupt(&fake, &admin, 3, 5).await;
+    admin.move_replica(3, node(4), node(1)).await.unwrap();
+    assert_eq!(members(&fake, 3), "1 2 5");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_to_a_node_that_has_died_holds_up_no_other() {
+    let (fake, _, _, admin) = admin_of(5).await;
+    interrupt(&fake, &admin, 1, 4).await;
+    fake.state.lock().lagging.push(node(4));
+    fake.state.lock().dead.insert(node(4));
+    admin.move_replica(3, node(3), node(5)).await.unwrap();
+    assert_eq!(members(&fake, 3), "1 2 5");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_voter_goes_that_has_become_needed() {
+    let (fake, _, _, admin) = admin_of(4).await;
+    interrupt(&fake, &admin, 1, 4).await;
+    admin.change_replica(3, node(4), ReplicaChange::Promote).await.unwrap();
+    assert!(admin.remove_surplus(3, node(3), 3).await.is_err(), "the move has taken the fourth away");
+    assert_eq!(members(&fake, 3), "2 3 4");
+    interrupt(&fake, &admin, 4, 1).await;
+    admin.change_replica(3, node(3), ReplicaChange::Remove).await.unwrap();
+    assert!(admin.move_replica(3, node(4), node(1)).await.is_err());
+    assert_eq!(members(&fake, 3), "1 2 4");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_decommission_waits_for_a_move_that_takes_the_last_free_node() {
+    let (fake, _, _, admin) = admin_of(4).await;
+    interrupt(&fake, &admin, 1, 4).await;
+    while admin.move_one_away(node(3)).await.unwrap() > 0 {}
+    assert_eq!([1, 2, 3, 4].map(|g| members(&fake, g)), ["1 2 4"; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_gets_nothing_while_it_leaves() {
+    let (fake, _, _, admin) = admin_of(5).await;
+    admin.move_replica(2, node(3), node(4)).await.unwrap();
+    interrupt(&fake, &admin, 1, 4).await;
+    while admin.move_one_away(node(4)).await.unwrap() > 0 {}
+    assert_eq!(members(&fake, 3), "1 2 3", "the move that was under way is undone");
+    let refused = admin.move_replica(3, node(1), node(4)).await.unwrap_err();
+    assert!(refused.to_string().contains("node 4 is being decommissioned"), "{refused}");
+    assert!(admin.change_replica(3, node(4), ReplicaChange::Add).await.is_err());
+    assert_eq!(members(&fake, 3), "1 2 3");
+    fake.clock.advance(Duration::from_secs(61));
+    admin.move_replica(3, node(1), node(4)).await.expect("the decommission was broken off");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_no_other_can_replace_is_not_leaving() {
+    let (fake, _, _, admin) = admin_of(3).await;
+    let refused = admin.move_one_away(node(3)).await.unwrap_err();
+    assert!(refused.to_string().contains("start another node first"), "{refused}");
+    assert!(admin.leaving().await.unwrap().is_empty());
+    assert_eq!(members(&fake, 1), "1 2 3");
+}
