@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use meridian_kv::NodeAdmin;
+use meridian_kv::{NodeAdmin, NodeLoad, NodeReport};
 use meridian_kv_api::{ClockInfo, KvError, NodeInfo, SessionStatus, Signal};
 use meridian_member::Member;
 use meridian_shard::{LockStatus, ReplicaStatus};
@@ -77,6 +77,24 @@ impl NodeAdmin for WorldAdmin {
 
     async fn replicas(&self, node: NodeId) -> Result<Vec<ReplicaStatus>, KvError> {
         self.ask(node, |member| Box::pin(async move { member.node.status() })).await
+    }
+
+    async fn reports(&self) -> Result<Vec<NodeReport>, KvError> {
+        if !self.surroundings.has_placer {
+            return Err(KvError::Unavailable { detail: "this run has no placer".into() });
+        }
+        let mut reports = Vec::new();
+        for address in &self.surroundings.book {
+            let load = |replicas| NodeLoad { takes: true, free: 0, total: 0, replicas };
+            reports.push(NodeReport {
+                node: address.node,
+                region: address.region.clone(),
+                zone: address.zone.clone(),
+                machine: address.address.clone(),
+                load: self.replicas(address.node).await.ok().map(load),
+            });
+        }
+        Ok(reports)
     }
 
     async fn locks(&self, node: NodeId, limit: usize) -> Result<Vec<LockStatus>, KvError> {

@@ -46,6 +46,8 @@ pub(crate) struct Surroundings {
     pub(crate) faces: Faces,
     pub(crate) book: Vec<NodeAddress>,
     pub(crate) planted: Planted,
+    /// Whether nodes report to the placer, which does nothing otherwise.
+    pub(crate) has_placer: bool,
 }
 
 /// A runtime whose time stands still unless it is told to go on.

@@ -26,7 +26,8 @@
 //!
 //! *Moves* ([`moves`]) is a run of its own: replicas move at random while nodes die and restart, and each living node
 //! must reach each shard that has a quorum. So is *setting back* ([`set_back`]): a node starts on an older copy of its
-//! folder. And [`scrubs`]: the rows of one replica change behind its back.
+//! folder. And [`scrubs`]: the rows of one replica change behind its back. In [`voters`] operators move replicas and
+//! decommission nodes at the same time, beside the placer.
 //!
 //! *Upgrades.* In all runs a node starts with a build that is drawn by lot, this one or the next; [`upgrades`] is a run that looks
 //! whether they understand each other.
@@ -51,6 +52,7 @@ mod scrubs;
 mod set_back;
 mod time;
 mod upgrades;
+mod voters;
 mod world;
 
 pub use moves::{Moved, Moves, moves};
@@ -59,3 +61,4 @@ pub use run::{Options, Report, Violation, run};
 pub use scrubs::scrubs;
 pub use set_back::set_back;
 pub use upgrades::upgrades;
+pub use voters::voters;

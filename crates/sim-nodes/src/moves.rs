@@ -137,7 +137,7 @@ async fn write_everywhere(place: Arc<dyn Place>, shards: &[u32], number: u32) ->
     Ok(())
 }
 
-async fn set_up(place: Arc<dyn Place>, shards: &[u32]) {
+pub(crate) async fn set_up(place: Arc<dyn Place>, shards: &[u32]) {
     loop {
         tokio::time::sleep(Duration::from_millis(100)).await;
         let Ok(client) = place.connect().await else { continue };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use meridian_catalog::CatalogSnapshot;
 use meridian_member::{number, requests};
 use meridian_rpc::admin::NodeAddress;
+use meridian_shard::ShardDescriptor;
 use meridian_truetime::MasterModel;
 use meridian_types::{ClusterId, GroupId, Key, NodeId};
 use parking_lot::Mutex;
@@ -41,6 +42,15 @@ pub(crate) struct World {
 impl World {
     /// A new cluster of so many nodes, all of them started.
     pub(crate) fn new(nodes: u32, rng: &mut SmallRng, planted: Planted) -> World {
+        World::start(nodes, rng, planted, false)
+    }
+
+    /// The same, in which replicas also move by themselves.
+    pub(crate) fn with_placer(nodes: u32, rng: &mut SmallRng, planted: Planted) -> World {
+        World::start(nodes, rng, planted, true)
+    }
+
+    fn start(nodes: u32, rng: &mut SmallRng, planted: Planted, has_placer: bool) -> World {
         let address = |n: u32| NodeAddress { address: format!("node-{n}:7000"), ..NodeAddress::default() };
         let book = number((1..=nodes).map(address).collect());
         let network = Network::new(rng.random());
@@ -53,6 +63,7 @@ impl World {
             faces: faces.clone(),
             book: book.clone(),
             planted,
+            has_placer,
         };
         let host = |(node, request)| (node, Host::new(request, &surroundings, rng.random()));
         let hosts: BTreeMap<NodeId, Host> =
@@ -89,6 +100,13 @@ impl World {
             led.map(move |replica| (replica.descriptor.group, node)).collect::<Vec<_>>()
         };
         self.hosts.iter().flat_map(led).collect()
+    }
+
+    /// Each shard as the replica describes it that knows most.
+    pub(crate) fn shards(&self) -> BTreeMap<GroupId, ShardDescriptor> {
+        let mut all: Vec<_> = self.hosts.values().flat_map(Host::replicas).map(|r| r.descriptor).collect();
+        all.sort_by_key(|shard| shard.generation);
+        all.into_iter().map(|shard| (shard.group, shard)).collect()
     }
 
     /// A key of an index that the catalog does not have, and who keeps it.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use meridian_sim_nodes::{Moves, Options, Planted, moves, run, scrubs, set_back, upgrades};
+use meridian_sim_nodes::{Moves, Options, Planted, moves, run, scrubs, set_back, upgrades, voters};
 use meridian_types::{GroupId, NodeId};
 
 /// How long fresh seeds are run where more seeds are asked for.
@@ -85,6 +85,21 @@ fn shards_that_move_stay_in_reach() {
         moved += done.moves;
     }
     assert!(moved > 0, "nothing has moved");
+}
+
+/// Whatever operators and the placer do at the same time, no shard loses a voter by it.
+#[test]
+fn shards_keep_their_voters() {
+    listen();
+    let seeds = match std::env::var("SEED") {
+        Ok(seed) => seed.parse().map(|seed| seed..=seed).expect("SEED is a number"),
+        Err(_) if more_seeds() => 1..=30,
+        Err(_) => 1..=3,
+    };
+    for seed in seeds {
+        let changes = voters(seed, Planted::default()).unwrap_or_else(|violation| panic!("{violation}"));
+        println!("seed {seed}: {changes} changes of members");
+    }
 }
 
 /// Nodes of two builds share a cluster, in any order of renewals, and the cluster takes on the newer version in the end.

@@ -2,7 +2,7 @@
 
 use meridian_kv::Planted as Gateway;
 use meridian_node::Planted as Store;
-use meridian_sim_nodes::{Moves, Planted, Violation, moves, set_back, upgrades};
+use meridian_sim_nodes::{Moves, Planted, Violation, moves, set_back, upgrades, voters};
 
 /// Runs seeds until a node loses the way to a shard, which it must do because of the bug. All rows are in the shard
 /// that user data begins with: each answer of another one would correct what the node believes.
@@ -47,4 +47,27 @@ fn a_gate_used_before_all_folders_know_it_is_found_within_5_seeds() {
     assert!(found.what.contains("for a setting that was set to"), "{found}");
     let without = upgrades(found.seed, Planted::default());
     assert!(without.is_ok(), "seed {} fails without the bug, too: {without:?}", found.seed);
+}
+
+/// What the first seed says in which operators and the placer harm a shard because of the bug.
+fn harm(bug: Gateway, seeds: u64) -> Violation {
+    let planted = Planted { gateway: Some(bug), ..Planted::default() };
+    let found = (1..=seeds).find_map(|seed| voters(seed, planted).err());
+    let found = found.unwrap_or_else(|| panic!("{bug:?} was not found in {seeds} seeds"));
+    println!("{bug:?}: seed {}", found.seed);
+    let without = voters(found.seed, Planted::default());
+    assert!(without.is_ok(), "seed {} fails without the bug, too: {without:?}", found.seed);
+    found
+}
+
+#[test]
+fn moves_that_do_not_exclude_each_other_are_found_within_5_seeds() {
+    let found = harm(Gateway::MoveUnplanned, 5);
+    assert!(found.what.contains("has 2 voters"), "{found}");
+}
+
+#[test]
+fn replicas_that_go_to_a_leaving_node_are_found_within_5_seeds() {
+    let found = harm(Gateway::ForgetLeaving, 5);
+    assert!(found.what.contains("which is leaving"), "{found}");
 }
