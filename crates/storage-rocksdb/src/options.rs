@@ -83,6 +83,12 @@ pub struct Options {
     pub garbage: Option<Arc<dyn GarbagePolicy>>,
 }
 
+/// A job for each core, within bounds. RocksDB gives a quarter of them to flushes and the rest to compactions, at least one each.
+fn background_jobs() -> i32 {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    i32::try_from(cores).unwrap_or(i32::MAX).clamp(2, 8)
+}
+
 impl Options {
     /// For the engine of the Paxos log. Its reserve is smaller than that of the data: a node that has no room for data
     /// can still vote and keep its leases, and so serve reads.
@@ -90,7 +96,7 @@ impl Options {
         Options {
             families: vec![Family::Log, Family::Node],
             cache,
-            background_jobs: 2,
+            background_jobs: background_jobs(),
             data_memtable_bytes: 64 * MIB,
             memtable_bytes_max: usize::MAX,
             reserve_bytes: 128 * MIB as u64,
@@ -163,6 +169,8 @@ impl Options {
     fn threads(&self) -> Result<Env, rocksdb::Error> {
         let mut env = Env::new()?;
         let threads = self.background_jobs;
+        // The two engines of a node share these threads, and the log's flushes must not wait behind those of the data.
+        env.set_high_priority_background_threads(2 * (threads / 4).max(1));
         // Threads are as the one that starts them.
         std::thread::scope(|scope| {
             scope.spawn(|| {
