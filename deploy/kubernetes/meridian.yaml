@@ -54,8 +54,6 @@ spec:
   replicas: 3
   # The first start needs all of them. Updates go one by one all the same, each waiting for the last one to be ready.
   podManagementPolicy: Parallel
-  # A node that came back is ready at once, but does not vote for a lease length. The next one must not go before that.
-  minReadySeconds: 10
   selector: {matchLabels: {app: meridian}}
   template:
     metadata:
@@ -104,6 +102,8 @@ spec:
             # no difference to three of them.
             - {name: MERIDIAN_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: MERIDIAN_REGION, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}}
+            # The host name is the pod's, by which two pods of one machine would count as apart.
+            - {name: MERIDIAN_MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             # For `meridian init`, `status` and `node` within the pod, too.
             - {name: MERIDIAN_HOST, value: "$(POD).meridian-nodes:17000"}
             - {name: MERIDIAN_CERTS, value: /etc/meridian/certs}
@@ -115,7 +115,9 @@ spec:
             httpGet: {path: /healthz, port: http}
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            # Not /readyz: updates and the disruption budget let the next pod go when this one is ready, so it has to vote and to
+            # have caught up.
+            httpGet: {path: /settledz, port: http}
             periodSeconds: 2
           lifecycle:
             # Leadership is elsewhere before the first client is sent away.

@@ -6,6 +6,7 @@ tests:
     input_series:
       - {series: 'up{job="meridian", instance="well"}', values: 1x60}
       - {series: 'meridian_replicas_without_leader{instance="well"}', values: 0 3 0x60}
+      - {series: 'meridian_shards_short_of_voters{instance="well"}', values: 0 1 1 0x60}
       - {series: 'meridian_disk_failed{instance="well"}', values: 0x60}
       - {series: 'meridian_disk_used_bytes{instance="well"}', values: 70x60}
       - {series: 'meridian_disk_total_bytes{instance="well"}', values: 100x60}
@@ -16,6 +17,7 @@ tests:
       - {series: 'meridian_certificate_seconds{instance="well"}', values: 9000000x60}
       - {series: 'up{job="meridian", instance="ill"}', values: 0x60}
       - {series: 'meridian_replicas_without_leader{instance="ill"}', values: 3x60}
+      - {series: 'meridian_shards_short_of_voters{instance="ill"}', values: 1x60}
       - {series: 'meridian_disk_failed{instance="ill"}', values: 1x60}
       - {series: 'meridian_disk_used_bytes{instance="ill"}', values: 91x60}
       - {series: 'meridian_disk_total_bytes{instance="ill"}', values: 100x60}
@@ -27,4 +29,4 @@ tests:
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertstate="firing"})
         eval_time: 9m
-        exp_samples: [{labels: '{instance="ill"}', value: 9}]
+        exp_samples: [{labels: '{instance="ill"}', value: 10}]

@@ -10,6 +10,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} shards have no leader, and their rows can't be read or written"
           action: Start the nodes that are down. `meridian status` names the shards.
+      - alert: MeridianShardShortOfVoters
+        expr: meridian_shards_short_of_voters > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} shards have fewer than three voters, and stop with the loss of one node"
+          action: Stop no node. See that a third node is up and has room, and that `placement.automatic` is on.
       - alert: MeridianNodeDown
         expr: up{job="meridian"} == 0
         for: 1m

@@ -7,7 +7,7 @@ use crate::commands::{Target, ask_all};
 use crate::http::Seen;
 
 /// A node that has started grants no lease for a lease length. Were another one stopped meanwhile, no shard would have a leader.
-const SETTLED_AFTER_NS: u64 = 2 * limits::LEASE.as_nanos();
+pub(crate) const SETTLED_AFTER_NS: u64 = 2 * limits::LEASE.as_nanos();
 
 /// Shows what each node speaks, and what is to be done next.
 ///

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use meridian_keys::Pretty;
+use meridian_kv::VOTERS;
 use meridian_rpc::admin::{DiskStatus, NodeAddress, NodeStatus};
-use meridian_shard::ReplicaStatus;
 use meridian_shard::beats::Room;
+use meridian_shard::{ReplicaStatus, ShardDescriptor};
 use serde_json::{Value, json};
 
 /// What is known of one node: its record, and its own answer if it gave one.
@@ -26,7 +27,7 @@ pub(crate) fn view(nodes: &[Seen]) -> Value {
     }
     json!({
         "version": env!("CARGO_PKG_VERSION"),
-        "nodes": nodes.iter().map(node_row).collect::<Vec<_>>(),
+        "nodes": nodes.iter().map(|seen| node_row(seen, &shards)).collect::<Vec<_>>(),
         "clocks": nodes.iter().map(clock_row).collect::<Vec<_>>(),
         "shards": shards.values().map(|r| shard_row(r)).collect::<Vec<_>>(),
         "alerts": alerts(nodes, &shards),
@@ -43,8 +44,13 @@ pub(crate) fn node(status: &NodeStatus) -> Value {
     })
 }
 
-fn node_row(seen: &Seen) -> Value {
+fn node_row(seen: &Seen, shards: &BTreeMap<u64, &ReplicaStatus>) -> Value {
     let status = seen.status.as_ref();
+    // A node that does not answer is still a member of its shards, whose other replicas say so.
+    let memberships = || {
+        let members = shards.values().flat_map(|shard| &shard.descriptor.replicas);
+        members.filter(|(member, _)| *member == seen.address.node).count()
+    };
     json!({
         "node": seen.address.node.get(),
         "address": seen.address.address,
@@ -61,7 +67,7 @@ fn node_row(seen: &Seen) -> Value {
         "disk_free": status.map(|s| s.disk.free),
         "disk_total": status.map(|s| s.disk.total),
         "leads": status.map_or(0, |s| s.replicas.iter().filter(|r| r.is_leader).count()),
-        "replicas": status.map_or(0, |s| s.replicas.len()),
+        "replicas": status.map_or_else(memberships, |s| s.replicas.len()),
         "sessions": status.map_or(0, |s| s.sessions),
         "transactions": status.map_or(0, |s| s.transactions),
         "uptime_s": status.map(|s| s.uptime_ns / 1_000_000_000),
@@ -145,6 +151,12 @@ fn disk_alert(disk: &DiskStatus) -> Option<String> {
     }
 }
 
+/// How many members of a shard vote, where they are too few to survive the loss of one and the cluster has nodes for more.
+pub(super) fn too_few_votes(shard: &ShardDescriptor, nodes: usize) -> Option<usize> {
+    let votes = shard.replicas.iter().filter(|(_, kind)| kind.votes()).count();
+    (votes < VOTERS && nodes >= VOTERS).then_some(votes)
+}
+
 /// What an operator should look at.
 fn alerts(nodes: &[Seen], shards: &BTreeMap<u64, &ReplicaStatus>) -> Vec<String> {
     let mut alerts = Vec::new();
@@ -167,13 +179,68 @@ fn alerts(nodes: &[Seen], shards: &BTreeMap<u64, &ReplicaStatus>) -> Vec<String>
         if replica.leader.is_none() {
             alerts.push(format!("shard {group} has no leader"));
         }
+        if let Some(votes) = too_few_votes(&replica.descriptor, nodes.len()) {
+            alerts
+                .push(format!("shard {group} has {votes} of {VOTERS} voters: the loss of one node stops it"));
+        }
     }
     alerts
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
+    use meridian_types::{Ballot, ClusterId, NodeId, Slot, Timestamp};
+
     use super::*;
+
+    fn address(node: u32) -> NodeAddress {
+        NodeAddress { node: NodeId::new(node), ..NodeAddress::default() }
+    }
+
+    /// The replica on node 1 of the first shard of a cluster that began with these nodes.
+    pub(in crate::http) fn led_by_one(voters: &[u32]) -> ReplicaStatus {
+        let nodes: Vec<_> = voters.iter().copied().map(address).collect();
+        let requests = meridian_member::requests(ClusterId::new(1), &nodes);
+        ReplicaStatus {
+            descriptor: requests[&NodeId::new(1)].shards[0].clone(),
+            leader: Some(NodeId::new(1)),
+            is_leader: true,
+            lease_end: None,
+            ballot: Ballot::ZERO,
+            committed: Slot::ZERO,
+            applied: Slot::ZERO,
+            safe_time: Timestamp::ZERO,
+            prepared: 0,
+            lock_holders: 0,
+            lock_waiters: 0,
+            bytes: 0,
+            work: Default::default(),
+        }
+    }
+
+    /// The view of a cluster with one shard, in which node 1 alone answers.
+    fn view_of(nodes: u32, voters: &[u32]) -> Value {
+        let seen = |n| Seen {
+            address: address(n),
+            status: (n == 1)
+                .then(|| NodeStatus { replicas: vec![led_by_one(voters)], ..NodeStatus::default() }),
+        };
+        view(&(1..=nodes).map(seen).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn too_few_voters_are_an_alert_where_there_are_nodes_for_more() {
+        let alerts = |nodes, voters: &[u32]| view_of(nodes, voters)["alerts"].to_string();
+        assert!(alerts(3, &[1, 2]).contains("shard 1 has 2 of 3 voters"));
+        assert!(!alerts(3, &[1, 2, 3]).contains("voters"));
+        assert!(!alerts(1, &[1]).contains("voters"));
+    }
+
+    #[test]
+    fn a_node_that_does_not_answer_has_the_replicas_that_others_know_of() {
+        let view = view_of(3, &[1, 2]);
+        assert_eq!([0, 1, 2].map(|at| view["nodes"][at]["replicas"].as_u64()), [1, 1, 0].map(Some));
+    }
 
     #[test]
     fn an_operator_is_told_before_a_disk_is_full() {

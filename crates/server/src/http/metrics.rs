@@ -10,8 +10,10 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
-/// The metrics of this node, whose certificate ends then.
-pub(crate) fn render(status: &NodeStatus, certificate_ends: Option<SystemTime>) -> String {
+use super::cluster::too_few_votes;
+
+/// The metrics of this node, which is one of so many, and whose certificate ends then.
+pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option<SystemTime>) -> String {
     let mut out = String::with_capacity(4096);
     let mut gauge = |name: &str, help: &str, value: f64| {
         // Prometheus' own way to write it.
@@ -30,6 +32,15 @@ pub(crate) fn render(status: &NodeStatus, certificate_ends: Option<SystemTime>) 
         "replicas_without_leader",
         "Shard replicas on this node that know of no leader.",
         status.replicas.iter().filter(|r| r.leader.is_none()).count() as f64,
+    );
+    gauge(
+        "shards_short_of_voters",
+        "Shards that this node leads with fewer than three voters, in a cluster of three nodes or more.",
+        status
+            .replicas
+            .iter()
+            .filter(|r| r.is_leader && too_few_votes(&r.descriptor, nodes).is_some())
+            .count() as f64,
     );
     gauge("prepared_transactions", "Prepared and undecided transactions.", sum(|r| r.prepared));
     gauge("lock_holders", "Transactions that hold locks here.", sum(|r| r.lock_holders));

@@ -1,7 +1,7 @@
 //! HTTP on every node: health, metrics, the console, and the JSON behind it.
 //!
 //! ```text
-//!   /healthz /readyz /metrics            open: for balancers and Prometheus
+//!   /healthz /readyz /settledz /metrics  open: for balancers and Prometheus
 //!   / /console/FILE                      the console's files, which hold no data
 //!   /api/v1/cluster /api/v1/node         from this node's own view and from what its peers answer within a second
 //!   /api/v1/VIEW                         a view of SQL, for those who may see it (`login`)
@@ -50,6 +50,8 @@ pub(crate) struct Pages {
     pub(crate) ready: Arc<AtomicBool>,
     /// Once it is: where views are asked.
     pub(crate) sessions: Arc<OnceLock<SessionFactory>>,
+    /// The node has voted and caught up since its start.
+    has_settled: AtomicBool,
     logins: Logins,
     turns: Semaphore,
 }
@@ -57,7 +59,14 @@ pub(crate) struct Pages {
 impl Pages {
     pub(crate) fn new(peers: Arc<Peers>, ready: Arc<AtomicBool>, logins: Logins) -> Arc<Self> {
         let turns = Semaphore::new(VIEWS_AT_ONCE);
-        Arc::new(Pages { peers, ready, sessions: Arc::default(), logins, turns })
+        Arc::new(Pages {
+            peers,
+            ready,
+            sessions: Arc::default(),
+            has_settled: AtomicBool::new(false),
+            logins,
+            turns,
+        })
     }
 }
 
@@ -77,6 +86,7 @@ pub(crate) async fn serve(listener: TcpListener, pages: Arc<Pages>, shutdown: Ca
         .route("/console/{file}", get(assets::file))
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
+        .route("/settledz", get(settled))
         .route("/metrics", get(metrics))
         .route("/api/v1/cluster", get(cluster_view))
         .route("/api/v1/node", get(node_view))
@@ -96,7 +106,15 @@ pub(crate) async fn serve(listener: TcpListener, pages: Arc<Pages>, shutdown: Ca
 }
 
 async fn ready(State(pages): State<Arc<Pages>>) -> Response {
-    match ready::obstacle(&pages).await {
+    readiness(ready::obstacle(&pages).await)
+}
+
+async fn settled(State(pages): State<Arc<Pages>>) -> Response {
+    readiness(ready::unsettled(&pages).await)
+}
+
+fn readiness(obstacle: Option<String>) -> Response {
+    match obstacle {
         None => "ready\n".into_response(),
         Some(obstacle) => (StatusCode::SERVICE_UNAVAILABLE, format!("{obstacle}\n")).into_response(),
     }
@@ -107,7 +125,8 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
         Ok(status) => {
             let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4")];
             let latencies = pages.sessions.get().map(SessionFactory::latencies).unwrap_or_default();
-            let status = metrics::render(&status, pages.peers.certificate_ends());
+            let status =
+                metrics::render(&status, pages.peers.addresses().len(), pages.peers.certificate_ends());
             (kind, status + &metrics::latencies(latencies)).into_response()
         }
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),

@@ -1,5 +1,7 @@
 //! Whether clients had better be sent to this node: what `/readyz` answers, for balancers and for people.
+//! `/settledz` also says whether the next node may be stopped, for whatever restarts nodes one after the other.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -7,9 +9,10 @@ use meridian_keys::SystemKey;
 use meridian_rpc::admin::NodeStatus;
 use meridian_shard::ReplicaStatus;
 use meridian_shard::beats::Room;
-use meridian_types::Span;
+use meridian_types::{GroupId, Slot, Span, limits};
 
 use super::Pages;
+use crate::upgrade::SETTLED_AFTER_NS;
 
 /// What keeps a node from serving, or `None`.
 pub(super) async fn obstacle(pages: &Pages) -> Option<String> {
@@ -27,6 +30,38 @@ pub(super) async fn obstacle(pages: &Pages) -> Option<String> {
         return None;
     }
     Some("the catalog has no leader: too many nodes are gone, or it is being elected".to_owned())
+}
+
+/// What keeps a node from serving or from standing in for another one, or `None`. Once it has caught up it is not compared
+/// with the leaders again: that asks every node about every replica, and a busy node must not drop out for a moment's lag.
+pub(super) async fn unsettled(pages: &Pages) -> Option<String> {
+    let obstacle = obstacle(pages).await;
+    if obstacle.is_some() || pages.has_settled.load(Ordering::Acquire) {
+        return obstacle;
+    }
+    let all = pages.peers.all_statuses(Span::ALL).await;
+    let replicas = all.iter().filter_map(|seen| seen.status.as_ref()).flat_map(|status| &status.replicas);
+    let chosen = replicas.filter(|r| r.is_leader).map(|r| (r.descriptor.group, r.committed)).collect();
+    // Asked after the leaders, so that what they have chosen meanwhile is no lag.
+    let lag = match pages.peers.local_status().await {
+        Ok(status) => lag(&status, &chosen),
+        Err(error) => Some(error.to_string()),
+    };
+    pages.has_settled.fetch_or(lag.is_none(), Ordering::AcqRel);
+    lag
+}
+
+/// Why a node that has started does not count in its shards' quorums yet, by what their leaders have `chosen`.
+fn lag(status: &NodeStatus, chosen: &BTreeMap<GroupId, Slot>) -> Option<String> {
+    if status.uptime_ns < SETTLED_AFTER_NS {
+        return Some("this node has just started, and does not vote yet".to_owned());
+    }
+    let is_behind = |replica: &&ReplicaStatus| {
+        let near = replica.committed.get() + limits::PIPELINE_SLOTS_MAX;
+        chosen.get(&replica.descriptor.group).is_some_and(|slot| near < slot.get())
+    };
+    let behind = status.replicas.iter().filter(is_behind).count();
+    (behind > 0).then(|| format!("{behind} replicas of this node have not caught up yet"))
 }
 
 /// What a node can tell by itself.
@@ -68,6 +103,23 @@ mod tests {
     use meridian_types::Timestamp;
 
     use super::*;
+    use crate::http::cluster::tests::led_by_one;
+
+    #[test]
+    fn a_node_has_settled_when_it_votes_and_has_caught_up() {
+        let replica = led_by_one(&[1, 2, 3]);
+        let chosen = |slot| BTreeMap::from([(replica.descriptor.group, Slot::new(slot))]);
+        let started = NodeStatus { replicas: vec![replica.clone()], ..NodeStatus::default() };
+        assert!(lag(&started, &chosen(1)).unwrap().contains("does not vote yet"));
+        let voting = NodeStatus { uptime_ns: SETTLED_AFTER_NS, ..started };
+        assert!(lag(&voting, &chosen(1_000_000)).unwrap().contains("not caught up"));
+        assert_eq!(lag(&voting, &chosen(1)), None);
+        assert_eq!(
+            lag(&voting, &BTreeMap::new()),
+            None,
+            "a shard without a leader has nothing to catch up with"
+        );
+    }
 
     #[test]
     fn a_node_names_what_is_wrong_with_it() {
