@@ -6,13 +6,17 @@ use bytes::Bytes;
 use meridian_types::{Duration, Timestamp};
 
 use crate::folder::Folder;
-use crate::manifest::{File, Manifest, Scope};
+use crate::manifest::{File, Manifest, Scope, is_backup_name};
 use crate::rows::{Block, FileIndex, TRAILER, index_start};
 use crate::{BackupError, Result};
 
 /// A chain is continued for so long. Then a new one begins, so that old ones can go and restoring stays quick.
 pub const BASE_EVERY: Duration = Duration::from_secs(7 * 86_400);
 const MANIFEST: &str = "/manifest";
+/// The first file of a backup: a folder that has it is the one that the job has begun in.
+const BEGUN: &str = "/begun";
+/// The last line of that file once the manifest is written. It tells a lost manifest from one that is yet to come.
+const COMPLETED: &str = "It was completed.\n";
 /// Bytes from a file's end that are read to find its index: nearly always all of it.
 const TAIL: u64 = 64 << 10;
 
@@ -21,7 +25,7 @@ const TAIL: u64 = 64 << 10;
 pub enum Found {
     /// A backup.
     Whole(Box<Manifest>),
-    /// Its manifest can't be read.
+    /// Its manifest can't be read, or is lost.
     Damaged {
         /// Its folder.
         folder: String,
@@ -35,6 +39,26 @@ pub enum Found {
     },
 }
 
+impl Found {
+    /// The names of its chain and of itself. Names are in the order of their moments.
+    pub fn place(&self) -> (&str, &str) {
+        match self {
+            Found::Whole(manifest) => (&manifest.chain, &manifest.name),
+            Found::Damaged { folder, .. } | Found::Unfinished { folder } => {
+                folder.split_once('/').unwrap_or(("", folder))
+            }
+        }
+    }
+
+    /// Its manifest, where it can be read.
+    pub fn whole(&self) -> Option<&Manifest> {
+        match self {
+            Found::Whole(manifest) => Some(manifest),
+            Found::Damaged { .. } | Found::Unfinished { .. } => None,
+        }
+    }
+}
+
 /// All that looks like a backup, oldest first.
 ///
 /// # Errors
@@ -44,31 +68,90 @@ pub async fn backups(folder: &dyn Folder) -> Result<Vec<Found>> {
     let mut found = Vec::new();
     let mut last = String::new();
     for (name, _) in &files {
-        let Some((path, _)) = name.rsplit_once('/').filter(|(path, _)| path.contains('/')) else { continue };
+        // Backups in folders further down are those of other addresses.
+        let is_backup = |path: &str| path.split('/').map(is_backup_name).eq([true, true]);
+        let Some((path, _)) = name.rsplit_once('/').filter(|(path, _)| is_backup(path)) else { continue };
         if path == last {
             continue;
         }
         last = path.to_owned();
         let manifest = format!("{path}{MANIFEST}");
-        let folder_name = path.to_owned();
-        found.push(if files.binary_search_by(|(name, _)| name.cmp(&manifest)).is_err() {
-            Found::Unfinished { folder: folder_name }
-        } else {
-            match read(folder, &manifest).await {
-                Ok(manifest) => Found::Whole(Box::new(manifest)),
-                // The store is away.
-                Err(error @ BackupError::Read { .. }) => return Err(error),
-                Err(error) => Found::Damaged { folder: folder_name, error },
-            }
-        });
-    }
-    found.sort_by_key(|found| match found {
-        Found::Whole(manifest) => manifest.name.clone(),
-        Found::Damaged { folder, .. } | Found::Unfinished { folder } => {
-            folder.rsplit('/').next().unwrap_or_default().to_owned()
+        let is_listed = files.binary_search_by(|(name, _)| name.cmp(&manifest)).is_ok();
+        if !is_listed && !is_completed(folder, path).await? {
+            found.push(Found::Unfinished { folder: last.clone() });
+            continue;
         }
-    });
+        match read(folder, &manifest).await {
+            Ok(manifest) if manifest.folder() == path => found.push(Found::Whole(Box::new(manifest))),
+            // A copy under another name: the files that it names lie elsewhere.
+            Ok(_) => {}
+            // Its chain is being removed.
+            Err(BackupError::Missing { .. }) if !is_completed(folder, path).await? => {}
+            Err(
+                error @ (BackupError::Missing { .. }
+                | BackupError::Damaged { .. }
+                | BackupError::Format { .. }),
+            ) => found.push(Found::Damaged { folder: last.clone(), error }),
+            // Nothing is known of the backup, and an older one must not pass for the newest.
+            Err(error) => return Err(error),
+        }
+    }
+    found.sort_by(|a, b| a.place().1.cmp(b.place().1));
     Ok(found)
+}
+
+async fn is_completed(folder: &dyn Folder, path: &str) -> Result<bool> {
+    match folder.get(&format!("{path}{BEGUN}")).await {
+        Ok(text) => Ok(text.ends_with(COMPLETED.as_bytes())),
+        Err(BackupError::Missing { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Writes the file that says what a backup's folder is: before all others, and again after the manifest.
+///
+/// # Errors
+/// The file can't be written.
+pub async fn mark(folder: &dyn Folder, path: &str, about: &str, is_completed: bool) -> Result<()> {
+    let text = format!("{about}{}", if is_completed { COMPLETED } else { "" });
+    folder.put(&format!("{path}{BEGUN}"), text.into()).await
+}
+
+/// Removes a chain. Its first manifest goes last: [`expired`] finds chains by it, so that a removal that breaks off is taken up
+/// again.
+///
+/// # Errors
+/// A file can't be removed.
+pub async fn remove(folder: &dyn Folder, chain: &str) -> Result<()> {
+    let mut files = folder.list(chain).await?;
+    let first = format!("{chain}/{chain}{MANIFEST}");
+    // With the marks gone no manifest counts as lost, and with the manifests gone what is left of a backup is none.
+    files.sort_by_key(|(name, _)| (*name == first, !name.ends_with(BEGUN), !name.ends_with(MANIFEST)));
+    for (name, _) in files {
+        folder.delete(&name).await?;
+    }
+    Ok(())
+}
+
+/// Looks whether all files of a chain are there with their sizes. It reads none of them, so that every backup can afford it.
+///
+/// # Errors
+/// The first one that is not.
+pub async fn check_sizes(folder: &dyn Folder, chain: &[Manifest]) -> Result<()> {
+    let Some(first) = chain.first() else { return Ok(()) };
+    let there: HashMap<String, u64> = folder.list(&first.chain).await?.into_iter().collect();
+    for manifest in chain {
+        let catalogs = manifest.history.iter().flat_map(|h| &h.epochs).map(|epoch| (&epoch.file, None));
+        for (name, bytes) in manifest.all_files().map(|file| (&file.name, Some(file.bytes))).chain(catalogs) {
+            let path = format!("{}/{name}", manifest.folder());
+            let name = folder.full_name(&path);
+            let Some(found) = there.get(&path) else { return Err(BackupError::Missing { name }) };
+            if bytes.is_some_and(|bytes| bytes != *found) {
+                return Err(BackupError::Damaged { name, what: "it does not have its size".to_owned() });
+            }
+        }
+    }
+    Ok(())
 }
 
 async fn read(folder: &dyn Folder, name: &str) -> Result<Manifest> {
@@ -91,11 +174,7 @@ pub fn next_step(found: &[Found], origin: &str, scope: &Scope, until: Timestamp)
         let age = until.since(Timestamp::from_nanos(m.base));
         m.origin == origin && m.covers() == *scope && m.moment() < until && age < BASE_EVERY
     };
-    let whole = found.iter().filter_map(|found| match found {
-        Found::Whole(manifest) => Some(&**manifest),
-        Found::Damaged { .. } | Found::Unfinished { .. } => None,
-    });
-    match whole.filter(fits).max_by_key(|m| m.until) {
+    match found.iter().filter_map(Found::whole).filter(fits).max_by_key(|m| m.until) {
         Some(manifest) => Step::After(Box::new(manifest.clone())),
         None => Step::Base,
     }

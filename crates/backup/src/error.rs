@@ -60,6 +60,14 @@ pub enum BackupError {
         /// What the store says.
         detail: String,
     },
+    /// The store does not answer, or says that it can't at the moment. The same request may succeed later.
+    #[error("the store of \"{name}\" is not available: {detail}")]
+    Away {
+        /// The full name of the file or the folder.
+        name: String,
+        /// How the last attempt has ended.
+        detail: String,
+    },
     /// A file is not what was written.
     #[error("\"{name}\" is damaged")]
     Damaged {

@@ -23,11 +23,16 @@ mod manifest;
 mod plan;
 mod rows;
 
-pub use chain::{BASE_EVERY, Found, Step, backups, chain_of, check, expired, finished_files, next_step};
+pub use chain::{
+    BASE_EVERY, Found, Step, backups, chain_of, check, check_sizes, expired, finished_files, mark, next_step,
+    remove,
+};
 pub use error::BackupError;
 pub use folder::{Folder, LocalFolder, open};
 pub use layers::{Layers, Page};
-pub use manifest::{Counter, Epoch, FORMAT, File, History, Manifest, Record, Scope, Table, backup_name};
+pub use manifest::{
+    Counter, Epoch, FORMAT, File, History, Manifest, Omission, Omissions, Record, Scope, Table, backup_name,
+};
 pub use plan::{BackupPlan, PlanError, RestorePlan, SchedulePlan};
 pub use rows::{FileIndex, Position, RowsWriter};
 

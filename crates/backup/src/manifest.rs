@@ -139,6 +139,28 @@ impl History {
     }
 }
 
+/// Something that the cluster had, and that a restore does not make.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Omission {
+    /// What it is, in the words of SQL: `subscription`, `schedule`, `replication slot`.
+    #[prost(string, tag = "1")]
+    pub kind: String,
+    /// Its name.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// The number of its database; 0 where it is the cluster's.
+    #[prost(uint32, tag = "3")]
+    pub database: u32,
+}
+
+/// All that a restore has to say that it lacks.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Omissions {
+    /// Each of them.
+    #[prost(message, repeated, tag = "1")]
+    pub all: Vec<Omission>,
+}
+
 /// What a backup consists of.
 #[derive(Clone, PartialEq, Message)]
 pub struct Manifest {
@@ -187,6 +209,9 @@ pub struct Manifest {
     /// Absent in the first backup of a chain, and where the versions since the backup before could not be read.
     #[prost(message, optional, tag = "15")]
     pub history: Option<History>,
+    /// Absent where a release has written it that also left out publications, casts and the built-in roles.
+    #[prost(message, optional, tag = "16")]
+    pub omissions: Option<Omissions>,
 }
 
 impl Manifest {
@@ -256,6 +281,11 @@ impl Manifest {
         }
         Manifest::decode(message).map_err(|e| damaged(&e.to_string()))
     }
+}
+
+/// Whether a folder is named as [`backup_name`] names them. All others are somebody else's.
+pub(crate) fn is_backup_name(name: &str) -> bool {
+    name.split_once('T').is_some_and(|(day, _)| day.len() == 8 && day.bytes().all(|b| b.is_ascii_digit()))
 }
 
 /// The name of a backup: its moment as people write it, and a number that no other one of this cluster has.

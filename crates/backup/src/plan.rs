@@ -89,6 +89,9 @@ pub struct SchedulePlan {
     /// Nanoseconds for which one can go back; 0 for ever.
     #[prost(uint64, tag = "3")]
     pub keep: u64,
+    /// A time at which a backup was due, so that one that is made up for does not shift the later ones; 0 before the first.
+    #[prost(fixed64, tag = "4")]
+    pub due: u64,
 }
 
 /// Why the record of a job can't be understood.

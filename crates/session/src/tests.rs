@@ -5,6 +5,7 @@
 
 mod advisory;
 mod audit;
+mod backup_choice;
 mod backups;
 mod block_ddl;
 mod constrain;

@@ -9,9 +9,9 @@ use crate::layers::Layers;
 use crate::manifest::Table;
 use crate::rows::{Position, RowsWriter};
 
-/// A folder in memory.
+/// A folder in memory, and how many more files it lets be removed.
 #[derive(Debug, Default)]
-struct Memory(Mutex<BTreeMap<String, Bytes>>);
+struct Memory(Mutex<BTreeMap<String, Bytes>>, Mutex<Option<usize>>);
 
 #[async_trait]
 impl Folder for Memory {
@@ -38,6 +38,10 @@ impl Folder for Memory {
     }
 
     async fn delete(&self, name: &str) -> Result<()> {
+        if let Some(left) = &mut *self.1.lock().unwrap() {
+            let away = BackupError::Away { name: name.to_owned(), detail: String::new() };
+            *left = left.checked_sub(1).ok_or(away)?;
+        }
         self.0.lock().unwrap().remove(name);
         Ok(())
     }
@@ -122,7 +126,7 @@ async fn each_backup_of_a_chain_has_the_rows_of_its_moment() {
         }
         now.extend(changes.clone());
         let previous = moments.last().map(|(manifest, _)| manifest);
-        let manifest = write(&folder, &format!("b{n}"), previous, day(n) + 5, &changes).await;
+        let manifest = write(&folder, &format!("20260101T{n}"), previous, day(n) + 5, &changes).await;
         moments.push((manifest, now.iter().filter(|(_, v)| v.is_some()).map(|(k, v)| (*k, *v)).collect()));
     }
     let shared: Arc<dyn Folder> = folder.clone();
@@ -139,11 +143,11 @@ async fn each_backup_of_a_chain_has_the_rows_of_its_moment() {
 async fn a_chain_is_continued_for_a_week_by_the_same_cluster_and_for_the_same_things() {
     let folder = Memory::default();
     let scope = Scope { kind: Scope::CLUSTER, names: Vec::new() };
-    let first = write(&folder, "b0", None, day(1), &Rows::new()).await;
-    let second = write(&folder, "b1", Some(&first), day(3), &Rows::new()).await;
-    folder.put("b0/b2/rows-000001", Bytes::new()).await.unwrap();
+    let first = write(&folder, "20260101T0", None, day(1), &Rows::new()).await;
+    let second = write(&folder, "20260101T1", Some(&first), day(3), &Rows::new()).await;
+    folder.put("20260101T0/20260101T2/rows-000001", Bytes::new()).await.unwrap();
     let found = backups(&folder).await.unwrap();
-    assert_eq!(found.last(), Some(&Found::Unfinished { folder: "b0/b2".into() }));
+    assert_eq!(found.last(), Some(&Found::Unfinished { folder: "20260101T0/20260101T2".into() }));
     let next = |origin, scope: &Scope, at| next_step(&found, origin, scope, Timestamp::from_nanos(at));
     assert_eq!(next("here", &scope, day(4)), Step::After(Box::new(second)));
     assert_eq!(next("here", &scope, day(2)), Step::After(Box::new(first)), "in the past");
@@ -157,15 +161,15 @@ async fn a_chain_is_continued_for_a_week_by_the_same_cluster_and_for_the_same_th
 async fn chains_go_once_a_later_one_covers_the_time_to_keep() {
     let folder = Memory::default();
     let scope = Scope { kind: Scope::CLUSTER, names: Vec::new() };
-    for (name, at) in [("b0", day(1)), ("b1", day(8)), ("b2", day(15))] {
+    for (name, at) in [("20260101T0", day(1)), ("20260101T1", day(8)), ("20260101T2", day(15))] {
         let first = write(&folder, name, None, at, &Rows::new()).await;
         write(&folder, &format!("{name}x"), Some(&first), at + day(3), &Rows::new()).await;
     }
     let found = backups(&folder).await.unwrap();
     let gone = |origin, since| expired(&found, origin, &scope, Timestamp::from_nanos(since));
-    assert_eq!(gone("here", day(7)), Vec::<String>::new(), "b0 has what was before b1");
-    assert_eq!(gone("here", day(9)), ["b0"]);
-    assert_eq!(gone("here", day(40)), ["b0", "b1"], "the last one stays");
+    assert_eq!(gone("here", day(7)), Vec::<String>::new(), "the first has what was before the second");
+    assert_eq!(gone("here", day(9)), ["20260101T0"]);
+    assert_eq!(gone("here", day(40)), ["20260101T0", "20260101T1"], "the last one stays");
     assert_eq!(gone("there", day(40)), Vec::<String>::new());
 }
 
@@ -173,24 +177,88 @@ async fn chains_go_once_a_later_one_covers_the_time_to_keep() {
 async fn what_is_damaged_or_missing_is_named() {
     let folder = Memory::default();
     let rows: Rows = (0..9).map(|n| (n, Some(n))).collect();
-    let first = write(&folder, "b0", None, day(1), &rows).await;
-    let second = write(&folder, "b1", Some(&first), day(2), &rows).await;
+    let first = write(&folder, "20260101T0", None, day(1), &rows).await;
+    let second = write(&folder, "20260101T1", Some(&first), day(2), &rows).await;
     assert_eq!(check(&folder, &second).await, Ok(9));
-    let name = "b0/b1/rows-000002";
+    let name = "20260101T0/20260101T1/rows-000002";
     let whole = folder.get(name).await.unwrap();
     let mut damaged = whole.to_vec();
     damaged[3] ^= 1;
     for bytes in [Bytes::from(damaged), whole.slice(1..), Bytes::from([&whole[..], b"x"].concat())] {
         folder.put(name, bytes).await.unwrap();
         let error = check(&folder, &second).await.unwrap_err();
-        assert_eq!(error.to_string(), "\"b0/b1/rows-000002\" is damaged");
+        assert_eq!(error.to_string(), "\"20260101T0/20260101T1/rows-000002\" is damaged");
     }
-    let resumed = finished_files(&folder, "b0/b1").await.unwrap();
+    let resumed = finished_files(&folder, "20260101T0/20260101T1").await.unwrap();
     assert_eq!(resumed.len(), 1, "a backup goes on behind the last file that is whole");
     folder.delete(name).await.unwrap();
     assert!(matches!(check(&folder, &second).await, Err(BackupError::Missing { .. })));
-    folder.delete("b0/b0/manifest").await.unwrap();
+    folder.delete("20260101T0/20260101T0/manifest").await.unwrap();
     let found = backups(&folder).await.unwrap();
     let error = chain_of(&folder, &found, &second).unwrap_err();
-    assert_eq!(error, BackupError::Missing { name: "b0/b0/manifest".into() });
+    assert_eq!(error, BackupError::Missing { name: "20260101T0/20260101T0/manifest".into() });
+}
+
+/// A chain of two completed backups, and a later chain.
+async fn two_chains() -> (Memory, [Manifest; 3]) {
+    let folder = Memory::default();
+    let rows: Rows = (0..4).map(|n| (n, Some(n))).collect();
+    let first = write(&folder, "20260101T0", None, day(1), &rows).await;
+    let second = write(&folder, "20260102T0", Some(&first), day(2), &rows).await;
+    let later = write(&folder, "20260109T0", None, day(9), &rows).await;
+    for manifest in [&first, &second, &later] {
+        mark(&folder, &manifest.folder(), "A backup.\n", true).await.unwrap();
+    }
+    (folder, [first, second, later])
+}
+
+#[tokio::test]
+async fn backups_further_down_and_files_of_others_are_not_the_folders_own() {
+    let (folder, _) = two_chains().await;
+    let own = backups(&folder).await.unwrap();
+    let files = folder.0.lock().unwrap().clone();
+    for (name, bytes) in files {
+        for copy in [format!("sub/{name}"), format!("20260101T0/{name}"), name.replacen("2026", "2027", 1)] {
+            folder.put(&copy, bytes.clone()).await.unwrap();
+        }
+    }
+    folder.put("photos/2026/manifest", Bytes::new()).await.unwrap();
+    assert_eq!(backups(&folder).await.unwrap(), own);
+}
+
+#[tokio::test]
+async fn a_lost_manifest_is_told_from_one_that_is_yet_to_come() {
+    let (folder, [.., last]) = two_chains().await;
+    let name = format!("{}/manifest", last.folder());
+    folder.delete(&name).await.unwrap();
+    let lost = Found::Damaged { folder: last.folder(), error: BackupError::Missing { name } };
+    assert_eq!(backups(&folder).await.unwrap().pop(), Some(lost));
+    mark(&folder, &last.folder(), "A backup.\n", false).await.unwrap();
+    assert_eq!(backups(&folder).await.unwrap().pop(), Some(Found::Unfinished { folder: last.folder() }));
+}
+
+#[tokio::test]
+async fn a_removal_that_breaks_off_anywhere_is_taken_up_again() {
+    for allowed in 0..8 {
+        let (folder, [first, _, later]) = two_chains().await;
+        *folder.1.lock().unwrap() = Some(allowed);
+        remove(&folder, &first.chain).await.unwrap_err();
+        let found = backups(&folder).await.unwrap();
+        assert!(!found.iter().any(|found| matches!(found, Found::Damaged { .. })), "{allowed}");
+        assert_eq!(expired(&found, "here", &first.covers(), later.moment()), [first.chain.as_str()]);
+        *folder.1.lock().unwrap() = None;
+        remove(&folder, &first.chain).await.unwrap();
+        assert_eq!(folder.list(&first.chain).await.unwrap(), []);
+    }
+}
+
+#[tokio::test]
+async fn a_chain_with_a_missing_or_short_file_is_noticed_by_its_list() {
+    let (folder, all) = two_chains().await;
+    assert_eq!(check_sizes(&folder, &all[..2]).await, Ok(()));
+    let name = format!("{}/rows-000002", all[0].folder());
+    folder.put(&name, Bytes::new()).await.unwrap();
+    assert!(matches!(check_sizes(&folder, &all[..2]).await, Err(BackupError::Damaged { .. })));
+    folder.delete(&name).await.unwrap();
+    assert_eq!(check_sizes(&folder, &all[..2]).await, Err(BackupError::Missing { name }));
 }

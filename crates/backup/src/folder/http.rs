@@ -3,7 +3,10 @@
 //! Each request has a connection of its own. Files are large, so that opening it costs little beside them.
 
 use std::path::Path;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,7 +17,7 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
@@ -23,8 +26,8 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 /// How long a connection may take to come about.
 const CONNECT: Duration = Duration::from_secs(5);
-/// How long a request and its answer may take, with the file that one of them has.
-const ANSWER: Duration = Duration::from_secs(60);
+/// A request is given up after a period of this length in which no byte has moved. A file may take as long as it needs.
+const SILENCE: Duration = Duration::from_secs(30);
 /// Where systems keep the certificates that they trust.
 const ROOTS: &[&str] = &[
     "/etc/ssl/certs/ca-certificates.crt",
@@ -100,7 +103,12 @@ impl HttpService for Http {
         };
         let connected = tokio::time::timeout(CONNECT, connect).await;
         let connected = connected.map_err(|_| late(HttpErrorKind::Connect, "connection", CONNECT))?;
-        match connected.map_err(|e| error(HttpErrorKind::Connect, e))? {
+        let failed = |e: std::io::Error| match e.kind() {
+            // TLS has refused the server's certificate, and would again.
+            std::io::ErrorKind::InvalidData => error(HttpErrorKind::Unknown, e),
+            _ => error(HttpErrorKind::Connect, e),
+        };
+        match connected.map_err(failed)? {
             (Some(plain), _) => send(plain, request).await,
             (None, Some(secret)) => send(secret, request).await,
             (None, None) => unreachable!("there is a connection"),
@@ -113,6 +121,8 @@ async fn send<S>(stream: S, request: HttpRequest) -> Result<HttpResponse, HttpEr
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
+    let moves = Arc::new(AtomicU64::new(0));
+    let stream = Watched { stream, moves: moves.clone() };
     let answer = async {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         // Ends with the answer, or with the request that is given up.
@@ -120,7 +130,94 @@ where
         let (parts, body) = sender.send_request(request).await?.into_parts();
         Ok::<_, hyper::Error>(HttpResponse::from_parts(parts, body.collect().await?.to_bytes().into()))
     };
-    let answer = tokio::time::timeout(ANSWER, answer).await;
-    let answer = answer.map_err(|_| late(HttpErrorKind::Timeout, "answer", ANSWER))?;
+    let answer = while_moving(&moves, SILENCE, answer).await;
+    let answer = answer.ok_or_else(|| late(HttpErrorKind::Timeout, "answer", SILENCE))?;
     answer.map_err(|e| error(HttpErrorKind::Interrupted, e))
+}
+
+/// Waits for `work` until a whole period passes without one of its `moves`.
+async fn while_moving<T>(moves: &AtomicU64, period: Duration, work: impl Future<Output = T>) -> Option<T> {
+    let mut work = std::pin::pin!(work);
+    loop {
+        let before = moves.load(Ordering::Relaxed);
+        match tokio::time::timeout(period, &mut work).await {
+            Ok(done) => return Some(done),
+            Err(_) if moves.load(Ordering::Relaxed) == before => return None,
+            Err(_) => {}
+        }
+    }
+}
+
+/// A connection that counts the reads and writes that get through.
+struct Watched<S> {
+    stream: S,
+    moves: Arc<AtomicU64>,
+}
+
+impl<S> Watched<S> {
+    fn counted<T>(&self, polled: Poll<T>) -> Poll<T> {
+        self.moves.fetch_add(u64::from(polled.is_ready()), Ordering::Relaxed);
+        polled
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<std::io::Result<()>> {
+        let polled = Pin::new(&mut self.stream).poll_read(cx, into);
+        self.counted(polled)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<std::io::Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.counted(polled)
+    }
+
+    // Without writes of several buffers, hyper would copy each file into one of its own.
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffers: &[std::io::IoSlice<'_>],
+    ) -> Poll<std::io::Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_write_vectored(cx, buffers);
+        self.counted(polled)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_silence_ends_a_request() {
+        let (moves, period) = (AtomicU64::new(0), Duration::from_millis(1));
+        // Nothing but the end of a period wakes it, so that it takes many of them.
+        let slow = std::future::poll_fn(|_| match moves.fetch_add(1, Ordering::Relaxed) {
+            0..20 => Poll::Pending,
+            _ => Poll::Ready(()),
+        });
+        assert_eq!(while_moving(&moves, period, slow).await, Some(()));
+        assert_eq!(while_moving(&moves, period, std::future::pending::<()>()).await, None);
+    }
 }

@@ -2,12 +2,14 @@
 
 use std::io::{ErrorKind, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::{Folder, invalid, percent_decoded};
+use crate::manifest::is_backup_name;
 use crate::{BackupError, Result};
 
 /// What a file is called until it is whole.
@@ -70,10 +72,12 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 
 fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let folder = path.parent().expect("a file lies in a folder");
-    std::fs::create_dir_all(folder)?;
+    // Backups hold all that the data folder is closed for, verifiers of passwords included.
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     let mut unfinished = path.as_os_str().to_owned();
     unfinished.push(UNFINISHED);
-    let written = std::fs::File::create(&unfinished).and_then(|mut file| {
+    let file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&unfinished);
+    let written = file.and_then(|mut file| {
         for piece in bytes.chunks(PIECE_BYTES) {
             file.write_all(piece)?;
             file.sync_data()?;
@@ -97,20 +101,38 @@ fn read_range(path: &Path, range: Range<u64>) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Adds the files below a folder. One that goes meanwhile is not there.
-fn list(folder: &Path, root: &Path, out: &mut Vec<(String, u64)>) -> std::io::Result<()> {
-    for entry in std::fs::read_dir(folder)? {
-        let path = entry?.path();
-        let Ok(about) = path.metadata() else { continue };
-        if about.is_dir() {
-            list(&path, root, out)?;
-        } else if let Some(name) = path.strip_prefix(root).ok().and_then(Path::to_str)
-            && !name.ends_with(UNFINISHED)
-        {
-            out.push((name.to_owned(), about.len()));
+impl LocalFolder {
+    /// Adds the files of backups below a folder. What goes meanwhile is not there; any other error is one, since a list that lacks
+    /// a manifest would have an older backup restored.
+    fn add_files(&self, below: &Path, out: &mut Vec<(String, u64)>) -> Result<()> {
+        let unless_gone = |name: &Path, error: std::io::Error| match error.kind() {
+            ErrorKind::NotFound => Ok(()),
+            _ => Err(self.read_error(&name.to_string_lossy(), &error)),
+        };
+        let entries = std::fs::read_dir(self.root.join(below)).and_then(Iterator::collect);
+        let entries: Vec<std::fs::DirEntry> = match entries {
+            Ok(entries) => entries,
+            Err(error) => return unless_gone(below, error),
+        };
+        // Files lie in `chain/backup`. Other folders are not entered: some are closed, as `lost+found` is.
+        let has_files = below.components().count() >= 2;
+        for entry in entries {
+            let Ok(name) = entry.file_name().into_string() else { continue };
+            if name.ends_with(UNFINISHED) || !(has_files || is_backup_name(&name)) {
+                continue;
+            }
+            let name = below.join(name);
+            match entry.path().metadata() {
+                Ok(about) if has_files && about.is_file() => {
+                    out.push((name.to_string_lossy().into_owned(), about.len()));
+                }
+                Ok(about) if !has_files && about.is_dir() => self.add_files(&name, out)?,
+                Ok(_) => {}
+                Err(error) => unless_gone(&name, error)?,
+            }
         }
+        Ok(())
     }
-    Ok(())
 }
 
 #[async_trait]
@@ -132,15 +154,12 @@ impl Folder for LocalFolder {
     }
 
     async fn list(&self, below: &str) -> Result<Vec<(String, u64)>> {
-        let (folder, root) = (self.root.join(below), self.root.clone());
+        let (folder, below) = (self.clone(), PathBuf::from(below));
         let found = blocking(move || {
             let mut found = Vec::new();
-            match list(&folder, &root, &mut found) {
-                Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-                _ => Ok(found),
-            }
+            folder.add_files(&below, &mut found).map(|()| found)
         });
-        let mut found = found.await.map_err(|e| self.read_error(below, &e))?;
+        let mut found = found.await?;
         found.sort_unstable();
         Ok(found)
     }
@@ -174,6 +193,8 @@ impl Folder for LocalFolder {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
     use super::*;
 
     #[tokio::test]
@@ -181,18 +202,38 @@ mod tests {
         let root = std::env::temp_dir().join(format!("meridian-backup-folder-{}", std::process::id()));
         std::fs::create_dir_all(&root).unwrap();
         let folder = super::super::open(&format!("file://{}", root.display())).await.unwrap();
-        folder.put("a/b/rows", Bytes::from_static(b"0123456789")).await.unwrap();
-        std::fs::write(root.join(format!("a/b/next{UNFINISHED}")), b"half").unwrap();
-        assert_eq!(folder.list("").await.unwrap(), [("a/b/rows".to_owned(), 10)]);
-        assert_eq!(folder.get_range("a/b/rows", 8..20).await.unwrap(), "89");
-        assert!(matches!(folder.get("a/b/next").await, Err(BackupError::Missing { .. })));
+        folder.put("20260101T0/20260101T1/rows", Bytes::from_static(b"0123456789")).await.unwrap();
+        std::fs::write(root.join(format!("20260101T0/20260101T1/next{UNFINISHED}")), b"half").unwrap();
+        assert_eq!(folder.list("").await.unwrap(), [("20260101T0/20260101T1/rows".to_owned(), 10)]);
+        assert_eq!(folder.get_range("20260101T0/20260101T1/rows", 8..20).await.unwrap(), "89");
+        assert!(matches!(folder.get("20260101T0/20260101T1/next").await, Err(BackupError::Missing { .. })));
         assert_eq!(folder.list("none").await.unwrap(), []);
-        let below_a_file = folder.put("a/b/rows/more", Bytes::new()).await;
+        let below_a_file = folder.put("20260101T0/20260101T1/rows/more", Bytes::new()).await;
         assert!(matches!(below_a_file, Err(BackupError::Write { is_full: false, .. })));
-        std::fs::remove_file(root.join(format!("a/b/next{UNFINISHED}"))).unwrap();
-        folder.delete("a/b/rows").await.unwrap();
-        folder.delete("a/b/rows").await.unwrap();
-        assert!(!root.join("a").exists(), "folders go with their last file");
+        std::fs::remove_file(root.join(format!("20260101T0/20260101T1/next{UNFINISHED}"))).unwrap();
+        folder.delete("20260101T0/20260101T1/rows").await.unwrap();
+        folder.delete("20260101T0/20260101T1/rows").await.unwrap();
+        assert!(!root.join("20260101T0").exists(), "folders go with their last file");
         std::fs::remove_dir(&root).unwrap();
+    }
+
+    #[tokio::test]
+    async fn files_are_private_and_only_folders_of_backups_are_entered() {
+        let root = std::env::temp_dir().join(format!("meridian-backup-private-{}", std::process::id()));
+        std::fs::create_dir_all(&root).unwrap();
+        let folder = LocalFolder { root: root.clone() };
+        let name = "20260101T0/20260101T1/rows";
+        folder.put(name, Bytes::new()).await.unwrap();
+        let mode = |name: &Path| root.join(name).metadata().unwrap().permissions().mode() & 0o777;
+        assert_eq!(Path::new(name).ancestors().take(3).map(mode).collect::<Vec<_>>(), [0o600, 0o700, 0o700]);
+        // A link to itself can't be read by anybody, root included.
+        symlink("lost+found", root.join("lost+found")).unwrap();
+        folder.put(&format!("sub/{name}"), Bytes::new()).await.unwrap();
+        assert_eq!(folder.list("").await.unwrap(), [(name.to_owned(), 0)]);
+        let manifest = root.join(name).with_file_name("manifest");
+        symlink("manifest", &manifest).unwrap();
+        let error = folder.list("").await.unwrap_err();
+        assert!(matches!(&error, BackupError::Read { name, .. } if Path::new(name) == manifest), "{error}");
+        std::fs::remove_dir_all(&root).unwrap();
     }
 }

@@ -17,7 +17,7 @@ use store::StoreFolder;
 
 use crate::{BackupError, Result};
 
-/// A folder of files that are written once. Names are relative to it, with `/` between their parts.
+/// A folder of files that are written whole. Names are relative to it, with `/` between their parts.
 #[async_trait]
 pub trait Folder: Send + Sync + std::fmt::Debug {
     /// Writes a file, durably and whole: under its name there is nothing, or all of it.
@@ -29,7 +29,7 @@ pub trait Folder: Send + Sync + std::fmt::Debug {
     /// A part of a file; shorter where the file ends.
     async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes>;
 
-    /// The files below a folder, with their sizes, in order of their names.
+    /// The files below a folder, with their sizes, in order of their names. Those of no backup may be left out.
     async fn list(&self, below: &str) -> Result<Vec<(String, u64)>>;
 
     /// Removes a file. No error where it is gone.

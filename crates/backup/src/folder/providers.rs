@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AwsCredential};
+use object_store::aws::{AmazonS3Builder, AwsCredential, Checksum};
 use object_store::azure::{AzureAccessKey, AzureCredential, MicrosoftAzureBuilder, split_sas};
 use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::{ObjectStore, RetryConfig, StaticCredentialProvider};
+use object_store::{BackoffConfig, ObjectStore, RetryConfig, StaticCredentialProvider};
 
 use super::http::Http;
 use crate::{BackupError, Result};
@@ -29,9 +29,10 @@ pub(super) const AZURE_ACCOUNT: &str = "AZURE_STORAGE_ACCOUNT_NAME";
 pub(super) const AZURE_KEY: &str = "AZURE_STORAGE_ACCOUNT_KEY";
 pub(super) const AZURE_SIGNATURE: &str = "AZURE_STORAGE_SAS_TOKEN";
 
-/// A store that is away for longer fails the statement.
+/// A request is repeated for so long. Then a statement fails, while a job begins again behind its last file.
 const PATIENCE: Duration = Duration::from_secs(30);
-const RETRIES: usize = 6;
+/// The longest pause between two attempts.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Looks a variable of the node up.
 pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -106,7 +107,9 @@ fn required<const N: usize>(
 }
 
 fn retry() -> RetryConfig {
-    RetryConfig { max_retries: RETRIES, retry_timeout: PATIENCE, ..RetryConfig::default() }
+    // Time alone ends the attempts: the first pauses are so short that any small number is used up within seconds.
+    let backoff = BackoffConfig { max_backoff: PAUSE_MAX, ..BackoffConfig::default() };
+    RetryConfig { backoff, max_retries: usize::MAX, retry_timeout: PATIENCE }
 }
 
 fn s3(bucket: &str, variable: Environment<'_>) -> Made {
@@ -118,6 +121,8 @@ fn s3(bucket: &str, variable: Environment<'_>) -> Made {
         .with_endpoint(endpoint)
         .with_credentials(Arc::new(StaticCredentialProvider::new(credentials)))
         .with_retry(retry())
+        // A bucket with Object Lock refuses files that come without a checksum.
+        .with_checksum_algorithm(Checksum::SHA256)
         // Not every store that speaks the protocol removes several files by one request.
         .with_disable_bulk_delete(true)
         .with_http_connector(Http::default());

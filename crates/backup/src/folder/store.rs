@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryStreamExt;
+use object_store::client::{HttpError, HttpErrorKind};
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt};
 
@@ -83,8 +84,20 @@ fn read_error(name: &str, error: &Error) -> BackupError {
     let detail = message.map_or_else(|| first_cause(error), str::to_owned);
     match is_denied || DENIED.contains(&code) {
         true => BackupError::Denied { name, detail },
+        false if is_away(error, &text) => BackupError::Away { name, detail },
         false => BackupError::Read { name, detail },
     }
+}
+
+/// Whether waiting may help. `object_store` tells the status of an answer only in the `text` of its error.
+fn is_away(error: &Error, text: &str) -> bool {
+    let first: &(dyn std::error::Error + 'static) = error;
+    let mut causes = std::iter::successors(Some(first), |cause| cause.source());
+    if let Some(http) = causes.find_map(|cause| cause.downcast_ref::<HttpError>()) {
+        return !matches!(http.kind(), HttpErrorKind::Unknown | HttpErrorKind::Decode);
+    }
+    let status = text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3));
+    matches!(status, Some("408" | "429" | "500" | "502" | "503" | "504"))
 }
 
 fn write_error(name: String, error: &Error) -> BackupError {

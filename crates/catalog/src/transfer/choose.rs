@@ -93,6 +93,7 @@ impl<'a> Chooser<'a> {
             return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message)
                 .with_hint("Restore it under another name: RESTORE DATABASE ... FROM ... INTO new_name."));
         }
+        self.keep_those_of(there.id, database.id);
         for schema in schemas {
             match self.now.schema(there.id, &schema.name) {
                 Some(same) => {
@@ -105,6 +106,50 @@ impl<'a> Chooser<'a> {
         self.choice.there.insert(database.id.0, there.id.0);
         self.choice.replaced.insert(database.id.0);
         Ok(())
+    }
+
+    /// Publications and casts lie in no schema, so that an empty database may have some. They stay.
+    fn keep_those_of(&mut self, there: DatabaseId, old: DatabaseId) {
+        for publication in self.old.publications(old) {
+            let name = &publication.head.name;
+            if self.now.publication(there, name).is_some() {
+                self.choice.made.remove(&publication.head.id.0);
+                self.choice
+                    .notices
+                    .push(format!("publication \"{name}\" already exists, and stays as it is"));
+            }
+        }
+        // Without schemas' objects there are no users' types, so that casts are between built-in ones.
+        for cast in self.old.casts().filter(|cast| cast.database() == old) {
+            let (from, to) = (&cast.from, &cast.to);
+            if self.now.casts().any(|own| own.database() == there && (&own.from, &own.to) == (from, to)) {
+                self.choice.made.remove(&cast.head.id.0);
+                self.choice
+                    .notices
+                    .push(format!("cast from {from} to {to} already exists, and stays as it is"));
+            }
+        }
+    }
+
+    /// Says what belongs to the database and names something that is made, since tables come without it.
+    fn note_what_stays_behind(&mut self) {
+        let Choice { made, notices, .. } = &mut self.choice;
+        for object in self.old.objects().filter(|object| !made.contains(&object.id().0)) {
+            let name = &object.head().name;
+            let notice = match object {
+                Object::Publication(p) if p.tables.iter().any(|member| made.contains(&member.table.0)) => {
+                    format!("restored tables are not added to publication \"{name}\"")
+                }
+                Object::Statistics(s) if made.contains(&s.table.0) => {
+                    format!("statistics object \"{name}\" is left out")
+                }
+                Object::Cast(c) if object.references().iter().any(|r| made.contains(&r.to.0.0)) => {
+                    format!("cast from {} to {} is left out", c.from, c.to)
+                }
+                _ => continue,
+            };
+            notices.push(notice);
+        }
     }
 
     /// Tables with what they can't be without.
@@ -191,6 +236,7 @@ impl<'a> Chooser<'a> {
                 self.check_column(id, to, part)?;
             }
         }
+        self.note_what_stays_behind();
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use meridian_types::Timestamp;
 
 use super::choose::{Choice, Chooser};
 use super::renumber::Renumber;
+use super::roles::{addition, with_addition};
 use super::{Carried, Wanted};
 use crate::descriptor::{TableDesc, TableRef};
 use crate::foreign_key::ForeignKeyDesc;
@@ -16,7 +17,7 @@ use crate::ids::{DatabaseId, FIRST_USER_OID, SchemaId, TableId};
 use crate::notes::{Notes, Part};
 use crate::object::Object;
 use crate::objects::is_derived;
-use crate::role::{RoleDesc, RoleId};
+use crate::role::{RoleDesc, RoleId, Roles};
 use crate::snapshot::CatalogSnapshot;
 use crate::store::{CatalogChange, Descriptor};
 
@@ -32,6 +33,8 @@ pub struct Landing {
     roles: BTreeMap<RoleId, RoleId>,
     /// Roles that are made; those without a number yet have another one than in the backup.
     new_roles: Vec<RoleDesc>,
+    /// What roles that are there get.
+    additions: Vec<RoleDesc>,
     /// What needs a number, by its number in the backup.
     open: Vec<u32>,
 }
@@ -46,9 +49,17 @@ pub struct Landed {
     /// The tables that are made, by their numbers in the backup.
     pub tables: BTreeMap<TableId, TableRef>,
     numbers: BTreeMap<u32, u32>,
+    additions: Vec<RoleDesc>,
 }
 
 impl Landed {
+    /// The changes of roles that were there before, to be made with the others. They start from the `latest` catalog, since
+    /// loading rows may take hours, and what was taken from a role meanwhile must not come back.
+    pub fn role_changes(&self, latest: &CatalogSnapshot) -> Vec<CatalogChange> {
+        let changed = self.additions.iter().filter_map(|addition| with_addition(latest.roles(), addition));
+        changed.map(|role| CatalogChange::ReplaceRole(Box::new(role))).collect()
+    }
+
     /// The foreign keys of the new tables.
     pub fn foreign_keys(&self) -> impl Iterator<Item = &ForeignKeyDesc> {
         self.tables.values().flat_map(|table| &table.foreign_keys)
@@ -92,8 +103,8 @@ impl Landing {
         let choice = chooser.choice;
         let is_chosen = |d: &&Descriptor| choice.made.contains(&d.id()) || choice.replaced.contains(&d.id());
         let descriptors = carried.descriptors.iter().filter(is_chosen).cloned().collect();
-        let (roles, new_roles) = (BTreeMap::new(), Vec::new());
-        let mut landing = Landing { descriptors, choice, roles, new_roles, open: Vec::new() };
+        let (roles, new_roles, additions) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut landing = Landing { descriptors, choice, roles, new_roles, additions, open: Vec::new() };
         landing.leave_out();
         if let Wanted::Database { name, .. } = wanted {
             let databases = landing.descriptors.iter_mut().filter_map(|d| match d {
@@ -200,9 +211,24 @@ impl Landing {
     /// Roles are known by their names. A backup of the whole cluster brings those that are not there.
     fn find_roles(&mut self, carried: &Carried, now: &CatalogSnapshot, brings_roles: bool) {
         let mut missing = Vec::new();
+        let databases = self.descriptors.iter().filter(|d| matches!(d, Descriptor::Database(_)));
+        let databases: BTreeSet<u32> = databases.map(Descriptor::id).collect();
+        let built_in = Roles::default();
         for role in carried.snapshot.roles().iter() {
             if let Some(same) = now.roles().named(&role.name) {
                 self.roles.insert(role.id, same.id);
+                let (name, added) = (&role.name, addition(role, &databases, brings_roles));
+                let verifier = added.as_ref().and_then(|added| added.verifier.as_ref());
+                if verifier.is_some_and(|new| same.verifier.as_ref() != Some(new)) {
+                    self.choice
+                        .notices
+                        .push(format!("role \"{name}\" gets the password that it has in the backup"));
+                } else if brings_roles && built_in.get(role.id).is_none() {
+                    self.choice.notices.push(format!(
+                        "role \"{name}\" already exists: it keeps its own password, attributes and memberships"
+                    ));
+                }
+                self.additions.extend(added);
             } else if brings_roles {
                 // One that follows from the name is the same everywhere.
                 if is_derived(role.id.0) && now.roles().get(role.id).is_none() {
@@ -213,6 +239,10 @@ impl Landing {
                 missing.push(&**role);
             }
         }
+        let with_settings = missing.iter().filter(|role| addition(role, &databases, false).is_some());
+        self.choice.notices.extend(with_settings.map(|role| {
+            format!("role \"{}\" does not exist: its settings in the database are left out", role.name)
+        }));
         let mut forgotten = BTreeSet::new();
         for notes in self.descriptors.iter_mut().map(notes_of) {
             for role in missing.iter().filter(|role| notes.mention(role.id)) {
@@ -285,7 +315,7 @@ impl Landing {
     /// When there are fewer than [`Landing::numbers`].
     pub fn land(self, now: &CatalogSnapshot, numbers: &[u32]) -> Landed {
         assert!(numbers.len() >= self.numbers(), "everything gets a number");
-        let Landing { descriptors, choice, mut roles, new_roles, open } = self;
+        let Landing { descriptors, choice, mut roles, new_roles, additions, open } = self;
         let mut numbers = numbers.iter().copied();
         let new: BTreeMap<u32, u32> = open.into_iter().zip(numbers.by_ref()).collect();
         let mut ids = choice.there;
@@ -296,13 +326,16 @@ impl Landing {
         }
         let id = |id: u32| ids.get(&id).copied().unwrap_or(id);
         let of_role = |role: RoleId| roles.get(&role).copied().unwrap_or(role);
-        for mut role in new_roles {
+        let renumbered = |mut role: RoleDesc| {
             role.id = of_role(role.id);
             role.memberships.iter_mut().for_each(|m| (m.of, m.by) = (of_role(m.of), of_role(m.by)));
             let databases = role.settings.iter_mut().filter_map(|s| s.database.as_mut());
             databases.for_each(|database| *database = DatabaseId(id(database.0)));
-            changes.push(CatalogChange::CreateRole(Box::new(role)));
-        }
+            role
+        };
+        changes
+            .extend(new_roles.into_iter().map(|role| CatalogChange::CreateRole(Box::new(renumbered(role)))));
+        let additions = additions.into_iter().map(renumbered).collect();
         let renumber = Renumber { id: &id, role: &of_role };
         let (mut next, mut tables) = (Vec::new(), Vec::new());
         for descriptor in descriptors {
@@ -325,7 +358,7 @@ impl Landing {
         let snapshot = now.changed(now.version(), now.read_at(), next);
         let made = |id: TableId| snapshot.table(id).cloned().expect("the table was made");
         let tables = tables.into_iter().map(|(old, new)| (old, made(new))).collect();
-        Landed { changes, tables, snapshot, numbers: new }
+        Landed { changes, tables, snapshot, numbers: new, additions }
     }
 }
 

@@ -5,11 +5,13 @@
 //! | `mod.rs` | the records of a backup, and the catalog that they were |
 //! | `choose.rs` | which of them are wanted, and what they need besides |
 //! | `land.rs` | the changes that make them, under other numbers and perhaps other names |
+//! | `roles.rs` | what roles that are there already get of the backup |
 //! | `renumber.rs` | a descriptor with other numbers |
 
 mod choose;
 mod land;
 mod renumber;
+mod roles;
 #[cfg(test)]
 mod tests;
 
@@ -23,7 +25,8 @@ pub use land::{Landed, Landing};
 
 use crate::descriptor::TableDesc;
 use crate::ids::{DatabaseId, SchemaId};
-use crate::role::{RoleDesc, Roles};
+use crate::object::Object;
+use crate::role::{RoleDesc, RoleSetting, Roles};
 use crate::snapshot::CatalogSnapshot;
 use crate::store::Descriptor;
 
@@ -51,18 +54,36 @@ impl CatalogSnapshot {
         let schemas = schemas.map(|s| Descriptor::Schema((**s).clone()));
         let tables = self.tables().filter(|t| is_in(t.schema));
         let tables = tables.map(|t| Descriptor::Table(Box::new(unchanging((**t).clone()))));
-        let objects = self.objects().filter(|o| is_in(o.head().schema)).cloned().map(Descriptor::Object);
+        // Each kind is named, so that a new one does not compile until it is clear which database has it.
+        let objects = self.objects().filter(|object| match object {
+            Object::View(_)
+            | Object::Sequence(_)
+            | Object::Type(_)
+            | Object::Routine(_)
+            | Object::Operator(_)
+            | Object::Statistics(_) => is_in(object.head().schema),
+            Object::Publication(publication) => databases.contains(&publication.database()),
+            Object::Cast(cast) => databases.contains(&cast.database()),
+        });
+        let objects = objects.cloned().map(Descriptor::Object);
         own.chain(schemas).chain(tables).chain(objects).map(|d| d.encode(0)).collect()
     }
 
-    /// The records of the roles that people have made, by name. Without `secrets` they have nothing but names and numbers.
-    pub fn role_records(&self, secrets: bool) -> Vec<(String, Bytes)> {
-        let record = |role: &RoleDesc| match secrets {
-            true => role.encode(0),
-            false => RoleDesc::new(role.id, &role.name, role.attributes).encode(0),
+    /// The records of the roles that a new cluster lacks or has otherwise, by name. Without `secrets` they have only names,
+    /// numbers, attributes and their settings in the databases.
+    pub fn role_records(&self, databases: &BTreeSet<DatabaseId>, secrets: bool) -> Vec<(String, Bytes)> {
+        let is_in = |setting: &&RoleSetting| setting.database.is_some_and(|id| databases.contains(&id));
+        let carried = |role: &RoleDesc| match secrets {
+            true => role.clone(),
+            false => RoleDesc {
+                settings: role.settings.iter().filter(is_in).cloned().collect(),
+                ..RoleDesc::new(role.id, &role.name, role.attributes)
+            },
         };
-        let made = self.roles().iter().filter(|role| !Roles::default().iter().any(|own| own.id == role.id));
-        made.map(|role| (role.name.clone(), record(role))).collect()
+        let built_in = Roles::default();
+        let roles = self.roles().iter().map(|role| carried(role));
+        let changed = roles.filter(|role| built_in.get(role.id).is_none_or(|own| carried(own) != *role));
+        changed.map(|role| (role.name.clone(), role.encode(0))).collect()
     }
 }
 

@@ -8,8 +8,9 @@ use crate::role::RoleId;
 use crate::store::{CatalogChange, DEFAULT_DATABASE};
 
 fn carried(of: &CatalogSnapshot) -> Carried {
-    let records = of.records_of(&BTreeSet::from([DEFAULT_DATABASE]));
-    let roles = of.role_records(true);
+    let databases = BTreeSet::from([DEFAULT_DATABASE]);
+    let records = of.records_of(&databases);
+    let roles = of.role_records(&databases, true);
     Carried::read(&records, roles.iter().map(|(name, row)| (name.as_str(), row))).unwrap()
 }
 

@@ -195,6 +195,13 @@ pub(super) fn with_default_privileges(
     mut changes: Vec<CatalogChange>,
     catalog: &CatalogSnapshot,
 ) -> Vec<CatalogChange> {
+    // What is restored has the grants that it had.
+    if changes
+        .iter()
+        .any(|c| matches!(c, CatalogChange::SetJob(job) if job.work == meridian_catalog::JobWork::Restore))
+    {
+        return changes;
+    }
     for change in &mut changes {
         match change {
             CatalogChange::CreateTable(t) => {

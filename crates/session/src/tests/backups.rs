@@ -7,22 +7,22 @@ use crate::SessionParams;
 use crate::session::Session;
 
 /// A folder for one test, which goes with it.
-struct Place(PathBuf);
+pub(super) struct Place(PathBuf);
 
 impl Place {
-    fn new(name: &str) -> Place {
+    pub(super) fn new(name: &str) -> Place {
         let path = std::env::temp_dir().join(format!("meridian-{name}-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&path);
         std::fs::create_dir_all(&path).unwrap();
         Place(path)
     }
 
-    fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         format!("'file://{}'", self.0.display())
     }
 
     /// The files of rows, oldest backup first.
-    fn files(&self) -> Vec<PathBuf> {
+    pub(super) fn files(&self) -> Vec<PathBuf> {
         let below = |folder: PathBuf| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
         let backups = below(self.0.clone()).flat_map(below);
         let mut files: Vec<PathBuf> = backups.flat_map(below).collect();
@@ -38,13 +38,13 @@ impl Drop for Place {
     }
 }
 
-async fn run(session: &mut Session, sql: &str) -> String {
+pub(super) async fn run(session: &mut Session, sql: &str) -> String {
     let out = run_block(session, sql).await;
     assert!(!out.contains("ERROR"), "{sql}: {out}");
     out
 }
 
-async fn in_database(world: &World, database: &str) -> Session {
+pub(super) async fn in_database(world: &World, database: &str) -> Session {
     let params = SessionParams { user: "root".into(), database: database.into(), ..SessionParams::default() };
     world.factory.open(params).await.unwrap()
 }

@@ -93,6 +93,13 @@ impl Store {
         let name = name.trim_start_matches('/').to_owned();
         let mut files = self.files.lock().unwrap();
         match request.method.as_str() {
+            // The bucket of S3 has Object Lock.
+            "PUT"
+                if login.contains("Credential=")
+                    && !request.headers.contains_key("x-amz-checksum-sha256") =>
+            {
+                refusal("400 Bad Request", "InvalidRequest", "A checksum is required.")
+            }
             "PUT" => {
                 files.insert(name, request.body);
                 ("200 OK", "ETag: \"1\"\r\n".to_owned(), Vec::new())

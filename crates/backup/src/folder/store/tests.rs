@@ -137,3 +137,37 @@ fn nothing_is_opened_without_a_server_and_credentials() {
         assert!(missing.ends_with(name) && !missing.contains(secret), "{missing}");
     }
 }
+
+#[tokio::test]
+async fn a_request_is_repeated_however_often_the_store_is_busy() {
+    let store = Arc::new(Store::default());
+    let [(_, variables), ..] = logins(&serve(&store).await);
+    store.busy.store(7, Ordering::SeqCst);
+    open("s3://bucket", &variables).unwrap().put("a", Bytes::new()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_store_that_stays_busy_or_hangs_up_is_away() {
+    let store = Arc::new(Store::default());
+    store.busy.store(u32::MAX, Ordering::SeqCst);
+    let rude = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let addresses = [serve(&store).await, format!("http://{}", rude.local_addr().unwrap())];
+    tokio::spawn(async move { while rude.accept().await.is_ok() {} });
+    for address in addresses {
+        let impatient = object_store::aws::AmazonS3Builder::new()
+            .with_bucket_name("bucket")
+            .with_endpoint(address)
+            .with_access_key_id("key")
+            .with_secret_access_key("secret")
+            .with_retry(object_store::RetryConfig { max_retries: 0, ..Default::default() })
+            .with_http_connector(crate::folder::http::Http::default());
+        let store = Arc::new(impatient.build().unwrap());
+        let folder = StoreFolder { store, url: "s3://bucket".to_owned(), prefix: Path::default() };
+        let put = folder.put("a", Bytes::new()).await;
+        for error in
+            [put.unwrap_err(), folder.get("a").await.unwrap_err(), folder.list("").await.unwrap_err()]
+        {
+            assert!(matches!(error, BackupError::Away { .. }), "{error}");
+        }
+    }
+}

@@ -259,6 +259,7 @@ pub(super) async fn described(
     let bytes = folder.get(&name).await.map_err(file_error)?;
     let mut manifest = Manifest::from_bytes(&folder.full_name(&name), &bytes).map_err(file_error)?;
     manifest.until = at.as_nanos();
+    manifest.omissions.clone_from(&last.omissions);
     let mut counters: BTreeMap<u32, Counter> = manifest.counters.drain(..).map(|c| (c.sequence, c)).collect();
     let mut changed = Layers::new(folder, chain, History::COUNTERS, at).map_err(file_error)?;
     while let Some(page) = changed.next_page(usize::MAX, PIECE_BYTES).await.map_err(file_error)? {

@@ -16,6 +16,7 @@ use meridian_types::Timestamp;
 
 use super::file_error;
 use super::history::described;
+use super::patience::Patience;
 use super::rows::{Loading, Pages};
 use super::source::Rows;
 use super::write::{counter_key, manifest, past, storage_of};
@@ -61,12 +62,20 @@ pub(super) fn wanted(plan: &RestorePlan) -> Wanted {
 
 /// Restores a backup to the end. Nothing is left of one that fails.
 pub(in crate::ddl) async fn run(services: &DdlServices, running: &Running) -> Result<Directive> {
-    let plan = RestorePlan::from_bytes(&running.job().plan);
-    let plan = plan.map_err(|e| SqlError::internal(format!("the plan of a restore can't be read: {e}")))?;
-    abandon(services, &plan).await?;
-    let loaded = match running.directive() {
-        Directive::Go => restore(services, running, plan).await,
-        stopped => Ok(stopped),
+    let mut patience = Patience::default();
+    let loaded = loop {
+        let plan = RestorePlan::from_bytes(&running.job().plan);
+        let plan =
+            plan.map_err(|e| SqlError::internal(format!("the plan of a restore can't be read: {e}")))?;
+        abandon(services, &plan).await?;
+        let loaded = match running.directive() {
+            Directive::Go => restore(services, running, plan).await,
+            stopped => Ok(stopped),
+        };
+        match loaded {
+            Err(e) if patience.outlasts(running, &e).await => {}
+            ended => break ended,
+        }
     };
     let error = match loaded {
         Ok(Directive::Go) => return Ok(Directive::Go),
@@ -182,8 +191,12 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     // A table that is referred to gets another version, so that its writers know.
     let outside = landed.foreign_keys().filter(|key| now.table(key.parent).is_some());
     let mut changes = foreign_key::parents(&now, outside, TableId(0))?;
-    changes.extend(landed.changes);
+    let latest = services.committed().await?;
+    let of_roles = landed.role_changes(&latest);
+    // A role that somebody changes at this very moment is not overwritten: the job begins again.
+    let planned_on = (!of_roles.is_empty()).then(|| latest.version());
+    changes.extend(landed.changes.into_iter().chain(of_roles));
     changes.push(running.over(None)?);
-    services.change(changes).await?;
+    DdlServices { planned_on, ..services.clone() }.change(changes).await?;
     Ok(Directive::Go)
 }

@@ -1,12 +1,15 @@
 //! `SHOW BACKUPS`, `SHOW BACKUP`, `CHECK BACKUP`: rows for clients.
 
-use meridian_backup::{Found, backups, check, open};
+use std::sync::Arc;
+
+use meridian_backup::{Folder, Found, backups, check, open};
 use meridian_catalog::Object;
 use meridian_datum::{Datum, Result};
 use meridian_types::Timestamp;
 
 use super::names::full_name;
-use super::{contents, count, file_error, load, resolve};
+use super::pick::Picked;
+use super::{contents, count, file_error, load};
 use crate::ddl::DdlServices;
 use crate::ops::timestamptz;
 
@@ -39,10 +42,16 @@ impl DdlServices {
         Ok(found.iter().map(row).collect())
     }
 
+    /// The newest backup of anything at a moment or before it.
+    async fn newest(&self, folder: &Arc<dyn Folder>, at: Option<Timestamp>) -> Result<Picked<()>> {
+        let found = backups(&**folder).await.map_err(file_error)?;
+        self.pick(folder, &found, at, |_| true, |_| Ok(())).await
+    }
+
     /// `SHOW BACKUP`: what a backup has.
     pub async fn show_backup(&self, place: &str, at: Option<Timestamp>) -> Result<Vec<Vec<Datum>>> {
         let folder = open(place).await.map_err(file_error)?;
-        let (_, manifest) = resolve(&folder, at).await?;
+        let manifest = self.newest(&folder, at).await?.then;
         let carried = load::carried(&manifest)?;
         let then = carried.snapshot();
         let row = |kind: &str, name: &str, owner: &str, rows| {
@@ -66,7 +75,7 @@ impl DdlServices {
     /// `CHECK BACKUP`: reads every byte of a backup, and of those that it rests on.
     pub async fn check_backup(&self, place: &str, at: Option<Timestamp>) -> Result<Vec<Vec<Datum>>> {
         let folder = open(place).await.map_err(file_error)?;
-        let (chain, _) = resolve(&folder, at).await?;
+        let chain = self.newest(&folder, at).await?.chain;
         let mut rows = Vec::new();
         for manifest in chain {
             let entries = self.cancel.guard(check(&*folder, &manifest)).await?.map_err(file_error)?;

@@ -12,6 +12,9 @@
 //! |---|---|
 //! | `mod.rs` | `BACKUP`, `RESTORE`, `UNDROP TABLE`: choosing, and waiting for the job |
 //! | `names.rs` | what names mean, here and in a backup |
+//! | `pick.rs` | which backup of a folder a statement means |
+//! | `omissions.rs` | what is in no backup, so that a restore can say so |
+//! | `patience.rs` | how jobs wait for a store that is away |
 //! | `source.rs` | the rows of a moment, and how two moments differ |
 //! | `write.rs` | the job that writes a backup |
 //! | `history.rs` | what a backup has of the time since the one before it |
@@ -25,6 +28,9 @@ mod history;
 mod load;
 mod look;
 mod names;
+mod omissions;
+mod patience;
+mod pick;
 mod rows;
 mod schedule;
 mod source;
@@ -40,7 +46,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_backup::{
-    BackupError, BackupPlan, Folder, Found, Manifest, Scope, Step, backup_name, backups, chain_of, next_step,
+    BackupError, BackupPlan, Manifest, Scope, Step, backup_name, backups, chain_of, check_sizes, next_step,
     open,
 };
 use meridian_catalog::{CatalogSnapshot, Job, JobPhase, JobState, JobWork, Landing, TableId};
@@ -57,8 +63,6 @@ use crate::ops::timestamptz;
 
 /// The row that tells backups of this cluster from those of others. It is no setting by itself.
 const ORIGIN: &str = "backup.origin";
-/// The first file of a backup: a folder that has it is the one that the job has begun in.
-const BEGUN: &str = "begun";
 
 /// The error for clients.
 fn file_error(e: BackupError) -> SqlError {
@@ -85,6 +89,7 @@ fn file_error(e: BackupError) -> SqlError {
         }
         BackupError::Write { is_full: true, .. } => SqlError::new(SqlState::DISK_FULL, message),
         BackupError::Write { .. } | BackupError::Read { .. } => SqlError::new(SqlState::IO_ERROR, message),
+        BackupError::Away { .. } => patience::away(message),
         BackupError::Damaged { what, .. } => {
             SqlError::new(SqlState::DATA_CORRUPTED, message).with_detail(what)
         }
@@ -105,46 +110,6 @@ fn forgotten(table: &[String]) -> SqlError {
 
 fn count(n: u64) -> Datum {
     Datum::Int(i64::try_from(n).unwrap_or(i64::MAX))
-}
-
-/// The newest backup at a moment or before it.
-fn pick(folder: &dyn Folder, found: &[Found], at: Option<Timestamp>) -> Result<Manifest> {
-    let at = at.unwrap_or(Timestamp::MAX);
-    // Clients see microseconds, and shall get the backup whose moment they have seen.
-    let is_in_time = |m: &Manifest| m.until / 1_000 <= at.as_nanos() / 1_000;
-    let newest = found.iter().rev().find_map(|found| match found {
-        Found::Whole(manifest) if is_in_time(manifest) => Some(Ok((**manifest).clone())),
-        Found::Damaged { error, .. } if at == Timestamp::MAX => Some(Err(file_error(error.clone()))),
-        _ => None,
-    });
-    newest.unwrap_or_else(|| {
-        let message = match at == Timestamp::MAX {
-            true => format!("there is no backup in \"{}\"", folder.full_name("")),
-            false => format!("there is no backup of that time or before it in \"{}\"", folder.full_name("")),
-        };
-        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-            .with_hint("SHOW BACKUPS IN '...' lists the backups that there are."))
-    })
-}
-
-/// The backups that restore a moment, from the first one of their chain on, and the catalog that is restored. Where no history
-/// covers the moment, it is the newest backup before it.
-async fn resolve(folder: &Arc<dyn Folder>, at: Option<Timestamp>) -> Result<(Vec<Manifest>, Manifest)> {
-    let found = backups(&**folder).await.map_err(file_error)?;
-    let before = pick(&**folder, &found, at)?;
-    let between = at.filter(|at| at.as_nanos() / 1_000 != before.until / 1_000);
-    let covering = between.and_then(|at| {
-        found.iter().rev().find_map(|found| match found {
-            Found::Whole(m) if m.covers() == before.covers() && m.origin == before.origin => {
-                (m.reaches_back_to()..m.moment()).contains(&at).then_some((&**m, at))
-            }
-            _ => None,
-        })
-    });
-    let (last, at) = covering.unwrap_or((&before, before.moment()));
-    let chain = chain_of(&**folder, &found, last).map_err(file_error)?;
-    let then = history::described(folder, &chain, at).await?;
-    Ok((chain, then))
 }
 
 impl DdlServices {
@@ -189,15 +154,19 @@ impl DdlServices {
                 tables,
             };
             if let Step::After(last) = next {
-                match chain_of(&*folder, &found, &last) {
-                    Ok(_) => {
+                let whole = async { check_sizes(&*folder, &chain_of(&*folder, &found, &last)?).await };
+                match whole.await {
+                    Ok(()) => {
                         (plan.chain, plan.previous) = (last.chain.clone(), last.name.clone());
                         (plan.since, plan.base) = (last.until, last.base);
+                    }
+                    Err(e @ (BackupError::Away { .. } | BackupError::Read { .. })) => {
+                        return Err(file_error(e));
                     }
                     Err(e) => self.note(format!("{e}: the backup begins a new chain, with all rows")),
                 }
             }
-            write::begin(&*folder, &plan, queued.id).await?;
+            write::mark(&*folder, &plan, queued.id, false).await?;
             let id = self.run_apart(queued, JobPhase::Backup, plan.to_bytes()).await?;
             let ended = self.job(id).await?;
             let recorded =
@@ -239,30 +208,40 @@ impl DdlServices {
         names: &'a Names<'_>,
     ) -> BoxFuture<'a, Result<Vec<Datum>>> {
         Box::pin(async move {
-            let manifest = match (place, at) {
+            let now = self.committed().await?;
+            let (manifest, mut plan) = match (place, at) {
                 (Some(place), _) => {
                     let folder = open(place).await.map_err(file_error)?;
-                    let (_, manifest) = resolve(&folder, at).await?;
-                    if at.is_some_and(|at| at.as_nanos() / 1_000 != manifest.until / 1_000) {
-                        let name = &manifest.name;
-                        self.note(format!("no backup covers that time: the newest one before it is {name}"));
+                    let found = backups(&*folder).await.map_err(file_error)?;
+                    let database = pick::source_database(&found, names.database)?;
+                    let is_of = |scope: &Scope| names::may_have(scope, things, &database);
+                    let plan = |m: &Manifest| names.of_backup(things, name, m, &database, &now);
+                    let picked = self.pick(&folder, &found, at, is_of, plan).await?;
+                    let is_unsaid = matches!(things, Things::Tables(all) if all.iter().any(|t| t.len() < 3));
+                    if is_unsaid && database != names.database {
+                        self.note(format!(
+                            "the tables are those of database \"{database}\": the folder has backups of no other"
+                        ));
                     }
-                    manifest
+                    (picked.then, picked.taken)
                 }
-                (None, Some(at)) => write::past(self, at).await?,
+                (None, Some(at)) => {
+                    let manifest = write::past(self, at).await?;
+                    let plan = names.of_backup(things, name, &manifest, names.database, &now)?;
+                    (manifest, plan)
+                }
                 (None, None) => {
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, "RESTORE FROM SYSTEM takes a moment")
                         .with_hint("Add AS OF SYSTEM TIME '...'."));
                 }
             };
             let carried = load::carried(&manifest)?;
-            let now = self.committed().await?;
-            let mut plan = names.of_backup(things, name, &manifest, carried.snapshot(), &now)?;
             (plan.place, plan.backup) = (place.unwrap_or_default().to_owned(), manifest.folder());
             (plan.owner, plan.moment) = (self.owner.to_string(), manifest.until);
             // What is wrong with names is said before there is a job.
             let landing = Landing::new(&carried, &load::wanted(&plan), &now, &self.owner)?;
             landing.notices().iter().for_each(|notice| self.note(notice.clone()));
+            omissions::notices(&manifest, &plan).into_iter().for_each(|notice| self.note(notice));
             let queued = self.queued(JobWork::Restore, None, "", &self.statement_text).await?;
             let id = self.run_apart(queued, JobPhase::Restore, plan.to_bytes()).await?;
             let rows = self.job(id).await?.map_or(0, |job| job.rows_done);

@@ -36,6 +36,20 @@ pub(super) fn full_name(catalog: &CatalogSnapshot, schema: SchemaId, name: &str)
     }
 }
 
+/// Whether backups of a scope may have what is named. Tables without a database are those of `database`.
+pub(super) fn may_have(scope: &Scope, things: &Things, database: &str) -> bool {
+    let has = |name: &str| scope.names.iter().any(|own| own == name);
+    match (things, scope.kind) {
+        (_, Scope::CLUSTER) | (Things::Tables(_), Scope::TABLES) => true,
+        (Things::Cluster, _) | (Things::Databases(_), Scope::TABLES) => false,
+        (Things::Databases(names), _) => names.iter().all(|name| has(name)),
+        (Things::Tables(names), _) => names.iter().all(|parts| match parts.as_slice() {
+            [named, _, _] => has(named),
+            _ => has(database),
+        }),
+    }
+}
+
 impl Names<'_> {
     fn table(&self, parts: &[String], catalog: &CatalogSnapshot, database: &str) -> Result<TableRef> {
         let (database, schema, name) = match parts {
@@ -99,17 +113,18 @@ impl Names<'_> {
         }
     }
 
-    /// What is wanted of a backup.
+    /// What is wanted of a backup. Tables without a database are those of `database`.
     pub(super) fn of_backup(
         &self,
         things: &Things,
         name: Option<&[String]>,
         manifest: &Manifest,
-        then: &CatalogSnapshot,
+        database: &str,
         now: &CatalogSnapshot,
     ) -> Result<RestorePlan> {
         let too_long = || SqlError::new(SqlState::SYNTAX_ERROR, "INTO takes the name of what is restored");
-        let covers = manifest.covers();
+        let (covers, carried) = (manifest.covers(), super::load::carried(manifest)?);
+        let then = carried.snapshot();
         match things {
             Things::Cluster => {
                 if name.is_some() {
@@ -148,16 +163,14 @@ impl Names<'_> {
                 })
             }
             Things::Tables(names) => {
-                // A backup of one database is known by its tables alone.
-                let mut databases = then.databases();
-                let only = databases.next().filter(|_| databases.next().is_none());
-                let database = match then.database(self.database).or(only) {
-                    Some(database) => database.name.as_str(),
-                    None => self.database,
-                };
                 let mut objects = Vec::with_capacity(names.len());
                 for name in names {
-                    let table = self.table(name, then, database)?;
+                    let table = self.table(name, then, database).map_err(|e| match name.len() {
+                        ..3 => e.with_detail(format!(
+                            "It was looked for in database \"{database}\". Another's is named as database.schema.table."
+                        )),
+                        _ => e,
+                    })?;
                     if !manifest.tables.iter().any(|t| t.id == table.id.0) {
                         let message =
                             format!("the backup does not have the rows of table \"{}\"", table.name);

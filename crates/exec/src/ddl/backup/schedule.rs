@@ -3,12 +3,13 @@
 //! A schedule is a job that is queued until its next time. Whichever node finds it then runs its statement, removes chains that
 //! are too old, and queues it again.
 
-use meridian_backup::{BackupPlan, Found, SchedulePlan, backups, expired, open};
+use meridian_backup::{BackupPlan, Found, SchedulePlan, backups, expired, open, remove};
 use meridian_catalog::{Job, JobError, JobPhase, JobState, JobWish, JobWork};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_types::{Duration, Timestamp};
 
 use super::file_error;
+use super::patience::is_away;
 use crate::ddl::DdlServices;
 use crate::ddl::jobs::{Directive, Running};
 use crate::kv_error::sql_error;
@@ -16,6 +17,8 @@ use crate::ops::timestamptz;
 
 /// Backups come no more often than this.
 const EVERY_MIN: Duration = Duration::from_secs(10);
+/// A backup whose store was away is made up for after this time.
+const AGAIN: Duration = Duration::from_secs(60);
 
 impl DdlServices {
     /// `CREATE SCHEDULE`: the first backup is made at once.
@@ -38,7 +41,7 @@ impl DdlServices {
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
         let (every, keep) = (every.as_nanos(), keep.unwrap_or_default().as_nanos());
-        let plan = SchedulePlan { place: place.to_owned(), every, keep }.to_bytes();
+        let plan = SchedulePlan { place: place.to_owned(), every, keep, due: 0 }.to_bytes();
         let queued = self.queued(JobWork::Schedule, None, name, statement).await?;
         self.put_job(&Job { start_at: Some(self.timestamp()?), plan, ..queued }).await.map(drop)
     }
@@ -70,7 +73,7 @@ impl DdlServices {
         Ok(self.schedules().await?.iter().map(row).collect())
     }
 
-    async fn schedules(&self) -> Result<Vec<Job>> {
+    pub(super) async fn schedules(&self) -> Result<Vec<Job>> {
         let mut jobs = self.jobs().await?;
         jobs.retain(|job| job.work == JobWork::Schedule && !job.state.is_over());
         Ok(jobs)
@@ -91,6 +94,7 @@ impl DdlServices {
         let plan =
             plan.map_err(|e| SqlError::internal(format!("the plan of a schedule can't be read: {e}")))?;
         let now = self.kv.now().map_err(sql_error)?.latest();
+        let is_missed = error.is_some_and(is_away);
         let mut error = error.map(JobError::from);
         if error.is_none()
             && plan.keep > 0
@@ -98,15 +102,21 @@ impl DdlServices {
         {
             error = Some(JobError::from(&e));
         }
-        let every = plan.every.max(EVERY_MIN.as_nanos());
-        let begun = mine.start_at.unwrap_or(now);
-        // Times that have passed meanwhile are left out.
-        let next = begun + Duration::from_nanos((now.since(begun).as_nanos() / every + 1) * every);
+        let due = if plan.due == 0 { mine.start_at.unwrap_or(now).as_nanos() } else { plan.due };
+        let plan = SchedulePlan { due, ..plan };
+        let next = next_run(&plan, now, is_missed);
         let is_ours = |stored: &Job| stored.claim == mine.claim && stored.state == JobState::Running;
         let queue = |stored: &Job| {
             let state = if stored.wish == JobWish::Pause { JobState::Paused } else { JobState::Queued };
             let (start_at, phase, error) = (Some(next), JobPhase::Waiting, error.clone());
-            is_ours(stored).then(|| Job { state, start_at, phase, error, ..stored.clone() })
+            is_ours(stored).then(|| Job {
+                state,
+                start_at,
+                phase,
+                error,
+                plan: plan.to_bytes(),
+                ..stored.clone()
+            })
         };
         self.update_job(mine.id, queue).await.map(drop)
     }
@@ -126,13 +136,28 @@ impl DdlServices {
         for chain in
             expired(&found, &last.origin, &scope, now.saturating_sub(Duration::from_nanos(plan.keep)))
         {
-            let mut files = folder.list(&chain).await.map_err(file_error)?;
-            // Manifests first: what is left of a backup is none.
-            files.sort_by_key(|(name, _)| !name.ends_with("/manifest"));
-            for (name, _) in files {
-                folder.delete(&name).await.map_err(file_error)?;
-            }
+            remove(&*folder, &chain).await.map_err(file_error)?;
         }
         Ok(())
+    }
+}
+
+/// When a schedule runs next. Times that have passed meanwhile are left out.
+fn next_run(plan: &SchedulePlan, now: Timestamp, is_missed: bool) -> Timestamp {
+    let (every, due) = (plan.every.max(EVERY_MIN.as_nanos()), Timestamp::from_nanos(plan.due));
+    let next = due + Duration::from_nanos((now.since(due).as_nanos() / every + 1) * every);
+    if is_missed { next.min(now + AGAIN) } else { next }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missed_backup_is_made_up_for_and_shifts_no_later_one() {
+        let (due, day) = (Timestamp::from_nanos(7), Duration::from_secs(86_400));
+        let plan = SchedulePlan { every: day.as_nanos(), due: due.as_nanos(), ..SchedulePlan::default() };
+        assert_eq!(next_run(&plan, due, true), due + AGAIN);
+        assert_eq!(next_run(&plan, due + AGAIN, false), due + day);
     }
 }

@@ -18,8 +18,9 @@ use meridian_types::{Key, Span, Timestamp};
 use tokio::task::JoinHandle;
 
 use super::history::{Historian, Written};
+use super::patience::Patience;
 use super::source::{Changes, Step};
-use super::{BEGUN, file_error};
+use super::{file_error, omissions};
 use crate::ddl::jobs::{Directive, Running, is_outage};
 use crate::ddl::{DdlServices, catalog_error};
 use crate::kv_error::sql_error;
@@ -30,14 +31,20 @@ pub(super) const FILE_BYTES: usize = 32 << 20;
 /// Counters of sequences that are read at a time.
 const COUNTERS: usize = 1_000;
 
-/// Makes the backup's folder, with a file that says what it is.
-pub(super) async fn begin(folder: &dyn Folder, plan: &BackupPlan, job: JobId) -> Result<()> {
+/// Writes the file that says what the backup's folder is. The first time that makes the folder.
+pub(super) async fn mark(
+    folder: &dyn Folder,
+    plan: &BackupPlan,
+    job: JobId,
+    is_completed: bool,
+) -> Result<()> {
     let scope = plan.scope.as_ref().map_or_else(String::new, Scope::text);
     let text = format!(
         "A backup of Meridian ({scope}), written by job {job}.\n\
          It is complete once there is a file \"manifest\" beside this one. docs/backup-format.md describes the files.\n"
     );
-    folder.put(&format!("{}/{}/{BEGUN}", plan.chain, plan.name), text.into()).await.map_err(file_error)
+    let path = format!("{}/{}", plan.chain, plan.name);
+    meridian_backup::mark(folder, &path, &text, is_completed).await.map_err(file_error)
 }
 
 /// Reads the manifest of a backup.
@@ -49,9 +56,16 @@ pub(super) async fn manifest(folder: &dyn Folder, path: &str) -> Result<Manifest
 
 /// Writes a backup to its end. A backup that fails is removed.
 pub(in crate::ddl) async fn run(services: &DdlServices, running: &Running) -> Result<Directive> {
-    let written = match running.directive() {
-        Directive::Cancel => Ok(Directive::Cancel),
-        Directive::Go | Directive::Pause => write(services, running).await,
+    let mut patience = Patience::default();
+    let written = loop {
+        let written = match running.directive() {
+            Directive::Go => write(services, running).await,
+            stopped => Ok(stopped),
+        };
+        match written {
+            Err(e) if patience.outlasts(running, &e).await => {}
+            ended => break ended,
+        }
     };
     let error = match written {
         Ok(Directive::Go) => None,
@@ -155,7 +169,7 @@ async fn write(services: &DdlServices, running: &Running) -> Result<Directive> {
                 let (chain, previous) = (plan.name.clone(), String::new());
                 let next = BackupPlan { chain, previous, since: 0, base: plan.until, ..plan.clone() };
                 let folder = open(&next.place).await.map_err(file_error)?;
-                begin(&*folder, &next, running.job().id).await?;
+                mark(&*folder, &next, running.job().id, false).await?;
                 running.set_plan(next.to_bytes()).await?;
                 remove(&plan).await;
             }
@@ -178,7 +192,7 @@ async fn write_once(
             .with_detail("The node that began the backup wrote to another disk than this one."));
     }
     if there.iter().any(|(name, _)| name.ends_with("/manifest")) {
-        return Ok(Some(Directive::Go));
+        return Ok(Some(complete(&*folder, plan, running).await));
     }
     let until = Timestamp::from_nanos(plan.until);
     let catalog = services.catalog.at(until).await.map_err(catalog_error)?;
@@ -278,8 +292,17 @@ async fn write_once(
             Written::Stopped(directive) => return Ok(Some(directive)),
         }
     }
+    manifest.omissions = Some(omissions::find(services, plan).await?);
     folder.put(&format!("{path}/manifest"), manifest.to_bytes()).await.map_err(file_error)?;
-    Ok(Some(Directive::Go))
+    Ok(Some(complete(&*folder, plan, running).await))
+}
+
+/// Notes that a backup has its manifest. It is good without that, and some stores let no file be written twice.
+async fn complete(folder: &dyn Folder, plan: &BackupPlan, running: &Running) -> Directive {
+    if let Err(error) = mark(folder, plan, running.job().id, true).await {
+        tracing::warn!(error = %error.message, "a backup is not marked as completed");
+    }
+    Directive::Go
 }
 
 /// The catalog of a moment as a manifest has it. Which rows there are is not known here.
@@ -302,7 +325,7 @@ pub(super) async fn describe(
     let scope = plan.scope.clone().unwrap_or_default();
     let databases = plan.databases.iter().copied().map(DatabaseId).collect();
     let record = |bytes| Record { name: String::new(), bytes };
-    let roles = catalog.role_records(scope.kind == Scope::CLUSTER).into_iter();
+    let roles = catalog.role_records(&databases, scope.kind == Scope::CLUSTER).into_iter();
     Ok(Manifest {
         name: plan.name.clone(),
         chain: plan.chain.clone(),
@@ -319,6 +342,7 @@ pub(super) async fn describe(
         rows: 0,
         files: Vec::new(),
         history: None,
+        omissions: None,
     })
 }
 
@@ -332,7 +356,8 @@ pub(super) async fn past(services: &DdlServices, at: Timestamp) -> Result<Manife
         databases: catalog.databases().map(|d| d.id.0).collect(),
         ..BackupPlan::default()
     };
-    describe(services, &catalog, &plan, &families(&catalog, &plan)).await
+    let manifest = describe(services, &catalog, &plan, &families(&catalog, &plan)).await?;
+    Ok(Manifest { omissions: Some(omissions::find(services, &plan).await?), ..manifest })
 }
 
 /// The numbers of the counters of the databases' sequences.
