@@ -10,7 +10,9 @@ use meridian_datum::SqlError;
 use meridian_types::{Duration, NodeId, Timestamp, TtInterval};
 use prost::Message;
 
-use crate::ids::DatabaseId;
+use crate::descriptor::TableRef;
+use crate::ids::{DatabaseId, TableId};
+use crate::snapshot::{CatalogSnapshot, Relation};
 
 /// For how long a node follows a subscription without saying so again.
 pub const FOLLOW_LEASE: Duration = Duration::from_secs(8);
@@ -60,9 +62,11 @@ pub struct Subscription {
 /// A table of a subscription.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FollowedTable {
-    /// Its schema, on both sides.
+    /// The table here, which stays followed when it is renamed. Records of older releases have the names alone.
+    pub id: Option<TableId>,
+    /// Its schema on both sides, when it was last looked up.
     pub schema: String,
-    /// Its name, on both sides.
+    /// Its name on both sides, when it was last looked up.
     pub name: String,
     /// The place as of which its rows were copied; `None` where they are to be.
     pub copied: Option<u64>,
@@ -135,7 +139,40 @@ impl Subscription {
     }
 }
 
+impl FollowedTable {
+    /// The table here; `None` where it was dropped.
+    pub fn local(&self, catalog: &CatalogSnapshot, database: DatabaseId) -> Option<TableRef> {
+        match self.id {
+            Some(id) => catalog.table(id).cloned(),
+            None => Self::named(catalog, database, (&self.schema, &self.name)),
+        }
+    }
+
+    /// The table here that takes the rows of the publisher's table with this schema and name.
+    pub fn named(
+        catalog: &CatalogSnapshot,
+        database: DatabaseId,
+        (schema, name): (&str, &str),
+    ) -> Option<TableRef> {
+        match catalog.relation_in(catalog.schema(database, schema)?.id, name)? {
+            Relation::Table(table) => Some(table),
+            _ => None,
+        }
+    }
+}
+
 impl Followed {
+    /// Brings ids and names of the tables up to date. A table that was dropped keeps what it had.
+    pub fn look_up(&mut self, catalog: &CatalogSnapshot, database: DatabaseId) {
+        for table in &mut self.tables {
+            if let Some(local) = table.local(catalog, database) {
+                table.id = Some(local.id);
+                catalog.schema_name(&local).clone_into(&mut table.schema);
+                table.name.clone_from(&local.name);
+            }
+        }
+    }
+
     /// Reads a row.
     ///
     /// # Errors
@@ -143,7 +180,12 @@ impl Followed {
     pub fn decode(row: &[u8]) -> Result<Self, SqlError> {
         let record = FollowedRecord::decode(row)
             .map_err(|e| SqlError::internal(format!("the places of a subscription can't be read: {e}")))?;
-        let table = |t: TableRecord| FollowedTable { schema: t.schema, name: t.name, copied: t.copied };
+        let table = |t: TableRecord| FollowedTable {
+            id: t.id.map(TableId),
+            schema: t.schema,
+            name: t.name,
+            copied: t.copied,
+        };
         Ok(Followed {
             place: record.place,
             token: record.token,
@@ -157,6 +199,7 @@ impl Followed {
             schema: t.schema.clone(),
             name: t.name.clone(),
             copied: t.copied,
+            id: t.id.map(|id| id.0),
         };
         let tables = self.tables.iter().map(table).collect();
         FollowedRecord { place: self.place, token: self.token, tables }.encode_to_vec().into()
@@ -207,6 +250,8 @@ struct TableRecord {
     name: String,
     #[prost(fixed64, optional, tag = "3")]
     copied: Option<u64>,
+    #[prost(uint32, optional, tag = "4")]
+    id: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -247,14 +292,17 @@ mod tests {
                       5a0165";
         assert_eq!(hex(&bytes), golden);
         assert_eq!(Subscription::decode(DatabaseId(2), "s", &bytes).unwrap(), subscription);
-        let table = FollowedTable { schema: "s".into(), name: "t".into(), copied: Some(4) };
-        let followed = Followed { place: 6, token: 5, tables: vec![table] };
+        let table = FollowedTable { id: None, schema: "s".into(), name: "t".into(), copied: Some(4) };
+        let mut followed = Followed { place: 6, token: 5, tables: vec![table] };
         let bytes = followed.encode();
         assert_eq!(
             hex(&bytes),
             "0906000000000000001105000000000000001a0f0a01731201741904000000000000 00".replace(' ', "")
         );
         assert_eq!(Followed::decode(&bytes).unwrap(), followed);
+        followed.tables[0].id = Some(TableId(8));
+        assert!(hex(&followed.encode()).ends_with("2008"));
+        assert_eq!(Followed::decode(&followed.encode()).unwrap(), followed);
         assert!(
             Followed::decode(b"\xff").is_err() && Subscription::decode(DatabaseId(2), "s", b"\xff").is_err()
         );

@@ -59,10 +59,8 @@ pub enum Change {
     Delete(u32, Row),
     /// All rows of these tables are gone.
     Truncate {
-        /// The tables.
+        /// The tables, also those that `CASCADE` has emptied.
         tables: Vec<u32>,
-        /// `CASCADE`
-        cascades: bool,
         /// `RESTART IDENTITY`
         restarts: bool,
     },
@@ -182,7 +180,7 @@ pub fn decode(message: Bytes) -> Result<Change> {
         b'T' => {
             let (count, options) = (r.u32()?, r.u8()?);
             let tables = (0..count).map(|_| r.u32()).collect::<Result<_>>()?;
-            Change::Truncate { tables, cascades: options & 1 != 0, restarts: options & 2 != 0 }
+            Change::Truncate { tables, restarts: options & 2 != 0 }
         }
         b'Y' | b'O' | b'M' => Change::Other,
         other => return Err(PublisherError::Protocol(format!("a change of the kind {other}"))),
@@ -212,10 +210,7 @@ mod tests {
                 Change::Update(7, Some(read.clone()), read.clone()),
             ),
             ([b"D\0\0\0\x07O", &row[..]].concat(), Change::Delete(7, read)),
-            (
-                b"T\0\0\0\x01\x03\0\0\0\x07".to_vec(),
-                Change::Truncate { tables: vec![7], cascades: true, restarts: true },
-            ),
+            (b"T\0\0\0\x01\x03\0\0\0\x07".to_vec(), Change::Truncate { tables: vec![7], restarts: true }),
         ];
         for (bytes, change) in cases {
             assert_eq!(decode(Bytes::from(bytes.clone())).unwrap(), change);

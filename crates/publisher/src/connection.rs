@@ -2,16 +2,18 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::frontend;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::error::PublisherError;
-use crate::target::{Target, TlsMode};
+use crate::target::{ServerKind, Target, TlsMode};
 use crate::tls;
 
 type Result<T> = std::result::Result<T, PublisherError>;
@@ -31,6 +33,8 @@ pub struct Connection {
     stream: Box<dyn Io>,
     received: BytesMut,
     parameters: HashMap<String, String>,
+    /// Bytes have come since the last [report](Stream::report).
+    has_heard: bool,
 }
 
 impl Connection {
@@ -39,9 +43,21 @@ impl Connection {
     /// # Errors
     /// None does, or it refuses.
     pub async fn open(target: &Target, replicates: bool) -> Result<Connection> {
+        match Self::open_first(target, target.kind, replicates).await {
+            Err(_) if target.kind == ServerKind::PreferStandby => {
+                Self::open_first(target, ServerKind::Any, replicates).await
+            }
+            opened => opened,
+        }
+    }
+
+    async fn open_first(target: &Target, kind: ServerKind, replicates: bool) -> Result<Connection> {
         let mut last = None;
         for host in &target.hosts {
-            let opened = Self::open_at(host, target, replicates);
+            let opened = async {
+                let mut connection = Self::open_at(host, target, replicates).await?;
+                connection.check_kind(kind).await.map(|()| connection)
+            };
             match tokio::time::timeout(target.patience, opened).await {
                 Ok(Ok(connection)) => return Ok(connection),
                 // A server that refuses one would refuse at its other addresses, too.
@@ -53,29 +69,51 @@ impl Connection {
         Err(last.unwrap_or_else(|| PublisherError::Target("there is no host".into())))
     }
 
-    async fn open_at((host, port): &(String, u16), target: &Target, replicates: bool) -> Result<Connection> {
-        let mut tcp = TcpStream::connect((host.as_str(), *port)).await?;
-        tcp.set_nodelay(true)?;
-        let mut stream: Option<Box<dyn Io>> = None;
-        if target.tls != TlsMode::Disable {
-            let mut request = BytesMut::new();
-            frontend::ssl_request(&mut request);
-            tcp.write_all(&request).await?;
-            match tcp.read_u8().await? {
-                b'S' => stream = Some(Box::new(tls::encrypt(tcp, host, target).await?)),
-                _ if target.tls != TlsMode::Prefer => {
-                    let message = "server does not support SSL, but SSL was required";
-                    return Err(PublisherError::Target(message.into()));
-                }
-                _ => stream = Some(Box::new(tcp)),
-            }
-        } else {
-            stream.replace(Box::new(tcp));
-        }
-        let stream = stream.expect("each case has one");
-        let mut connection = Connection { stream, received: BytesMut::new(), parameters: HashMap::new() };
+    async fn open_at(host: &(String, u16), target: &Target, replicates: bool) -> Result<Connection> {
+        let stream = Self::reach(host, target).await?;
+        let mut connection =
+            Connection { stream, received: BytesMut::new(), parameters: HashMap::new(), has_heard: false };
         connection.log_in(target, replicates).await?;
         Ok(connection)
+    }
+
+    /// Connects, with encryption as far as it is wanted.
+    async fn reach(host: &(String, u16), target: &Target) -> Result<Box<dyn Io>> {
+        let mut tcp = connect(host, target).await?;
+        if target.tls == TlsMode::Disable {
+            return Ok(Box::new(tcp));
+        }
+        let mut request = BytesMut::new();
+        frontend::ssl_request(&mut request);
+        tcp.write_all(&request).await?;
+        let is_optional = target.tls == TlsMode::Prefer;
+        match tcp.read_u8().await? {
+            b'S' => match tls::encrypt(tcp, &host.0, target).await {
+                Ok(encrypted) => Ok(Box::new(encrypted)),
+                // As libpq does: `prefer` promises no more than a server could have had by declining.
+                Err(_) if is_optional => Ok(Box::new(connect(host, target).await?)),
+                Err(error) => Err(error.into()),
+            },
+            _ if is_optional => Ok(Box::new(tcp)),
+            _ => Err(PublisherError::Target("server does not support SSL, but SSL was required".into())),
+        }
+    }
+
+    /// Refuses a server of another kind than is wanted.
+    async fn check_kind(&mut self, kind: ServerKind) -> Result<()> {
+        let (read_only, recovers) = ("SHOW transaction_read_only", "SELECT pg_catalog.pg_is_in_recovery()");
+        let (question, wanted, otherwise) = match kind {
+            ServerKind::Any => return Ok(()),
+            ServerKind::ReadWrite => (read_only, "off", "session is read-only"),
+            ServerKind::ReadOnly => (read_only, "on", "session is not read-only"),
+            ServerKind::Primary => (recovers, "f", "server is in hot standby mode"),
+            ServerKind::Standby | ServerKind::PreferStandby => {
+                (recovers, "t", "server is not in hot standby mode")
+            }
+        };
+        let rows = self.query(question).await?;
+        let answer = rows.first().and_then(|row| row.first()?.as_deref());
+        if answer == Some(wanted) { Ok(()) } else { Err(io::Error::other(otherwise).into()) }
     }
 
     async fn log_in(&mut self, target: &Target, replicates: bool) -> Result<()> {
@@ -200,6 +238,7 @@ impl Connection {
             if self.stream.read_buf(&mut self.received).await? == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
             }
+            self.has_heard = true;
         }
     }
 
@@ -260,9 +299,18 @@ impl Connection {
     /// The next row of a copy; `None` at its end.
     ///
     /// # Errors
-    /// The copy fails.
-    pub async fn copied(&mut self) -> Result<Option<Bytes>> {
-        match self.message().await? {
+    /// The copy fails, or nothing comes within `patience`.
+    pub async fn copied(&mut self, patience: Duration) -> Result<Option<Bytes>> {
+        let message = loop {
+            self.has_heard = false;
+            match tokio::time::timeout(patience, self.message()).await {
+                Ok(message) => break message?,
+                // A long row is on its way.
+                Err(_) if self.has_heard => {}
+                Err(_) => return Err(PublisherError::Silent),
+            }
+        };
+        match message {
             (b'd', row) => Ok(Some(row)),
             (b'c', _) => self.finish(|_, _| Ok(())).await.map(|()| None),
             (other, _) => Err(unexpected(other)),
@@ -276,7 +324,7 @@ impl Connection {
     pub async fn stream(mut self, command: &str) -> Result<Stream> {
         self.ask(command).await?;
         match self.message().await? {
-            (b'W', _) => Ok(Stream(self)),
+            (b'W', _) => Ok(Stream { connection: self, silent_reports: 0 }),
             (other, _) => Err(unexpected(other)),
         }
     }
@@ -297,7 +345,11 @@ pub enum Streamed {
 }
 
 /// Changes as they are committed.
-pub struct Stream(Connection);
+pub struct Stream {
+    connection: Connection,
+    /// How many reports were made since something has come.
+    silent_reports: u32,
+}
 
 impl Stream {
     /// What comes next. Dropped while it waits, it loses nothing.
@@ -305,7 +357,9 @@ impl Stream {
     /// # Errors
     /// The stream is over.
     pub async fn next(&mut self) -> Result<Streamed> {
-        let (tag, mut body) = self.0.message().await?;
+        let (tag, mut body) = self.connection.message().await?;
+        // A subscriber that is behind takes messages which have come long ago.
+        self.connection.has_heard = true;
         if tag != b'd' {
             return Err(unexpected(tag));
         }
@@ -326,7 +380,7 @@ impl Stream {
 
     /// Whether more has arrived that was not taken yet.
     pub fn has_more(&self) -> bool {
-        !self.0.received.is_empty()
+        !self.connection.received.is_empty()
     }
 
     /// Tells the server that everything up to a place is kept here.
@@ -334,6 +388,24 @@ impl Stream {
     /// # Errors
     /// It can't be told.
     pub async fn confirm(&mut self, place: u64) -> Result<()> {
+        self.tell(place, false).await
+    }
+
+    /// Confirms a place, as a subscriber does at regular times. A server that has sent nothing during half of `patience` reports
+    /// is asked for a sign of life.
+    ///
+    /// # Errors
+    /// It can't be told, or it has sent nothing during all of them.
+    pub async fn report(&mut self, place: u64, patience: u32) -> Result<()> {
+        let has_heard = std::mem::take(&mut self.connection.has_heard);
+        self.silent_reports = if has_heard { 0 } else { self.silent_reports + 1 };
+        if self.silent_reports >= patience {
+            return Err(PublisherError::Silent);
+        }
+        self.tell(place, self.silent_reports == patience / 2).await
+    }
+
+    async fn tell(&mut self, place: u64, asks: bool) -> Result<()> {
         let mut status = BytesMut::new();
         status.put_u8(b'd');
         status.put_u32(4 + 34);
@@ -341,9 +413,19 @@ impl Stream {
         // Written, flushed, applied; the time of day is for the server's listings.
         (0..3).for_each(|_| status.put_u64(place));
         status.put_i64(0);
-        status.put_u8(0);
-        self.0.send(&status).await
+        status.put_u8(u8::from(asks));
+        self.connection.send(&status).await
     }
+}
+
+async fn connect((host, port): &(String, u16), target: &Target) -> io::Result<TcpStream> {
+    let tcp = TcpStream::connect((host.as_str(), *port)).await?;
+    tcp.set_nodelay(true)?;
+    if let Some(wanted) = target.keepalive {
+        let probes = TcpKeepalive::new().with_time(wanted.idle).with_interval(wanted.interval);
+        SockRef::from(&tcp).set_tcp_keepalive(&probes.with_retries(wanted.count))?;
+    }
+    Ok(tcp)
 }
 
 fn unexpected(tag: u8) -> PublisherError {

@@ -11,6 +11,9 @@ pub enum PublisherError {
     /// The connection is gone, or never was.
     #[error("{0}")]
     Io(#[from] io::Error),
+    /// The connection is there, and nothing comes of it.
+    #[error("the publisher has sent nothing for too long")]
+    Silent,
     /// The server refuses.
     #[error("{message}")]
     Server {

@@ -12,9 +12,11 @@ mod changes;
 mod connection;
 mod error;
 mod target;
+#[cfg(test)]
+mod tests;
 mod tls;
 
 pub use changes::{Change, Column, Remote, Row, Value, decode};
 pub use connection::{Connection, Stream, Streamed};
 pub use error::PublisherError;
-pub use target::{Target, TlsMode};
+pub use target::{Keepalive, ServerKind, Target, TlsMode};

@@ -21,6 +21,42 @@ pub enum TlsMode {
     VerifyFull,
 }
 
+/// Which of several servers is taken (`target_session_attrs`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum ServerKind {
+    /// The first one that answers.
+    #[default]
+    Any,
+    /// One whose sessions may write.
+    ReadWrite,
+    /// One whose sessions may not.
+    ReadOnly,
+    /// One that is no standby.
+    Primary,
+    /// A standby.
+    Standby,
+    /// A standby, or any where there is none.
+    PreferStandby,
+}
+
+/// How the system finds out that the machine of a silent server is gone.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Keepalive {
+    /// `keepalives_idle`: the silence before the first probe.
+    pub idle: Duration,
+    /// `keepalives_interval`: between two probes.
+    pub interval: Duration,
+    /// `keepalives_count`: how many may go without an answer.
+    pub count: u32,
+}
+
+impl Default for Keepalive {
+    /// A minute in all. The system's own two hours would hold a subscription up for as long.
+    fn default() -> Self {
+        Keepalive { idle: Duration::from_secs(30), interval: Duration::from_secs(10), count: 3 }
+    }
+}
+
 /// Where a server is, and as whom to log in.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Target {
@@ -40,6 +76,12 @@ pub struct Target {
     pub tls: TlsMode,
     /// `sslrootcert`: the file of the authorities.
     pub authorities: Option<String>,
+    /// `sslcert` and `sslkey`: the files of the certificate that the server is shown, and of its key.
+    pub identity: Option<(String, String)>,
+    /// `target_session_attrs`
+    pub kind: ServerKind,
+    /// `None` with `keepalives=0`.
+    pub keepalive: Option<Keepalive>,
     /// `connect_timeout`
     pub patience: Duration,
 }
@@ -64,7 +106,8 @@ impl FromStr for Target {
 impl Target {
     fn of(pairs: Vec<(String, String)>) -> Result<Self, PublisherError> {
         let (mut hosts, mut ports) = (vec!["localhost".to_owned()], vec![String::new()]);
-        let (mut user, mut database) = (None, None);
+        let (mut user, mut database, mut certificate, mut key) = (None, None, None, None);
+        let (mut keepalive, mut keeps_alive) = (Keepalive::default(), true);
         let mut target = Target {
             hosts: Vec::new(),
             user: String::new(),
@@ -74,10 +117,24 @@ impl Target {
             options: None,
             tls: TlsMode::default(),
             authorities: None,
+            identity: None,
+            kind: ServerKind::default(),
+            keepalive: None,
             patience: Duration::from_secs(10),
         };
         let list = |text: &str| text.split(',').map(str::to_owned).collect::<Vec<_>>();
         for (name, value) in pairs {
+            let number = || {
+                value.parse::<u32>().map_err(|_| {
+                    invalid(format!("invalid integer value \"{value}\" for connection option \"{name}\""))
+                })
+            };
+            // To libpq 0 means that nothing is said.
+            let seconds = |otherwise| {
+                number()
+                    .map(|seconds| if seconds == 0 { otherwise } else { Duration::from_secs(seconds.into()) })
+            };
+            let unknown = || invalid(format!("invalid {name} value: \"{value}\""));
             match name.as_str() {
                 "host" | "hostaddr" => hosts = list(&value),
                 "port" => ports = list(&value),
@@ -87,12 +144,32 @@ impl Target {
                 "application_name" | "fallback_application_name" => target.application = Some(value),
                 "options" => target.options = Some(value),
                 "sslrootcert" => target.authorities = Some(value),
-                "connect_timeout" => {
-                    let seconds = value.parse().map_err(|_| {
-                        invalid(format!("invalid integer value \"{value}\" for connection option \"{name}\""))
-                    })?;
-                    // None means for ever to PostgreSQL, which no statement should wait.
-                    target.patience = Duration::from_secs(if seconds == 0 { 60 } else { seconds });
+                "sslcert" => certificate = Some(value),
+                "sslkey" => key = Some(value),
+                // No limit means for ever to PostgreSQL, which no statement should wait.
+                "connect_timeout" => target.patience = seconds(Duration::from_secs(60))?,
+                "keepalives" => keeps_alive = number()? != 0,
+                "keepalives_idle" => keepalive.idle = seconds(keepalive.idle)?,
+                "keepalives_interval" => keepalive.interval = seconds(keepalive.interval)?,
+                "keepalives_count" => {
+                    keepalive.count = Some(number()?).filter(|n| *n > 0).unwrap_or(keepalive.count)
+                }
+                // A client that has neither goes without where they are only preferred.
+                "channel_binding" | "gssencmode" => match value.as_str() {
+                    "disable" | "prefer" => {}
+                    "require" => return Err(invalid(format!("{name}=require is not supported"))),
+                    _ => return Err(unknown()),
+                },
+                "target_session_attrs" => {
+                    target.kind = match value.as_str() {
+                        "any" => ServerKind::Any,
+                        "read-write" => ServerKind::ReadWrite,
+                        "read-only" => ServerKind::ReadOnly,
+                        "primary" => ServerKind::Primary,
+                        "standby" => ServerKind::Standby,
+                        "prefer-standby" => ServerKind::PreferStandby,
+                        _ => return Err(unknown()),
+                    }
                 }
                 "sslmode" => {
                     target.tls = match value.as_str() {
@@ -101,12 +178,17 @@ impl Target {
                         "require" => TlsMode::Require,
                         "verify-ca" => TlsMode::VerifyCa,
                         "verify-full" => TlsMode::VerifyFull,
-                        other => return Err(invalid(format!("invalid sslmode value: \"{other}\""))),
+                        _ => return Err(unknown()),
                     }
                 }
                 other => return Err(invalid(format!("invalid connection option \"{other}\""))),
             }
         }
+        target.keepalive = keeps_alive.then_some(keepalive);
+        if certificate.is_some() != key.is_some() {
+            return Err(invalid("sslcert and sslkey have to be given together"));
+        }
+        target.identity = certificate.zip(key);
         if ports.len() != 1 && ports.len() != hosts.len() {
             return Err(invalid(format!(
                 "could not match {} port numbers to {} hosts",
@@ -241,11 +323,28 @@ mod tests {
     }
 
     #[test]
+    fn options_of_libpq_are_taken() {
+        let text = "channel_binding=prefer gssencmode=disable target_session_attrs=read-write keepalives_idle=5 \
+                    keepalives_count=0 sslcert=c sslkey=k";
+        let target: Target = text.parse().unwrap();
+        assert_eq!(target.kind, ServerKind::ReadWrite);
+        assert_eq!(
+            target.keepalive,
+            Some(Keepalive { idle: Duration::from_secs(5), ..Keepalive::default() })
+        );
+        assert_eq!(target.identity, Some(("c".to_owned(), "k".to_owned())));
+        assert_eq!("keepalives=0".parse::<Target>().unwrap().keepalive, None);
+    }
+
+    #[test]
     fn mistakes_are_named() {
         for (text, message) in [
             ("user", "missing \"=\" after \"user\" in connection info string"),
             ("user='ann", "unterminated quoted string in connection info string"),
             ("user=ann colour=red", "invalid connection option \"colour\""),
+            ("channel_binding=require", "channel_binding=require is not supported"),
+            ("target_session_attrs=best", "invalid target_session_attrs value: \"best\""),
+            ("sslcert=c", "sslcert and sslkey have to be given together"),
             ("user=ann port=0", "invalid port number: \"0\""),
             ("user=ann host=a,b,c port=1,2", "could not match 2 port numbers to 3 hosts"),
             ("postgres://a%2@b", "invalid percent-encoded token: \"a%2\""),

@@ -1,6 +1,6 @@
 //! Tables on subscriptions.
 
-use meridian_catalog::{Followed, Relation, Subscription};
+use meridian_catalog::{Followed, Subscription};
 use meridian_datum::{ArrayValue, DataType, Datum, Result, parse_text};
 
 use super::cluster::text;
@@ -53,7 +53,8 @@ async fn followed(stmt: &Statement) -> Result<Vec<(Subscription, Followed)>> {
     let subscriptions = Subscriptions::new(stmt.kv.clone());
     let mut found = Vec::new();
     for subscription in all(stmt).await?.into_iter().filter(|s| s.database == database) {
-        let followed = stmt.cancel.guard(subscriptions.followed(subscription.oid)).await??;
+        let mut followed = stmt.cancel.guard(subscriptions.followed(subscription.oid)).await??;
+        followed.tables.retain(|table| table.local(&stmt.catalog, database).is_some());
         found.push((subscription, followed));
     }
     Ok(found)
@@ -64,11 +65,7 @@ pub(super) async fn table_rows(stmt: &Statement) -> Result<Rows> {
     let mut rows = Vec::new();
     for (subscription, followed) in followed(stmt).await? {
         for table in &followed.tables {
-            let Some(Relation::Table(local)) =
-                stmt.session.resolve(&stmt.catalog, Some(&table.schema), &table.name)
-            else {
-                continue;
-            };
+            let Some(local) = table.local(&stmt.catalog, subscription.database) else { continue };
             rows.push(vec![
                 number(subscription.oid),
                 number(local.id.0),

@@ -1,9 +1,10 @@
 //! Changes of a publisher as statements of a session.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use bytes::Bytes;
-use meridian_catalog::{Followed, Identity, Relation, Subscription, quote_ident};
+use meridian_catalog::{Followed, FollowedTable, Identity, Subscription, quote_ident};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_publisher::{Change, Remote, Row, Value};
@@ -21,10 +22,22 @@ struct Table {
     remote: Remote,
     /// As statements name it.
     name: String,
+    /// The version of the catalog in which the table was looked up last; the fields below are of that one.
+    looked_up: Option<u64>,
     /// Changes from this place on are not in the copy; `None` for a table that is not followed.
     from: Option<u64>,
     /// The publisher's columns that are `GENERATED ALWAYS AS IDENTITY` here.
     drawn: Vec<usize>,
+}
+
+/// A copy of a table that the publisher has begun to send.
+pub(super) struct OpenCopy {
+    /// As COPY lists them.
+    pub(super) columns: String,
+    /// Changes from this place on are not in the copy.
+    pub(super) place: u64,
+    /// For how long the next row is waited for.
+    pub(super) patience: Duration,
 }
 
 /// Takes in changes.
@@ -58,7 +71,8 @@ fn value(value: &Value) -> Option<Bytes> {
 }
 
 impl Applier {
-    pub(super) fn new(session: Session, subscription: Subscription, followed: Followed) -> Self {
+    pub(super) fn new(session: Session, subscription: Subscription, mut followed: Followed) -> Self {
+        followed.look_up(&session.snapshot(), subscription.database);
         Applier {
             session,
             subscription,
@@ -78,8 +92,13 @@ impl Applier {
         self.kept
     }
 
-    pub(super) fn followed(&self) -> &Followed {
-        &self.followed
+    /// The tables whose rows are still to be copied, with their numbers. One that was dropped here needs none.
+    pub(super) fn uncopied(&self) -> Vec<(usize, FollowedTable)> {
+        let catalog = self.session.snapshot();
+        let is_due = |table: &FollowedTable| {
+            table.copied.is_none() && table.local(&catalog, self.subscription.database).is_some()
+        };
+        self.followed.tables.iter().cloned().enumerate().filter(|(_, table)| is_due(table)).collect()
     }
 
     pub(super) async fn end(mut self) {
@@ -111,7 +130,8 @@ impl Applier {
     /// Copies a table as of a place, all or nothing. The rows come in the text format of COPY.
     pub(super) async fn copy(
         &mut self,
-        (at, columns, place): (usize, &str, u64),
+        at: usize,
+        OpenCopy { columns, place, patience }: OpenCopy,
         publisher: &mut meridian_publisher::Connection,
     ) -> Result<()> {
         let table = &self.followed.tables[at];
@@ -120,7 +140,7 @@ impl Applier {
         if self.say(&format!("COPY {name} ({columns}) FROM STDIN")).await? != Flow::CopyIn {
             return Err(SqlError::internal("COPY asks for no data"));
         }
-        while let Some(row) = publisher.copied().await.map_err(super::publisher_error)? {
+        while let Some(row) = publisher.copied(patience).await.map_err(super::publisher_error)? {
             self.session.copy_data(&row, &mut self.sink).await?;
         }
         self.session.copy_done(&mut self.sink).await?;
@@ -216,7 +236,7 @@ impl Applier {
                     self.run(sql, condition.values).await?;
                 }
             }
-            Change::Truncate { tables, cascades, restarts } => {
+            Change::Truncate { tables, restarts } => {
                 let mut names = Vec::with_capacity(tables.len());
                 for id in tables {
                     names.extend(self.wanted(id)?.map(|table| table.name.clone()));
@@ -224,8 +244,8 @@ impl Applier {
                 if !names.is_empty() {
                     self.begin().await?;
                     let restart = if restarts { " RESTART IDENTITY" } else { "" };
-                    let cascade = if cascades { " CASCADE" } else { "" };
-                    self.say(&format!("TRUNCATE {}{restart}{cascade}", names.join(", "))).await?;
+                    // Never CASCADE: the publisher lists all that it has emptied, and other tables here are not its own.
+                    self.say(&format!("TRUNCATE {}{restart}", names.join(", "))).await?;
                 }
             }
             Change::Other => {}
@@ -234,27 +254,43 @@ impl Applier {
     }
 
     fn meet(&mut self, remote: Remote) {
-        let known = self.followed.tables.iter().find(|t| t.schema == remote.schema && t.name == remote.name);
         let name = format!("{}.{}", quote_ident(&remote.schema), quote_ident(&remote.name));
-        let (catalog, session) = (self.session.snapshot(), &self.session);
-        let own = catalog.resolve(&session.database, &[], &session.user, Some(&remote.schema), &remote.name);
-        let is_drawn = |at: &usize| {
-            let Some(Relation::Table(own)) = &own else { return false };
-            own.columns
-                .iter()
-                .any(|c| c.name == remote.columns[*at].name && c.identity == Some(Identity::Always))
-        };
-        let drawn = (0..remote.columns.len()).filter(is_drawn).collect();
-        let table = Table { from: known.and_then(|table| table.copied), name, remote, drawn };
+        let table = Table { remote, name, looked_up: None, from: None, drawn: Vec::new() };
         self.tables.insert(table.remote.id, table);
     }
 
-    /// The table of a change that is to be applied.
-    fn wanted(&self, id: u32) -> Result<Option<&Table>> {
-        let place = self.open.unwrap_or_default();
-        let table = self.tables.get(&id);
+    /// The table of a change that is to be applied. The publisher's name leads to a table here, and the id of that one says
+    /// whether it is followed. A change that has nowhere to go is an error, since the publisher would never send it again.
+    fn wanted(&mut self, id: u32) -> Result<Option<&Table>> {
+        let table = self.tables.get_mut(&id);
         let table = table.ok_or_else(|| SqlError::internal("a change of a table that was not introduced"))?;
-        Ok(Some(table).filter(|table| table.from.is_some_and(|from| from <= place)))
+        let (catalog, database) = (self.session.snapshot(), self.subscription.database);
+        if table.looked_up != Some(catalog.version()) {
+            let Remote { schema, name, columns, .. } = &table.remote;
+            let target = format!("logical replication target relation \"{schema}.{name}\"");
+            let Some(own) = FollowedTable::named(&catalog, database, (schema, name)) else {
+                return Err(SqlError::new(SqlState::UNDEFINED_TABLE, format!("{target} does not exist")));
+            };
+            self.followed.look_up(&catalog, database);
+            let mut followed = self.followed.tables.iter();
+            let known = followed.clone().find(|known| known.id == Some(own.id));
+            if known.is_none() && followed.any(|known| known.schema == *schema && known.name == *name) {
+                let message = format!(
+                    "{target} was dropped and made anew: it takes ALTER SUBSCRIPTION ... REFRESH PUBLICATION"
+                );
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+            let is_drawn = |at: &usize| {
+                own.columns
+                    .iter()
+                    .any(|c| c.name == columns[*at].name && c.identity == Some(Identity::Always))
+            };
+            table.drawn = (0..columns.len()).filter(is_drawn).collect();
+            table.from = known.and_then(|known| known.copied);
+            table.looked_up = Some(catalog.version());
+        }
+        let place = self.open.unwrap_or_default();
+        Ok(Some(&*table).filter(|table| table.from.is_some_and(|from| from <= place)))
     }
 
     async fn run(&mut self, sql: String, values: Vec<Option<Bytes>>) -> Result<()> {

@@ -7,8 +7,9 @@ use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_publisher::{Connection, Streamed, Target, decode};
 use tokio::task::JoinSet;
+use tokio::time::MissedTickBehavior;
 
-use super::apply::Applier;
+use super::apply::{Applier, OpenCopy};
 use super::{publisher_error, quoted_list};
 use crate::api::SessionParams;
 use crate::factory::SessionFactory;
@@ -18,6 +19,12 @@ use crate::roles::Login;
 const LOOK: Duration = Duration::from_secs(1);
 /// How often the publisher is told how far they are.
 const REPORT: Duration = Duration::from_secs(1);
+/// A publisher that sends nothing during so many reports is taken to hang. After half of them it is asked for a sign of life.
+const SILENT_REPORTS: u32 = 60;
+/// For how long the next row of a copy is waited for.
+const ROW_PATIENCE: Duration = Duration::from_secs(60);
+/// The same where a condition chooses the rows: the publisher may read much of the table between two of them.
+const CHOSEN_ROW_PATIENCE: Duration = Duration::from_secs(3_600);
 /// Between two tries.
 const REST: Duration = Duration::from_secs(5);
 
@@ -122,13 +129,11 @@ async fn run(
     subscription: &Subscription,
     (target, is_of_changes): (&Target, &mut bool),
 ) -> Result<()> {
-    let tables = applier.followed().tables.clone();
-    for (at, table) in tables.iter().enumerate().filter(|(_, table)| table.copied.is_none()) {
+    for (at, table) in applier.uncopied() {
         let mut publisher = Connection::open(target, true).await.map_err(publisher_error)?;
-        let (columns, place) =
-            open_copy(&mut publisher, subscription, (&table.schema, &table.name), at).await?;
+        let copy = open_copy(&mut publisher, subscription, (&table.schema, &table.name), at).await?;
         *is_of_changes = true;
-        applier.copy((at, &columns, place), &mut publisher).await?;
+        applier.copy(at, copy, &mut publisher).await?;
         *is_of_changes = false;
     }
     let Some(slot) = &subscription.slot else { return Ok(()) };
@@ -142,12 +147,14 @@ async fn run(
     );
     let mut stream = publisher.stream(&command).await.map_err(publisher_error)?;
     let mut report = tokio::time::interval(REPORT);
+    // The time that a change has taken here is no silence of the publisher.
+    report.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let streamed = tokio::select! {
             biased;
             _ = report.tick() => {
                 applier.keep(store).await?;
-                stream.confirm(applier.place()).await.map_err(publisher_error)?;
+                stream.report(applier.place(), SILENT_REPORTS).await.map_err(publisher_error)?;
                 continue;
             }
             streamed = stream.next() => streamed.map_err(publisher_error)?,
@@ -170,13 +177,13 @@ async fn run(
     }
 }
 
-/// Begins to copy a table: its columns, and the place from which on its changes are not in the copy.
+/// Begins to copy a table.
 async fn open_copy(
     publisher: &mut Connection,
     subscription: &Subscription,
     (schema, name): (&str, &str),
     at: usize,
-) -> Result<(String, u64)> {
+) -> Result<OpenCopy> {
     let is_old = publisher.version() < 150_000;
     publisher.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await.map_err(publisher_error)?;
     let options = if is_old { "USE_SNAPSHOT" } else { "(SNAPSHOT 'use')" };
@@ -186,37 +193,55 @@ async fn open_copy(
     let place = made.first().and_then(|row| parse_lsn(row.get(1)?.as_deref()?));
     let place =
         place.ok_or_else(|| SqlError::internal("the publisher does not say where its slot begins"))?;
+    let sql = table_query(publisher.version(), (schema, name), &subscription.publications);
+    let published = publisher.query(&sql).await.map_err(publisher_error)?;
+    let Some((columns, command, is_chosen)) = copy_command((schema, name), &published) else {
+        let message = format!("table \"{schema}.{name}\" is not published any more");
+        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
+            .with_hint("ALTER SUBSCRIPTION ... REFRESH PUBLICATION"));
+    };
+    publisher.copy_out(&command).await.map_err(publisher_error)?;
+    Ok(OpenCopy { columns, place, patience: if is_chosen { CHOSEN_ROW_PATIENCE } else { ROW_PATIENCE } })
+}
+
+/// Asks a publisher of some version for the columns, the condition and the kind of a table: a row for each publication.
+pub(super) fn table_query(version: u32, (schema, name): (&str, &str), publications: &[String]) -> String {
     // Before version 15 publications have neither lists of columns nor conditions.
     let (sent, condition) =
-        if is_old { ("", "NULL") } else { ("AND a.attname = ANY (t.attnames)", "t.rowfilter") };
+        if version < 150_000 { ("", "NULL") } else { ("AND a.attname = ANY (t.attnames)", "t.rowfilter") };
+    // Generated columns came with version 12. From 18 on they may be published, and the list says whether they are.
+    let stored = if (120_000..180_000).contains(&version) { "AND a.attgenerated = ''" } else { "" };
     let text = |value: &str| format!("'{}'", value.replace('\'', "''"));
-    let sql = format!(
+    format!(
         "SELECT (SELECT pg_catalog.string_agg(pg_catalog.quote_ident(a.attname), ', ' ORDER BY a.attnum)
                  FROM pg_catalog.pg_attribute a
-                 WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = '' {sent}),
-                {condition}
+                 WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped {stored} {sent}),
+                {condition}, c.relkind
          FROM pg_catalog.pg_publication_tables t
               JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname
               JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
          WHERE t.schemaname = {} AND t.tablename = {} AND t.pubname IN ({})",
         text(schema),
         text(name),
-        quoted_list(&subscription.publications, '\'')
-    );
-    let published = publisher.query(&sql).await.map_err(publisher_error)?;
-    let columns = published.first().and_then(|row| row.first()?.clone());
-    let columns = columns.ok_or_else(|| {
-        let message = format!("table \"{schema}.{name}\" is not published any more");
-        SqlError::new(SqlState::UNDEFINED_TABLE, message)
-            .with_hint("ALTER SUBSCRIPTION ... REFRESH PUBLICATION")
-    })?;
+        quoted_list(publications, '\'')
+    )
+}
+
+/// By the answer to [`table_query`]: the columns, the command that copies them, and whether it has a condition.
+pub(super) fn copy_command(
+    (schema, name): (&str, &str),
+    published: &[Vec<Option<String>>],
+) -> Option<(String, String, bool)> {
+    let first = published.first()?;
+    let columns = first.first()?.clone()?;
+    // Tables that inherit are published and copied as themselves. A partitioned table stands for its partitions.
+    let only = if first.get(2)?.as_deref() == Some("p") { "" } else { "ONLY " };
     // A row is sent that any publication sends.
     let conditions: Option<Vec<String>> = published.iter().map(|row| row.get(1)?.clone()).collect();
     let condition = conditions.map_or(String::new(), |all| format!(" WHERE ({})", all.join(") OR (")));
     let source = format!("{}.{}", quote_ident(schema), quote_ident(name));
-    let command = format!("COPY (SELECT {columns} FROM {source}{condition}) TO STDOUT");
-    publisher.copy_out(&command).await.map_err(publisher_error)?;
-    Ok((columns, place))
+    let command = format!("COPY (SELECT {columns} FROM {only}{source}{condition}) TO STDOUT");
+    Some((columns, command, !condition.is_empty()))
 }
 
 fn parse_lsn(text: &str) -> Option<u64> {

@@ -10,6 +10,8 @@
 mod apply;
 mod follow;
 mod statements;
+#[cfg(test)]
+mod tests;
 
 use meridian_datum::{SqlError, SqlState};
 use meridian_publisher::PublisherError;
@@ -25,6 +27,7 @@ fn publisher_error(error: PublisherError) -> SqlError {
             let message = format!("could not connect to the publisher: {e}");
             SqlError::new(SqlState::CONNECTION_FAILURE, message)
         }
+        silent @ PublisherError::Silent => SqlError::new(SqlState::CONNECTION_FAILURE, silent.to_string()),
         other => SqlError::new(
             SqlState::CONNECTION_FAILURE,
             format!("the publisher does not do what it is asked: {other}"),

@@ -1,6 +1,6 @@
 //! `CREATE`, `ALTER` and `DROP SUBSCRIPTION`.
 
-use meridian_catalog::{DatabaseId, Followed, FollowedTable, Relation, Subscription, check_slot_name};
+use meridian_catalog::{DatabaseId, Followed, FollowedTable, Subscription, check_slot_name};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_plan::subscription::{
@@ -182,13 +182,12 @@ impl Session {
         let database = catalog.database(&self.database).map(|d| d.id).unwrap_or_default();
         let mut tables = Vec::new();
         for (schema, name) in published(publisher, publications).await? {
-            let found = catalog.schema(database, &schema).and_then(|s| catalog.relation_in(s.id, &name));
-            if !matches!(found, Some(Relation::Table(_))) {
+            let Some(local) = FollowedTable::named(&catalog, database, (&schema, &name)) else {
                 let message = format!("relation \"{schema}.{name}\" does not exist");
                 return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
                     .with_hint("A subscription brings rows and no tables: make them first."));
-            }
-            tables.push(FollowedTable { schema, name, copied });
+            };
+            tables.push(FollowedTable { id: Some(local.id), schema, name, copied });
         }
         Ok(tables)
     }
@@ -391,10 +390,12 @@ impl Session {
         let mut publisher = self.publisher(&known.connection).await?;
         let copied = (!copies).then_some(0);
         let tables = self.tables_to_follow(&mut publisher, &known.publications, copied).await?;
+        let catalog = self.snapshot();
         let change = |followed: &mut Followed| {
+            followed.look_up(&catalog, known.database);
             let old = std::mem::take(&mut followed.tables);
             let kept = |table: &FollowedTable| {
-                let known = old.iter().find(|t| t.schema == table.schema && t.name == table.name);
+                let known = old.iter().find(|t| t.id == table.id);
                 known.unwrap_or(table).clone()
             };
             followed.tables = tables.iter().map(kept).collect();

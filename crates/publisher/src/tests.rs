@@ -1,0 +1,81 @@
+//! Connections to a server that says what a test tells it to.
+
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::{Connection, PublisherError, Target};
+
+const READY: &[u8] = b"Z\0\0\0\x05I";
+
+async fn listen(options: &str) -> (TcpListener, Target) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    (listener, format!("host=127.0.0.1 port={port} {options}").parse().unwrap())
+}
+
+/// Reads a message from its length on.
+async fn body(server: &mut TcpStream) -> Vec<u8> {
+    let mut body = vec![0; server.read_u32().await.unwrap() as usize - 4];
+    server.read_exact(&mut body).await.unwrap();
+    body
+}
+
+/// Lets the next client in, and sends it the answer to its first command ahead.
+async fn admit(listener: &TcpListener, answer: &[u8]) -> TcpStream {
+    let (mut server, _) = listener.accept().await.unwrap();
+    body(&mut server).await;
+    server.write_all(&[READY, answer].concat()).await.unwrap();
+    server
+}
+
+#[tokio::test]
+async fn a_silent_stream_is_asked_for_a_sign_of_life_and_then_given_up() {
+    let (listener, target) = listen("sslmode=disable").await;
+    let (connection, mut server) =
+        tokio::join!(Connection::open(&target, true), admit(&listener, b"W\0\0\0\x04"));
+    let mut stream = connection.unwrap().stream("START_REPLICATION").await.unwrap();
+    assert_eq!(server.read_u8().await.unwrap(), b'Q');
+    body(&mut server).await;
+    let mut asked = Vec::new();
+    while stream.report(1, 4).await.is_ok() {
+        assert_eq!(server.read_u8().await.unwrap(), b'd');
+        asked.extend(body(&mut server).await.pop());
+    }
+    assert_eq!(asked, [0, 0, 1, 0]);
+}
+
+#[tokio::test]
+async fn a_silent_copy_is_given_up() {
+    let (listener, target) = listen("sslmode=disable").await;
+    let (connection, _server) =
+        tokio::join!(Connection::open(&target, true), admit(&listener, b"H\0\0\0\x04"));
+    let mut connection = connection.unwrap();
+    connection.copy_out("COPY").await.unwrap();
+    assert!(matches!(connection.copied(Duration::ZERO).await, Err(PublisherError::Silent)));
+}
+
+#[tokio::test]
+async fn only_preferred_encryption_is_given_up_after_a_failed_handshake() {
+    for (mode, goes_on) in [("sslmode=prefer", true), ("sslmode=require", false)] {
+        let (listener, target) = listen(mode).await;
+        let server = async {
+            let (mut first, _) = listener.accept().await.unwrap();
+            body(&mut first).await;
+            first.write_all(b"S").await.unwrap();
+            drop(first);
+            if goes_on { Some(admit(&listener, b"").await) } else { None }
+        };
+        let (connection, _server) = tokio::join!(Connection::open(&target, true), server);
+        assert_eq!(connection.is_ok(), goes_on, "{mode}");
+    }
+}
+
+#[tokio::test]
+async fn a_server_of_another_kind_is_refused() {
+    let (listener, target) = listen("sslmode=disable target_session_attrs=primary").await;
+    let recovers = [b"D\0\0\0\x0b\0\x01\0\0\0\x01t", READY].concat();
+    let (connection, _server) = tokio::join!(Connection::open(&target, true), admit(&listener, &recovers));
+    assert_eq!(connection.err().unwrap().to_string(), "server is in hot standby mode");
+}

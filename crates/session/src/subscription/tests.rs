@@ -1,0 +1,132 @@
+//! What a subscriber makes of a publisher's messages.
+
+use meridian_catalog::{Followed, FollowedTable, Subscription};
+use meridian_datum::{Result, SqlState};
+use meridian_exec::Subscriptions;
+use meridian_publisher::{Change, Column, Remote, Value};
+
+use super::apply::Applier;
+use super::follow::{copy_command, table_query};
+use crate::Session;
+use crate::tests::{TextSink, World};
+
+/// A database that follows its table `t`, whose record has the name alone, as older releases wrote it.
+struct Following {
+    world: World,
+    client: Session,
+    subscription: Subscription,
+    applier: Applier,
+}
+
+async fn run(session: &mut Session, sql: &str) -> String {
+    let mut sink = TextSink::default();
+    session.simple_query(sql, &mut sink).await.unwrap();
+    sink.out
+}
+
+fn insert(id: &'static str) -> Change {
+    Change::Insert(1, vec![Value::Text(id.into())])
+}
+
+impl Following {
+    async fn new() -> Self {
+        let world = World::new().await;
+        let mut client = world.session().await;
+        run(&mut client, "CREATE TABLE t (id int PRIMARY KEY)").await;
+        run(
+            &mut client,
+            "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)",
+        )
+        .await;
+        let store = Subscriptions::new(world.factory.shared.kv.clone());
+        let subscription = store.list().await.unwrap().remove(0);
+        let table = FollowedTable { id: None, schema: "public".into(), name: "t".into(), copied: Some(0) };
+        let followed = Followed { tables: vec![table], ..Followed::default() };
+        let applier = Applier::new(world.session().await, subscription.clone(), followed);
+        Following { world, client, subscription, applier }
+    }
+
+    /// Goes on with what was written down, as another node would.
+    async fn restart(&mut self) {
+        let store = Subscriptions::new(self.world.factory.shared.kv.clone());
+        let followed = store.followed(self.subscription.oid).await.unwrap();
+        let next = Applier::new(self.world.session().await, self.subscription.clone(), followed);
+        std::mem::replace(&mut self.applier, next).end().await;
+    }
+
+    /// A transaction of the publisher with one change of a table.
+    async fn receive(&mut self, name: &str, change: Change) -> Result<()> {
+        let columns = vec![Column { name: "id".into(), is_key: true }];
+        let remote =
+            Remote { id: 1, schema: "public".into(), name: name.into(), columns, is_known_by_all: false };
+        let place = self.applier.place() + 1;
+        for change in [Change::Begin(place), Change::Table(remote), change, Change::Commit(place + 1)] {
+            self.applier.apply(change, false).await?;
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_renamed_table_stays_followed() {
+    let mut f = Following::new().await;
+    f.receive("t", insert("1")).await.unwrap();
+    run(&mut f.client, "ALTER TABLE t RENAME TO u").await;
+    f.restart().await;
+    f.receive("u", insert("2")).await.unwrap();
+    run(&mut f.client, "ALTER TABLE u RENAME TO v").await;
+    f.receive("v", insert("3")).await.unwrap();
+    assert_eq!(run(&mut f.client, "SELECT count(*) FROM v").await, "[count]\n3\nSELECT 1\n");
+    let listed = run(&mut f.client, "SELECT srrelid::regclass AS t FROM pg_subscription_rel").await;
+    assert_eq!(listed, "[t]\nv\nSELECT 1\n");
+}
+
+#[tokio::test]
+async fn rows_that_have_nowhere_to_go_stop_the_subscription() {
+    let mut f = Following::new().await;
+    f.receive("t", insert("1")).await.unwrap();
+    let place = f.applier.place();
+    assert_eq!(f.receive("absent", insert("2")).await.unwrap_err().state, SqlState::UNDEFINED_TABLE);
+    run(&mut f.client, "DROP TABLE t").await;
+    run(&mut f.client, "CREATE TABLE t (id int PRIMARY KEY)").await;
+    f.restart().await;
+    let anew = f.receive("t", insert("2")).await.unwrap_err();
+    assert_eq!(anew.state, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
+    assert_eq!(f.applier.place(), place);
+}
+
+#[tokio::test]
+async fn a_table_that_is_not_followed_yet_waits_for_its_copy() {
+    let mut f = Following::new().await;
+    run(&mut f.client, "CREATE TABLE later (id int PRIMARY KEY)").await;
+    f.receive("later", insert("1")).await.unwrap();
+    assert_eq!(run(&mut f.client, "SELECT count(*) FROM later").await, "[count]\n0\nSELECT 1\n");
+}
+
+#[tokio::test]
+async fn truncation_empties_no_table_that_the_publisher_has_not_named() {
+    let mut f = Following::new().await;
+    f.receive("t", insert("1")).await.unwrap();
+    run(&mut f.client, "CREATE TABLE own (id int REFERENCES t)").await;
+    run(&mut f.client, "INSERT INTO own VALUES (1)").await;
+    // The message of TRUNCATE t CASCADE.
+    let truncation = meridian_publisher::decode(b"T\0\0\0\x01\x01\0\0\0\x01"[..].into()).unwrap();
+    assert_eq!(f.receive("t", truncation).await.unwrap_err().state, SqlState::FEATURE_NOT_SUPPORTED);
+    f.restart().await;
+    assert_eq!(run(&mut f.client, "SELECT count(*) FROM own").await, "[count]\n1\nSELECT 1\n");
+}
+
+#[test]
+fn a_copy_leaves_out_inheriting_tables_but_not_partitions() {
+    let command =
+        |kind: &str| copy_command(("s", "t"), &[vec![Some("a".into()), None, Some(kind.into())]]).unwrap().1;
+    assert_eq!(command("r"), "COPY (SELECT a FROM ONLY s.t) TO STDOUT");
+    assert_eq!(command("p"), "COPY (SELECT a FROM s.t) TO STDOUT");
+}
+
+#[test]
+fn publishers_are_asked_only_for_what_their_version_has() {
+    let asks = |version, column| table_query(version, ("s", "t"), &["p".to_owned()]).contains(column);
+    assert!(!asks(110_022, "attgenerated") && asks(120_000, "attgenerated"));
+    assert!(!asks(140_010, "attnames") && asks(150_000, "attnames"));
+}
