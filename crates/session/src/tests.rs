@@ -21,6 +21,7 @@ mod partitions;
 mod protocol;
 mod pruning;
 mod random_alter;
+mod random_backups;
 mod replace;
 mod replay;
 mod schema_time;
