@@ -23,20 +23,27 @@ impl TableDesc {
     /// What subscribers know a row by.
     pub fn replica_identity(&self) -> ReplicaIdentity<'_> {
         let chosen = |i: &&IndexDesc| self.notes.hints.contains_key(&(Part::Index(i.id), Hint::Identity));
+        // Where rows lie by region, the primary index has a column that is not sent. Without a primary key that is all it has.
+        let key = self.key_index().map_or(ReplicaIdentity::Nothing, ReplicaIdentity::Index);
         if let Some(index) = self.all_indexes().find(chosen) {
-            return ReplicaIdentity::Index(index);
+            return if index.id == self.primary.id { key } else { ReplicaIdentity::Index(index) };
         }
         match self.notes.hints.get(&(Part::Whole, Hint::Identity)).map(String::as_str) {
             Some("f") => ReplicaIdentity::Full,
             Some(_) => ReplicaIdentity::Nothing,
-            // Without a primary key rows have an id that nobody sees.
-            None if self.is_key(&self.primary) => ReplicaIdentity::Index(&self.primary),
-            None => ReplicaIdentity::Nothing,
+            None => key,
         }
     }
 }
 
 impl CatalogSnapshot {
+    /// Whether a publication sends changes of a table.
+    pub fn is_published(&self, table: &TableDesc) -> bool {
+        let database = self.schema_by_id(table.schema).map(|schema| schema.database);
+        database
+            .is_some_and(|database| self.publications(database).any(|p| p.publishes(self, table).is_some()))
+    }
+
     /// Refuses to update or to delete rows of a table where publications send that and subscribers could not find the rows.
     ///
     /// # Errors

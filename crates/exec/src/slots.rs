@@ -6,14 +6,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_catalog::{DatabaseDesc, DatabaseId, Slot, SlotReader};
+use meridian_catalog::{CatalogSnapshot, DatabaseDesc, DatabaseId, Slot, SlotReader};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::SystemKey;
-use meridian_kv_api::Kv;
-use meridian_types::{Duration, Key, Timestamp, TtInterval};
+use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions};
+use meridian_types::{Duration, Key, Span, Timestamp, TtInterval};
 
+use crate::changes::rows_span;
 use crate::kv_error::sql_error;
 use crate::records;
+
+/// For how long shards are asked how far back they reach. One that is away must not hold up a listing of the slots.
+const ASKING_MAX: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// The replication slots of the cluster.
 #[derive(Clone)]
@@ -37,12 +41,40 @@ impl Slots {
         Slots { kv, kept }
     }
 
-    /// Whether changes may be gone that the slot's subscriber needs.
+    /// Whether changes may be gone that the slot's subscriber needs. The setting alone does not tell: it may have been shorter,
+    /// and shards give up their past with a dropped table (`gc.dropped_ttl`).
     ///
     /// # Errors
     /// The clock can't be read.
-    pub fn is_lost(&self, slot: &Slot) -> Result<bool> {
-        Ok(slot.is_lost(self.now()?, self.kept))
+    pub async fn is_lost(&self, slot: &Slot, catalog: &CatalogSnapshot) -> Result<bool> {
+        if slot.is_lost(self.now()?, self.kept) {
+            return Ok(true);
+        }
+        let is_here = |schema| catalog.schema_by_id(schema).is_some_and(|s| s.database == slot.database);
+        let tables = catalog.tables().filter(|table| is_here(table.schema) && catalog.is_published(table));
+        let mut spans = tables.map(|table| rows_span(catalog, table)).collect::<Result<Vec<_>>>()?;
+        spans.extend([SystemKey::truncations(), Span::point(&SystemKey::CatalogVersion.encode())]);
+        spans.sort_by(|a, b| a.start.cmp(&b.start));
+        let read = tokio::time::timeout(ASKING_MAX, self.read_each_shard(spans, slot.confirmed)).await;
+        Ok(matches!(read, Ok(Err(KvError::SnapshotTooOld { .. }))))
+    }
+
+    /// Reads one key as of a moment in each shard that has a part of some spans, which are in order.
+    async fn read_each_shard(&self, spans: Vec<Span>, at: Timestamp) -> std::result::Result<(), KvError> {
+        let txn =
+            self.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false });
+        let mut unread = Key::new(Bytes::new());
+        for span in spans {
+            unread = unread.max(span.start.clone());
+            while span.contains(unread.as_bytes()) {
+                txn.get(unread.clone(), Locking::PLAIN).await?;
+                // The read has made the node learn where the shard ends.
+                let shard = txn.stretches(Span::new(unread, None)).into_iter().next();
+                let Some(end) = shard.and_then(|shard| shard.span.end) else { return Ok(()) };
+                unread = end;
+            }
+        }
+        Ok(())
     }
 
     /// The session that reads for a slot.
@@ -174,7 +206,7 @@ impl Slots {
         self.held(name, |slot, now| {
             slot.check_free(None, now)?;
             if up_to < slot.confirmed {
-                let (to, from) = (lsn_text(up_to), lsn_text(slot.confirmed));
+                let (to, from) = (lsn_text(up_to.next()), lsn_text(slot.confirmed.next()));
                 let message = format!("cannot advance replication slot to {to}, minimum is {from}");
                 return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
             }

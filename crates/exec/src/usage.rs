@@ -30,6 +30,9 @@ impl Statement {
     /// Counts rows that are written.
     pub(crate) fn note_rows(&self, table: &TableDesc, what: Use, rows: usize) {
         self.session.note_use(table.id, Usage::WHOLE, &[(what, rows as u64)]);
+        if rows > 0 {
+            self.deferred.note_written(&self.catalog, table);
+        }
     }
 }
 

@@ -206,6 +206,7 @@ impl Session {
         let t = self.transaction.as_ref().expect("the transaction is open");
         let Some(lease) = &t.lease else { return self.cancel.commit(kv).await };
         if let Some(change) = t.changed_catalog {
+            t.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
             let services = self.ddl_services();
             return services.commit_block(kv, change, &lease.guard, &lease.used, t.attempts).await;
         }

@@ -24,4 +24,4 @@ pub use frames::{FeedbackError, Reply, keepalive, parse_reply, xlog_data};
 pub use lsn::{Lsn, postgres_micros};
 pub use merge::{Merge, Next, Piece, SourceChange};
 pub use messages::{Encoder, Relation, RelationColumn, ReplicaIdentity, TypeName};
-pub use order::{RowChange, in_order};
+pub use order::{Freed, RowChange, in_order};

@@ -9,7 +9,8 @@
 //! Among the updates, the one that frees a value comes before the one that takes it. Where updates wait for each other in a circle,
 //! as when two rows exchange their values, one of them is sent as a delete and an insert.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use meridian_datum::Datum;
@@ -35,6 +36,44 @@ pub struct RowChange {
 impl RowChange {
     fn is_update(&self) -> bool {
         self.before.is_some() && self.after.is_some()
+    }
+}
+
+/// The unique values that the updates of a transaction give up, where it is too large to be put in order at once.
+///
+/// Such a transaction is read three times: for its deletes, its updates and its inserts. An update that takes one of these values
+/// is sent as a delete among the updates, and as an insert when all values are free. Only hashes are kept: where two are the same
+/// by chance, an update is split that need not be.
+#[derive(Debug, Default)]
+pub struct Freed(HashSet<u64>);
+
+fn hash(key: &Key) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    key.hash(&mut hasher);
+    hasher.finish()
+}
+
+impl Freed {
+    /// Takes in a change of the first reading.
+    pub fn note(&mut self, change: &RowChange) {
+        self.0.extend(change.frees.iter().map(hash));
+    }
+
+    fn splits(&self, change: &RowChange) -> bool {
+        change.takes.iter().any(|key| self.0.contains(&hash(key)))
+    }
+
+    /// What is sent of a change in the second reading.
+    pub fn among_updates(&self, change: RowChange) -> Option<RowChange> {
+        if self.splits(&change) {
+            return Some(RowChange { after: None, ..change });
+        }
+        change.is_update().then_some(change)
+    }
+
+    /// What is sent of a change in the third reading.
+    pub fn among_inserts(&self, change: RowChange) -> Option<RowChange> {
+        (change.before.is_none() || self.splits(&change)).then(|| RowChange { before: None, ..change })
     }
 }
 
@@ -121,8 +160,6 @@ fn sequence(updates: &[RowChange]) -> (Vec<usize>, Vec<usize>) {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashSet;
-
     use meridian_types::SeededRng;
 
     use super::*;

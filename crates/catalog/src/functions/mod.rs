@@ -318,6 +318,8 @@ catalog_functions! {
     IsPublishable -> Bool: "pg_relation_is_publishable"(Class);
     /// The index by which subscribers know the rows of a table.
     ReplicaIndex -> RegClass: "pg_get_replica_identity_index"(Class);
+    /// How far a standby is: NULL, as on every server that is none.
+    StandbyLsn -> Lsn: "pg_last_wal_receive_lsn"(), "pg_last_wal_replay_lsn"();
     /// Up to where all changes are known.
     CurrentLsn -> Lsn: "pg_current_wal_lsn"(), "pg_current_wal_flush_lsn"(), "pg_current_wal_insert_lsn"();
     /// Makes a replication slot.
@@ -680,6 +682,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::ClientEncoding
         | F::DatabaseEncoding => session::evaluate(function, args, scope),
         F::False => Ok(Datum::Bool(false)),
+        F::StandbyLsn => Ok(Datum::Null),
         F::IsVisible => Ok(Datum::Bool(true)),
         F::TemporarySchema => {
             let schema = scope.snapshot.schema_by_id(crate::ids::SchemaId::TEMPORARY);

@@ -11,6 +11,7 @@
 //!
 //! Invariant: whoever goes on at [`ChangeStream::seen`], on whatever node, is given the same messages.
 
+mod moved;
 mod tables;
 
 use std::collections::{HashMap, VecDeque};
@@ -21,10 +22,12 @@ use meridian_catalog::{CatalogCache, CatalogStore, DatabaseId, TableId};
 use meridian_datum::Result;
 use meridian_keys::SystemKey;
 use meridian_kv_api::Kv;
-use meridian_stream::{Encoder, Lsn, Merge, Next, Piece, Relation, RowChange, in_order};
+use meridian_stream::{Encoder, Freed, Lsn, Merge, Next, Piece, Relation, RowChange, in_order};
 use meridian_types::{Key, Span, Timestamp};
 
 use crate::kv_error::sql_error;
+pub(crate) use moved::WrittenTables;
+pub(crate) use tables::rows_span;
 use tables::{PublishedTable, PublishedTables, Wanted};
 
 /// About so much is read at once. A transaction that is larger is sent in three passes.
@@ -60,6 +63,10 @@ pub struct ChangeStream {
     told: HashMap<u32, Arc<Relation>>,
     /// The transaction whose beginning was sent and whose end was not, and how many rows of it were.
     open: Option<(Timestamp, u64)>,
+    /// The unique values that the transaction at hand gives up, where it is sent in passes.
+    freed: Freed,
+    /// Up to where the last call was to go, if it has ended with nothing to send before it was there.
+    paused: Option<Timestamp>,
 }
 
 /// The changes after one moment and up to another.
@@ -78,17 +85,6 @@ enum Pass {
     Updates,
     /// They end the transaction.
     Inserts,
-}
-
-impl Pass {
-    fn has(self, change: &RowChange) -> bool {
-        match self {
-            Pass::All => true,
-            Pass::Deletes => change.after.is_none(),
-            Pass::Updates => change.before.is_some() && change.after.is_some(),
-            Pass::Inserts => change.before.is_none(),
-        }
-    }
 }
 
 struct Running {
@@ -150,6 +146,8 @@ impl ChangeStream {
             running: None,
             told: HashMap::new(),
             open: None,
+            freed: Freed::default(),
+            paused: None,
         }
     }
 
@@ -158,11 +156,14 @@ impl ChangeStream {
         self.seen
     }
 
-    /// The next messages; `None` once all are out of what was committed up to a moment that has passed.
+    /// The next messages; `None` once all are out of what was committed up to a moment that has passed. There are
+    /// no messages where much was read that is not sent, so that the caller can show the subscriber a sign of life.
     ///
     /// # Errors
     /// Changes are not there any more, or a publication is not.
     pub async fn next(&mut self, until: Timestamp) -> Result<Option<Vec<StreamMessage>>> {
+        let until = self.paused.take().unwrap_or(until);
+        let mut unsent_bytes = 0;
         loop {
             let messages = if let Some(running) = &mut self.running {
                 match running.merge.proceed() {
@@ -176,7 +177,10 @@ impl ChangeStream {
                         }
                         continue;
                     }
-                    Next::Piece(piece) => self.piece(piece)?,
+                    Next::Piece(piece) => {
+                        unsent_bytes += piece.changes.iter().map(|(_, change)| change.bytes()).sum::<usize>();
+                        self.piece(piece)?
+                    }
                     Next::End => self.end_stretch(),
                 }
             } else if let Some(stretch) = self.stretches.pop_front() {
@@ -191,6 +195,10 @@ impl ChangeStream {
             if !messages.is_empty() {
                 return Ok(Some(messages));
             }
+            if unsent_bytes >= PIECE_BYTES {
+                self.paused = Some(until);
+                return Ok(Some(messages));
+            }
         }
     }
 
@@ -200,19 +208,15 @@ impl ChangeStream {
         let catalog_at = async |at: Timestamp| catalog.at(at).await.map_err(|e| e.into_sql(sql_error));
         if self.published.0 == 0 {
             let catalog = catalog_at(self.seen.next()).await?;
-            let known = PublishedTables::of(&catalog, &self.wanted, &self.published.1)?;
-            self.published = (catalog.version(), Arc::new(known.unwrap_or_default()));
+            self.published = (catalog.version(), Arc::new(PublishedTables::of(&catalog, &self.wanted)?));
         }
         let mut from = self.seen;
         if catalog_at(until.next()).await?.version() != self.published.0 {
             let moments = CatalogStore::moments(&*self.kv, self.seen, until).await;
             for moment in moments.map_err(|e| e.into_sql(sql_error))? {
                 let catalog = catalog_at(moment.next()).await?;
-                let next = PublishedTables::of(&catalog, &self.wanted, &self.published.1)?;
-                let before = self.published.1.clone();
-                self.published.0 = catalog.version();
-                let Some(next) = next else { continue };
-                self.published.1 = Arc::new(next);
+                let next = (catalog.version(), Arc::new(PublishedTables::of(&catalog, &self.wanted)?));
+                let (_, before) = std::mem::replace(&mut self.published, next);
                 if moment.prev() > from {
                     self.stretches.push_back(Stretch::new(from, moment.prev(), before.tables.clone()));
                 }
@@ -231,6 +235,7 @@ impl ChangeStream {
         let mut messages = Vec::new();
         if matches!(stretch.pass, Pass::All | Pass::Inserts) {
             self.seen = stretch.until;
+            self.freed = Freed::default();
             self.commit(&mut messages);
         }
         messages
@@ -266,7 +271,19 @@ impl ChangeStream {
                 }
             }
         }
-        rows.retain(|row| pass.has(row));
+        match pass {
+            Pass::All => {}
+            Pass::Deletes => {
+                rows.iter().for_each(|row| self.freed.note(row));
+                rows.retain(|row| row.after.is_none());
+            }
+            Pass::Updates => {
+                rows = rows.into_iter().filter_map(|row| self.freed.among_updates(row)).collect()
+            }
+            Pass::Inserts => {
+                rows = rows.into_iter().filter_map(|row| self.freed.among_inserts(row)).collect()
+            }
+        }
         let mut messages = Vec::with_capacity(rows.len() + 2);
         if piece.is_first && matches!(pass, Pass::All | Pass::Deletes) {
             let is_truncated =
@@ -288,12 +305,17 @@ impl ChangeStream {
     }
 
     fn message(&mut self, at: Timestamp, write: impl FnOnce(&Encoder, &mut Vec<u8>)) -> StreamMessage {
-        let rows = self.open.get_or_insert((at, 0));
-        let place = Lsn::of_row(at, rows.1);
-        rows.1 += 1;
+        let message = self.remark(at, write);
+        self.open.get_or_insert((at, 0)).1 += 1;
+        message
+    }
+
+    /// A message that shares the place of the next one. Tables and types are described once in each connection, and a row has to
+    /// have the same place in all of them.
+    fn remark(&self, at: Timestamp, write: impl FnOnce(&Encoder, &mut Vec<u8>)) -> StreamMessage {
         let mut body = Vec::new();
         write(&self.encoder, &mut body);
-        StreamMessage { place, body }
+        StreamMessage { place: Lsn::of_row(at, self.open.map_or(0, |(_, rows)| rows)), body }
     }
 
     fn begin(&mut self, at: Timestamp, messages: &mut Vec<StreamMessage>) {
@@ -309,9 +331,9 @@ impl ChangeStream {
         }
         self.told.insert(relation.oid, relation.clone());
         for name in &relation.types {
-            messages.push(self.message(at, |encoder, out| encoder.type_name(out, name)));
+            messages.push(self.remark(at, |encoder, out| encoder.type_name(out, name)));
         }
-        messages.push(self.message(at, |encoder, out| encoder.relation(out, relation)));
+        messages.push(self.remark(at, |encoder, out| encoder.relation(out, relation)));
     }
 
     fn row(&mut self, at: Timestamp, row: &RowChange, messages: &mut Vec<StreamMessage>) {
@@ -354,8 +376,7 @@ impl Stretch {
     /// The moment in which one version of the catalog gives way to another.
     fn between(before: &PublishedTables, after: &PublishedTables, moment: Timestamp) -> Self {
         let tables = after.tables.iter().map(|table| match before.get(table.table.id) {
-            // Its rows were moved. The new ones are no changes; what was changed before they were lies in the old ones.
-            Some(old) if old.table.storage != table.table.storage => old.clone(),
+            Some(old) if old.outlasts(table) => old.clone(),
             _ => table.clone(),
         });
         Stretch::new(moment.prev(), moment, tables.collect())

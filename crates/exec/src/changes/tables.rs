@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    CatalogSnapshot, Changes, ColumnId, DatabaseId, IndexId, ObjectId, PublicationDesc, Published,
-    ReplicaIdentity, TableId, TableRef,
+    CatalogSnapshot, Changes, ColumnId, DatabaseId, ObjectId, PublicationDesc, Published, ReplicaIdentity,
+    TableId, TableRef,
 };
 use meridian_datum::{Datum, EvalContext, Result, SqlError, SqlState};
 use meridian_plan::{Expr, published_rows};
@@ -49,8 +49,6 @@ pub(super) struct Wanted {
 pub(super) struct PublishedTables {
     /// In the order of their spans.
     pub(super) tables: Vec<Arc<PublishedTable>>,
-    /// What it was made of: with the same, another version of the catalog sends the same.
-    origin: (Vec<Arc<PublicationDesc>>, Vec<(TableId, u64)>),
 }
 
 fn publications<'c>(catalog: &'c CatalogSnapshot, wanted: &Wanted) -> Result<Vec<&'c Arc<PublicationDesc>>> {
@@ -63,11 +61,12 @@ fn publications<'c>(catalog: &'c CatalogSnapshot, wanted: &Wanted) -> Result<Vec
 }
 
 impl PublishedTables {
-    /// What `wanted` sends by this version of the catalog; `None` where that is the same as `known`.
+    /// What `wanted` sends by this version of the catalog. Nothing is taken over from another version: what is sent of a table
+    /// depends on its notes, its types, its schema and the tables above it as well, which change without the table.
     ///
     /// # Errors
     /// 42704 where it has no such publication, 0A000 where publications contradict each other.
-    pub(super) fn of(catalog: &CatalogSnapshot, wanted: &Wanted, known: &Self) -> Result<Option<Self>> {
+    pub(super) fn of(catalog: &CatalogSnapshot, wanted: &Wanted) -> Result<Self> {
         let publications = publications(catalog, wanted)?;
         let mut found: Vec<(&TableRef, Vec<Published<'_>>)> = Vec::new();
         for table in catalog.tables().filter(|table| table.partitioning.is_none()) {
@@ -76,17 +75,12 @@ impl PublishedTables {
                 found.push((table, published));
             }
         }
-        let tables = found.iter().map(|(table, _)| (table.id, table.meaning()));
-        let origin = (publications.into_iter().cloned().collect(), tables.collect());
-        if origin == known.origin {
-            return Ok(None);
-        }
         let table = |(table, published): (&TableRef, Vec<_>)| {
             PublishedTable::new(catalog, table, &published).map(Arc::new)
         };
         let mut tables = found.into_iter().map(table).collect::<Result<Vec<_>>>()?;
         tables.sort_by(|a, b| a.span.start.cmp(&b.span.start));
-        Ok(Some(PublishedTables { tables, origin }))
+        Ok(PublishedTables { tables })
     }
 
     pub(super) fn get(&self, id: TableId) -> Option<&Arc<PublishedTable>> {
@@ -130,7 +124,7 @@ impl PublishedTable {
         let unique = table.indexes.iter().filter(|index| index.unique);
         let has = |has: fn(&Changes) -> bool| published.iter().any(|p| has(&p.changes));
         Ok(PublishedTable {
-            span: Span::prefix(&Prefix::of(catalog, table, &table.primary)?.start().finish()),
+            span: rows_span(catalog, table)?,
             rows: IndexReader::new(catalog, table, &table.primary, &all)?,
             relation: Arc::new(relation(catalog, shown, &sent)),
             changes: Changes {
@@ -213,10 +207,24 @@ impl PublishedTable {
         Ok(Some(RowChange { relation: self.relation.clone(), before, after, frees, takes }))
     }
 
+    /// Whether a transaction that has made `next` of the table has its changes told by this version still.
+    pub(super) fn outlasts(&self, next: &Self) -> bool {
+        let is_known = |table: &Self| table.relation.identity != Identity::Nothing;
+        // The rows were moved. The new ones are no changes; what was changed before they were lies in the old ones.
+        self.table.storage != next.table.storage
+            // Rows could be changed only while they were known by something.
+            || is_known(self) && !is_known(next) && self.table.columns == next.table.columns
+    }
+
     /// Whether the table that subscribers know was truncated. Where only a part of it was, they are told of each row.
     pub(super) fn loses_all(&self, truncated: &[TableId]) -> bool {
         truncated.contains(&TableId(self.relation.oid))
     }
+}
+
+/// Where the rows of a table lie, maybe among those of others.
+pub(crate) fn rows_span(catalog: &CatalogSnapshot, table: &TableRef) -> Result<Span> {
+    Ok(Span::prefix(&Prefix::of(catalog, table, &table.primary)?.start().finish()))
 }
 
 /// A table as subscribers are told of it, with these of its columns.
@@ -228,7 +236,7 @@ fn relation(catalog: &CatalogSnapshot, table: &TableRef, sent: &[usize]) -> Rela
     let identity = match table.replica_identity() {
         ReplicaIdentity::Nothing => Identity::Nothing,
         ReplicaIdentity::Full => Identity::Full,
-        ReplicaIdentity::Index(index) if index.id == IndexId::PRIMARY => Identity::Default,
+        ReplicaIdentity::Index(index) if table.is_key(index) => Identity::Default,
         ReplicaIdentity::Index(_) => Identity::Index,
     };
     let column = |at: &usize| {

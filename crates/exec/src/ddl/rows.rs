@@ -100,6 +100,7 @@ pub(super) async fn mark_truncated(statement: &Statement, tables: &[TableRef]) -
         let table = keys::TableId::new(u64::from(table.id.0));
         KvWrite { key: keys::SystemKey::Truncation(table).encode(), value: Some(Bytes::new()) }
     };
+    tables.iter().for_each(|table| statement.deferred.note_written(&statement.catalog, table));
     let lasting = tables.iter().filter(|table| !table.id.is_temporary());
     statement.wait(statement.txn.write(lasting.map(mark).collect())).await
 }

@@ -148,6 +148,7 @@ async fn remove_children(
         if !cascade {
             return Err(still_referenced(target, row, &child));
         }
+        stmt.deferred.note_written(&stmt.catalog, &child);
         let writer = TableWriter::new(&stmt.catalog, &child)?;
         let mut removed = Vec::with_capacity(rows.len());
         for (child_key, child_row) in rows {

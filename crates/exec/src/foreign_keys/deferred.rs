@@ -6,13 +6,14 @@ use meridian_types::Key;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use meridian_catalog::{TableId, Timing};
+use meridian_catalog::{CatalogSnapshot, TableDesc, TableId, Timing};
 use meridian_datum::{Datum, Result};
 use meridian_plan::session::Listening;
 use parking_lot::Mutex;
 
 use super::follow::{Cause, broken_by, violation};
 use super::link::Link;
+use crate::changes::WrittenTables;
 use crate::context::Statement;
 use crate::dml::Fired;
 use crate::memory::MemoryAccount;
@@ -50,6 +51,7 @@ struct State {
     /// What it has to tell, and to what its session listens then.
     news: News,
     cursors: Cursors,
+    written: WrittenTables,
 }
 
 /// A deferrable constraint that an index keeps: its table, its oid, and when it is checked.
@@ -162,6 +164,21 @@ impl Deferred {
     pub fn news(&self) -> Option<News> {
         let state = self.0.lock();
         (!state.news.is_empty()).then(|| state.news.clone())
+    }
+
+    /// Notes that rows of a table are written, for [`Deferred::check_published`].
+    pub(crate) fn note_written(&self, catalog: &CatalogSnapshot, table: &TableDesc) {
+        if catalog.has_publications() && !self.0.lock().written.has(table) {
+            Arc::make_mut(&mut self.0.lock()).written.note(table);
+        }
+    }
+
+    /// Refuses the commit of a transaction that turns one catalog into another, where streams would miss rows that it has written.
+    ///
+    /// # Errors
+    /// 0A000
+    pub fn check_published(&self, before: &CatalogSnapshot, after: &CatalogSnapshot) -> Result<()> {
+        self.0.lock().written.check(before, after)
     }
 
     /// Whether nothing is left to be looked at.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meridian_catalog::{CatalogFunction, Slot, check_may_replicate, check_slot_name, check_slot_plugin};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, parse_text, to_text};
+use meridian_stream::Lsn;
 use meridian_types::Timestamp;
 
 use super::cluster::text;
@@ -20,6 +21,11 @@ fn lsn_type() -> DataType {
 
 fn lsn(stmt: &Statement, place: Timestamp) -> Result<Datum> {
     parse_text(&stmt.eval, &lsn_text(place), &lsn_type())
+}
+
+/// The place that a slot's subscriber has confirmed: it has all that was committed before.
+fn confirmed(stmt: &Statement, slot: &Slot) -> Result<Datum> {
+    lsn(stmt, slot.confirmed.next())
 }
 
 fn place(stmt: &Statement, lsn: &Datum) -> Result<Timestamp> {
@@ -70,11 +76,11 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
                 database,
                 is_temporary: false,
                 created: now,
-                confirmed: now,
+                confirmed: now.prev(),
                 hold: None,
             };
             stmt.cancel.guard(slots.create(&slot)).await??;
-            Ok(record([Datum::from(name), lsn(stmt, now)?]))
+            Ok(record([Datum::from(name), confirmed(stmt, &slot)?]))
         }
         CatalogFunction::DropSlot => {
             stmt.cancel.guard(slots.drop(name, None)).await??;
@@ -86,8 +92,8 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
                 let message = "invalid target WAL LSN";
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
-            let slot = stmt.cancel.guard(slots.advance(name, up_to)).await??;
-            Ok(record([Datum::from(name), lsn(stmt, slot.confirmed)?]))
+            let slot = stmt.cancel.guard(slots.advance(name, up_to.prev())).await??;
+            Ok(record([Datum::from(name), confirmed(stmt, &slot)?]))
         }
         other => panic!("{other:?} is not about replication slots"),
     }
@@ -100,7 +106,9 @@ pub(super) async fn rows(stmt: &Statement) -> Result<Rows> {
     for slot in stmt.cancel.guard(slots.list()).await?? {
         let database = stmt.catalog.database_by_id(slot.database);
         let reader = slots.reader(&slot)?;
-        let confirmed = lsn(stmt, slot.confirmed)?;
+        // Clients that keep the place of their last row want to find it at or behind this one, and rows lie before their commit.
+        let restart = Timestamp::from_nanos(Lsn::of_row(slot.confirmed, 0).0);
+        let is_lost = stmt.cancel.guard(slots.is_lost(&slot, &stmt.catalog)).await??;
         rows.push(vec![
             text(&slot.name),
             text(&slot.plugin),
@@ -112,9 +120,9 @@ pub(super) async fn rows(stmt: &Statement) -> Result<Rows> {
             reader.map_or(Datum::Null, |r| Datum::Int(i64::from(r.pid))),
             Datum::Null,
             Datum::Null,
-            confirmed.clone(),
-            confirmed,
-            text(if slots.is_lost(&slot)? { "lost" } else { "reserved" }),
+            lsn(stmt, restart)?,
+            confirmed(stmt, &slot)?,
+            text(if is_lost { "lost" } else { "reserved" }),
             Datum::Null,
             Datum::Bool(false),
         ]);
@@ -151,7 +159,7 @@ pub(super) async fn reader_rows(stmt: &Statement) -> Result<Rows> {
             rows.push(row);
             continue;
         };
-        let confirmed = lsn(stmt, slot.confirmed)?;
+        let confirmed = confirmed(stmt, &slot)?;
         row.extend([
             session.client.map_or(Datum::Null, |c| text(c.ip().to_string())),
             Datum::Null,

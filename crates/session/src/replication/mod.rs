@@ -12,6 +12,7 @@
 mod command;
 mod keeper;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,7 @@ use meridian_catalog::{
     Authority, Slot, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
 };
 use meridian_datum::{Batch, DataType, Datum, SqlError, SqlState};
-use meridian_exec::{ChangeStream, Slots, lsn_text, sql_error};
+use meridian_exec::{ChangeStream, Slots, StreamMessage, lsn_text, sql_error};
 use meridian_plan::planned::AsOf;
 use meridian_plan::session::{Isolation, TransactionModes};
 use meridian_stream::{Encoder, Lsn, Reply, keepalive, parse_reply, xlog_data};
@@ -39,8 +40,8 @@ const REST: Duration = Duration::from_millis(100);
 /// It rests for so many times as long as it took to find out that there is nothing.
 const REST_FACTOR: u32 = 5;
 
-/// A subscriber that says nothing is asked for a sign of life after this long, and has as long again.
-const SILENCE: Duration = Duration::from_secs(30);
+/// About so much is sent before the subscriber is listened to again.
+const STEP_BYTES: usize = 64 << 10;
 
 /// The newest version of the plugin's protocol.
 const PROTOCOL_MAX: u32 = 4;
@@ -56,11 +57,27 @@ pub(crate) struct Replication {
 struct Reading {
     changes: ChangeStream,
     slot: SlotKeeper,
+    /// Messages that were read and are not sent yet.
+    unsent: VecDeque<StreamMessage>,
+    /// Everything up to here was sent.
+    sent: Timestamp,
     /// Up to where the subscriber has been told that there is nothing more.
     told: Timestamp,
     owes_reply: bool,
     heard: Instant,
-    has_asked: bool,
+    /// When the subscriber was asked for a sign of life that it has not given yet.
+    asked: Option<Instant>,
+}
+
+/// The error of a stream, which is that of a lost slot where a shard does not reach back far enough.
+fn of_slot(name: &str, error: SqlError) -> SqlError {
+    if error.state != SqlState::SNAPSHOT_TOO_OLD {
+        return error;
+    }
+    let message = format!("cannot read from logical replication slot \"{name}\"");
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_detail("A shard has given up changes that the subscriber has not read yet, by \"gc.ttl\" or \"gc.dropped_ttl\".")
+        .with_hint("Drop the slot, make it anew and copy the tables again.")
 }
 
 fn text_fields(names: &[(&str, DataType)]) -> Arc<RowDescription> {
@@ -353,10 +370,12 @@ impl Session {
         let reading = Reading {
             changes,
             slot: keeper,
+            unsent: VecDeque::new(),
+            sent: after,
             told: Timestamp::ZERO,
             owes_reply: false,
             heard: Instant::now(),
-            has_asked: false,
+            asked: None,
         };
         self.replication.get_or_insert_default().reading = Some(reading);
         // A stream has no end that it could miss.
@@ -384,36 +403,48 @@ impl Session {
     async fn try_next_changes(&mut self, sink: &mut dyn ResultSink) -> Result<Duration, SqlError> {
         let clock = self.now();
         let until = self.shared.kv.now().map_err(sql_error)?.earliest();
+        // A subscriber that says nothing is asked for a sign of life after half of the time, and has the other half to give one.
+        let patience = self.settings.lock().effective().sender_timeout.map(|timeout| timeout / 2);
+        let is_over = |since: Instant| patience.is_some_and(|patience| since.elapsed() > patience);
         let replication = self.replication.as_mut();
         let reading = replication.and_then(|r| r.reading.as_mut()).expect("a stream runs");
         reading.slot.check()?;
-        if reading.heard.elapsed() > 2 * SILENCE {
+        if reading.asked.is_some_and(is_over) {
             let message = "terminating walsender process due to replication timeout";
             return Err(SqlError::new(SqlState::ADMIN_SHUTDOWN, message));
         }
         let begun = Instant::now();
-        let mut frame = Vec::new();
-        if let Some(messages) = self.cancel.guard(reading.changes.next(until)).await?? {
-            for message in messages {
-                frame.clear();
-                xlog_data(&mut frame, message.place, clock);
-                frame.extend_from_slice(&message.body);
-                sink.copy_data(&frame);
-                if sink.is_full() {
-                    sink.flush().await.map_err(|_| crate::session_terminated())?;
-                }
+        let mut is_idle = false;
+        if reading.unsent.is_empty() {
+            let next = self.cancel.guard(reading.changes.next(until)).await?;
+            match next.map_err(|e| of_slot(&reading.slot.name, e))? {
+                Some(messages) => reading.unsent = messages.into(),
+                None => is_idle = true,
             }
-            return Ok(Duration::ZERO);
         }
-        let asks = !reading.has_asked && reading.heard.elapsed() > SILENCE;
-        if reading.owes_reply || asks || reading.changes.seen() > reading.told {
-            keepalive(&mut frame, Lsn::after(reading.changes.seen()), clock, asks);
+        let (mut frame, mut bytes) = (Vec::new(), 0);
+        while bytes < STEP_BYTES
+            && let Some(message) = reading.unsent.pop_front()
+        {
+            frame.clear();
+            xlog_data(&mut frame, message.place, clock);
+            frame.extend_from_slice(&message.body);
             sink.copy_data(&frame);
-            reading.told = reading.changes.seen();
-            reading.owes_reply = false;
-            reading.has_asked |= asks;
+            bytes += frame.len();
         }
-        Ok(REST.max(begun.elapsed() * REST_FACTOR))
+        if reading.unsent.is_empty() {
+            reading.sent = reading.changes.seen();
+        }
+        // Also between the rows of a transaction: while these keep coming, PostgreSQL's subscriber answers only when it is asked.
+        let asks = reading.asked.is_none() && is_over(reading.heard);
+        if reading.owes_reply || asks || is_idle && reading.sent > reading.told {
+            frame.clear();
+            keepalive(&mut frame, Lsn::after(reading.sent), clock, asks);
+            sink.copy_data(&frame);
+            (reading.told, reading.owes_reply) = (reading.sent, false);
+            reading.asked = reading.asked.or(asks.then(Instant::now));
+        }
+        Ok(if is_idle { REST.max(begun.elapsed() * REST_FACTOR) } else { Duration::ZERO })
     }
 
     /// Takes in what a subscriber says of itself.
@@ -425,7 +456,7 @@ impl Session {
         let Some(reading) = self.replication.as_mut().and_then(|r| r.reading.as_mut()) else { return Ok(()) };
         let reply =
             parse_reply(data).map_err(|e| SqlError::new(SqlState::PROTOCOL_VIOLATION, e.to_string()))?;
-        (reading.heard, reading.has_asked) = (Instant::now(), false);
+        (reading.heard, reading.asked) = (Instant::now(), None);
         if let Reply::Status { flushed, wants_reply, .. } = reply {
             reading.owes_reply |= wants_reply;
             // What is still to come nobody has.

@@ -77,6 +77,8 @@ pub(crate) struct Effective {
     pub(crate) search_path: Vec<String>,
     /// `statement_timeout`; `None` when 0.
     pub(crate) statement_timeout: Option<std::time::Duration>,
+    /// `wal_sender_timeout`; `None` when 0.
+    pub(crate) sender_timeout: Option<std::time::Duration>,
     /// `lock_timeout`; `None` when 0.
     pub(crate) lock_timeout: Option<std::time::Duration>,
     /// `log_min_duration_statement`; `None` when -1.
@@ -440,6 +442,7 @@ impl Settings {
             formats: self.formats(),
             search_path: list::split(&self.value("search_path")).unwrap_or_default(),
             statement_timeout: timeout("statement_timeout"),
+            sender_timeout: timeout("wal_sender_timeout"),
             lock_timeout: timeout("lock_timeout"),
             slow_after: value::parse_int(&self.value("log_min_duration_statement"), Unit::Milliseconds)
                 .and_then(|ms| u64::try_from(ms).ok())
@@ -493,6 +496,7 @@ impl Effective {
             is_replica: false,
             search_path: Vec::new(),
             statement_timeout: None,
+            sender_timeout: None,
             lock_timeout: None,
             slow_after: None,
             idle_in_transaction_timeout: None,

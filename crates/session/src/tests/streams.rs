@@ -1,5 +1,7 @@
 //! Streams of changes, as a subscriber sees them.
 
+mod upkeep;
+
 use async_trait::async_trait;
 use bytes::Buf;
 use meridian_datum::{Batch, EvalContext, SqlError, SqlState};
@@ -18,6 +20,10 @@ struct Subscriber {
     /// The end of what it has.
     place: u64,
     relations: Vec<(u32, String)>,
+    /// The place of each row that it was sent.
+    rows: Vec<u64>,
+    /// For each sign of life, how many rows had come before.
+    signs: Vec<usize>,
 }
 
 fn cstring(data: &mut &[u8]) -> String {
@@ -50,9 +56,11 @@ impl Subscriber {
     fn hear(&mut self, mut data: &[u8]) {
         if data.get_u8() == b'k' {
             self.place = self.place.max(data.get_u64());
+            self.signs.push(self.rows.len());
             return;
         }
-        self.place = self.place.max(data.get_u64());
+        let place = data.get_u64();
+        self.place = self.place.max(place);
         data.advance(16);
         let line = match data.get_u8() {
             b'B' => "BEGIN".to_owned(),
@@ -84,6 +92,7 @@ impl Subscriber {
                 format!("TRUNCATE {}", names.join(","))
             }
             kind => {
+                self.rows.push(place);
                 let name = self.name(data.get_u32()).to_owned();
                 let mut parts = Vec::new();
                 while data.has_remaining() {
