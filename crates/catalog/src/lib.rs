@@ -100,6 +100,7 @@ pub use partition::{
 pub use pg_catalog::{Rows, SEQUENCE_COLUMNS, operator_class, sequence_rows, virtual_rows};
 pub use placement::Placement;
 pub use policy::{PolicyCommand, PolicyDesc, RowSecurity};
+pub use privilege::Outdated;
 pub use privilege::{
     AccessList, Authority, Grant, GrantChange, HasDependents, Privileges, Securable, explode, must_be_owner,
     permission_denied,
@@ -126,7 +127,7 @@ pub use transfer::{Carried, Landed, Landing, Wanted};
 pub use trigger::{Enabled, TriggerDesc, TriggerEvent, TriggerTime};
 pub use trigger_function::{trigger_arguments_min, trigger_function, trigger_function_named};
 pub use types::readable;
+pub use virtual_table::Readers;
 pub use virtual_table::{
-    ClusterTable, SessionTable, VirtualColumn, VirtualSource, VirtualTable, secret, virtual_table,
-    virtual_tables,
+    ClusterTable, SessionTable, VirtualColumn, VirtualSource, VirtualTable, virtual_table, virtual_tables,
 };

@@ -51,6 +51,14 @@ pub struct Reference {
     pub bond: Bond,
 }
 
+impl Reference {
+    /// False from a stored object to a temporary one. Each session has other objects under these ids, so such a reference,
+    /// which earlier releases could store, binds none of them.
+    pub fn holds(&self) -> bool {
+        self.from.0.is_temporary() || !self.to.0.is_temporary()
+    }
+}
+
 impl TableDesc {
     /// What the table needs.
     pub fn references(&self) -> Vec<Reference> {
@@ -158,7 +166,7 @@ impl Users {
             })
         });
         let mut users: HashMap<ObjectId, Vec<Reference>> = HashMap::new();
-        for reference in tables.chain(objects).chain(types) {
+        for reference in tables.chain(objects).chain(types).filter(Reference::holds) {
             users.entry(reference.to.0).or_default().push(reference);
         }
         Users(users.into_iter().collect())
@@ -181,7 +189,7 @@ impl Users {
                 users.remove_mut(&gone.to.0);
             }
         }
-        for new in ids.iter().flat_map(|id| stated(after, *id)) {
+        for new in ids.iter().flat_map(|id| stated(after, *id)).filter(Reference::holds) {
             match users.get_mut(&new.to.0) {
                 Some(same) => same.insert(same.partition_point(|other| place(other) <= place(&new)), new),
                 None => users.insert_mut(new.to.0, vec![new]),

@@ -319,6 +319,11 @@ impl CatalogSnapshot {
         &self.roles
     }
 
+    /// The roles, to be kept without the rest.
+    pub fn shared_roles(&self) -> &Arc<Roles> {
+        &self.roles
+    }
+
     /// Counts changes of the catalog; equal versions mean equal contents.
     pub fn version(&self) -> u64 {
         self.version
@@ -542,7 +547,7 @@ impl CatalogSnapshot {
     }
 
     /// A relation by name. `schema` is the name's qualifier; without one, the session's temporary objects are searched
-    /// first, then `pg_catalog` and the search path, as in PostgreSQL.
+    /// first, then `pg_catalog` and the search path, as in PostgreSQL. A path that names either of the two gives it that place.
     pub fn resolve(
         &self,
         database: &str,
@@ -556,16 +561,18 @@ impl CatalogSnapshot {
             Some("pg_temp") => temporary(),
             Some(schema) => self.resolve_in(database, schema, name),
             None => {
-                if let Some(found) = temporary() {
+                let is_placed = search_path.iter().any(|s| s == "pg_temp");
+                if !is_placed && let Some(found) = temporary() {
                     return Some(found);
                 }
                 let explicit = search_path.iter().any(|s| s == "pg_catalog");
                 if !explicit && let Some(v) = virtual_table("pg_catalog", name) {
                     return Some(Relation::Virtual(v));
                 }
-                search_path.iter().find_map(|s| {
-                    let schema = if s == "$user" { user } else { s };
-                    self.resolve_in(database, schema, name)
+                search_path.iter().find_map(|s| match s.as_str() {
+                    "pg_temp" => temporary(),
+                    "$user" => self.resolve_in(database, user, name),
+                    schema => self.resolve_in(database, schema, name),
                 })
             }
         }

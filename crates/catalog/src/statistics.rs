@@ -77,7 +77,8 @@ fn distinct_of(distinct: f64, rows: f64) -> f64 {
 #[derive(Clone, Debug)]
 struct Kept {
     record: Bytes,
-    decoded: OnceLock<Option<Box<ColumnStatistics>>>,
+    /// With the oid of the type that it was decoded as: the record outlives a change of the column's type.
+    decoded: OnceLock<(u32, Option<Box<ColumnStatistics>>)>,
 }
 
 impl PartialEq for Kept {
@@ -108,7 +109,10 @@ impl TableStatistics {
     /// Those of a column. `None` where there are none, or where the column has got another type since.
     pub fn column(&self, column: &ColumnDesc) -> Option<&ColumnStatistics> {
         let kept = self.columns.get(&column.id)?;
-        kept.decoded.get_or_init(|| decode_column(&column.ty, &kept.record).map(Box::new)).as_deref()
+        let (of, decoded) = kept
+            .decoded
+            .get_or_init(|| (column.ty.oid(), decode_column(&column.ty, &kept.record).map(Box::new)));
+        decoded.as_deref().filter(|_| *of == column.ty.oid())
     }
 
     /// Whether plans that were made with other statistics of the table are about as good with these.

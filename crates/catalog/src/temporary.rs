@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::ids::{DatabaseId, ObjectId, SchemaId, TableId};
 use crate::job::{Job, JobWork};
+use crate::object::Object;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::{CatalogChange, CatalogError, Descriptor, ObjectKind};
 use crate::{Notes, SchemaDesc};
@@ -137,6 +138,7 @@ impl Temporary {
                     let indexes = t.all_indexes().filter(|i| crate::objects::is_listed(t, i));
                     std::iter::once(&t.name).chain(indexes.map(|i| &i.name)).collect()
                 }
+                Descriptor::Object(Object::Routine(_)) => Vec::new(),
                 Descriptor::Object(o) => vec![&o.head().name],
                 Descriptor::Database(_) | Descriptor::Schema(_) => Vec::new(),
             };
@@ -171,6 +173,16 @@ impl Temporary {
         let own = self.descriptors.iter().map(|(id, descriptor)| (*id, Some(descriptor.clone()), None));
         let next = gone.chain([schema]).chain(own).collect();
         Arc::new(catalog.changed(catalog.version(), catalog.read_at(), next))
+    }
+}
+
+impl Object {
+    /// Whether it ends with its session: it lies in the temporary schema, or is a function whose signature has the rows
+    /// of a temporary table.
+    pub fn is_temporary(&self) -> bool {
+        let names_one = || self.references().iter().any(|reference| reference.to.0.is_temporary());
+        let is_new_routine = self.id().0 == 0 && matches!(self, Object::Routine(_));
+        self.head().schema == SchemaId::TEMPORARY || self.id().is_temporary() || is_new_routine && names_one()
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! One total order serves `ORDER BY`, indexes and grouping: NaN equals itself and is above every number, `-0` equals
 //! `0`, text is by bytes (the "C" collation), `character(n)` ignores trailing blanks, and NULL is above all. Values of
-//! different representations are ordered by representation; the planner has cast both sides before it compares, so
-//! that case only keeps the order total.
+//! different representations have no order: the planner casts both sides first, and a comparison without that cast
+//! panics, which fails its statement instead of giving a wrong answer.
 //!
 //! Invariant: `a == b` implies equal hashes, so `1.0` and `1.00` group together.
 
@@ -100,13 +100,42 @@ impl Ord for Datum {
             (Datum::Interval(a), Datum::Interval(b)) => a.cmp(b),
             (Datum::Uuid(a), Datum::Uuid(b)) => a.cmp(b),
             (Datum::Array(a), Datum::Array(b)) => a.cmp(b),
-            (Datum::Record(a), Datum::Record(b)) => a.cmp(b),
+            (Datum::Record(a), Datum::Record(b)) => compare_fields(a, b),
             (Datum::Enum(a), Datum::Enum(b)) => a.cmp(b),
             (Datum::Jsonb(a), Datum::Jsonb(b)) => a.cmp(b),
             (Datum::Plain(a), Datum::Plain(b)) => a.cmp(b),
-            _ => self.rank().cmp(&other.rank()),
+            (Datum::Null, _) | (_, Datum::Null) => self.is_null().cmp(&other.is_null()),
+            _ => incomparable(self, other),
         }
     }
+}
+
+#[cold]
+fn incomparable(a: &Datum, b: &Datum) -> ! {
+    // The message goes to the log, so it names types and no values.
+    let (a, b) = (crate::format::natural_type(a), crate::format::natural_type(b));
+    panic!("a value of type {a} is compared with one of type {b} without a cast")
+}
+
+/// The planner does not know the types of an anonymous row's fields, so fields that differ in type are the statement's
+/// mistake. `Ord` has no errors: this one unwinds, without the panic hook, to where the statement's panics are caught.
+fn compare_fields(a: &[Datum], b: &[Datum]) -> Ordering {
+    for (at, (x, y)) in a.iter().zip(b).enumerate() {
+        if x.rank() != y.rank() && !x.is_null() && !y.is_null() {
+            let (x, y) = (crate::format::natural_type(x), crate::format::natural_type(y));
+            let message =
+                format!("cannot compare dissimilar column types {x} and {y} at record column {}", at + 1);
+            std::panic::resume_unwind(Box::new(crate::SqlError::new(
+                crate::SqlState::DATATYPE_MISMATCH,
+                message,
+            )));
+        }
+        match x.cmp(y) {
+            Ordering::Equal => {}
+            order => return order,
+        }
+    }
+    a.len().cmp(&b.len())
 }
 
 impl PartialOrd for Datum {

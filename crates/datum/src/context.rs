@@ -25,6 +25,18 @@ impl std::fmt::Debug for Clock {
     }
 }
 
+/// What a statement may spend. Functions whose result can be far larger than their arguments ask before they allocate.
+pub trait Budget: std::fmt::Debug + Send + Sync {
+    /// Refuses a value of so many bytes, and any value once the statement is cancelled.
+    ///
+    /// # Errors
+    /// 53200 and 57014.
+    fn allow(&self, bytes: usize) -> crate::Result<()>;
+}
+
+/// The largest value that is made outside of a statement: for a constant, an index or a generated column.
+const UNBUDGETED_BYTES_MAX: usize = 64 << 20;
+
 /// The environment of one statement. Shared by all threads that evaluate it.
 #[derive(Debug)]
 pub struct EvalContext {
@@ -48,6 +60,8 @@ pub struct EvalContext {
     secrets: AtomicU64,
     /// The session's next row id; `None` where there is no session.
     pub row_ids: Option<Arc<AtomicU64>>,
+    /// The running statement's limits; `None` where there is no statement.
+    pub budget: Option<Arc<dyn Budget>>,
 }
 
 /// 256 random bits, of which a statement makes values that must not be guessed. They come from the operating system,
@@ -133,6 +147,7 @@ impl EvalContext {
             step: STEP,
             key: SecretKey::of_seed(seed, 0),
             row_ids: None,
+            budget: None,
             secrets: AtomicU64::new(0),
         }
     }
@@ -165,6 +180,7 @@ impl EvalContext {
             step: self.step,
             key,
             row_ids: self.row_ids.clone(),
+            budget: self.budget.clone(),
             secrets: AtomicU64::new(0),
         }
     }
@@ -196,6 +212,20 @@ impl EvalContext {
             bytes.copy_from_slice(&word.to_le_bytes());
         }
         out
+    }
+
+    /// Asks the [`Budget`] for a value of so many bytes. Small values pass without a question.
+    ///
+    /// # Errors
+    /// 53200 and 57014.
+    pub fn allow(&self, bytes: usize) -> crate::Result<()> {
+        match &self.budget {
+            _ if bytes < 16 << 10 => Ok(()),
+            Some(budget) => budget.allow(bytes),
+            None if bytes <= UNBUDGETED_BYTES_MAX => Ok(()),
+            None => Err(crate::SqlError::new(crate::SqlState::OUT_OF_MEMORY, "out of memory")
+                .with_detail("An index or a generated column computes a value of more than 64 MB.")),
+        }
     }
 
     /// `clock_timestamp()`.

@@ -34,6 +34,7 @@ pub use agg::{AggState, AggregateFn, is_aggregate, is_ordered_set, lookup_aggreg
 pub use array::{ArrayValue, Dimension};
 pub use cast::{CastContext, can_cast, cast, cast_column};
 pub use column::{Batch, Column, IntKind, Nulls, TextVector, TypeTable, Vector};
+pub use context::Budget;
 pub use context::{Clock, EvalContext, SecretKey};
 pub use date_style::{DateFormat, DateOrder, DateStyle};
 pub use datum::Datum;

@@ -99,7 +99,10 @@ impl Statement {
     }
 
     /// A statement that has not begun.
-    pub fn new(planned: Arc<PlannedStatement>, env: Environment) -> Self {
+    pub fn new(planned: Arc<PlannedStatement>, mut env: Environment) -> Self {
+        env.eval.budget.get_or_insert_with(|| {
+            Arc::new(crate::memory::Limits { memory: env.memory.clone(), cancel: env.cancel.clone() })
+        });
         let ctes = planned.ctes.iter().map(|_| OnceCell::new()).collect();
         Statement {
             planned,
@@ -140,6 +143,19 @@ impl Statement {
             trigger_depth: self.trigger_depth,
             meddling: self.meddling.within(),
             ..Statement::new(planned, env)
+        }
+    }
+
+    /// The rest of the statement as another role: a cascade as the owner of its table, a refresh as the owner of its view.
+    /// What its writes leave to be done is this statement's, and runs as this statement's role.
+    pub(crate) fn as_role(&self, role: &str) -> Statement {
+        let session =
+            Arc::new(crate::routine::AsOwner { session: self.session.clone(), owner: role.to_owned() });
+        let env = Environment { session, ..self.within(self.params.clone()) };
+        Statement {
+            events: self.events.clone(),
+            apart: WritesApart::over(),
+            ..self.nested(self.planned.clone(), env, self.depth)
         }
     }
 

@@ -39,8 +39,8 @@ pub(crate) struct Written {
 }
 
 /// The events of a statement.
-#[derive(Debug, Default)]
-pub(crate) struct Events(Mutex<Queue>);
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Events(Arc<Mutex<Queue>>);
 
 #[derive(Debug, Default)]
 struct Queue {
@@ -141,6 +141,10 @@ impl Statement {
             self.checkpoint().await?;
             self.meddling.release_rows();
             match event {
+                Event::Key(event) if event.writes() => {
+                    let owner = self.as_role(&event.link.child().owner);
+                    Box::pin(event.follow(&owner)).await?;
+                }
                 Event::Key(event) => event.follow(self).await?,
                 Event::Trigger(fired) => fired.follow(self).await?,
             }

@@ -207,6 +207,7 @@ impl Exclusion {
         one: &[Datum],
         other: &[Datum],
     ) -> SqlError {
+        let is_shown = stmt.may_show(table, self.writer.own_columns());
         let table = self.writer.successor().unwrap_or(table);
         let name = |o| meridian_catalog::readable(&table.part_name(o), &stmt.catalog);
         let names: Vec<String> = self.writer.own_columns().map(name).collect();
@@ -214,24 +215,24 @@ impl Exclusion {
             let types = self.writer.own_columns().map(|o| table.part_type(o));
             let values: Vec<String> =
                 values.iter().zip(types).map(|(value, ty)| to_text(&stmt.eval, value, ty)).collect();
-            format!("({})=({})", names.join(", "), values.join(", "))
+            if is_shown { format!(" ({})=({})", names.join(", "), values.join(", ")) } else { String::new() }
         };
         let (name, one, other) = (&self.writer.name, text(one), text(other));
         let (message, detail) = match (self.excluded, is_new) {
             (Excluded::Duplicate(_), true) => {
-                (format!("could not create unique index \"{name}\""), format!("Key {one} is duplicated."))
+                (format!("could not create unique index \"{name}\""), format!("Key{one} is duplicated."))
             }
             (Excluded::Duplicate(_), false) => (
                 format!("duplicate key value violates unique constraint \"{name}\""),
-                format!("Key {one} already exists."),
+                format!("Key{one} already exists."),
             ),
             (_, true) => (
                 format!("could not create exclusion constraint \"{name}\""),
-                format!("Key {one} conflicts with key {other}."),
+                format!("Key{one} conflicts with key{other}."),
             ),
             (_, false) => (
                 format!("conflicting key value violates exclusion constraint \"{name}\""),
-                format!("Key {one} conflicts with existing key {other}."),
+                format!("Key{one} conflicts with existing key{other}."),
             ),
         };
         let is_unique = matches!(self.excluded, Excluded::Duplicate(_));

@@ -14,6 +14,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use meridian_datum::{Result, SqlError, SqlState};
 
+use crate::cancel::CancelHandle;
+use crate::node_memory::{NodeMemory, SMALL};
 use crate::spill::TemporaryFiles;
 
 /// The most that one operator holds. Texts of a column are addressed by 32 bits.
@@ -28,6 +30,8 @@ pub struct MemoryLimits {
     pub files: Option<TemporaryFiles>,
     /// Bytes in these files; `None` is no limit.
     pub disk: Option<u64>,
+    /// The account that all statements of the node draw on.
+    pub node: Arc<NodeMemory>,
 }
 
 /// The account of one statement.
@@ -41,6 +45,7 @@ struct Account {
     /// How many operators have a share.
     shares: AtomicUsize,
     disk: Option<DiskAccount>,
+    node: Arc<NodeMemory>,
 }
 
 /// Bytes in temporary files that one statement may have.
@@ -70,10 +75,10 @@ pub(crate) struct Share {
 impl MemoryAccount {
     /// An account of which nothing is taken.
     pub fn new(limits: MemoryLimits) -> Self {
-        let MemoryLimits { memory: limit, files, disk } = limits;
+        let MemoryLimits { memory: limit, files, disk, node } = limits;
         let disk = files.map(|files| DiskAccount { files, limit: disk, used: AtomicU64::new(0) });
         let (used, shares) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        MemoryAccount(Arc::new(Account { limit, used, shares, disk }))
+        MemoryAccount(Arc::new(Account { limit, used, shares, disk, node }))
     }
 
     /// Refuses to hold so many bytes beside the statement.
@@ -81,7 +86,17 @@ impl MemoryAccount {
     /// # Errors
     /// 53200 when they are more than its limit.
     pub(crate) fn check(&self, bytes: usize) -> Result<()> {
-        if bytes > self.0.limit { Err(out_of_memory(self.0.limit)) } else { Ok(()) }
+        if bytes > self.0.limit { Err(out_of_memory(self.0.limit)) } else { self.0.node.check(0, bytes) }
+    }
+
+    /// The account of the node.
+    pub(crate) fn node(&self) -> &NodeMemory {
+        &self.0.node
+    }
+
+    /// Refuses a statement that holds `used` bytes, beyond its own limit or the node's.
+    fn check_held(&self, used: usize) -> Result<()> {
+        if used > self.0.limit { Err(out_of_memory(self.0.limit)) } else { self.0.node.check(used, 0) }
     }
 
     /// An empty reservation.
@@ -107,11 +122,16 @@ impl MemoryAccount {
 
     /// Takes bytes; says how many are taken by then.
     fn take(&self, bytes: usize) -> usize {
+        self.0.node.take(bytes);
         self.0.used.fetch_add(bytes, Ordering::Relaxed) + bytes
     }
 
     fn give_back(&self, bytes: usize) {
-        self.0.used.fetch_sub(bytes, Ordering::Relaxed);
+        // Short statements hold nothing, and leave the counter that all cores share alone.
+        if bytes > 0 {
+            self.0.node.give_back(bytes);
+            self.0.used.fetch_sub(bytes, Ordering::Relaxed);
+        }
     }
 }
 
@@ -122,10 +142,7 @@ impl Reservation {
     /// 53200 when the statement would hold more than its limit.
     pub fn grow(&mut self, bytes: usize) -> Result<()> {
         self.bytes += bytes;
-        if self.account.take(bytes) > self.account.0.limit {
-            return Err(out_of_memory(self.account.0.limit));
-        }
-        Ok(())
+        self.account.check_held(self.account.take(bytes))
     }
 }
 
@@ -143,7 +160,9 @@ impl Share {
         let all = account.used.load(Ordering::Relaxed).saturating_add(more);
         account.disk.is_some()
             && self.bytes > 0
-            && (own > SHARE_MAX || all > account.limit / 4 * 3 && own > self.account.least_share())
+            && (own > SHARE_MAX
+                || all > account.limit / 4 * 3 && own > self.account.least_share()
+                || own > SMALL && account.node.is_short(more))
     }
 
     /// Takes more.
@@ -154,11 +173,8 @@ impl Share {
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<()> {
         self.bytes += bytes;
         self.peak = self.peak.max(self.bytes);
-        let limit = self.account.0.limit;
-        if self.account.take(bytes) > limit && self.account.0.disk.is_none() {
-            return Err(out_of_memory(limit));
-        }
-        Ok(())
+        let used = self.account.take(bytes);
+        if self.account.0.disk.is_none() { self.account.check_held(used) } else { Ok(()) }
     }
 
     /// Takes more for rows that can't be put into files after all.
@@ -167,9 +183,7 @@ impl Share {
     /// 53200 when the statement would hold more than its limit.
     pub(crate) fn hold(&mut self, bytes: usize) -> Result<()> {
         self.grow(bytes)?;
-        let account = &self.account.0;
-        let fits = account.used.load(Ordering::Relaxed) <= account.limit;
-        if fits { Ok(()) } else { Err(out_of_memory(account.limit)) }
+        self.account.check_held(self.account.0.used.load(Ordering::Relaxed))
     }
 
     /// Gives everything back.
@@ -187,6 +201,25 @@ impl Drop for Share {
     fn drop(&mut self) {
         self.empty();
         self.account.0.shares.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// A statement's limits as its functions ask for them.
+#[derive(Debug)]
+pub(crate) struct Limits {
+    pub(crate) memory: MemoryAccount,
+    pub(crate) cancel: CancelHandle,
+}
+
+impl meridian_datum::Budget for Limits {
+    fn allow(&self, bytes: usize) -> Result<()> {
+        self.cancel.check()?;
+        // A value is copied once or twice on its way into a column.
+        if bytes > SMALL {
+            self.memory.check(bytes)?;
+            self.memory.node().check(0, bytes.saturating_mul(3))?;
+        }
+        Ok(())
     }
 }
 
@@ -225,7 +258,7 @@ mod tests {
     use super::*;
 
     fn account(memory: usize, files: Option<TemporaryFiles>, disk: Option<u64>) -> MemoryAccount {
-        MemoryAccount::new(MemoryLimits { memory, files, disk })
+        MemoryAccount::new(MemoryLimits { memory, files, disk, node: Arc::default() })
     }
 
     #[test]
@@ -277,5 +310,21 @@ mod tests {
         assert_eq!(error.state, SqlState::CONFIGURATION_LIMIT_EXCEEDED);
         assert_eq!(error.message, "temporary file size exceeds temp_file_limit (4kB)");
         disk.take(96).unwrap();
+    }
+
+    #[test]
+    fn statements_share_the_memory_of_their_node() {
+        let node = Arc::new(NodeMemory::new(100 << 20));
+        let account = || {
+            MemoryAccount::new(MemoryLimits { memory: 80 << 20, files: None, disk: None, node: node.clone() })
+        };
+        let (mut first, mut second, mut small) =
+            (account().reservation(), account().reservation(), account().reservation());
+        first.grow(70 << 20).unwrap();
+        assert_eq!(second.grow(40 << 20).unwrap_err().state, SqlState::OUT_OF_MEMORY);
+        small.grow(SMALL).unwrap();
+        drop((first, second, small));
+        assert_eq!(node.used(), 0);
+        account().reservation().grow(70 << 20).unwrap();
     }
 }

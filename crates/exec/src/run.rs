@@ -13,18 +13,47 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use meridian_datum::{Batch, Result};
 use meridian_plan::ddl::CopyDirection;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{Operator as Op, Plan, StatementPlan};
 use parking_lot::Mutex;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
 
 use crate::context::Statement;
 use crate::ops;
 use crate::spill::RowStore;
 
-type Slot = Arc<Mutex<Option<Batch>>>;
+pub(crate) type Slot = Arc<Mutex<Option<Batch>>>;
+
+/// A future that lays batches into a slot, as a source of batches.
+pub(crate) struct Producer<'a> {
+    /// `None` once it has ended.
+    future: Option<BoxFuture<'a, Result<()>>>,
+    slot: Slot,
+}
+
+impl<'a> Producer<'a> {
+    pub(crate) fn new(make: impl FnOnce(Slot) -> BoxFuture<'a, Result<()>>) -> Self {
+        let slot = Slot::default();
+        Producer { future: Some(make(slot.clone())), slot }
+    }
+
+    /// The next batch; `None` at the end.
+    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Batch>>> {
+        let Some(future) = &mut self.future else { return Poll::Ready(Ok(None)) };
+        let state = future.as_mut().poll(cx);
+        if state.is_ready() {
+            self.future = None;
+        }
+        match self.slot.lock().take() {
+            Some(batch) => Poll::Ready(Ok(Some(batch))),
+            None => state.map(|done| done.map(|()| None)),
+        }
+    }
+}
 
 /// A statement that has computed for so long leaves the thread of its session, where others are waiting.
 const LONG: Duration = Duration::from_millis(2);
@@ -34,12 +63,13 @@ pub struct Execution {
     statement: Arc<Statement>,
     /// `None` when the statement is done, and while a step is under way elsewhere.
     steps: Option<Steps>,
+    /// Its place among the long statements of the node, once it has asked for one. It may have begun without.
+    place: Option<Option<OwnedSemaphorePermit>>,
 }
 
 /// The part of an execution that can be handed to another thread.
 struct Steps {
-    future: Pin<Box<dyn Future<Output = Result<()>> + Send>>,
-    slot: Slot,
+    rows: Producer<'static>,
     /// How long it has computed so far.
     computed: Duration,
 }
@@ -61,10 +91,9 @@ impl Execution {
     /// Starts a statement whose plan is an operator tree: a query, a write, or COPY TO.
     pub fn start(statement: Arc<Statement>) -> Self {
         statement.share(&statement);
-        let slot = Slot::default();
-        let future = Box::pin(drive(statement.clone(), slot.clone()));
-        let steps = Steps { future, slot, computed: Duration::ZERO };
-        Execution { statement, steps: Some(steps) }
+        let rows = Producer::new(|slot| Box::pin(crate::contained(drive(statement.clone(), slot))));
+        let computed = if statement.planned.is_costly { LONG } else { Duration::ZERO };
+        Execution { statement, steps: Some(Steps { rows, computed }), place: None }
     }
 
     /// The next rows; `None` when the statement is done. An execution whose step was dropped on the way is done.
@@ -75,6 +104,10 @@ impl Execution {
             Turn::Rows(rows) => rows,
             Turn::IsLong => {
                 let threads = threads.expect("a statement leaves only where there are threads for it");
+                // A statement within another one runs in that one's place. One with locks does not make others wait while it waits.
+                if self.place.is_none() && self.statement.depth == 0 && self.statement.planned.is_read_only {
+                    self.place = Some(self.statement.memory.node().admit(&self.statement.cancel).await?);
+                }
                 let mut steps = self.steps.take().expect("it has just run");
                 let step = threads.spawn(meridian_trace::scope(meridian_trace::current(), async move {
                     let Turn::Rows(rows) = steps.turn(false).await else { unreachable!("it may not leave") };
@@ -87,6 +120,7 @@ impl Execution {
         };
         if !matches!(rows, Ok(Some(_))) {
             self.steps = None;
+            self.place = None;
         }
         rows
     }
@@ -105,13 +139,10 @@ impl Steps {
                 return Poll::Ready(Turn::IsLong);
             }
             let begun = may_leave.then(Instant::now);
-            let state = self.future.as_mut().poll(cx);
+            let state = self.rows.poll_next(cx);
             self.computed += begun.map_or(Duration::ZERO, |begun| begun.elapsed());
-            if let Some(batch) = self.slot.lock().take() {
-                return Poll::Ready(Turn::Rows(Ok(Some(batch))));
-            }
             match state {
-                Poll::Ready(done) => Poll::Ready(Turn::Rows(done.map(|()| None))),
+                Poll::Ready(rows) => Poll::Ready(Turn::Rows(rows)),
                 Poll::Pending if may_leave && self.computed >= LONG => Poll::Ready(Turn::IsLong),
                 Poll::Pending => Poll::Pending,
             }
@@ -146,7 +177,7 @@ impl<T> Drop for Away<T> {
 }
 
 /// Lays a batch in the slot and waits until it was taken. Whoever takes it polls again, so nobody is woken.
-async fn hand_out(slot: &Slot, batch: Batch) {
+pub(crate) async fn hand_out(slot: &Slot, batch: Batch) {
     *slot.lock() = Some(batch);
     std::future::poll_fn(|_| if slot.lock().is_none() { Poll::Ready(()) } else { Poll::Pending }).await;
 }

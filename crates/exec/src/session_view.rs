@@ -65,6 +65,9 @@ pub trait SessionView: SessionInfo + Send + Sync {
         false
     }
 
+    /// Whether its transaction is read-only.
+    fn is_read_only(&self) -> bool;
+
     /// [`SessionInfo::set_setting`] with the rights of `definer`, the owner of the SECURITY DEFINER function that runs.
     ///
     /// # Errors

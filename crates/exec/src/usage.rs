@@ -56,7 +56,9 @@ pub(crate) async fn fill(stmt: &Statement, view: &VirtualTable, rows: &mut Rows)
     for row in rows {
         let Datum::Int(oid) = row[0] else { continue };
         let Some(table) = tables.get(&oid) else { continue };
-        let index = table.all_indexes().find(|index| row[1] == Datum::Int(i64::from(index.oid)));
+        let index = table
+            .all_indexes()
+            .find(|index| matches!(row[1], Datum::Int(oid) if oid == i64::from(index.oid)));
         let whole = |what| count(table.id, Usage::WHOLE, what);
         let of_indexes = |what| {
             let indexes = table

@@ -85,6 +85,7 @@ pub struct Member {
     jobs: Option<Handle>,
     long_statements: Option<Handle>,
     temporary: Option<TemporaryFiles>,
+    memory: Arc<meridian_session::NodeMemory>,
     session_seed: Option<u64>,
     version: Arc<ClusterVersion>,
     log: Arc<dyn Engine>,
@@ -125,6 +126,8 @@ impl Member {
     /// Outside of a runtime.
     pub fn open(config: MemberConfig) -> Result<Member, StorageError> {
         let MemberConfig { me, clock, horizons, known, seed, .. } = config;
+        // The rest is for the caches and buffers of the store, and for what statements use beyond their accounts.
+        let memory = Arc::new(meridian_session::NodeMemory::new(config.options.memory_bytes / 4));
         let node_config = NodeConfig {
             node: me.node,
             data: config.data,
@@ -167,6 +170,7 @@ impl Member {
             jobs: config.jobs,
             long_statements: config.long_statements,
             temporary: config.temporary,
+            memory,
             session_seed,
             version: config.version,
             log: config.log,
@@ -245,6 +249,7 @@ impl Member {
             cluster: settings,
             long_statements: self.long_statements.clone(),
             temporary: self.temporary.clone(),
+            memory: self.memory.clone(),
             seed: self.session_seed,
         };
         let sessions = SessionFactory::new(Arc::new(gateway), cluster, catalog, settings);

@@ -78,11 +78,14 @@ pub(crate) enum Begun {
 
 /// A panic in a step means that an invariant is broken: the process ends before it can answer or write anything that
 /// rests on it. Crash beats corrupt.
-struct AbortOnPanic;
+struct AbortOnPanic {
+    /// The step was begun by a destructor while a panic elsewhere unwinds, such as that of a statement's transaction.
+    was_unwinding: bool,
+}
 
 impl Drop for AbortOnPanic {
     fn drop(&mut self) {
-        if std::thread::panicking() && !cfg!(test) {
+        if std::thread::panicking() && !self.was_unwinding && !cfg!(test) {
             tracing::error!("a replica's step panicked: aborting");
             std::process::abort();
         }
@@ -217,7 +220,7 @@ impl Inner {
         own: Option<RequestId>,
         effects: &mut Effects,
     ) {
-        let _abort = AbortOnPanic;
+        let _abort = AbortOnPanic { was_unwinding: std::thread::panicking() };
         let mut next = Some(input);
         while let Some(input) = next.take() {
             let now = self.clock.now();

@@ -201,6 +201,8 @@ pub struct DomainRules {
     pub not_null: bool,
     /// Conditions with their names, over a row that is the value. One that is false refuses it.
     pub checks: Vec<(String, Expr)>,
+    /// Of a composite type: what is asked of its fields, by their places.
+    pub fields: Vec<(usize, DomainRules)>,
 }
 
 /// A subquery in an expression.
@@ -426,6 +428,11 @@ impl Expr {
             Expr::Routine { routine, .. } => routine.desc.volatility == RoutineVolatility::Volatile,
             _ => false,
         })
+    }
+
+    /// Whether it calls a function whose result may be many times larger than its arguments.
+    pub fn expands(&self) -> bool {
+        self.any(&mut |e| matches!(e, Expr::Call { function, .. } if function.def.expands()))
     }
 
     /// Whether a subquery is in it.

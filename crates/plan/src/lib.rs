@@ -57,7 +57,7 @@ pub use parse::{ParsedStatement, SQL_BYTES_MAX, masked, parse, without_passwords
 pub use physical::{Operator, Plan};
 pub use planned::{CommandTag, OutputColumn, PlannedStatement, StatementPlan};
 pub use planner::{PlannedValue, plan_check, plan_default, plan_statement, plan_value};
-pub use same::same_value;
+pub use same::{same_expr, same_value};
 pub use steering::{Steering, Way, Ways};
 pub use template::{Literal, Template};
 
@@ -84,6 +84,8 @@ pub struct PlanContext<'a> {
     pub variables: &'a Variables,
     /// New serial and identity columns have random values (`serial_values = random`) instead of a sequence's.
     pub random_serials: bool,
+    /// `check_function_bodies`
+    pub checks_bodies: bool,
     /// What steers the choice among plans.
     pub steering: Steering<'a>,
 }
@@ -105,6 +107,7 @@ impl<'a> PlanContext<'a> {
             eval,
             variables: &NO_VARIABLES,
             random_serials: false,
+            checks_bodies: false,
             steering: Default::default(),
         }
     }

@@ -38,6 +38,10 @@ pub enum Need {
     Superuser(&'static str),
     /// The same, or to be a member of all these predefined roles.
     Member(&'static str, &'static [&'static str]),
+    /// To be among the readers of a virtual table.
+    Virtual(std::sync::Arc<meridian_catalog::VirtualTable>),
+    /// What another role has to be allowed: the owner of a materialized view, whose query runs as that role.
+    Of(String, Box<Need>),
 }
 
 /// All that a statement has to be allowed.
@@ -68,7 +72,7 @@ impl Needs {
 
     /// Whether a superuser has to be asked, too: the owner of a view may not be one.
     fn is_for_others(&self) -> bool {
-        self.list.iter().any(|need| matches!(need, Need::Rows(access) if access.owner.is_some()))
+        self.list.iter().any(|need| matches!(need, Need::Of(..) | Need::Rows(Access { owner: Some(_), .. })))
     }
 
     /// Refuses a role that lacks something. `number` is another one for each authority that was worked out.
@@ -109,6 +113,14 @@ impl Need {
                 let (kind, name, _) = snapshot.owned(*id).unwrap_or_default();
                 Err(permission_denied(kind, name))
             }
+            Need::Of(role, need) => {
+                need.check(&Authority::of(snapshot, role, database, true), snapshot, database)
+            }
+            Need::Virtual(table) if table.readers.include(who, snapshot) => Ok(()),
+            Need::Virtual(table) => Err(permission_denied(
+                if table.is_view && table.schema != "meridian" { "view" } else { "table" },
+                table.name,
+            )),
             Need::Superuser(_) if who.is_superuser() => Ok(()),
             Need::Superuser(what) => {
                 let message = format!("permission denied for {what}");

@@ -33,6 +33,10 @@ pub struct PlannedStatement {
     pub needs: Needs,
     /// The statement reads only and locks nothing, so that it may run in a read-only transaction.
     pub is_read_only: bool,
+    /// It is not read-only just because it calls volatile functions. A read-only transaction runs it, and refuses their writes.
+    pub writes_by_calls: bool,
+    /// It calls a function that takes long by design, and so does not begin on its session's thread.
+    pub is_costly: bool,
     /// Everything read lies in one operation (one key, one list of keys, or one span of one index), as
     /// `ReadOnlyOptions::single_operation` asks.
     pub single_operation: bool,

@@ -10,7 +10,7 @@ use crate::ddl::{CopyDirection, Ddl};
 use crate::explain::Form;
 use crate::lower::{Lowerer, is_single_operation, shorten};
 use crate::modify::{ConflictAction, InsertSource, Modify, ModifyAction};
-use crate::needs::{Need, Needs};
+use crate::needs::Needs;
 use crate::optimize::{Estimator, Guide};
 use crate::parse::{Command, ParsedStatement, Syntax};
 use crate::physical::{ClusterFunction, Operator, Plan, SetFunction};
@@ -249,7 +249,8 @@ fn query_statement(
     };
     let is_read_only = !is_write && is_read(&plan) && ctes.iter().all(is_read);
     let writes_apart = ctes.iter().any(has_write) || reads_while_writing(&plan);
-    let plan = shorten(plan);
+    // Only operator trees can leave the thread of their session.
+    let plan = if binder.is_costly { StatementPlan::Query(plan) } else { shorten(plan) };
     let single_operation = is_read_only && ctes.is_empty() && is_single_operation(&plan);
     let probes = if matches!(plan, StatementPlan::Query(_)) { guide.into_probes() } else { Vec::new() };
     Ok(PlannedStatement {
@@ -264,6 +265,8 @@ fn query_statement(
         single_operation,
         writes_apart,
         locks_for_session: false,
+        writes_by_calls: false,
+        is_costly: false,
         cacheable: true,
         as_of: None,
         notices: Vec::new(),
@@ -287,15 +290,13 @@ fn finish(
     }
     planned.param_types = binder.finish_params()?;
     planned.uses = binder.take_uses();
-    let mut needs = binder.finish_needs();
-    if planned.changes_cluster() {
-        needs.push(Need::Superuser("the cluster"));
-    }
-    planned.needs = needs.into();
+    planned.needs = binder.finish_needs().into();
     planned.notices = std::mem::take(&mut binder.notices);
     // What a function does is not known here. One that may write runs in a transaction that may.
     planned.single_operation &= !binder.calls_routine;
+    planned.writes_by_calls = planned.is_read_only && binder.calls_volatile;
     planned.is_read_only &= !binder.calls_volatile;
+    planned.is_costly = binder.is_costly;
     planned.cacheable &= !binder.time_dependent;
     planned.locks_for_session = binder.locks_for_session;
     Ok(planned)
@@ -324,6 +325,8 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         single_operation: false,
         writes_apart: false,
         locks_for_session: false,
+        writes_by_calls: false,
+        is_costly: false,
         cacheable: false,
         as_of: None,
         notices: Vec::new(),
@@ -375,7 +378,7 @@ fn session_tag(s: &SessionStatement) -> CommandTag {
     use crate::session::{Discard, JobAction, Listening};
     use SessionStatement as S;
     CommandTag::Plain(match s {
-        S::Begin(_) => "BEGIN",
+        S::Begin(modes) => modes.tag(),
         S::Commit { .. } => "COMMIT",
         S::Rollback { .. } | S::RollbackTo(_) => "ROLLBACK",
         S::Savepoint(_) => "SAVEPOINT",
@@ -479,6 +482,7 @@ fn explain(
         uses: inner.uses.clone(),
         needs: inner.needs.clone(),
         is_read_only: !analyze || inner.is_read_only,
+        writes_by_calls: inner.writes_by_calls,
         notices: std::mem::take(&mut inner.notices),
         probes: inner.probes.clone(),
         ..plain(StatementPlan::Ddl(Box::new(Ddl::Nothing)), CommandTag::Plain("EXPLAIN"))
@@ -499,7 +503,7 @@ fn has_writes(syntax: &Syntax) -> bool {
 fn declare(
     ctx: &PlanContext<'_>,
     name: &str,
-    (scroll, hold): (bool, bool),
+    (scroll, hold): (Option<bool>, bool),
     query: &ParsedStatement,
 ) -> Result<PlannedStatement> {
     let inner = plan(ctx, query)?;
@@ -510,7 +514,7 @@ fn declare(
         let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    if (scroll || hold) && !inner.is_read_only {
+    if (scroll == Some(true) || hold) && !inner.is_read_only {
         let how = if hold {
             "DECLARE CURSOR WITH HOLD ... FOR UPDATE/SHARE"
         } else {
@@ -523,6 +527,7 @@ fn declare(
         uses: inner.uses.clone(),
         needs: inner.needs.clone(),
         is_read_only: inner.is_read_only,
+        writes_by_calls: inner.writes_by_calls,
         notices: inner.notices.clone(),
         ..plain(StatementPlan::Ddl(Box::new(Ddl::Nothing)), CommandTag::Plain("DECLARE CURSOR"))
     };

@@ -18,13 +18,15 @@ pub fn same_value(a: &Datum, b: &Datum) -> bool {
             x.dimensions() == y.dimensions() && same_all(x.elements(), y.elements())
         }
         (Datum::Record(x), Datum::Record(y)) => same_all(x, y),
-        _ => a == b,
+        (Datum::Jsonb(x), Datum::Jsonb(y)) => x == y && format!("{x:?}") == format!("{y:?}"),
+        (Datum::Plain(x), Datum::Plain(y)) => x.bytes() == y.bytes(),
+        _ => std::mem::discriminant(a) == std::mem::discriminant(b) && a == b,
     }
 }
 
 /// Whether two expressions are written alike, so that they have the same value. Volatile calls and subqueries are never
 /// the same as anything.
-pub(crate) fn same_expr(a: &Expr, b: &Expr) -> bool {
+pub fn same_expr(a: &Expr, b: &Expr) -> bool {
     alike(a, b, Also::Nothing)
 }
 
@@ -66,6 +68,11 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
         (E::Session { function: f, args: x }, E::Session { function: g, args: y }) => {
             f == g && (volatile || !f.is_volatile()) && list(x, y)
         }
+        (E::Routine { routine: f, args: x }, E::Routine { routine: g, args: y }) => {
+            f.desc.head.id == g.desc.head.id
+                && (volatile || f.desc.volatility != meridian_catalog::RoutineVolatility::Volatile)
+                && list(x, y)
+        }
         (E::Cast { input: x, from: f, to: t, .. }, E::Cast { input: y, from: g, to: u, .. }) => {
             f == g && t == u && same_expr(x, y)
         }
@@ -98,7 +105,7 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
         (
             E::InSet { input: x, set: s, has_null: h, negated: n },
             E::InSet { input: y, set: t, has_null: i, negated: m },
-        ) => h == i && n == m && s == t && same_expr(x, y),
+        ) => h == i && n == m && same_expr(x, y) && s == t,
         (
             E::AnyAll { all: a, function: f, left: l, array: r },
             E::AnyAll { all: b, function: g, left: m, array: s },

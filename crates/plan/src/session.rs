@@ -94,8 +94,8 @@ pub enum SessionStatement {
     Declare {
         /// The cursor's name.
         name: String,
-        /// `SCROLL`: its rows can be fetched in either direction.
-        scroll: bool,
+        /// `SCROLL` or `NO SCROLL`, where one was said.
+        scroll: Option<bool>,
         /// `WITH HOLD`: it outlives its transaction.
         hold: bool,
         /// The query.
@@ -236,6 +236,15 @@ pub struct TransactionModes {
     pub deferrable: Option<bool>,
     /// `AS OF SYSTEM TIME`
     pub as_of: Option<AsOf>,
+    /// They follow `START TRANSACTION`, not `BEGIN`.
+    pub is_start: bool,
+}
+
+impl TransactionModes {
+    /// The command tag of the statement that begins a block with them.
+    pub fn tag(&self) -> &'static str {
+        if self.is_start { "START TRANSACTION" } else { "BEGIN" }
+    }
 }
 
 /// An isolation level by name.

@@ -14,7 +14,9 @@ pub(crate) fn of_process() -> usize {
     let groups = read(Path::new("/proc/self/cgroup"));
     let own = groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
     let root = Path::new("/sys/fs/cgroup");
-    let files = Path::new(own).ancestors().map(|group| root.join(group).join("memory.max"));
+    let files = Path::new(own)
+        .ancestors()
+        .flat_map(|group| ["memory.max", "memory.high"].map(|file| root.join(group).join(file)));
     let files = files.chain([root.join("memory/memory.limit_in_bytes")]);
     // Without a limit it says "max".
     let of_groups = files.filter_map(|file| read(&file).trim().parse().ok());

@@ -106,6 +106,8 @@ pub(crate) struct Mark {
     /// The session's temporary objects.
     pub(crate) temporary: Option<Temporary>,
     pub(crate) deferred: DeferredMark,
+    /// Whether the transaction was read-only: that mode ends with the savepoint that it was set in.
+    pub(crate) read_only: bool,
 }
 
 impl Transaction {

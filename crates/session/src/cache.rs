@@ -173,6 +173,8 @@ impl CachedPlan {
             single_operation: false,
             writes_apart: false,
             locks_for_session: false,
+            writes_by_calls: false,
+            is_costly: false,
             cacheable: false,
             as_of: None,
             notices: Vec::new(),

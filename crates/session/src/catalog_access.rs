@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 
+use meridian_catalog::Outdated;
 use meridian_catalog::{CatalogGuard, CatalogSnapshot, ObjectId};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::ddl::outdated_plan;
@@ -29,6 +30,8 @@ pub(crate) struct Lease {
     guard: CatalogGuard,
     /// The catalog with the transaction's own changes.
     private: Option<Arc<CatalogSnapshot>>,
+    /// The leased catalog under the privileges of a later version, where the transaction could not move on to that one.
+    guarded: Option<Guarded>,
     /// What the plans of its statements depend on.
     used: SmallVec<[ObjectId; 4]>,
 }
@@ -38,11 +41,37 @@ pub(crate) struct Lease {
 pub(crate) struct Past {
     pub(crate) at: Timestamp,
     catalog: Arc<CatalogSnapshot>,
+    guarded: Guarded,
+}
+
+/// An older catalog under the privileges and policies of the present.
+#[derive(Clone, Debug)]
+pub(crate) struct Guarded {
+    /// The versions of the older catalog and of the present one.
+    versions: (u64, u64),
+    /// `None` where the older one has the same.
+    catalog: Option<Arc<CatalogSnapshot>>,
+}
+
+impl Guarded {
+    /// `known` is taken where it is of the same versions, so that plans on it stay good.
+    fn new(
+        older: &CatalogSnapshot,
+        present: &CatalogSnapshot,
+        why: Outdated,
+        known: Option<Guarded>,
+    ) -> Self {
+        let versions = (older.version(), present.version());
+        known.filter(|known| known.versions == versions).unwrap_or_else(|| {
+            let catalog = (versions.0 < versions.1).then(|| older.guarded_as(present, why)).flatten();
+            Guarded { versions, catalog: catalog.map(Arc::new) }
+        })
+    }
 }
 
 impl Lease {
     pub(crate) fn new(guard: CatalogGuard) -> Self {
-        Lease { guard, private: None, used: SmallVec::new() }
+        Lease { guard, private: None, guarded: None, used: SmallVec::new() }
     }
 
     /// The catalog as it was before the transaction changed it.
@@ -95,13 +124,30 @@ impl Session {
                     lease.guard = newer;
                 }
             }
+            if lease.private.is_none() && catalog.version() != lease.guard.snapshot().version() {
+                let present = catalog.latest();
+                lease.guarded = Some(Guarded::new(
+                    lease.guard.snapshot(),
+                    &present,
+                    Outdated::Transaction,
+                    lease.guarded.take(),
+                ));
+                self.follow_roles(present.shared_roles());
+            } else {
+                lease.guarded = None;
+                let roles = lease.guard.snapshot().shared_roles().clone();
+                self.follow_roles(&roles);
+            }
             return Ok(());
         }
         let guard = match catalog.try_acquire() {
             Ok(Some(guard)) => guard,
             _ => Box::pin(self.cancel.guard(catalog.acquire())).await?.map_err(sql_error)?,
         };
+        let changed =
+            Some(guard.snapshot().shared_roles()).filter(|roles| !Arc::ptr_eq(roles, &self.roles)).cloned();
         t.lease = Some(Lease::new(guard));
+        changed.iter().for_each(|roles| self.follow_roles(roles));
         Ok(())
     }
 
@@ -117,6 +163,7 @@ impl Session {
             if t.kv_read_only
                 && t.kv.as_ref().is_some_and(|kv| kv.read_timestamp().is_none_or(|r| r == past.at))
             {
+                self.enter_past(past.at, past.catalog.clone());
                 return Ok(());
             }
         }
@@ -136,8 +183,25 @@ impl Session {
         };
         let catalog = Box::pin(self.cancel.guard(self.shared.catalog.at(moment))).await?;
         let catalog = catalog.map_err(|e| e.into_sql(sql_error))?;
-        self.past = Some(Past { at: moment, catalog });
+        self.enter_past(moment, catalog);
         Ok(())
+    }
+
+    fn enter_past(&mut self, at: Timestamp, catalog: Arc<CatalogSnapshot>) {
+        let guarded =
+            Guarded::new(&catalog, &self.shared.catalog.latest(), Outdated::Past, self.last_guarded.take());
+        self.last_guarded = Some(guarded.clone());
+        self.past = Some(Past { at, catalog, guarded });
+    }
+
+    /// Whether statements are planned on an older catalog under newer privileges, which no other session has.
+    pub(crate) fn is_guarded(&self) -> bool {
+        let of_lease = || self.transaction.as_ref()?.lease.as_ref()?.guarded.as_ref();
+        self.past
+            .as_ref()
+            .map(|past| &past.guarded)
+            .or_else(of_lease)
+            .is_some_and(|guarded| guarded.catalog.is_some())
     }
 
     /// The moment that the session's staleness names, for a query of a transaction that only reads.
@@ -158,12 +222,15 @@ impl Session {
     /// runs is planned on what its transaction has leased.
     pub(crate) fn snapshot(&self) -> Arc<CatalogSnapshot> {
         if let Some(past) = &self.past {
-            return past.catalog.clone();
+            return past.guarded.catalog.as_ref().unwrap_or(&past.catalog).clone();
         }
         match self.transaction.as_ref().and_then(|t| t.lease.as_ref()) {
             // It has them already.
             Some(Lease { private: Some(private), .. }) => private.clone(),
-            Some(lease) => self.with_temporary(lease.guard.snapshot().clone()),
+            Some(lease) => {
+                let guarded = lease.guarded.as_ref().and_then(|guarded| guarded.catalog.as_ref());
+                self.with_temporary(guarded.unwrap_or(lease.guard.snapshot()).clone())
+            }
             None => self.with_temporary(self.shared.catalog.latest()),
         }
     }

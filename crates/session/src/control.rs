@@ -51,11 +51,12 @@ impl Session {
     /// Carries a statement out.
     pub(crate) async fn run_control(
         &mut self,
-        statement: &SessionStatement,
+        (statement, params): (&SessionStatement, Vec<Datum>),
         describes: bool,
         rows: Option<&Arc<RowDescription>>,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
+        self.take_up_read_only();
         let tag = match statement {
             SessionStatement::Empty => {
                 sink.empty_query();
@@ -92,7 +93,7 @@ impl Session {
                 "DO"
             }
             SessionStatement::Call { routine, args } => {
-                let row = Box::pin(self.run_procedure(routine, args, sink)).await?;
+                let row = Box::pin(self.run_procedure(routine, args, params, sink)).await?;
                 self.send_warnings(sink);
                 if let Some(rows) = rows {
                     if describes {
@@ -247,7 +248,7 @@ impl Session {
             t.modes.apply(modes);
             self.note_modes();
             self.notice(sink, Severity::Warning, &e);
-            return Ok("BEGIN");
+            return Ok(modes.tag());
         }
         t.check_modes(modes)?;
         // A snapshot that was taken for one statement alone does not serve a block.
@@ -257,7 +258,7 @@ impl Session {
         t.kv_is_spent = false;
         t.begin_block(modes, self.settings.lock().mark());
         self.note_modes();
-        Ok("BEGIN")
+        Ok(modes.tag())
     }
 
     async fn commit_block(
@@ -349,6 +350,7 @@ impl Session {
             catalog,
             temporary,
             deferred,
+            read_only: t.modes.read_only,
         });
     }
 
@@ -368,7 +370,9 @@ impl Session {
         if let (Some(kv), Some(mark)) = (&t.kv, t.savepoints[at].kv) {
             kv.release(mark);
         }
+        t.modes.read_only = t.savepoints[at].read_only;
         t.savepoints.truncate(at);
+        self.note_modes();
         Ok(())
     }
 
@@ -411,6 +415,8 @@ impl Session {
             temporary.restore(mark.temporary.clone());
         }
         t.is_failed = false;
+        t.modes.read_only = mark.read_only;
+        self.note_modes();
         self.portals.retain(|portal| portal.outlives() || portal.born <= portals);
         self.settings.lock().restore(&settings);
         self.bump_settings();
@@ -492,10 +498,6 @@ impl Session {
             self.notice(sink, Severity::Warning, &only_in_block("SET LOCAL"));
         }
         self.settings.lock().set(name, value, local)?;
-        if name.eq_ignore_ascii_case("session_authorization") {
-            // Whoever the session is now begins as themselves.
-            self.settings.lock().set("role", None, local)?;
-        }
         self.bump_settings();
         self.note_superuser();
         Ok("SET")

@@ -1,8 +1,8 @@
 //! Cursors: a query whose rows are fetched by statements of their own.
 //!
 //! A cursor is a portal, as in PostgreSQL: it ends with its transaction, and the extended protocol can execute it by name.
-//! Its rows are of the moment at which it was declared. They are made as they are fetched, and go forward only, unless the
-//! cursor scrolls or outlives its transaction: then all are made at once, within the statement's memory. So are those that are
+//! Its rows are of the moment at which it was declared. They are made as they are fetched, unless the cursor scrolls, outlives
+//! its transaction or is first asked to go back: then all are made at once, within the statement's memory. So are those that are
 //! left when the transaction is about to write: what it writes is not for the cursor to see.
 //!
 //! A savepoint keeps the cursors that it has found. Those declared after it go with a return to it.
@@ -27,6 +27,9 @@ use crate::factory::CursorInfo;
 use crate::journal::is_transient;
 use crate::portal::{Hold, Portal, PortalState, Running, Source};
 use crate::session::Session;
+
+/// A cursor without SCROLL can go back until it has passed so many bytes of rows.
+const BEHIND_BYTES_MAX: usize = 1 << 20;
 
 /// `34000`
 fn plan_of_cursor(query: &PlannedStatement) -> Arc<CachedPlan> {
@@ -136,6 +139,38 @@ impl Kept {
 }
 
 impl Running {
+    /// Keeps rows that FETCH has passed, up to [`BEHIND_BYTES_MAX`].
+    fn note_passed(&mut self, rows: impl FnOnce() -> Batch) {
+        let Some(behind) = &mut self.behind else { return };
+        let rows = rows();
+        match behind.last_mut() {
+            Some(last) => last.append(&rows),
+            None => behind.push(rows),
+        }
+        if behind.iter().map(Batch::heap_size).sum::<usize>() > BEHIND_BYTES_MAX {
+            self.behind = None;
+        }
+    }
+
+    /// Lets a cursor without SCROLL go in either direction, as PostgreSQL does with simple queries.
+    async fn turn_back(&mut self) -> Result<(), SqlError> {
+        let behind = self
+            .behind
+            .take()
+            .filter(|rows| rows.iter().map(Batch::len).sum::<usize>() as u64 == self.passed)
+            .ok_or_else(only_forward)?;
+        let types = self.statement.planned.columns.iter().flat_map(|columns| columns.iter()).map(|c| &c.ty);
+        let mut all = Batch::with_capacity(types, 0);
+        behind.iter().for_each(|rows| all.append(rows));
+        let mut memory = self.statement.memory.reservation();
+        while let Some(batch) = self.next().await? {
+            memory.grow(batch.heap_size())?;
+            all.append(&batch);
+        }
+        self.source = Source::Rows(Rows { all, at: self.passed as i64 });
+        Ok(())
+    }
+
     /// Makes what is left now.
     ///
     /// # Errors
@@ -221,7 +256,7 @@ impl Session {
     /// DECLARE.
     pub(crate) async fn declare(
         &mut self,
-        (name, scroll, hold): (&str, bool, bool),
+        (name, scroll, hold): (&str, Option<bool>, bool),
         text: Arc<str>,
         query: &Arc<PlannedStatement>,
         params: Vec<Datum>,
@@ -236,11 +271,14 @@ impl Session {
         let statement = Arc::new(self.statement(query, params)?);
         let plan = plan_of_cursor(query);
         let source = match source_of(query, &statement).await? {
-            Source::Execution(execution) if scroll || hold => self.gather(execution, &statement).await?,
+            Source::Execution(execution) if scroll == Some(true) || hold => {
+                self.gather(execution, &statement).await?
+            }
             source => source,
         };
         self.check_read()?;
-        let running = Running::new(source, statement, KeyColumns::of(query));
+        let behind = (query.is_read_only && scroll.is_none()).then(Vec::new);
+        let running = Running { behind, ..Running::new(source, statement, KeyColumns::of(query)) };
         let prepared = Arc::new(Prepared::new(text, None, Vec::new(), plan.clone(), true, self.now()));
         let hold = if hold { Hold::IfCommitted } else { Hold::Transaction };
         self.portals.insert(name, Portal::running(prepared, plan, running, hold));
@@ -390,7 +428,16 @@ impl Session {
         rows: Option<&RowDescription>,
         sink: &mut dyn ResultSink,
     ) -> Result<u64, SqlError> {
-        let Some(running) = portal.as_running() else { return Ok(0) };
+        let Some(running) = portal.as_running() else {
+            return if let FetchDirection::Absolute(_) = direction {
+                Err(only_forward())
+            } else {
+                steps(direction, 0).map(|_| 0)
+            };
+        };
+        if steps(direction, running.passed).is_err() && !matches!(running.source, Source::Rows(_)) {
+            running.turn_back().await?;
+        }
         if let Source::Rows(stored) = &mut running.source {
             let numbers = stored.go(direction);
             let mut fetched = stored.all.gather(&numbers);
@@ -410,7 +457,14 @@ impl Session {
         let mut taken = 0;
         while taken < wanted {
             let Some(batch) = running.next().await? else {
-                portal.end();
+                if running.turn_back().await.is_ok()
+                    && let Source::Rows(rows) = &mut running.source
+                {
+                    rows.at = rows.count() + 1;
+                    running.current = None;
+                } else {
+                    portal.end();
+                }
                 break;
             };
             self.check_read()?;
@@ -424,6 +478,7 @@ impl Session {
             if last < len {
                 running.pending = Some(part(last, len));
             }
+            running.note_passed(|| part(0, last));
             let mut fetched = part(first, last);
             if let Some(keys) = &running.keys {
                 if last > 0 {

@@ -188,6 +188,11 @@ impl Session {
         let is_part = t.includes(ddl);
         self.check_role_is_there()?;
         self.check_settings_of_roles(ddl)?;
+        if matches!(ddl, Ddl::AlterTable { .. } | Ddl::CreateIndex { .. } | Ddl::Several(_)) {
+            // Their jobs call the functions of defaults, checks and keys.
+            let (role, catalog) = (self.role(), self.snapshot());
+            self.authorize(&plan.planned, &role, &catalog)?;
+        }
         if let Ddl::DropDatabase { database, force } = ddl {
             // Before anybody's session is ended for it.
             let (role, catalog) = (self.role(), self.snapshot());
@@ -196,7 +201,13 @@ impl Session {
         }
         // Nothing begins under a lock that somebody else may have.
         self.locks.bound()?;
-        let outcome = if is_part {
+        let outcome = if let Ddl::Refresh { .. } = ddl {
+            // The functions of the view are its owner's: what they set must not stay in the session that refreshes.
+            let settings = self.settings.lock().mark();
+            let outcome = self.run_ddl_in_block(ddl, plan).await;
+            self.settings.lock().restore(&settings);
+            outcome?
+        } else if is_part {
             self.run_ddl_in_block(ddl, plan).await?
         } else {
             self.step_aside().await;

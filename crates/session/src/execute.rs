@@ -60,6 +60,8 @@ pub(crate) fn write_placeholder() -> PlannedStatement {
         single_operation: false,
         writes_apart: false,
         locks_for_session: false,
+        writes_by_calls: false,
+        is_costly: false,
         cacheable: false,
         as_of: None,
         notices: Vec::new(),
@@ -116,7 +118,10 @@ impl Session {
             // Statements on single rows look at the newest of them, and a routine runs its statements again by itself.
             let runs_again = plan.point.is_none() && !is_routine(&plan.planned);
             let again = runs_again.then(|| (params.clone(), rows.clone()));
-            match (self.run_unconfirmed(plan, params, rows, describes, sink).await, again) {
+            match (
+                meridian_exec::contained(self.run_unconfirmed(plan, params, rows, describes, sink)).await,
+                again,
+            ) {
                 (Err(e), Some(again)) if is_retry(&e) && self.begins_again() && sink.rewind(start) => {
                     (params, rows) = again;
                 }
@@ -160,7 +165,7 @@ impl Session {
     /// An `async fn` is compiled again in each crate that awaits it, with all that it awaits. This one ends that for commands.
     fn run_command<'a>(
         &'a mut self,
-        command: &'a SessionStatement,
+        command: (&'a SessionStatement, Vec<Datum>),
         describes: bool,
         rows: Option<&'a Arc<RowDescription>>,
         sink: &'a mut dyn ResultSink,
@@ -196,7 +201,7 @@ impl Session {
                 sink.complete(CommandTag::Plain("DECLARE CURSOR"));
                 return Ok(Flow::Done);
             }
-            return self.run_command(s, describes, rows.as_ref(), sink).await;
+            return self.run_command((s, params), describes, rows.as_ref(), sink).await;
         }
         if let Some(defer) = &plan.defer {
             Box::pin(self.defer_ddl(defer, plan, rows.as_ref(), describes, sink)).await?;
@@ -207,6 +212,7 @@ impl Session {
         }
         if let StatementPlan::Ddl(ddl) = &planned.plan {
             self.check_unused(ddl)?;
+            self.take_up_read_only();
             Box::pin(self.run_ddl(ddl, plan, sink)).await?;
             return Ok(Flow::Done);
         }
@@ -270,9 +276,9 @@ impl Session {
         planned: &Arc<PlannedStatement>,
         params: Vec<Datum>,
     ) -> Result<Statement, SqlError> {
-        let t = self.transaction.as_ref().expect("a transaction of the session is open");
         if !planned.is_read_only && needs_kv(planned) {
-            if t.modes.read_only {
+            self.take_up_read_only();
+            if self.transaction.as_ref().is_some_and(|t| t.modes.read_only) && !planned.writes_by_calls {
                 return Err(read_only_violation(command_name(planned)));
             }
             self.info.lock().has_id = true;

@@ -44,6 +44,8 @@ pub struct ServerSettings {
     pub long_statements: Option<Handle>,
     /// Where statements put rows that do not fit into memory; without it they fail with 53200.
     pub temporary: Option<TemporaryFiles>,
+    /// The memory that all statements have together.
+    pub memory: Arc<meridian_exec::NodeMemory>,
     /// Seed of all that is random in sessions, so that a run is the same again where all else is. Without one it comes
     /// from the operating system, as it must where values may not be guessed.
     pub seed: Option<u64>,
@@ -82,7 +84,12 @@ impl Shared {
     /// What statements under these settings may hold.
     pub(crate) fn memory_limits(&self, settings: &Effective) -> MemoryLimits {
         let files = self.server.temporary.clone();
-        MemoryLimits { memory: settings.memory_limit, files, disk: settings.temp_file_limit }
+        MemoryLimits {
+            memory: settings.memory_limit,
+            files,
+            disk: settings.temp_file_limit,
+            node: self.server.memory.clone(),
+        }
     }
 
     /// The sessions of this node, as all nodes see them.

@@ -101,3 +101,4 @@ pub use statistics::{Distribution, Part};
 
 #[cfg(test)]
 mod tests;
+pub use meridian_exec::NodeMemory;

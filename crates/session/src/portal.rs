@@ -57,6 +57,8 @@ pub(crate) struct Running {
     pub(crate) keys: Option<KeyColumns>,
     /// The key of the row on which it stands, as text.
     pub(crate) current: Option<Vec<Option<String>>>,
+    /// The rows that FETCH has passed, while they are few enough to be kept for a FETCH BACKWARD.
+    pub(crate) behind: Option<Vec<Batch>>,
 }
 
 /// Where the rows of a portal come from.
@@ -71,7 +73,7 @@ pub(crate) enum Source {
 
 impl Running {
     pub(crate) fn new(source: Source, statement: Arc<Statement>, keys: Option<KeyColumns>) -> Self {
-        Running { source, statement, pending: None, passed: 0, keys, current: None }
+        Running { source, statement, pending: None, passed: 0, keys, current: None, behind: None }
     }
 
     /// What the client sees of rows that it is given. The cursor stands on the last of them then.

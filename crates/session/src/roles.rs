@@ -65,7 +65,13 @@ impl Session {
     ) -> Result<(), SqlError> {
         let (catalog, effective) = (self.snapshot(), self.settings.lock().effective().clone());
         let at_login = Setter::at_login(&catalog, &self.user, self.is_unlisted);
-        check(Setter { session_user: &effective.session_user, role: &effective.role, ..at_login })
+        let definer = self.settings.lock().definer();
+        check(Setter {
+            session_user: &effective.session_user,
+            role: &effective.role,
+            definer: definer.as_deref(),
+            ..at_login
+        })
     }
 
     /// What the current role may do. It is worked out anew when the role or the catalog is another.
@@ -84,7 +90,7 @@ impl Session {
         self.authority.as_ref().expect("it is known by now")
     }
 
-    /// Refuses a statement that the current role may not run. Reads of the past need what is needed now.
+    /// Refuses a statement that the current role may not run. An older catalog has the privileges of the present.
     pub(crate) fn authorize(
         &mut self,
         planned: &PlannedStatement,
@@ -94,8 +100,7 @@ impl Session {
         if planned.needs.is_empty() {
             return Ok(());
         }
-        let now = self.past.is_some().then(|| self.shared.catalog.latest());
-        let catalog = now.as_ref().unwrap_or(catalog);
+        self.check_identity()?;
         let database = self.database.clone();
         let known = self.authority(role, catalog);
         planned.needs.check(&known.authority, known.number, catalog, &database)?;
@@ -126,25 +131,45 @@ impl Session {
         let role = &*effective.role;
         let is_unlisted = self.is_unlisted && *role == *self.user;
         let who = Authority::of(catalog, role, &self.database, is_unlisted);
-        let mut path = effective.search_path.clone();
-        if who.is_superuser() {
-            return path;
+        who.open_path(catalog, &self.database, role, effective.search_path.clone())
+    }
+
+    /// Notes which names of the session have come to mean another role, or none, since its last statement. Sessions know
+    /// their roles by name, and a new role with an old name must not lend its rights to them.
+    pub(crate) fn follow_roles(&mut self, now: &Arc<meridian_catalog::Roles>) {
+        if Arc::ptr_eq(&self.roles, now) {
+            return;
         }
-        let database = catalog.database(&self.database).map(|d| d.id);
-        path.retain(|name| {
-            let name = if name == "$user" { role } else { name };
-            let schema = database.and_then(|database| catalog.schema(database, name));
-            schema.is_none_or(|s| who.may(catalog, s.id.into(), Part::Whole).has(Privileges::USAGE))
-        });
-        path
+        let effective = self.settings.lock().effective().clone();
+        for name in [&self.user, &effective.session_user, &effective.role] {
+            let id = |roles: &meridian_catalog::Roles| roles.named(name).map(|role| role.id);
+            if id(&self.roles).is_some_and(|before| id(now) != Some(before))
+                && !self.lost_roles.contains(name)
+            {
+                self.lost_roles.push(name.clone());
+            }
+        }
+        self.roles = now.clone();
+    }
+
+    /// Refuses a session whose user or role was dropped or renamed.
+    fn check_identity(&mut self) -> Result<(), SqlError> {
+        if self.lost_roles.is_empty() {
+            return Ok(());
+        }
+        let effective = self.settings.lock().effective().clone();
+        self.lost_roles.retain(|name| [&self.user, &effective.session_user, &effective.role].contains(&name));
+        let Some(name) = self.lost_roles.first() else { return Ok(()) };
+        let message = format!("permission denied: role \"{name}\" was dropped or renamed");
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint("Connect again."))
     }
 
     /// Refuses schema changes of a role that was dropped: the planner takes a name without a role for one that was let in.
-    pub(crate) fn check_role_is_there(&self) -> Result<(), SqlError> {
+    pub(crate) fn check_role_is_there(&mut self) -> Result<(), SqlError> {
         let role = self.role();
         let is_let_in = self.is_unlisted && role == self.user;
         if is_let_in || self.snapshot().roles().named(&role).is_some() {
-            return Ok(());
+            return self.check_identity();
         }
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{role}\" does not exist")))
     }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use meridian_catalog::SessionInfo;
 use meridian_datum::{Batch, Datum, EvalContext, SqlError, SqlState};
+use meridian_exec::SessionView;
 use meridian_exec::routine::{Host, Outcome, call, run_block, run_statement};
 use meridian_exec::{CompiledPoint, Statement, is_retry};
 use meridian_plan::routine::Routine;
@@ -33,10 +35,16 @@ struct TopLevel<'s> {
 impl Session {
     /// The statement that a routine's values are computed in, on the catalog as it is now.
     fn routine_statement(&mut self) -> Result<Statement, SqlError> {
+        self.statement_with(Vec::new())
+    }
+
+    /// The same with parameters.
+    fn statement_with(&mut self, params: Vec<Datum>) -> Result<Statement, SqlError> {
+        self.take_up_read_only();
         let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
         // It computes, and writes nothing itself.
         let planned = PlannedStatement { is_read_only: t.modes.read_only, ..write_placeholder() };
-        self.statement(&Arc::new(planned), Vec::new())
+        self.statement(&Arc::new(planned), params)
     }
 
     /// Runs something as a part of the transaction, whatever it consists of.
@@ -69,17 +77,43 @@ impl Session {
         &mut self,
         routine: &Arc<Routine>,
         args: &[Expr],
+        params: Vec<Datum>,
         sink: &mut dyn ResultSink,
     ) -> Result<Vec<Datum>, SqlError> {
+        let caller = self.statement_with(params)?;
+        let mut values = Vec::with_capacity(args.len());
+        for e in args {
+            values.push(caller.ctx().constant(e).await?);
+        }
+        drop(caller);
+        let desc = &routine.desc;
+        let is_atomic = desc.is_definer || !desc.settings.is_empty();
+        let outer = self.settings.lock().definer();
+        if desc.is_definer {
+            self.settings.lock().set_definer(Some(desc.head.owner.as_str().into()));
+        }
+        let mut before = Vec::new();
         let run = async |host: &mut TopLevel<'_>| {
-            let mut values = Vec::with_capacity(args.len());
-            for e in args {
-                values.push(host.statement.ctx().constant(e).await?);
+            for (name, value) in &desc.settings {
+                let view = &host.session.view;
+                let was = view.setting(name);
+                view.set_setting(name, Some(value), true)?;
+                before.push((name, was));
             }
-            call(host, routine, values).await
+            host.statement = host.session.routine_statement()?;
+            meridian_exec::contained(call(host, routine, values)).await
         };
-        let is_atomic = routine.desc.is_definer || !routine.desc.settings.is_empty();
-        Ok(self.host(sink, is_atomic, run).await?.pop().unwrap_or_default())
+        let done = self.host(sink, is_atomic, run).await;
+        // The rights and the settings of the procedure end with it, whatever became of it.
+        if desc.is_definer {
+            self.settings.lock().set_definer(outer);
+        }
+        let restored = before
+            .into_iter()
+            .rev()
+            .try_for_each(|(name, was)| self.view.restore_setting(name, was.as_deref()));
+        self.bump_settings();
+        restored.and(done).map(|mut rows| rows.pop().unwrap_or_default())
     }
 }
 
@@ -213,6 +247,10 @@ impl Host for TopLevel<'_> {
         if let Some(severity) = severity(level) {
             self.session.notice(self.sink, severity, &message);
         }
+    }
+
+    async fn drain(&mut self) -> Result<(), SqlError> {
+        crate::execute::drain(self.sink).await
     }
 }
 

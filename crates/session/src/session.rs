@@ -49,6 +49,10 @@ pub struct Session {
     pub(crate) is_unlisted: bool,
     /// It is the node's, whose statements are not counted.
     pub(crate) is_own: bool,
+    /// The roles as they were at its last statement.
+    pub(crate) roles: Arc<meridian_catalog::Roles>,
+    /// Names of its user and its role that have since been dropped or renamed.
+    pub(crate) lost_roles: Vec<Arc<str>>,
     /// What the current role may do.
     pub(crate) authority: Option<Known>,
     pub(crate) database: Arc<str>,
@@ -98,6 +102,8 @@ pub struct Session {
     pub(crate) seed: Option<Seed>,
     /// The moment that the statement at hand reads at, with its catalog.
     pub(crate) past: Option<Past>,
+    /// The catalog of the last read of the past, for the next one.
+    pub(crate) last_guarded: Option<crate::catalog_access::Guarded>,
     /// Of the last read-write transaction that wrote.
     pub(crate) commit_timestamp: Option<Timestamp>,
     /// Of the last read-only transaction.
@@ -173,6 +179,8 @@ impl Session {
         ));
         let mut rng = StdRng::from_seed(seed);
         Session {
+            roles: shared.catalog.latest().shared_roles().clone(),
+            lost_roles: Vec::new(),
             shared,
             id,
             user,
@@ -208,6 +216,7 @@ impl Session {
             sync_follows: true,
             seed: None,
             past: None,
+            last_guarded: None,
             commit_timestamp: None,
             read_timestamp: None,
             listening: None,
@@ -322,7 +331,7 @@ impl Session {
     /// The catalog that is planned on, where it is nobody else's: with temporary tables, or with what the open transaction has
     /// changed in it.
     pub(crate) fn private_catalog(&self) -> Option<Arc<CatalogSnapshot>> {
-        (self.temporary.is_some() || self.has_private_catalog()).then(|| self.snapshot())
+        (self.temporary.is_some() || self.has_private_catalog() || self.is_guarded()).then(|| self.snapshot())
     }
 
     /// Whether descriptors were changed by the open transaction.
@@ -390,6 +399,7 @@ impl Session {
             eval: &eval,
             variables: &meridian_plan::NO_VARIABLES,
             random_serials: effective.random_serials,
+            checks_bodies: effective.checks_bodies,
             steering: meridian_plan::Steering { off: effective.off, values },
         };
         let planned = meridian_plan::plan_statement(&context, parsed);

@@ -229,6 +229,7 @@ impl Session {
             eval: &eval,
             variables: &meridian_plan::NO_VARIABLES,
             random_serials: effective.random_serials,
+            checks_bodies: effective.checks_bodies,
             steering: Default::default(),
         };
         // It may be fit for planning once the statements before it have run.

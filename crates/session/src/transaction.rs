@@ -67,6 +67,13 @@ impl Session {
         self.info.lock().modes = self.transaction.as_ref().map(|t| t.modes.clone());
     }
 
+    /// Makes the transaction read-only where `set_config` has said so, which reaches only the modes that are shown.
+    pub(crate) fn take_up_read_only(&mut self) {
+        if let Some(t) = &mut self.transaction {
+            t.modes.read_only |= self.info.lock().modes.as_ref().is_some_and(|modes| modes.read_only);
+        }
+    }
+
     /// Begins the store's transaction, if the session's has none.
     pub(crate) fn begin_kv(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
         let shared = self.shared.clone();
@@ -80,7 +87,7 @@ impl Session {
                 ));
             }
             if !t.kv_is_spent {
-                return t.check_write_after_reads(planned);
+                return if t.modes.read_only { Ok(()) } else { t.check_write_after_reads(planned) };
             }
             t.check_write_after_snapshots(planned)?;
             // The statement before was to be alone. What follows reads a snapshot of its own.
@@ -88,7 +95,8 @@ impl Session {
             t.kv_is_spent = false;
         }
         let as_of = planned.as_of.or(t.modes.as_of);
-        let only_reads = as_of.is_some() || t.modes.read_only || (planned.is_read_only && !t.may_write());
+        let stays_read_only = t.modes.read_only && t.savepoints.iter().all(|mark| mark.read_only);
+        let only_reads = as_of.is_some() || stays_read_only || (planned.is_read_only && !t.may_write());
         let kv = if only_reads {
             let bound = match &self.past {
                 Some(past) => ReadBound::At(past.at),

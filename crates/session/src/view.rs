@@ -49,6 +49,27 @@ impl View {
     ) -> Self {
         View { shared, user, is_unlisted, database, settings, info, locks, sequences }
     }
+
+    /// Sets a mode of the transaction from within a query, when it can only become read-only. `None` for other settings.
+    fn set_mode(&self, name: &str, value: Option<&str>) -> Result<Option<String>, SqlError> {
+        let mut info = self.info.lock();
+        let Some((modes, now)) =
+            info.modes.as_mut().and_then(|modes| modes.show(name).map(|now| (modes, now)))
+        else {
+            return Ok(None);
+        };
+        let flag = value.and_then(crate::settings::parse_bool);
+        if name.eq_ignore_ascii_case("transaction_read_only") && flag == Some(true) {
+            modes.read_only = true;
+            return Ok(Some("on".to_owned()));
+        }
+        let wanted = flag.map(|on| if on { "on" } else { "off" }).or(value);
+        if wanted.is_none_or(|wanted| wanted.eq_ignore_ascii_case(&now)) {
+            return Ok(Some(now));
+        }
+        let message = format!("{name} must be set before any query");
+        Err(SqlError::new(meridian_datum::SqlState::ACTIVE_SQL_TRANSACTION, message))
+    }
 }
 
 fn text(s: &str) -> Datum {
@@ -139,7 +160,12 @@ impl SessionView for View {
         value: Option<&str>,
         local: bool,
     ) -> Result<String, SqlError> {
+        if let Some(mode) = self.set_mode(name, value)? {
+            return Ok(mode);
+        }
         let mut settings = self.settings.lock();
+        let procedure = settings.definer();
+        let definer = definer.or(procedure.as_deref());
         let (catalog, effective) = (self.shared.catalog.latest(), settings.effective().clone());
         let at_login = Setter::at_login(&catalog, &self.user, self.is_unlisted);
         Setter { session_user: &effective.session_user, role: &effective.role, definer, ..at_login }
@@ -158,6 +184,10 @@ impl SessionView for View {
 
     fn is_unlisted(&self) -> bool {
         self.is_unlisted && *meridian_catalog::SessionInfo::user(self) == *self.user
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.info.lock().modes.as_ref().is_some_and(|modes| modes.read_only)
     }
 
     fn is_replica(&self) -> bool {
@@ -212,8 +242,8 @@ impl SessionView for View {
             SequenceCall::Set { .. } => Some("setval()"),
             SequenceCall::Current(_) | SequenceCall::Last => None,
         };
-        let is_read_only = || self.info.lock().modes.as_ref().is_some_and(|modes| modes.read_only);
-        if let Some(function) = changes.filter(|_| is_read_only()) {
+
+        if let Some(function) = changes.filter(|_| self.is_read_only()) {
             return Err(read_only_violation(function));
         }
         cancel.guard(self.sequences.call(call, catalog)).await?

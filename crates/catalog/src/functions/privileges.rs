@@ -3,12 +3,14 @@
 //! Each takes the role (the current one where it is left out), the object, and privileges of which one is enough. A name that
 //! does not exist is an error, an oid that does not exist is NULL.
 
+use meridian_datum::DataType;
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 
 use super::visible::{class, column_number};
 use super::{CatalogFunction, Scope};
 use crate::ids::{ColumnId, ObjectId};
 use crate::notes::Part;
+use crate::object::Object;
 use crate::objects::{self, RelationRef};
 use crate::pg_catalog::maker::texts;
 use crate::pg_catalog::{role_name, role_names, schema_oid};
@@ -79,9 +81,8 @@ fn may(scope: Scope<'_>, who: &Authority, id: ObjectId, part: Part, wanted: &[Wa
     Datum::Bool(wanted.iter().any(holds))
 }
 
-/// What everybody may do with a system catalog, and superusers alone with those that show passwords.
-fn with_virtual(who: &Authority, name: &str, wanted: &[Wanted]) -> Datum {
-    let is_open = !crate::virtual_table::is_secret(name);
+/// A virtual table may be read by those that it is open to.
+fn with_virtual(who: &Authority, is_open: bool, wanted: &[Wanted]) -> Datum {
     let holds = |(one, grant): &Wanted| who.is_superuser() || *one == Privileges::SELECT && is_open && !grant;
     Datum::Bool(wanted.iter().any(holds))
 }
@@ -106,7 +107,7 @@ fn relation(
         },
     };
     Ok(match objects::relation(scope.snapshot, oid) {
-        Some(RelationRef::Virtual(v)) => with_virtual(&who, v.name, &wanted),
+        Some(RelationRef::Virtual(v)) => with_virtual(&who, v.readers.include(&who, scope.snapshot), &wanted),
         Some(RelationRef::Index(t, _)) => may(scope, &who, t.id.into(), Part::Whole, &wanted),
         _ => may(scope, &who, ObjectId(oid), part, &wanted),
     })
@@ -158,6 +159,30 @@ fn database(role: Option<&Datum>, of: &Datum, text: &str, scope: Scope<'_>) -> R
         }
     };
     Ok(may(scope, &who, id, Part::Whole, &wanted(text, Securable::Database)?))
+}
+
+/// A function or a type, by its oid or by a name of the type `reg`. Every role may use those that are built in.
+fn named_object(
+    who: &Authority,
+    of: &Datum,
+    reg: &DataType,
+    wanted: &[Wanted],
+    scope: Scope<'_>,
+) -> Result<Datum> {
+    let (snapshot, session) = (scope.snapshot, scope.session);
+    let oid = match of {
+        Datum::Int(oid) => *oid as u32,
+        name => {
+            let (name, path) = (name.as_str().unwrap_or_default(), session.search_path());
+            super::reg::parse_reg(snapshot, session.database(), &path, &session.user(), name, reg)?
+        }
+    };
+    // An array has the privileges of its elements' type.
+    let id = ObjectId(snapshot.user_type(oid).and_then(|ty| Some(ty.user_type()?.oid)).unwrap_or(oid));
+    Ok(match snapshot.object(id) {
+        Some(Object::Routine(_) | Object::Type(_)) => may(scope, who, id, Part::Whole, wanted),
+        _ => Datum::Bool(wanted.iter().any(|(_, grant)| !grant || who.is_superuser())),
+    })
 }
 
 /// `pg_has_role`: `MEMBER` may become it, `USAGE` has its rights.
@@ -228,14 +253,18 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         F::DatabasePrivilege => database(role, &object[0], text, scope),
         F::HasRole => has_role(role, &object[0], text, scope),
         F::FunctionPrivilege => {
-            authority(role, scope)?;
-            wanted(text, Securable::Function).map(|_| Datum::Bool(true))
+            let (who, wanted) = (authority(role, scope)?, wanted(text, Securable::Function)?);
+            named_object(&who, &object[0], &DataType::RegProcedure, &wanted, scope)
         }
         F::UsagePrivilege => {
             let (who, wanted) = (authority(role, scope)?, wanted(text, Securable::Type)?);
-            let id = object[0].as_int().map(|oid| ObjectId(oid as u32));
-            let own = id.filter(|id| scope.snapshot.object(*id).is_some());
-            Ok(own.map_or(Datum::Bool(true), |id| may(scope, &who, id, Part::Whole, &wanted)))
+            match &object[0] {
+                // Languages are asked about by the same function.
+                Datum::Text(name) if matches!(&**name, "sql" | "plpgsql" | "c" | "internal") => {
+                    Ok(Datum::Bool(true))
+                }
+                of => named_object(&who, of, &DataType::RegType, &wanted, scope),
+            }
         }
         F::TablespacePrivilege => {
             let who = authority(role, scope)?;

@@ -255,6 +255,7 @@ impl Names<'_> {
                 Err(_) => Err(SqlError::literal_out_of_range(text, "oid")),
             };
         }
+        self.check_schema(text)?;
         match to {
             DataType::RegClass => self.class(text),
             DataType::RegType => match parse_type(text)? {
@@ -322,6 +323,14 @@ impl Names<'_> {
             }
             _ => undefined(text, to),
         }
+    }
+
+    fn check_schema(&self, text: &str) -> Result<()> {
+        let name = text.split_once(['(', '[']).map_or(text, |(name, _)| name);
+        let parts = split_name(name).unwrap_or_default();
+        let [.., schema, _] = parts.as_slice() else { return Ok(()) };
+        let who = crate::Authority::of(self.snapshot, self.user, self.database, true);
+        who.check_schema(self.snapshot, self.database, schema)
     }
 
     fn class(&self, text: &str) -> Result<Option<u32>> {

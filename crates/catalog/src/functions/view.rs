@@ -19,7 +19,7 @@ pub(crate) fn rule_oid(view: ObjectId) -> u32 {
 
 pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     // Either whether to be pretty, or how long lines may be.
-    let is_pretty = args.get(1).is_some_and(|a| *a != Datum::Bool(false));
+    let is_pretty = args.get(1).is_some_and(|a| !matches!(a, Datum::Bool(false)));
     if function == CatalogFunction::GetRuledef {
         let oid = args[0].as_int().unwrap_or_default() as u32;
         let mut objects = scope.snapshot.objects();

@@ -16,7 +16,12 @@ pub(super) fn is_visible(object: &RelationRef<'_>, scope: Scope<'_>) -> bool {
     let own = object.schema_name(scope.snapshot);
     let name = object.name();
     if scope.snapshot.relation_in(SchemaId::TEMPORARY, name).is_some() {
-        return object.is_temporary();
+        let found = find_relation(scope, None, name);
+        let is_temporary = matches!(&found, Some(Relation::Table(t) | Relation::Index(t, _)) if t.id.is_temporary())
+            || matches!(&found, Some(Relation::Object(o)) if o.id().is_temporary());
+        if is_temporary || object.is_temporary() {
+            return is_temporary == object.is_temporary();
+        }
     }
     for schema in search_schemas(scope) {
         if schema == own {

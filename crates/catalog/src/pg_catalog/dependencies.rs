@@ -122,6 +122,27 @@ pub(crate) fn part(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<St
     })
 }
 
+/// The primary keys that a query may rely on to name columns that it does not group by: a GROUP BY has the whole key,
+/// and the query names a column of the table that is not there. A dump must make these keys before the view.
+fn grouping_keys(snapshot: &CatalogSnapshot, query: &crate::Sql) -> std::collections::BTreeSet<u32> {
+    let mut keys = std::collections::BTreeSet::new();
+    for rest in query.text.split("GROUP BY").skip(1) {
+        // Each clause of a stored query stands on a line of its own.
+        let clause = rest.lines().next().unwrap_or_default();
+        let is_grouped = |of: (ObjectId, Part)| {
+            let numbers = query.refs.iter().enumerate().filter(|(_, named)| **named == of);
+            numbers.into_iter().any(|(number, _)| clause.contains(&format!("\"\0 {number}\"")))
+        };
+        let ungrouped = query.refs.iter().filter(|of| matches!(of.1, Part::Column(_)) && !is_grouped(**of));
+        for (id, _) in ungrouped {
+            let key = snapshot.table(TableId(id.0)).and_then(|table| table.key_index());
+            let key = key.filter(|key| key.columns.iter().all(|c| is_grouped((*id, Part::Column(c.column)))));
+            keys.extend(key.and_then(|key| key.constraint_oid));
+        }
+    }
+    keys
+}
+
 fn letter(bond: Bond) -> Datum {
     text(match bond {
         Bond::Normal => "n",
@@ -148,8 +169,11 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         for s in identity_sequences(t) {
             push((CLASS_OID, s.oid, 0), (CLASS_OID, t.id.0, s.column.id.0), Bond::Internal);
         }
-        if t.materialized.is_some() {
+        if let Some(view) = &t.materialized {
             push((REWRITE, rule_oid(t.id.into()), 0), (CLASS_OID, t.id.0, 0), Bond::Internal);
+            for key in grouping_keys(snapshot, &view.query) {
+                push((REWRITE, rule_oid(t.id.into()), 0), (CONSTRAINT, key, 0), Bond::Normal);
+            }
         }
         for i in listed(t).filter(|i| i.constraint_oid.is_none() && !t.is_key(i)) {
             let columns = i.columns.iter().map(|c| c.column).chain(i.storing.iter().copied());
@@ -183,6 +207,9 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     }
     for (view, _) in views(ctx) {
         push((REWRITE, rule_oid(view.head.id), 0), (CLASS_OID, view.head.id.0, 0), Bond::Internal);
+        for key in grouping_keys(snapshot, &view.query) {
+            push((REWRITE, rule_oid(view.head.id), 0), (CONSTRAINT, key, 0), Bond::Normal);
+        }
         for (_, number) in view.columns.iter().zip(1..).filter(|(c, _)| c.default.is_some()) {
             let default = default_oid(view.head.id, ColumnId(number));
             push((DEFAULT, default, 0), (CLASS_OID, view.head.id.0, number), Bond::Auto);

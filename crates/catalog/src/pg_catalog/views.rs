@@ -15,6 +15,7 @@ use crate::notes::Part;
 use crate::object::{CheckOption, ViewDesc};
 use crate::objects::{self, RelationRef};
 use crate::snapshot::CatalogSnapshot;
+use crate::trigger::{TriggerEvent, TriggerTime};
 use crate::virtual_table::{VirtualTable, virtual_tables};
 
 /// The views of the session's database with their schemas.
@@ -31,6 +32,7 @@ pub(crate) fn is_updatable(snapshot: &CatalogSnapshot, view: &ViewDesc) -> bool 
     let below = |view: &ViewDesc| view.base.and_then(|id| snapshot.object(id)).and_then(as_view);
     let lowest = std::iter::successors(Some(view), |view| below(view)).last();
     lowest.and_then(|view| view.base).is_some()
+        && (0..view.columns.len()).any(|at| is_column_updatable(snapshot, view, at))
 }
 
 /// Whether a column of such a view can be written.
@@ -152,6 +154,9 @@ pub(crate) fn schema_views(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let no = || yes_no(false);
     let catalog = || text(ctx.scope.session.database());
     for (v, schema) in views(ctx) {
+        let by_trigger = |event| {
+            yes_no(v.head.notes.triggers.iter().any(|t| t.time == TriggerTime::Instead && t.is_about(event)))
+        };
         let check_option = match v.check_option {
             None => "NONE",
             Some(CheckOption::Local) => "LOCAL",
@@ -165,9 +170,9 @@ pub(crate) fn schema_views(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             text(check_option),
             yes_no(is_updatable(ctx.scope.snapshot, v)),
             yes_no(is_updatable(ctx.scope.snapshot, v)),
-            no(),
-            no(),
-            no(),
+            by_trigger(TriggerEvent::Update),
+            by_trigger(TriggerEvent::Delete),
+            by_trigger(TriggerEvent::Insert),
         ]);
     }
     for v in virtual_tables().filter(|v| v.is_view) {

@@ -188,6 +188,51 @@ impl Authority {
         }
     }
 
+    /// Refuses a schema that the role may not look into. Schemas that are virtual or missing pass.
+    ///
+    /// # Errors
+    /// 42501.
+    pub fn check_schema(
+        &self,
+        snapshot: &CatalogSnapshot,
+        database: &str,
+        name: &str,
+    ) -> meridian_datum::Result<()> {
+        let schema = snapshot.database(database).and_then(|d| snapshot.schema(d.id, name));
+        match schema.is_none_or(|s| self.may(snapshot, s.id.into(), Part::Whole).has(Privileges::USAGE)) {
+            true => Ok(()),
+            false => Err(super::permission_denied("schema", name)),
+        }
+    }
+
+    /// The search path of the role `user` without the schemas that it may not look into.
+    pub fn open_path(
+        &self,
+        snapshot: &CatalogSnapshot,
+        database: &str,
+        user: &str,
+        mut path: Vec<String>,
+    ) -> Vec<String> {
+        if !self.is_superuser() {
+            path.retain(|name| {
+                self.check_schema(snapshot, database, if name == "$user" { user } else { name }).is_ok()
+            });
+        }
+        path
+    }
+
+    /// Whether it may read a column, by a privilege on the column or on its table.
+    pub fn may_read(&self, snapshot: &CatalogSnapshot, id: ObjectId, column: ColumnId) -> bool {
+        [Part::Whole, Part::Column(column)]
+            .into_iter()
+            .any(|part| self.may(snapshot, id, part).has(Privileges::SELECT))
+    }
+
+    /// Whether it has the rights of the role with this name.
+    pub fn is_member_of(&self, snapshot: &CatalogSnapshot, role: &str) -> bool {
+        self.is_superuser() || snapshot.roles().named(role).is_some_and(|role| self.is_member(role.id))
+    }
+
     /// What it may pass on. Owners may grant what they may not do themselves.
     pub fn may_grant(&self, snapshot: &CatalogSnapshot, id: ObjectId, part: Part) -> Privileges {
         let Some(secured) = snapshot.secured(id) else { return Privileges::NONE };

@@ -6,6 +6,7 @@
 
 mod authority;
 mod list;
+mod present;
 #[cfg(test)]
 mod tests;
 pub(crate) mod views;
@@ -14,6 +15,7 @@ use std::fmt;
 
 pub use authority::Authority;
 pub use list::{AccessList, Grant, GrantChange, HasDependents, explode};
+pub use present::Outdated;
 
 /// A set of privileges.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]

@@ -271,7 +271,12 @@ pub(crate) fn visible(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows) ->
             Some(crate::snapshot::Relation::Object(o)) => o.id(),
             _ => return true,
         };
-        let some = |privilege| who.may_with_a_column(snapshot, id, privilege);
+        let named = at("column_name").filter(|_| table.name == "columns").and_then(|at| row[at].as_str());
+        let column = named.and_then(|name| match snapshot.object(id) {
+            Some(object) => object.column(name),
+            None => Some(snapshot.table(crate::ids::TableId(id.0))?.column_by_name(name)?.1.id),
+        });
+        let some = |privilege| who.may_with_columns(snapshot, id, column.as_slice(), privilege);
         who.owns(snapshot, id)
             || !who.may(snapshot, id, Part::Whole).is_empty()
             || Securable::Column.all().each().any(some)

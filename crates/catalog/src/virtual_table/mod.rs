@@ -121,6 +121,40 @@ pub struct VirtualTable {
     pub columns: Vec<VirtualColumn>,
     /// Where its rows come from.
     pub source: VirtualSource,
+    /// Who may read it.
+    pub readers: Readers,
+}
+
+/// Who may read a virtual table. Each table of the schema `meridian` declares it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Readers {
+    /// Every role. Keys of tables that the role may not read are shown as NULL.
+    All,
+    /// Superusers and members of `pg_monitor`.
+    Monitors,
+    /// Superusers.
+    Superusers,
+}
+
+impl Readers {
+    /// Whether a role is among them.
+    pub fn include(self, who: &crate::Authority, snapshot: &crate::CatalogSnapshot) -> bool {
+        match self {
+            Readers::All => true,
+            Readers::Monitors => who.is_member_of(snapshot, "pg_monitor"),
+            Readers::Superusers => who.is_superuser(),
+        }
+    }
+
+    fn declared(schema: &str, word: Option<&str>) -> Readers {
+        match word {
+            Some("all") => Readers::All,
+            Some("monitors") => Readers::Monitors,
+            Some("superusers") => Readers::Superusers,
+            None if schema != "meridian" => Readers::All,
+            _ => panic!("a table of {schema} declares who may read it"),
+        }
+    }
 }
 
 const DECLARATIONS: &[(&str, &str)] = &[
@@ -144,32 +178,12 @@ pub fn virtual_table(schema: &str, name: &str) -> Option<Arc<VirtualTable>> {
     tables().get(&(schema, name)).cloned()
 }
 
-/// Whether a table shows what superusers alone may see: verifiers of passwords, and what others run.
-pub(crate) fn is_secret(name: &str) -> bool {
-    SECRETS.iter().any(|(secret, _)| *secret == name)
-}
-
-/// The tables that superusers alone may read, as errors call them.
-const SECRETS: &[(&str, &str)] = &[
-    ("jobs", "table jobs"),
-    ("pg_authid", "table pg_authid"),
-    ("pg_shadow", "view pg_shadow"),
-    ("schema_changes", "table schema_changes"),
-    ("sessions", "table sessions"),
-    ("statements", "table statements"),
-];
-
-/// What an error calls a table that superusers alone may read; `None` for any other.
-pub fn secret(table: &VirtualTable) -> Option<&'static str> {
-    SECRETS.iter().find(|(name, _)| *name == table.name).map(|(_, words)| *words)
-}
-
 /// All virtual tables, by schema and name.
 pub fn virtual_tables() -> impl Iterator<Item = &'static Arc<VirtualTable>> {
     tables().values()
 }
 
-/// Reads a declaration file: a line `oid relkind name`, then indented lines of `column type` separated by commas.
+/// Reads a declaration file: a line `oid relkind name readers`, then indented lines of `column type` separated by commas.
 fn parse(schema: &'static str, text: &'static str) -> Vec<VirtualTable> {
     let mut out: Vec<VirtualTable> = Vec::new();
     let mut columns = String::new();
@@ -197,6 +211,7 @@ fn parse(schema: &'static str, text: &'static str) -> Vec<VirtualTable> {
             is_view,
             columns: Vec::new(),
             source: source(schema, name),
+            readers: Readers::declared(schema, words.next()),
         });
     }
     finish(&mut out, &mut columns);

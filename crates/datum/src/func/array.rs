@@ -171,7 +171,7 @@ fn positions(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
 }
 
 /// `array_fill(value, lengths [, lower bounds])`
-fn fill(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+fn fill(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let subscripts = |message: &'static str, detail: &'static str| {
         SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message).with_detail(detail)
     };
@@ -207,6 +207,7 @@ fn fill(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     if count == 0 || lengths.is_empty() {
         return made(ArrayValue::new(element, Vec::new()));
     }
+    ctx.allow((count as usize).saturating_mul(size_of::<Datum>() + a[0].heap_size()))?;
     let dimensions = lengths.iter().zip(&bounds).map(|(len, lower)| Dimension { len: *len, lower: *lower });
     made(ArrayValue::with_dimensions(element, dimensions.collect(), vec![a[0].clone(); count as usize]))
 }

@@ -96,9 +96,11 @@ impl<'a> Reader<'a> {
             (_, value) => quote_literal(&output(ctx, value)),
         };
         let padding = (width as usize).saturating_sub(shown.chars().count());
+
         if out.len() + shown.len() + padding > LENGTH_MAX {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large"));
         }
+        ctx.allow(out.len() + shown.len() + padding)?;
         let padding = " ".repeat(padding);
         out.extend(if is_left { [shown, padding] } else { [padding, shown] });
         Ok(())

@@ -292,33 +292,53 @@ fn written_object(a: &[Datum]) -> Result<Datum> {
     Ok(Datum::from(out))
 }
 
-/// What a path reaches; nothing where the call is silent and the document is not as the path wants it. The arguments are the
-/// document, the path, variables, and whether to be silent.
-pub(super) fn reached(
-    session: Option<&EvalContext>,
-    a: &[Datum],
-    is_silent: bool,
-) -> Result<Option<Vec<Doc>>> {
+/// What a path has reached.
+struct Reached {
+    items: Vec<Doc>,
+    /// The error about the document that has stopped the path.
+    stop: Option<SqlError>,
+    is_lax: bool,
+}
+
+impl Reached {
+    /// The items; those before the error where the call is silent.
+    fn or_stop(self, is_silent: bool) -> Result<Vec<Doc>> {
+        self.stop.filter(|_| !is_silent).map_or(Ok(self.items), Err)
+    }
+}
+
+/// The items of a path. The arguments are the document, the path, variables, and whether to be silent.
+pub(super) fn path_items(session: Option<&EvalContext>, a: &[Datum]) -> Result<Vec<Doc>> {
+    reached(session, a)?.or_stop(flag(a, 3, false))
+}
+
+fn reached(session: Option<&EvalContext>, a: &[Datum]) -> Result<Reached> {
     let Datum::Jsonb(document) = &a[0] else { panic!("a jsonb was expected") };
     let path: Path = a[1].as_str().unwrap_or_default().parse()?;
     let variables = a.get(2).map(|v| match v {
         Datum::Jsonb(v) => v,
         other => panic!("a jsonb was expected, found {other:?}"),
     });
-    match Run::new(&path, document, variables)?.in_session(session).items() {
-        Ok(items) => Ok(Some(items)),
-        Err(e) if (is_silent || flag(a, 3, false)) && is_about_document(&e) => Ok(None),
-        Err(e) => Err(e),
+    let run = Run::new(&path, document, variables)?.in_session(session);
+    match run.items() {
+        (_, Err(e)) if !is_about_document(&e) => Err(e),
+        (items, ended) => Ok(Reached { items, stop: ended.err(), is_lax: run.is_lax() }),
     }
 }
 
 fn path_exists(session: Option<&EvalContext>, a: &[Datum], is_silent: bool) -> Result<Datum> {
-    Ok(reached(session, a, is_silent)?.map(|items| !items.is_empty()).into())
+    let Reached { items, stop, is_lax } = reached(session, a)?;
+    match stop {
+        Some(_) if is_lax && !items.is_empty() => Ok(Datum::Bool(true)),
+        Some(_) if is_silent || flag(a, 3, false) => Ok(Datum::Null),
+        Some(e) => Err(e),
+        None => Ok(Datum::Bool(!items.is_empty())),
+    }
 }
 
 fn path_match(session: Option<&EvalContext>, a: &[Datum], is_silent: bool) -> Result<Datum> {
     let is_silent = is_silent || flag(a, 3, false);
-    let Some(items) = reached(session, a, is_silent)? else { return Ok(Datum::Null) };
+    let items = reached(session, a)?.or_stop(is_silent)?;
     if let [only] = items.as_slice() {
         match only.root().kind() {
             Kind::Bool(v) => return Ok(Datum::Bool(v)),
@@ -333,12 +353,12 @@ fn path_match(session: Option<&EvalContext>, a: &[Datum], is_silent: bool) -> Re
 }
 
 fn path_array(session: Option<&EvalContext>, a: &[Datum]) -> Result<Datum> {
-    let items = reached(session, a, false)?.unwrap_or_default();
+    let items = path_items(session, a)?;
     finished(Value::Array(items.iter().map(|item| Value::Node(item.root())).collect()))
 }
 
 fn path_first(session: Option<&EvalContext>, a: &[Datum]) -> Result<Datum> {
-    let first = reached(session, a, false)?.unwrap_or_default().into_iter().next();
+    let first = path_items(session, a)?.into_iter().next();
     Ok(first.map_or(Datum::Null, Datum::Jsonb))
 }
 

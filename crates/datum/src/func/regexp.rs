@@ -183,10 +183,17 @@ fn expand(replacement: &str, s: &str, spans: &Spans, out: &mut String) {
 }
 
 /// Replaces the match of this number, or all where there is none.
-fn replace(a: &[Datum], syntax: Syntax, start: Option<usize>, n: Option<usize>) -> Result<Datum> {
+fn replace(
+    ctx: &EvalContext,
+    a: &[Datum],
+    syntax: Syntax,
+    start: Option<usize>,
+    n: Option<usize>,
+) -> Result<Datum> {
     let (s, replacement) = (text(&a[0]), text(&a[2]));
     let regex = compiled(text(&a[1]), syntax)?;
     let (mut out, mut copied, mut count) = (String::new(), 0, 0);
+    let mut allowed = Ok(());
     each_match(&regex, s, place(s, start), |spans| {
         count += 1;
         if n.is_none_or(|n| n == count) {
@@ -195,8 +202,10 @@ fn replace(a: &[Datum], syntax: Syntax, start: Option<usize>, n: Option<usize>) 
             expand(replacement, s, &spans, &mut out);
             copied = end;
         }
-        n.is_none_or(|n| count < n)
+        allowed = ctx.allow(out.len());
+        allowed.is_ok() && n.is_none_or(|n| count < n)
     })?;
+    allowed?;
     if copied == 0 && out.is_empty() {
         return Ok(Datum::from(s));
     }
@@ -204,7 +213,7 @@ fn replace(a: &[Datum], syntax: Syntax, start: Option<usize>, n: Option<usize>) 
     Ok(Datum::from(out))
 }
 
-fn regexp_replace(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+fn regexp_replace(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
     if let Some(first) = a.get(3).and_then(|f| text(f).chars().next()).filter(char::is_ascii_digit) {
         return Err(SqlError::invalid_parameter(format!("invalid regular expression option: \"{first}\""))
             .with_hint(
@@ -213,11 +222,11 @@ fn regexp_replace(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
             ));
     }
     let (syntax, global) = options(a, 3)?;
-    replace(a, syntax, None, (!global).then_some(1))
+    replace(ctx, a, syntax, None, (!global).then_some(1))
 }
 
 /// `regexp_replace` with a place to start from, and perhaps the number of the match, where 0 is all of them.
-fn regexp_replace_from(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+fn regexp_replace_from(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let start = counted(a, 3, "start", 1)?;
     let n = counted(a, 4, "n", 0)?;
     let (syntax, global) = options(a, 5)?;
@@ -226,7 +235,7 @@ fn regexp_replace_from(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
         None if global => None,
         n => n.or(Some(1)),
     };
-    replace(a, syntax, start, n)
+    replace(ctx, a, syntax, start, n)
 }
 
 fn text_array(elements: Vec<Datum>) -> Datum {

@@ -264,11 +264,43 @@ impl ResolvedFunction {
         }
         let mut out = Column::with_capacity(&self.result_type, rows);
         let mut values = Vec::with_capacity(args.len());
+        let mut bytes = 0;
         for row in 0..rows {
             values.clear();
             values.extend(args.iter().map(|a| a.get(row)));
-            out.push(self.call(ctx, &values)?);
+            let value = self.call(ctx, &values)?;
+            let size = value.heap_size();
+            bytes += size;
+            if size >= LARGE_VALUE_BYTES {
+                ctx.allow(bytes)?;
+            }
+            out.push(value);
         }
         Ok(out)
+    }
+}
+
+/// A column that gets a value of this size asks whether its statement may go on.
+const LARGE_VALUE_BYTES: usize = 4 << 10;
+
+impl FunctionDef {
+    /// Whether its result may be many times larger than its arguments.
+    pub fn expands(&self) -> bool {
+        matches!(
+            self.name,
+            "repeat"
+                | "lpad"
+                | "rpad"
+                | "replace"
+                | "regexp_replace"
+                | "format"
+                | "array_fill"
+                | "array_to_string"
+        )
+    }
+
+    /// Whether one call is meant to take long, as the hash of a password is.
+    pub fn is_costly(&self) -> bool {
+        self.name == "crypt"
     }
 }

@@ -5,7 +5,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::json_access::Document;
-use crate::func::jsonb::reached;
+use crate::func::jsonb::path_items;
 use crate::func::regexp::regexp_matches;
 use crate::func::registry::Ty;
 use crate::jsonb::parse::Written;
@@ -113,7 +113,7 @@ fn keys<'a, D: Document<'a>>(name: &str, a: &'a [Datum]) -> Result<SetRows> {
 }
 
 fn path_query(session: Option<&EvalContext>, a: &[Datum]) -> Result<SetRows> {
-    let items = reached(session, a, false)?.unwrap_or_default();
+    let items = path_items(session, a)?;
     Ok(items.into_iter().map(|item| vec![Datum::Jsonb(item)]).collect())
 }
 

@@ -161,7 +161,7 @@ fn right(s: &str, n: i64) -> &str {
     &s[offset(s, skip)..]
 }
 
-fn pad(a: &[Datum], front: bool) -> Result<Datum> {
+fn pad(ctx: &EvalContext, a: &[Datum], front: bool) -> Result<Datum> {
     let (s, want, fill) = (text(&a[0]), int(&a[1]).max(0) as usize, a.get(2).map_or(" ", text));
     if want > MAX_LENGTH / 4 {
         return Err(too_long());
@@ -170,22 +170,31 @@ fn pad(a: &[Datum], front: bool) -> Result<Datum> {
     if have >= want || fill.is_empty() {
         return string(&s[..offset(s, want)]);
     }
+    ctx.allow(want)?;
     let padding: String = fill.chars().cycle().take(want - have).collect();
     if front { joined(&padding, s) } else { joined(s, &padding) }
 }
 
-fn repeat(a: &[Datum]) -> Result<Datum> {
+fn repeat(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let (s, n) = (text(&a[0]), int(&a[1]).max(0) as usize);
     if s.len().checked_mul(n).is_none_or(|len| len > MAX_LENGTH) {
         return Err(too_long());
     }
+    ctx.allow(s.len() * n)?;
     string(s.repeat(n))
 }
 
-fn replace(a: &[Datum]) -> Result<Datum> {
+fn replace(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let (s, from, to) = (text(&a[0]), text(&a[1]), text(&a[2]));
     if from.is_empty() || !s.contains(from) {
         return Ok(a[0].clone());
+    }
+    if to.len() > from.len() {
+        let bytes = s.len().saturating_add(s.matches(from).count().saturating_mul(to.len() - from.len()));
+        if bytes > MAX_LENGTH {
+            return Err(too_long());
+        }
+        ctx.allow(bytes)?;
     }
     string(s.replace(from, to))
 }
@@ -512,13 +521,13 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("rtrim", &[Text, Text], Text, |_, a| trim(a, false, true)),
     def("left", &[Text, Int4], Text, |_, a| string(left(text(&a[0]), int(&a[1])))),
     def("right", &[Text, Int4], Text, |_, a| string(right(text(&a[0]), int(&a[1])))),
-    def("lpad", &[Text, Int4], Text, |_, a| pad(a, true)),
-    def("lpad", &[Text, Int4, Text], Text, |_, a| pad(a, true)),
-    def("rpad", &[Text, Int4], Text, |_, a| pad(a, false)),
-    def("rpad", &[Text, Int4, Text], Text, |_, a| pad(a, false)),
-    def("repeat", &[Text, Int4], Text, |_, a| repeat(a)),
+    def("lpad", &[Text, Int4], Text, |ctx, a| pad(ctx, a, true)),
+    def("lpad", &[Text, Int4, Text], Text, |ctx, a| pad(ctx, a, true)),
+    def("rpad", &[Text, Int4], Text, |ctx, a| pad(ctx, a, false)),
+    def("rpad", &[Text, Int4, Text], Text, |ctx, a| pad(ctx, a, false)),
+    def("repeat", &[Text, Int4], Text, repeat),
     def("reverse", &[Text], Text, |_, a| string(text(&a[0]).chars().rev().collect::<String>())),
-    def("replace", &[Text, Text, Text], Text, |_, a| replace(a)),
+    def("replace", &[Text, Text, Text], Text, replace),
     def("translate", &[Text, Text, Text], Text, |_, a| translate(a)),
     def("split_part", &[Text, Text, Int4], Text, |_, a| split_part(a)),
     def("starts_with", &[Text, Text], Bool, |_, a| Ok(Datum::Bool(text(&a[0]).starts_with(text(&a[1]))))),

@@ -90,7 +90,8 @@ fn paths_reach_parts() {
         ("{}", "exists ($.a)", "[false]"),
     ] {
         let parsed: Path = path.parse().unwrap_or_else(|e| panic!("{path}: {e}"));
-        let items = Run::new(&parsed, &doc(document), None).unwrap().items().unwrap();
+        let (items, ended) = Run::new(&parsed, &doc(document), None).unwrap().items();
+        ended.unwrap();
         let shown = items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         assert_eq!(format!("[{shown}]"), expected, "{path}");
     }

@@ -110,6 +110,10 @@ impl Address {
     fn host(self) -> String {
         match self.width {
             32 => Ipv4Addr::from(self.value as u32).to_string(),
+            // An address that begins with six zero groups ends in the dotted form.
+            _ if self.value >> 32 == 0 && self.value >> 16 != 0 => {
+                format!("::{}", Ipv4Addr::from(self.value as u32))
+            }
             _ => Ipv6Addr::from(self.value).to_string(),
         }
     }

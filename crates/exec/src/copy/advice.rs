@@ -42,7 +42,7 @@ impl Suspect<'_> {
         if record.iter().all(|b| b.is_ascii_whitespace() || *b == self.format.delimiter) {
             return Some(format!("Line {} is empty. Remove empty lines from the data.", self.line));
         }
-        if self.is_header(record) {
+        if self.is_header(record) && !(has_mark && self.format.header == CopyHeader::Match) {
             return Some(match self.format.header {
                 CopyHeader::Absent => {
                     "The line holds the names of the columns. Use the option HEADER to skip it.".to_owned()

@@ -146,6 +146,12 @@ impl CopyIn {
             return self.take_tuples().await;
         }
         match parts(&self.statement).format.page(&self.statement.eval.formats) {
+            // psql sends such a file up to its first zero byte, which would pass for a header and no rows.
+            None if self.needs_header && matches!(data, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) => {
+                let message = format!("invalid byte sequence for encoding \"UTF8\": 0x{:02x}", data[0]);
+                return Err(SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message)
+                    .with_hint("The data is in UTF-16. Save the file as UTF-8."));
+            }
             None => self.records.feed(data),
             Some(page) => self.records.feed(&page.decode(data)?),
         }

@@ -139,6 +139,7 @@ impl Alteration {
             columns.push(match (&column.missing, &slot.default) {
                 (Some(value), _) => Column::constant(&column.ty, value, len),
                 (None, None) => Column::constant(&column.ty, &Datum::Null, len),
+                (None, Some(_)) if column.generated => Column::constant(&column.ty, &Datum::Null, len),
                 (None, Some(e)) => {
                     // A volatile default (a number of a sequence) differs from row to row.
                     let rows = Batch::new(columns.clone(), len);
@@ -157,6 +158,16 @@ impl Alteration {
                 changed[at] = ctx.column(e, &slots).await?;
             }
             slots = Batch::new(changed, len);
+        }
+        // New generated columns read the others in their new types.
+        for (at, slot) in self.slots.iter().enumerate().filter(|(_, s)| s.is_added) {
+            let is_generated = slot.column.as_ref().is_some_and(|c| c.generated && c.missing.is_none());
+            if let Some(e) = slot.default.as_ref().filter(|_| is_generated) {
+                let value = ctx.column(e, &slots).await?;
+                let mut columns = slots.into_columns();
+                columns[at] = value;
+                slots = Batch::new(columns, len);
+            }
         }
         self.check(ctx, &slots).await?;
         let columns = slots.into_columns().into_iter().zip(&self.slots);

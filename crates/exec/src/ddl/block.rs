@@ -137,7 +137,8 @@ impl DdlServices {
                     self.apply(statement, committed, changes, &mut outcome).await?;
                     if *with_data {
                         let snapshot = outcome.changed.as_ref().expect("the catalog was changed").1.clone();
-                        outcome.rows = create::fill(statement, snapshot, table.id, query).await?;
+                        let owner = statement.as_role(&table.owner);
+                        outcome.rows = create::fill(&owner, snapshot, table.id, query).await?;
                     }
                 }
                 Ddl::CreateIndex { table, index, more, .. } => {

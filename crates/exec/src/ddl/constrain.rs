@@ -70,8 +70,10 @@ pub(super) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
     let transition = transition.ok_or_else(|| SqlError::internal("a change of a table has no aim"))?;
     let proven = match running.directive() {
         Directive::Cancel => Ok(Directive::Cancel),
-        Directive::Go | Directive::Pause if transition.moves() => replace::prove(services, running).await,
-        Directive::Go | Directive::Pause => prove(services, running, &transition).await,
+        Directive::Go | Directive::Pause if transition.moves() => {
+            crate::contained(replace::prove(services, running)).await
+        }
+        Directive::Go | Directive::Pause => crate::contained(prove(services, running, &transition)).await,
     };
     let mut error = match proven {
         Ok(Directive::Go) => None,
@@ -204,6 +206,7 @@ impl<'a> Conditions<'a> {
             eval: &statement.eval,
             variables: &meridian_plan::NO_VARIABLES,
             random_serials: false,
+            checks_bodies: false,
             steering: Default::default(),
         };
         let refused = table.columns.iter().enumerate().filter(|(_, c)| c.refuses_null);

@@ -146,8 +146,9 @@ impl DdlServices {
             Ddl::Drop(dropped) => self.drop_all(dropped, catalog).await?,
             Ddl::CreateObject(object) => {
                 let mut object = object.clone();
+                let home = if object.is_temporary() { SchemaId::TEMPORARY } else { object.head().schema };
                 let head = object.head_mut();
-                head.id = self.allocate_table(head.schema).await?.into();
+                head.id = self.allocate_table(home).await?.into();
                 head.owner = self.owner.to_string();
                 if let Object::Type(ty) = &mut object {
                     let ty = Arc::make_mut(ty);

@@ -103,7 +103,7 @@ pub(super) fn has_all(table: &TableDesc, ids: &[IndexId]) -> bool {
 pub(super) async fn run(services: &DdlServices, running: &Running, ids: &[IndexId]) -> Result<Directive> {
     let filled = match running.directive() {
         Directive::Cancel => Ok(Directive::Cancel),
-        Directive::Go | Directive::Pause => fill(services, running, ids).await,
+        Directive::Go | Directive::Pause => crate::contained(fill(services, running, ids)).await,
     };
     let error = match filled {
         Ok(Directive::Go) => None,

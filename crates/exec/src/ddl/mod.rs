@@ -204,10 +204,20 @@ fn name_taken_twice(table: &TableDesc) -> Option<String> {
 fn check_changes(changes: &[CatalogChange]) -> Result<()> {
     changes.iter().try_for_each(|change| match change {
         CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
+            refuse_temporary(&table.references())?;
             refuse_fault(table, table.fault())
         }
+        CatalogChange::CreateObject(object) => refuse_temporary(&object.references()),
         _ => Ok(()),
     })
+}
+
+/// Refuses a stored object that needs a temporary one: it would outlive it, and other sessions have others under its id.
+fn refuse_temporary(references: &[meridian_catalog::Reference]) -> Result<()> {
+    match references.iter().all(meridian_catalog::Reference::holds) {
+        true => Ok(()),
+        false => Err(SqlError::unsupported("a permanent object that depends on a temporary one")),
+    }
 }
 
 /// Publications as they are without tables and schemas that go. Other parts are passed over.
@@ -453,6 +463,8 @@ fn placeholder() -> PlannedStatement {
         single_operation: false,
         writes_apart: false,
         locks_for_session: false,
+        writes_by_calls: false,
+        is_costly: false,
         cacheable: false,
         as_of: None,
         notices: Vec::new(),

@@ -68,7 +68,7 @@ async fn run(
     alteration: &Alteration,
     planned: &Arc<PlannedStatement>,
 ) -> Result<Directive> {
-    let error = match rows(services, running, old, alteration, planned).await {
+    let error = match crate::contained(rows(services, running, old, alteration, planned)).await {
         Ok(Directive::Go) => None,
         // What is locked does not rest.
         Ok(Directive::Cancel | Directive::Pause) => Some(cancelled()),

@@ -23,10 +23,22 @@ pub(crate) struct WritesApart {
     is_over: AtomicBool,
 }
 
+impl WritesApart {
+    /// For a part of a statement that runs when all has been read.
+    pub(crate) fn over() -> Self {
+        WritesApart { kept: Mutex::default(), is_over: AtomicBool::new(true) }
+    }
+}
+
 impl Statement {
     /// Whether the statement keeps back what it writes, for now.
     pub(crate) fn writes_apart(&self) -> bool {
         self.planned.writes_apart && !self.apart.is_over.load(Ordering::Relaxed)
+    }
+
+    /// Whether another part of the statement has changed or removed the row at a key. A statement changes a row once.
+    pub(crate) fn has_written(&self, key: &Key) -> bool {
+        self.apart.kept.lock().contains_key(key)
     }
 
     /// Writes, now or when the statement has read everything.

@@ -72,29 +72,31 @@ impl<'a> Constraints<'a> {
     }
 }
 
-/// `(1, null, abc)`, as PostgreSQL shows a row in a detail.
-fn row_text(stmt: &Statement, table: &TableDesc, row: &[Datum]) -> String {
+/// Adds the row to an error as PostgreSQL shows it, as far as the role may read it: `(1, null, abc)`, or `(a, c) = (1, abc)`.
+fn with_row(error: SqlError, stmt: &Statement, table: &TableDesc, row: &[Datum]) -> SqlError {
     const LONGEST: usize = 64;
-    let mut out = String::from("(");
-    for (column, value) in table.columns.iter().zip(row).filter(|(c, _)| !c.hidden) {
-        if out.len() > 1 {
-            out.push_str(", ");
+    let all: Vec<usize> = (0..table.columns.len()).filter(|at| !table.columns[*at].hidden).collect();
+    let is_whole = stmt.may_show(table, all.iter().copied());
+    let shown: Vec<usize> = all.into_iter().filter(|at| is_whole || stmt.may_show(table, [*at])).collect();
+    let value = |at: &usize| {
+        if row[*at].is_null() {
+            return "null".to_owned();
         }
-        if value.is_null() {
-            out.push_str("null");
-            continue;
-        }
-        let text = to_text(&stmt.eval, value, &column.ty);
+        let text = to_text(&stmt.eval, &row[*at], &table.columns[*at].ty);
         match text.char_indices().nth(LONGEST) {
-            Some((end, _)) => {
-                out.push_str(&text[..end]);
-                out.push_str("...");
-            }
-            None => out.push_str(&text),
+            Some((end, _)) => format!("{}...", &text[..end]),
+            None => text,
         }
+    };
+    let values = shown.iter().map(value).collect::<Vec<_>>().join(", ");
+    let names: Vec<&str> = shown.iter().map(|at| table.columns[*at].name.as_str()).collect();
+    match (is_whole, names.is_empty()) {
+        (true, _) => error.with_detail(format!("Failing row contains ({values}).")),
+        (false, false) => {
+            error.with_detail(format!("Failing row contains ({}) = ({values}).", names.join(", ")))
+        }
+        (false, true) => error,
     }
-    out.push(')');
-    out
 }
 
 fn schema_name<'s>(stmt: &'s Statement, table: &TableDesc) -> &'s str {
@@ -108,8 +110,7 @@ fn not_null_violation(stmt: &Statement, table: &TableDesc, column: usize, row: &
         "null value in column \"{name}\" of relation \"{}\" violates not-null constraint",
         table.name
     );
-    SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
-        .with_detail(format!("Failing row contains {}.", row_text(stmt, table, row)))
+    with_row(SqlError::new(SqlState::NOT_NULL_VIOLATION, message), stmt, table, row)
         .with_table(schema_name(stmt, table), table.name.clone())
         .with_column(name.clone())
 }
@@ -127,13 +128,11 @@ pub(super) fn check_violation(stmt: &Statement, table: &TableDesc, check: &str, 
     }
     if check == PARTITION_CHECK {
         let message = format!("new row for relation \"{}\" violates partition constraint", table.name);
-        return SqlError::new(SqlState::CHECK_VIOLATION, message)
-            .with_detail(format!("Failing row contains {}.", row_text(stmt, table, row)))
+        return with_row(SqlError::new(SqlState::CHECK_VIOLATION, message), stmt, table, row)
             .with_table(schema_name(stmt, table), table.name.clone());
     }
     let message = format!("new row for relation \"{}\" violates check constraint \"{check}\"", table.name);
-    SqlError::new(SqlState::CHECK_VIOLATION, message)
-        .with_detail(format!("Failing row contains {}.", row_text(stmt, table, row)))
+    with_row(SqlError::new(SqlState::CHECK_VIOLATION, message), stmt, table, row)
         .with_table(schema_name(stmt, table), table.name.clone())
         .with_constraint(check)
 }
@@ -141,12 +140,14 @@ pub(super) fn check_violation(stmt: &Statement, table: &TableDesc, check: &str, 
 #[cold]
 fn view_violation(stmt: &Statement, table: &TableDesc, view: &str, row: &[Datum]) -> SqlError {
     let message = format!("new row violates check option for view \"{view}\"");
-    SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message)
-        .with_detail(format!("Failing row contains {}.", row_text(stmt, table, row)))
+    with_row(SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message), stmt, table, row)
 }
 
-/// `Key (a, b)=(1, 2)`
+/// `Key (a, b)=(1, 2)`, or just `Key` for a role that may not read it.
 pub(crate) fn key_text(stmt: &Statement, table: &TableDesc, index: &IndexWriter, row: &[Datum]) -> String {
+    if !stmt.may_show(table, index.own_columns()) {
+        return "Key".to_owned();
+    }
     let table = index.successor().unwrap_or(table);
     // Rows of a table that is REGIONAL BY ROW are unique in all regions.
     let is_seen = |o: &usize| table.columns.get(*o).is_none_or(|column| column.name != ROW_REGION);

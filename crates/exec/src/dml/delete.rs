@@ -46,7 +46,7 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, out: &mut Vec<Batch>)
             for r in 0..batch.len() {
                 let mut row = batch.row(r);
                 row.truncate(width);
-                if may_repeat && !seen.insert(target.key(&row)?) {
+                if may_repeat && !seen.insert(target.key(&row)?) || target.is_taken(&row)? {
                     continue;
                 }
                 kept.push(r as u32);
@@ -149,6 +149,9 @@ async fn remove_children(
             return Err(still_referenced(target, row, &child));
         }
         stmt.deferred.note_written(&stmt.catalog, &child);
+        if stmt.catalog.has_publications() {
+            stmt.catalog.check_replica_identity(&child, true)?;
+        }
         let writer = TableWriter::new(&stmt.catalog, &child)?;
         let mut removed = Vec::with_capacity(rows.len());
         for (child_key, child_row) in rows {

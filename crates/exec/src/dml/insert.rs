@@ -313,12 +313,18 @@ fn orphan(
         "insert or update on table \"{}\" violates interleaving in parent \"{}\"",
         table.name, parent.name
     );
-    SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
-        .with_detail(format!(
+    let detail = || {
+        format!(
             "Key ({})=({}) is not present in table \"{}\".",
             names.join(", "),
             values.join(", "),
             parent.name
-        ))
+        )
+    };
+    let error = SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message);
+    target
+        .ctx
+        .stmt
+        .with_values(error, table, shared.iter().copied(), detail)
         .with_table(target.ctx.stmt.catalog.schema_name(table), table.name.clone())
 }

@@ -143,6 +143,11 @@ impl<'a> Target<'a> {
         }
     }
 
+    /// Whether a write in the statement's WITH list has had this row already.
+    fn is_taken(&self, row: &[Datum]) -> Result<bool> {
+        Ok(self.ctx.stmt.writes_apart() && self.ctx.stmt.has_written(&self.key(row)?))
+    }
+
     /// Refuses rows that a function has changed since they were read.
     fn check_unchanged(&self, deed: &str, rows: &[TableRow]) -> Result<()> {
         self.ctx.stmt.meddling.check(deed, rows.iter().map(|row| self.writer.primary.key(row)))

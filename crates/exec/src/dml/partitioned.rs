@@ -93,13 +93,20 @@ impl<'a> Parts<'a> {
         };
         let values: Vec<String> = key.iter().zip(&types).map(value).collect();
         let message = format!("no partition of relation \"{}\" found for row", table.name);
-        SqlError::new(SqlState::CHECK_VIOLATION, message)
-            .with_detail(format!(
+        let detail = || {
+            format!(
                 "Partition key of the failing row contains ({}) = ({}).",
                 names.join(", "),
                 values.join(", ")
-            ))
-            .with_table(stmt.catalog.schema_name(table), table.name.clone())
+            )
+        };
+        stmt.with_values(
+            SqlError::new(SqlState::CHECK_VIOLATION, message),
+            table,
+            0..table.columns.len(),
+            detail,
+        )
+        .with_table(stmt.catalog.schema_name(table), table.name.clone())
     }
 
     /// A row as one of a partition.

@@ -101,6 +101,16 @@ async fn apply_all(
     (assigned, changed): (&[usize], &[usize]),
     out: &mut Vec<Batch>,
 ) -> Result<u64> {
+    if target.ctx.stmt.writes_apart() {
+        let Changes { old, new, rest } = std::mem::take(&mut changes);
+        for ((old, new), rest) in old.into_iter().zip(new).zip(rest) {
+            if !target.is_taken(&old)? {
+                changes.old.push(old);
+                changes.new.push(new);
+                changes.rest.push(rest);
+            }
+        }
+    }
     if !target.is_looked_at(TriggerEvent::Update) {
         apply(target, types, &mut changes, changed, out).await?;
         return Ok(changes.new.len() as u64);

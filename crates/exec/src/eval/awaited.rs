@@ -26,7 +26,7 @@ pub(super) fn is_call(e: &Expr) -> bool {
     match e {
         Expr::Session { function, .. } => function.is_awaited(),
         Expr::Routine { .. } => true,
-        Expr::Domain { rules, .. } => rules.checks.iter().any(|(_, condition)| calls(condition)),
+        Expr::Domain { rules, .. } => domain::any_check(rules, calls),
         _ => false,
     }
 }

@@ -7,24 +7,40 @@ use super::Scope;
 use super::scalar::Row;
 use crate::context::Ctx;
 
+/// The values that rules are about, each with its own: the value or its elements, and their fields at any depth.
+fn parts<'a>(value: &'a Datum, rules: &'a DomainRules, out: &mut Vec<(&'a Datum, &'a DomainRules)>) {
+    let values = match value {
+        Datum::Array(array) if rules.ty.is_array() => array.elements(),
+        _ if rules.ty.is_array() => &[],
+        _ => std::slice::from_ref(value),
+    };
+    for value in values {
+        // A domain may lie over an array of rows.
+        let rows = match value {
+            Datum::Array(array) => array.elements(),
+            row => std::slice::from_ref(row),
+        };
+        for row in rows.iter().filter(|_| !rules.fields.is_empty()) {
+            let Datum::Record(fields) = row else { continue };
+            for (at, rules) in &rules.fields {
+                fields.get(*at).into_iter().for_each(|field| parts(field, rules, out));
+            }
+        }
+        out.push((value, rules));
+    }
+}
+
 impl Scope<'_> {
     /// Refuses what is no value of a domain.
     pub(super) fn check_domain(&self, value: &Datum, rules: &DomainRules) -> Result<()> {
-        match value {
-            Datum::Array(array) if rules.ty.is_array() => {
-                array.elements().iter().try_for_each(|element| self.check_value(element, rules))
-            }
-            _ if rules.ty.is_array() => Ok(()),
-            _ => self.check_value(value, rules),
-        }
-    }
-
-    fn check_value(&self, value: &Datum, rules: &DomainRules) -> Result<()> {
-        check_null(value, rules)?;
-        for (check, condition) in &rules.checks {
-            let row = std::slice::from_ref(value);
-            if self.datum(condition, Row::Values(row))?.as_bool() == Some(false) {
-                return Err(violation(check, rules));
+        let mut all = Vec::new();
+        parts(value, rules, &mut all);
+        for (value, rules) in all {
+            check_null(value, rules)?;
+            for (check, condition) in &rules.checks {
+                if self.datum(condition, Row::Values(std::slice::from_ref(value)))?.as_bool() == Some(false) {
+                    return Err(violation(check, rules));
+                }
             }
         }
         Ok(())
@@ -33,12 +49,9 @@ impl Scope<'_> {
 
 /// As [`Scope::check_domain`], for checks that call functions.
 pub(super) async fn check(ctx: Ctx<'_>, value: &Datum, rules: &DomainRules) -> Result<()> {
-    let values = match value {
-        Datum::Array(array) if rules.ty.is_array() => array.elements(),
-        _ if rules.ty.is_array() => &[],
-        _ => std::slice::from_ref(value),
-    };
-    for value in values {
+    let mut all = Vec::new();
+    parts(value, rules, &mut all);
+    for (value, rules) in all {
         check_null(value, rules)?;
         for (check, condition) in &rules.checks {
             if ctx.value(condition, Row::Values(std::slice::from_ref(value))).await?.as_bool() == Some(false)
@@ -48,6 +61,12 @@ pub(super) async fn check(ctx: Ctx<'_>, value: &Datum, rules: &DomainRules) -> R
         }
     }
     Ok(())
+}
+
+/// Whether `holds` is true of a check, at any depth.
+pub(super) fn any_check(rules: &DomainRules, holds: fn(&meridian_plan::Expr) -> bool) -> bool {
+    rules.checks.iter().any(|(_, condition)| holds(condition))
+        || rules.fields.iter().any(|(_, field)| any_check(field, holds))
 }
 
 fn name(rules: &DomainRules) -> &str {

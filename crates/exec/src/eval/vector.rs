@@ -147,6 +147,10 @@ impl Scope<'_> {
                     Some(rows) => Cow::Owned(column.gather(rows)),
                 }))
             }
+            // A large value that is only a step on the way is made for one row at a time, and not for a column of them.
+            Expr::Call { args, .. } if len > 1 && args.iter().any(Expr::expands) => {
+                self.row_by_row(e, view).map(owned)
+            }
             Expr::Call { function, args } => {
                 let args: SmallVec<[Values<'b>; 3]> =
                     args.iter().map(|a| self.values(a, view)).collect::<Result<_>>()?;
@@ -198,8 +202,14 @@ impl Scope<'_> {
 
     fn row_by_row(&self, e: &Expr, view: View<'_>) -> Result<Column> {
         let mut out = Column::with_capacity(&e.ty(), view.len());
+        let mut bytes = 0;
         for row in 0..view.len() {
-            out.push(self.datum(e, Row::Batch(view.batch, view.home(row)))?);
+            let value = self.datum(e, Row::Batch(view.batch, view.home(row)))?;
+            bytes += value.heap_size();
+            if bytes > crate::ops::BATCH_BYTES {
+                self.eval.allow(bytes)?;
+            }
+            out.push(value);
         }
         Ok(out)
     }

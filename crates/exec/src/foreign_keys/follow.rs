@@ -51,14 +51,23 @@ pub(crate) struct KeyChange {
 }
 
 impl KeyEvent {
+    /// Whether rows of the child follow their parent, which they do as the child's owner.
+    pub(crate) fn writes(&self) -> bool {
+        !matches!(self.action(), KeyAction::NoAction | KeyAction::Restrict)
+    }
+
+    fn action(&self) -> KeyAction {
+        match self.cause {
+            Cause::Referring => KeyAction::NoAction,
+            Cause::Removed => self.link.key().on_delete,
+            Cause::Changed => self.link.key().on_update,
+        }
+    }
+
     /// Does what the constraint asks for.
     pub(crate) async fn follow(self, stmt: &Statement) -> Result<()> {
+        let action = self.action();
         let KeyEvent { link, cause, keys } = self;
-        let action = match cause {
-            Cause::Referring => KeyAction::NoAction,
-            Cause::Removed => link.key().on_delete,
-            Cause::Changed => link.key().on_update,
-        };
         if action == KeyAction::NoAction {
             let mut keys: Vec<Vec<Datum>> = keys.into_iter().map(|k| k.key).collect();
             keys.sort_unstable();
@@ -96,6 +105,9 @@ impl KeyEvent {
             memory.grow(2 * row.iter().map(|d| size_of::<Datum>() + d.heap_size()).sum::<usize>())?;
         }
         let has_rows = found.iter().any(|rows| !rows.is_empty());
+        if has_rows && stmt.catalog.has_publications() {
+            stmt.catalog.check_replica_identity(link.child(), event == TriggerEvent::Delete)?;
+        }
         if has_rows && event == TriggerEvent::Delete {
             delete(stmt, &link, found.into_iter().flatten().collect()).await?;
         } else if has_rows {
@@ -191,6 +203,7 @@ fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>) -> Result<
         eval: &stmt.eval,
         variables: &meridian_plan::NO_VARIABLES,
         random_serials: false,
+        checks_bodies: false,
         steering: Default::default(),
     })
 }
@@ -264,7 +277,7 @@ pub(super) fn violation(stmt: &Statement, link: &Link, cause: Cause, key: &[Datu
     let (child, parent) = (link.child(), link.parent());
     let text = link.text(stmt, cause.side(), key);
     if cause == Cause::Referring {
-        let detail = format!("Key {text} is not present in table \"{}\".", parent.name);
+        let detail = format!("{text} is not present in table \"{}\".", parent.name);
         return link.refused(stmt).with_detail(detail);
     }
     let message = format!(
@@ -274,7 +287,7 @@ pub(super) fn violation(stmt: &Statement, link: &Link, cause: Cause, key: &[Datu
         child.name
     );
     SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
-        .with_detail(format!("Key {text} is still referenced from table \"{}\".", child.name))
+        .with_detail(format!("{text} is still referenced from table \"{}\".", child.name))
         .with_table(stmt.catalog.schema_name(child), child.name.clone())
         .with_constraint(link.key().name.clone())
 }

@@ -137,7 +137,10 @@ impl Link {
         let names: Vec<String> = ordinals.iter().map(|&o| table.part_name(o)).collect();
         let values: Vec<String> =
             ordinals.iter().zip(values).map(|(&o, v)| to_text(&stmt.eval, v, table.part_type(o))).collect();
-        format!("({})=({})", names.join(", "), values.join(", "))
+        match stmt.may_show(table, ordinals.iter().copied()) {
+            true => format!("Key ({})=({})", names.join(", "), values.join(", ")),
+            false => "Key".to_owned(),
+        }
     }
 
     /// How rows that refer to a parent's key are locked: those that follow it will be written.

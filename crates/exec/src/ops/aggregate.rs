@@ -107,12 +107,40 @@ impl<'a> AggregateOp<'a> {
             }
             for set in &mut sets {
                 let columns: Vec<&Column> = set.columns.iter().map(|&c| &keys[c]).collect();
-                set.feed(self.ctx, &columns, &inputs, len).await?;
+                let own = self.with_keys_left_out(&set.columns, &inputs, len);
+                set.feed(self.ctx, &columns, own.as_deref().unwrap_or(&inputs), len).await?;
             }
         }
         self.input = self.carried.is_some().then_some(input);
         self.rest = sets.into_iter().rev().map(Rest::Groups).collect();
         Ok(())
+    }
+
+    /// The inputs of the calls for a grouping set, where one has a key before WITHIN GROUP that the set leaves out: that
+    /// argument is NULL there.
+    fn with_keys_left_out(&self, set: &[usize], inputs: &[CallInput], len: usize) -> Option<Vec<CallInput>> {
+        self.plan.grouping_sets.as_ref()?;
+        let is_left_out = |e: &meridian_plan::Expr| {
+            let is_key = |e: &meridian_plan::Expr| {
+                self.plan
+                    .group_by
+                    .iter()
+                    .enumerate()
+                    .any(|(at, key)| !set.contains(&at) && meridian_plan::same_expr(key, e))
+            };
+            e.any(&mut |e| is_key(e))
+        };
+        let calls = || self.plan.aggregates.iter();
+        calls().flat_map(|call| call.direct_arguments()).find(|e| is_left_out(e))?;
+        let all: Vec<u32> = (0..len as u32).collect();
+        let own = |(call, input): (&meridian_plan::physical::AggregateCall, &CallInput)| {
+            let mut input = input.gather(&all, len);
+            for (at, e) in call.direct_arguments().iter().enumerate().filter(|(_, e)| is_left_out(e)) {
+                input.set_null(at, &e.ty());
+            }
+            input
+        };
+        Some(calls().zip(inputs).map(own).collect())
     }
 
     /// What the calls take in, from the columns behind the keys of a partial aggregate or of a partition.

@@ -3,81 +3,69 @@
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_plan::physical::{Apply, JoinKind};
 
-use super::filter::keep;
-use super::{BoxOperator, Next, Operator, Pieces, build};
+use super::{BoxOperator, Next, Operator, build, keep};
 use crate::context::Ctx;
 use crate::eval::Row;
+use crate::run::{Producer, Slot, hand_out};
 
-/// Runs the right side for every left row.
-pub(super) struct ApplyOp<'a> {
-    ctx: Ctx<'a>,
-    apply: &'a Apply,
-    left: BoxOperator<'a>,
-    batch: Batch,
-    row: usize,
-    out: Pieces,
-}
+/// Runs the right side for every left row. The right side borrows that row's values, so the loops are a future that
+/// hands out each batch as it is made: a LIMIT above ends a long right side early.
+pub(super) struct ApplyOp<'a>(parking_lot::Mutex<Producer<'a>>);
 
 impl<'a> ApplyOp<'a> {
     pub(super) fn new(ctx: Ctx<'a>, apply: &'a Apply) -> Result<Self> {
         let left = build(ctx, &apply.left)?;
-        Ok(ApplyOp { ctx, apply, left, batch: Batch::default(), row: 0, out: Pieces::default() })
+        Ok(ApplyOp(Producer::new(|slot| Box::pin(run(ctx, apply, left, slot))).into()))
     }
+}
 
-    /// The output for one left row.
-    async fn run(&self, row: usize) -> Result<Batch> {
-        let at = Row::Batch(&self.batch, row);
-        let resolved = self.ctx.resolve_row(&self.apply.args, at).await?;
-        let scope = self.ctx.scope_with(&resolved);
-        let args = self.apply.args.iter().map(|e| scope.datum(e, at)).collect::<Result<Vec<Datum>>>()?;
-        let inner = Ctx { outer: &args, ..self.ctx };
-        let mut right = build(inner, &self.apply.right)?;
-        let mut out: Option<Batch> = None;
-        let mut memory = self.ctx.stmt.memory.reservation();
-        while let Some(batch) = right.next().await? {
-            let repeated = vec![row as u32; batch.len()];
-            let len = batch.len();
-            let mut columns: Vec<Column> = self.batch.columns().iter().map(|c| c.gather(&repeated)).collect();
-            columns.extend(batch.into_columns());
-            let mut pairs = Batch::new(columns, len);
-            if let Some(on) = &self.apply.on {
-                pairs = keep(self.ctx, on, pairs).await?;
-            }
-            memory.grow(pairs.heap_size())?;
-            match &mut out {
-                None => out = Some(pairs),
-                Some(out) => out.append(&pairs),
-            }
-        }
-        match out {
-            Some(out) if !out.is_empty() => Ok(out),
-            _ if self.apply.kind == JoinKind::Left => {
-                let mut columns: Vec<Column> =
-                    self.batch.columns().iter().map(|c| c.gather(&[row as u32])).collect();
-                columns.extend(self.apply.right.types.iter().map(|t| Column::constant(t, &Datum::Null, 1)));
-                Ok(Batch::new(columns, 1))
-            }
-            _ => Ok(Batch::default()),
+async fn run(ctx: Ctx<'_>, apply: &Apply, mut left: BoxOperator<'_>, slot: Slot) -> Result<()> {
+    while let Some(batch) = left.next().await? {
+        for row in 0..batch.len() {
+            ctx.stmt.checkpoint().await?;
+            run_row(ctx, apply, &batch, row, &slot).await?;
         }
     }
+    Ok(())
+}
+
+/// Hands out the output for one left row.
+async fn run_row(ctx: Ctx<'_>, apply: &Apply, left: &Batch, row: usize, slot: &Slot) -> Result<()> {
+    let at = Row::Batch(left, row);
+    let resolved = ctx.resolve_row(&apply.args, at).await?;
+    let scope = ctx.scope_with(&resolved);
+    let args = apply.args.iter().map(|e| scope.datum(e, at)).collect::<Result<Vec<Datum>>>()?;
+    let beside = |right: Vec<Column>, len: usize| {
+        let repeated = vec![row as u32; len];
+        Batch::new(left.columns().iter().map(|c| c.gather(&repeated)).chain(right).collect(), len)
+    };
+    let width: usize = left.columns().iter().map(|c| c.get(row).heap_size()).sum();
+    let rows_max = (super::BATCH_BYTES / width.max(1)).max(1);
+    let mut right = build(Ctx { outer: &args, ..ctx }, &apply.right)?;
+    let mut has_match = false;
+    while let Some(batch) = right.next().await? {
+        let mut pieces = super::Pieces::of(batch);
+        while let Some(piece) = pieces.take(rows_max) {
+            let len = piece.len();
+            let mut pairs = beside(piece.into_columns(), len);
+            if let Some(on) = &apply.on {
+                pairs = keep(ctx, on, pairs).await?;
+            }
+            if !pairs.is_empty() {
+                has_match = true;
+                hand_out(slot, pairs).await;
+            }
+        }
+    }
+    if !has_match && apply.kind == JoinKind::Left {
+        let nulls = apply.right.types.iter().map(|t| Column::constant(t, &Datum::Null, 1));
+        hand_out(slot, beside(nulls.collect(), 1)).await;
+    }
+    Ok(())
 }
 
 impl Operator for ApplyOp<'_> {
     fn next(&mut self) -> Next<'_> {
-        Box::pin(async move {
-            loop {
-                if let Some(piece) = self.out.next() {
-                    return Ok(Some(piece));
-                }
-                self.ctx.stmt.checkpoint().await?;
-                if self.row == self.batch.len() {
-                    let Some(batch) = self.left.next().await? else { return Ok(None) };
-                    self.batch = batch;
-                    self.row = 0;
-                }
-                self.row += 1;
-                self.out = Pieces::of(self.run(self.row - 1).await?);
-            }
-        })
+        Box::pin(std::future::poll_fn(|cx| self.0.get_mut().poll_next(cx)))
     }
 }

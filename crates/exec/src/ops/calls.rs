@@ -39,6 +39,11 @@ impl CallInput {
         Ok(CallInput { args: args.into_columns(), order_args: order_args.into_columns(), rows })
     }
 
+    /// Makes an argument NULL in all rows.
+    pub(super) fn set_null(&mut self, at: usize, ty: &DataType) {
+        self.args[at] = Column::constant(ty, &Datum::Null, self.args[at].len());
+    }
+
     /// The arguments of the rows picked, of `len`.
     pub(super) fn gather(&self, picked: &[u32], len: usize) -> CallInput {
         let gather = |columns: &[Column], rows: &[u32]| columns.iter().map(|c| c.gather(rows)).collect();

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::context::Statement;
+use crate::disclosure::{KeyViewer, reads_all};
 use crate::table::IndexWriter;
 use meridian_catalog::{ClusterTable, Relation, SessionTable, TableRef, VirtualSource, VirtualTable};
 use meridian_datum::{
@@ -41,14 +42,6 @@ pub(super) fn text(v: impl AsRef<str>) -> Datum {
     Datum::from(v.as_ref())
 }
 
-pub(super) fn key(k: &Key) -> Datum {
-    Datum::from(meridian_keys::Pretty(k.as_bytes()).to_string())
-}
-
-fn opt_key(k: Option<&Key>) -> Datum {
-    k.map_or(Datum::Null, key)
-}
-
 /// A timestamp as decimal nanoseconds, the form that AS OF SYSTEM TIME takes.
 fn nanos(t: Timestamp) -> Datum {
     int(t.as_nanos())
@@ -67,12 +60,12 @@ fn table_of(stmt: &Statement, start: &Key) -> Datum {
     table.map_or(Datum::Null, |t| text(&t.name))
 }
 
-fn shard_row(stmt: &Statement, s: ShardInfo) -> Vec<Datum> {
+fn shard_row(stmt: &Statement, viewer: &KeyViewer<'_>, s: ShardInfo) -> Vec<Datum> {
     let replicas = s.replicas.iter().map(|n| Datum::Int(i64::from(n.get()))).collect();
     vec![
         int(s.group),
-        key(&s.start),
-        opt_key(s.end.as_ref()),
+        viewer.show(Some(&s.start)),
+        viewer.show(s.end.as_ref()),
         table_of(stmt, &s.start),
         int(s.generation),
         Datum::Array(Arc::new(ArrayValue::new(DataType::Int8, replicas))),
@@ -166,7 +159,8 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
             })
             .collect(),
         ClusterTable::Shards => {
-            stmt.wait(cluster.shards()).await?.into_iter().map(|s| shard_row(stmt, s)).collect()
+            let viewer = KeyViewer::of(stmt);
+            stmt.wait(cluster.shards()).await?.into_iter().map(|s| shard_row(stmt, &viewer, s)).collect()
         }
         ClusterTable::Replicas => stmt.wait(cluster.shards()).await?.iter().flat_map(replica_rows).collect(),
         ClusterTable::Regions => super::regions::region_rows(stmt).await?,
@@ -198,9 +192,10 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         ClusterTable::Locks => {
             let locks = stmt.wait(cluster.locks()).await?;
             let pids = if locks.is_empty() { HashMap::new() } else { super::sessions::pids(stmt).await? };
+            let viewer = KeyViewer::of(stmt);
             let row = |l: LockInfo| {
                 let pid = pids.get(&l.txn).map_or(Datum::Null, |pid| Datum::Int(i64::from(*pid)));
-                let (start, end) = (key(&l.start), opt_key(l.end.as_ref()));
+                let (start, end) = (viewer.show(Some(&l.start)), viewer.show(l.end.as_ref()));
                 let table = table_of(stmt, &l.start);
                 vec![int(l.group), start, end, text(l.txn), text(l.mode), l.granted.into(), table, pid]
             };
@@ -300,6 +295,10 @@ pub(super) async fn cluster_function(
         }
         ClusterFunction::CheckTable => {
             let table = find_table(stmt, args.first().unwrap_or(&Datum::Null))?;
+            // What it finds names rows.
+            if !reads_all(&stmt.authority(), &stmt.catalog, &table) {
+                return Err(meridian_catalog::permission_denied("table", &table.name));
+            }
             crate::check::check_table(stmt, &table).await?;
             for partition in stmt.catalog.partition_tree(table.id) {
                 crate::check::check_table(stmt, partition).await?;

@@ -7,11 +7,45 @@ use meridian_plan::Expr;
 
 use super::partial::Partial;
 use super::{BoxOperator, JoinFilter, Next, Operator};
+use super::{Pieces, rows_like};
 use crate::context::Ctx;
+
+/// An input whose batches are cut to the number of rows that are wanted at a time.
+struct Paced<'a> {
+    input: BoxOperator<'a>,
+    rest: Pieces,
+    /// The expressions over the rows have effects, which no row beyond a LIMIT may have.
+    has_effects: bool,
+    /// Rows that a LIMIT above still takes.
+    wanted: usize,
+}
+
+impl<'a> Paced<'a> {
+    fn new(input: BoxOperator<'a>, has_effects: bool) -> Self {
+        Paced { input, rest: Pieces::default(), has_effects, wanted: usize::MAX }
+    }
+
+    fn limit(&mut self, rows: usize) {
+        if self.has_effects {
+            self.wanted = rows.max(1);
+        }
+        self.input.limit(rows);
+    }
+
+    async fn next(&mut self, rows_max: usize) -> Result<Option<Batch>> {
+        let rows = rows_max.min(self.wanted);
+        if let Some(piece) = self.rest.take(rows) {
+            return Ok(Some(piece));
+        }
+        let Some(batch) = self.input.next().await? else { return Ok(None) };
+        self.rest = Pieces::of(batch);
+        Ok(self.rest.take(rows))
+    }
+}
 
 /// Keeps the rows for which a condition is true.
 pub(super) struct FilterOp<'a> {
-    input: BoxOperator<'a>,
+    input: Paced<'a>,
     ctx: Ctx<'a>,
     condition: &'a Expr,
     /// The condition mentions no column, and was not looked at yet.
@@ -22,7 +56,7 @@ impl<'a> FilterOp<'a> {
     pub(super) fn new(input: BoxOperator<'a>, ctx: Ctx<'a>, condition: &'a Expr) -> Self {
         let depends = |e: &Expr| matches!(e, Expr::Column { .. } | Expr::Subquery(_));
         let is_once = !condition.is_volatile() && !condition.any(&mut |e| depends(e));
-        FilterOp { input, ctx, condition, is_once }
+        FilterOp { input: Paced::new(input, condition.is_volatile()), ctx, condition, is_once }
     }
 }
 
@@ -53,7 +87,7 @@ impl Operator for FilterOp<'_> {
             {
                 return Ok(None);
             }
-            while let Some(batch) = self.input.next().await? {
+            while let Some(batch) = self.input.next(usize::MAX).await? {
                 self.ctx.stmt.checkpoint().await?;
                 let kept = keep(self.ctx, self.condition, batch).await?;
                 if !kept.is_empty() {
@@ -64,16 +98,22 @@ impl Operator for FilterOp<'_> {
         })
     }
 
+    fn limit(&mut self, rows: usize) {
+        self.input.limit(rows);
+    }
+
     fn narrow(&mut self, filter: JoinFilter) {
         if !self.condition.is_volatile() {
-            self.input.narrow(filter);
+            self.input.input.narrow(filter);
         }
     }
 }
 
 /// Computes columns.
 pub(super) struct ProjectOp<'a> {
-    input: BoxOperator<'a>,
+    input: Paced<'a>,
+    /// Rows that are computed at a time. Where values may be large, it follows the size of those before.
+    rows_max: usize,
     ctx: Ctx<'a>,
     exprs: &'a [Expr],
     /// A partial aggregate below has taken the expressions over.
@@ -82,7 +122,14 @@ pub(super) struct ProjectOp<'a> {
 
 impl<'a> ProjectOp<'a> {
     pub(super) fn new(input: BoxOperator<'a>, ctx: Ctx<'a>, exprs: &'a [Expr]) -> Self {
-        ProjectOp { input, ctx, exprs, is_idle: false }
+        let rows_max = if exprs.iter().any(Expr::expands) { 1 } else { usize::MAX };
+        ProjectOp {
+            input: Paced::new(input, exprs.iter().any(Expr::is_volatile)),
+            rows_max,
+            ctx,
+            exprs,
+            is_idle: false,
+        }
     }
 }
 
@@ -97,21 +144,31 @@ pub(crate) async fn project(ctx: Ctx<'_>, exprs: &[Expr], batch: &Batch) -> Resu
 impl Operator for ProjectOp<'_> {
     fn next(&mut self) -> Next<'_> {
         Box::pin(async move {
-            match self.input.next().await? {
-                Some(batch) if !self.is_idle => Ok(Some(project(self.ctx, self.exprs, &batch).await?)),
-                other => Ok(other),
+            if self.is_idle {
+                return self.input.next(usize::MAX).await;
             }
+            let Some(batch) = self.input.next(self.rows_max).await? else { return Ok(None) };
+            let out = project(self.ctx, self.exprs, &batch).await?;
+            if self.rows_max != usize::MAX {
+                self.rows_max = rows_like(&out).min(self.rows_max.saturating_mul(8)).min(super::BATCH_ROWS);
+                self.ctx.stmt.checkpoint().await?;
+            }
+            Ok(Some(out))
         })
+    }
+
+    fn limit(&mut self, rows: usize) {
+        self.input.limit(rows);
     }
 
     fn aggregate(&mut self, partial: &Arc<Partial>) {
         self.is_idle = true;
-        self.input.aggregate(partial);
+        self.input.input.aggregate(partial);
     }
 
     fn narrow(&mut self, filter: JoinFilter) {
         if let Some(filter) = filter.below(self.exprs).filter(|_| !self.exprs.iter().any(Expr::is_volatile)) {
-            self.input.narrow(filter);
+            self.input.input.narrow(filter);
         }
     }
 }
@@ -167,6 +224,7 @@ impl Operator for LimitOp<'_> {
             };
             let mut out = None;
             while pass > 0 {
+                self.input.limit(usize::try_from(skip.saturating_add(pass)).unwrap_or(usize::MAX));
                 let Some(batch) = self.input.next().await? else { break };
                 let from = skip.min(batch.len() as u64);
                 let to = (from + pass.min(u64::MAX - from)).min(batch.len() as u64);

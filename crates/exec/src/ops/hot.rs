@@ -6,7 +6,7 @@ use meridian_keys::IndexKey;
 use meridian_kv_api::{HotRange, LoadShape};
 use meridian_types::Key;
 
-use super::cluster::{int, key as pretty, text};
+use super::cluster::{int, text};
 use crate::context::Statement;
 
 /// The table and the index that a key is of.
@@ -58,7 +58,7 @@ fn row(stmt: &Statement, range: HotRange) -> Vec<Datum> {
         int(range.leader.get().into()),
         found.map_or(Datum::Null, |(table, _)| text(&table.name)),
         found.map_or(Datum::Null, |(_, index)| text(&index.name)),
-        key.map_or(Datum::Null, pretty),
+        crate::disclosure::KeyViewer::of(stmt).show(key),
         int(range.reads),
         int(range.writes),
         pattern,

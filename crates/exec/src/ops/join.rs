@@ -351,7 +351,8 @@ impl<'a> JoinOp<'a> {
     /// The candidate pairs of left rows from `probe.row` on, until there are enough; moves `probe.row`.
     fn candidates(&self, probe: &mut Probe) -> Pairs {
         let mut pairs = Pairs::default();
-        while probe.row < probe.batch.len() && pairs.left.len() < PAIRS_MAX {
+        let pairs_max = PAIRS_MAX.min(super::rows_like(&probe.batch));
+        while probe.row < probe.batch.len() && pairs.left.len() < pairs_max {
             let row = probe.row;
             match &self.keys {
                 Some(keys) => keys.candidates(&probe.keys, row, probe.hashes[row], &mut pairs.right),

@@ -47,6 +47,10 @@ impl Operator for MeasuredOp<'_> {
         })
     }
 
+    fn limit(&mut self, rows: usize) {
+        self.op.limit(rows);
+    }
+
     fn narrow(&mut self, filter: super::JoinFilter) {
         self.op.narrow(filter);
     }

@@ -60,6 +60,14 @@ pub(crate) use twins::TwinRows;
 /// Rows that an operator gathers before it hands them on.
 pub(crate) const BATCH_ROWS: usize = 1024;
 
+/// Bytes that a batch should not exceed where an operator makes rows larger or more.
+pub(crate) const BATCH_BYTES: usize = 4 << 20;
+
+/// How many rows like those of a batch fit into [`BATCH_BYTES`]; one at least.
+pub(crate) fn rows_like(batch: &Batch) -> usize {
+    (BATCH_BYTES / (batch.heap_size() / batch.len().max(1)).max(1)).max(1)
+}
+
 /// An operator's next rows. Not by `async_trait`: its bounds make the compiler prove anew for each operator that all of a plan
 /// is `Sync`, which takes minutes.
 pub(crate) type Next<'a> = futures::future::BoxFuture<'a, Result<Option<Batch>>>;
@@ -81,6 +89,9 @@ pub(crate) trait Operator: Send + Sync {
 
     /// Rows that the filter drops are of no use above. It may give them all the same.
     fn narrow(&mut self, _filter: JoinFilter) {}
+
+    /// No more than so many further rows are of use above. An operator whose expressions have effects heeds it.
+    fn limit(&mut self, _rows: usize) {}
 
     /// From its first rows on it gives what `partial` makes of them instead. Only scans and projections are told so.
     fn aggregate(&mut self, _partial: &Arc<partial::Partial>) {
@@ -264,8 +275,13 @@ impl Pieces {
 
     /// The next piece.
     pub(crate) fn next(&mut self) -> Option<Batch> {
+        self.take(BATCH_ROWS)
+    }
+
+    /// The next piece, of so many rows at most.
+    pub(crate) fn take(&mut self, rows: usize) -> Option<Batch> {
         let from = self.next;
-        let to = (from + BATCH_ROWS).min(self.batch.len());
+        let to = from.saturating_add(rows).min(self.batch.len());
         if from == to {
             return None;
         }

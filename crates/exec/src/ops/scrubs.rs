@@ -5,10 +5,11 @@ use std::sync::Arc;
 use meridian_datum::{ArrayValue, DataType, Datum, Result};
 use meridian_kv_api::ScrubInfo;
 
-use super::cluster::{int, key, timestamptz};
+use super::cluster::{int, timestamptz};
 use crate::context::Statement;
+use crate::disclosure::KeyViewer;
 
-fn row(scrub: ScrubInfo) -> Vec<Datum> {
+fn row(viewer: &KeyViewer<'_>, scrub: ScrubInfo) -> Vec<Datum> {
     let state = match (scrub.proved, scrub.found) {
         (None, None) => "not scrubbed",
         (proved, found) if proved > found => "equal",
@@ -24,12 +25,13 @@ fn row(scrub: ScrubInfo) -> Vec<Datum> {
         of_proof(scrub.rows),
         of_proof(scrub.bytes),
         scrub.found.map_or(Datum::Null, timestamptz),
-        scrub.keys.as_ref().map_or(Datum::Null, |keys| key(&keys.start)),
-        scrub.keys.as_ref().and_then(|keys| keys.end.as_ref()).map_or(Datum::Null, key),
+        viewer.show(scrub.keys.as_ref().map(|keys| &keys.start)),
+        viewer.show(scrub.keys.as_ref().and_then(|keys| keys.end.as_ref())),
         scrub.found.map_or(Datum::Null, |_| Datum::Array(Arc::new(ArrayValue::new(DataType::Int8, odd)))),
     ]
 }
 
 pub(super) async fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
-    Ok(stmt.wait(stmt.cluster.scrubs()).await?.into_iter().map(row).collect())
+    let viewer = KeyViewer::of(stmt);
+    Ok(stmt.wait(stmt.cluster.scrubs()).await?.into_iter().map(|scrub| row(&viewer, scrub)).collect())
 }

@@ -1,6 +1,7 @@
 //! What sequences have given so far: queries of one, and `pg_sequences`.
 
 use meridian_catalog::{ObjectId, sequence_rows};
+use meridian_catalog::{Part, Privileges};
 use meridian_datum::{Datum, Result};
 
 use crate::context::Statement;
@@ -15,10 +16,12 @@ pub(super) async fn row(stmt: &Statement, id: ObjectId) -> Result<Vec<Datum>> {
 /// The rows of `pg_sequences`.
 pub(super) async fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
     let database = stmt.catalog.database(stmt.session.database()).map(|d| d.id);
-    let mut rows = Vec::new();
+    let (mut rows, who) = (Vec::new(), stmt.authority());
     for (sequence, mut row) in sequence_rows(&stmt.catalog, database) {
         let counter = stmt.session.counter(&sequence, &stmt.cancel).await?;
-        row.push(if counter.is_called { Datum::Int(counter.last) } else { Datum::Null });
+        let may = who.may(&stmt.catalog, sequence.head.id, Part::Whole);
+        let is_shown = may.has(Privileges::SELECT) || may.has(Privileges::USAGE);
+        row.push(if counter.is_called && is_shown { Datum::Int(counter.last) } else { Datum::Null });
         rows.push(row);
     }
     Ok(rows)

@@ -240,8 +240,10 @@ impl Operator for TableFunctionOp<'_> {
             }
             self.ctx.stmt.checkpoint().await?;
             let mut out = Batch::with_capacity(self.types, BATCH_ROWS);
-            while out.len() < BATCH_ROWS {
+            let mut bytes = 0;
+            while out.len() < BATCH_ROWS && bytes < super::BATCH_BYTES {
                 let Some(mut row) = self.take()? else { break };
+                bytes += row.iter().map(Datum::heap_size).sum::<usize>();
                 if self.plan.ordinality {
                     self.ordinal += 1;
                     row.push(Datum::Int(self.ordinal));

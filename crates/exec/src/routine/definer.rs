@@ -19,10 +19,10 @@ use tokio::runtime::Handle;
 use crate::cancel::CancelHandle;
 use crate::session_view::{Rows, SequenceCall, SessionView};
 
-/// A session in whose place the owner of a function acts.
-pub(super) struct AsOwner {
-    pub(super) session: Arc<dyn SessionView>,
-    pub(super) owner: String,
+/// A session in whose place the owner of a function, a table or a view acts.
+pub(crate) struct AsOwner {
+    pub(crate) session: Arc<dyn SessionView>,
+    pub(crate) owner: String,
 }
 
 impl SessionInfo for AsOwner {
@@ -105,6 +105,14 @@ impl SessionView for AsOwner {
 
     fn restore_setting(&self, name: &str, value: Option<&str>) -> Result<()> {
         self.session.restore_setting(name, value)
+    }
+
+    fn is_replica(&self) -> bool {
+        self.session.is_replica()
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.session.is_read_only()
     }
 
     fn retention(&self) -> meridian_types::Duration {

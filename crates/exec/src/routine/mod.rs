@@ -32,6 +32,7 @@ use meridian_plan::routine::Routine;
 use meridian_plan::routine::syntax::{Block, Level};
 
 use crate::context::Statement;
+pub(crate) use definer::AsOwner;
 pub(crate) use within::Within;
 pub use within::run_statement;
 
@@ -96,6 +97,11 @@ pub trait Host: Send {
 
     /// Tells the client something.
     fn tell(&mut self, level: Level, message: SqlError);
+
+    /// Sends what was told, if that is much and the host can.
+    async fn drain(&mut self) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// The value of a function that a statement calls.

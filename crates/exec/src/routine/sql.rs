@@ -121,17 +121,24 @@ impl<'h, 'b> Run<'h, 'b> {
     ) -> T {
         let stmt = self.host.statement();
         let session_user = stmt.session.session_user();
+        let schemas = stmt.authority().open_path(
+            &stmt.catalog,
+            stmt.session.database(),
+            &path.user,
+            path.schemas.clone(),
+        );
         plan(&PlanContext {
             snapshot: &stmt.catalog,
             database: stmt.session.database(),
             user: &path.user,
             session_user: &session_user,
             row_security: path.row_security,
-            search_path: &path.schemas,
+            search_path: &schemas,
             param_types: types,
             eval: &stmt.eval,
             variables,
             random_serials: false,
+            checks_bodies: false,
             steering: Default::default(),
         })
     }

@@ -418,7 +418,10 @@ impl<'h, 'b> Run<'h, 'b> {
                 self.set_found(!rows.rows.is_empty())?;
                 self.return_rows(rows).await?;
             }
-            Action::Raise(raise) => self.raise(raise).await?,
+            Action::Raise(raise) => {
+                self.raise(raise).await?;
+                self.host.drain().await?;
+            }
             Action::Assert(condition, message) => {
                 let is_checked = self
                     .host

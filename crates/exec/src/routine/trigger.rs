@@ -60,6 +60,7 @@ pub(crate) fn plan_context<T>(
         eval: &stmt.eval,
         variables,
         random_serials: false,
+        checks_bodies: false,
         steering: Default::default(),
     })
 }

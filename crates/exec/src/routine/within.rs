@@ -156,11 +156,18 @@ impl Host for Within<'_> {
                     .with_hint("Use DO or a procedure, whose statements are the session's."));
             }
         }
-        if self.only_reads && !planned.is_read_only {
+        let writes = !planned.is_read_only && !planned.writes_by_calls;
+        if self.only_reads && writes {
             let message = format!("{name} is not allowed in a non-volatile function");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         let stmt = self.statement();
+        // A transaction that can't write has no id.
+        if writes && (stmt.txn.id().is_none() || stmt.session.is_read_only()) {
+            let name = if name == "SELECT" { "SELECT FOR UPDATE" } else { name };
+            let message = format!("cannot execute {name} in a read-only transaction");
+            return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+        }
         let statement = stmt.nested(planned, stmt.within(params), stmt.depth);
         run_statement(statement).await
     }

@@ -10,6 +10,9 @@ use meridian_types::{Key, Span};
 use super::key::{Prefix, key_direction, push_datum};
 use crate::context::Ctx;
 
+/// The most keys that several arrays are multiplied out to.
+const COMBINATIONS_MAX: usize = 16_384;
+
 /// What is to be read of an index.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum KeySpans {
@@ -33,8 +36,19 @@ pub(crate) async fn evaluate(
         Spans::All => Ok(KeySpans::Ranges(vec![Span::prefix(&builder.prefix.start().finish())])),
         Spans::Points(points) => {
             let mut keys = Vec::with_capacity(points.len());
+            let mut wider = Vec::new();
             for point in points {
+                if let Some(fewer) = builder.fewer(point, points.len()).await? {
+                    wider.extend(
+                        builder.prefixes(fewer).await?.into_iter().map(|key| Span::prefix(&key.finish())),
+                    );
+                    continue;
+                }
                 keys.extend(builder.prefixes(point).await?.into_iter().map(KeyBuilder::finish));
+            }
+            if !wider.is_empty() {
+                wider.extend(keys.iter().map(Span::prefix));
+                return Ok(KeySpans::Ranges(merge(wider)));
             }
             keys.sort_unstable();
             keys.dedup();
@@ -43,7 +57,12 @@ pub(crate) async fn evaluate(
         Spans::Ranges(ranges) => {
             let mut out = Vec::with_capacity(ranges.len());
             for range in ranges {
-                builder.range(range, &mut out).await?;
+                match builder.fewer(&range.equal, ranges.len()).await? {
+                    Some(fewer) => out.extend(
+                        builder.prefixes(fewer).await?.into_iter().map(|key| Span::prefix(&key.finish())),
+                    ),
+                    None => builder.range(range, &mut out).await?,
+                }
             }
             Ok(KeySpans::Ranges(merge(out)))
         }
@@ -83,6 +102,27 @@ enum Bound {
 }
 
 impl Builder<'_> {
+    /// The first of some key columns, where the arrays of all would multiply to more than [`COMBINATIONS_MAX`] keys, together
+    /// with `lists` others like them. The planner has kept the conditions on the others in the filter.
+    async fn fewer<'k>(&self, columns: &'k [SpanKey], lists: usize) -> Result<Option<&'k [SpanKey]>> {
+        let (mut product, mut is_multiplied) = (lists, lists > 1);
+        for (at, column) in columns.iter().enumerate() {
+            let SpanKey::AnyOf(e) = column else { continue };
+            let is_alone =
+                !is_multiplied && !columns[at + 1..].iter().any(|c| matches!(c, SpanKey::AnyOf(_)));
+            if is_alone {
+                break;
+            }
+            product =
+                product.saturating_mul(self.ctx.constant(e).await?.as_array().map_or(0, |array| array.len()));
+            if is_multiplied && product > COMBINATIONS_MAX {
+                return Ok(Some(&columns[..at]));
+            }
+            is_multiplied = true;
+        }
+        Ok(None)
+    }
+
     /// Every combination of the values of leading key columns; none where one of them can match nothing. Where entries are
     /// spread over buckets, that is one key in each bucket that can have them.
     async fn prefixes(&self, columns: &[SpanKey]) -> Result<Vec<KeyBuilder>> {

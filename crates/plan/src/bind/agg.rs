@@ -236,7 +236,10 @@ fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {
         _ => false,
     };
     let same_function = match (&a.function, &b.function) {
-        (Aggregation::BuiltIn(_), Aggregation::BuiltIn(_)) => a.name == b.name,
+        // A hypothetical rank has the directions of WITHIN GROUP in its function, and not in `order_by`.
+        (Aggregation::BuiltIn(f), Aggregation::BuiltIn(_)) => {
+            a.name == b.name && (f.direct_arguments() == 0 || !a.order_by.is_empty())
+        }
         (Aggregation::Defined(f), Aggregation::Defined(g)) => f.aggregate == g.aggregate,
         _ => false,
     };

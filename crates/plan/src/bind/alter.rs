@@ -112,7 +112,14 @@ impl Binder<'_> {
                 AlterAction::SetTiming { name: name.clone(), timing: *timing }
             }
         };
-        Ok(Ddl::AlterTable { table, actions: vec![action] })
+        // Partitions have the foreign keys of their parent under the same names.
+        let is_shared = |partition: &&TableRef| matches!(&action, AlterAction::SetTiming { name, .. } if partition.foreign_keys.iter().any(|key| key.name == *name));
+        let below = self.ctx.snapshot.partition_tree(table.id).into_iter().filter(is_shared).cloned();
+        let mut changes: Vec<Ddl> = below
+            .chain([table])
+            .map(|table| Ddl::AlterTable { table, actions: vec![action.clone()] })
+            .collect();
+        Ok(if changes.len() == 1 { changes.remove(0) } else { Ddl::Several(changes) })
     }
 
     fn alter_action(

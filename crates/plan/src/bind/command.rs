@@ -203,9 +203,6 @@ impl Binder<'_> {
 
     pub(super) fn command_table(&mut self, t: &TableName) -> Result<meridian_catalog::TableRef> {
         let table = self.stored_table(&t.parts, t.position)?;
-        if t.parts.len() > 1 {
-            self.reach_schema(table.schema);
-        }
         self.note_table(&table);
         Ok(table)
     }

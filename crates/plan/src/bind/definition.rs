@@ -272,6 +272,8 @@ impl Binder<'_> {
         let value = self.default_value(e, column)?;
         let e = &self.with_oids(e)?;
         match &value {
+            // It overrides the default of a domain.
+            Expr::Const(Datum::Null, _) if column.ty.is_domain() => return Ok(Some("NULL".to_owned())),
             Expr::Const(Datum::Null, _) => return Ok(None),
             Expr::Const(value, ty) if ty.user_type().is_some() => {
                 return Ok(Some(super::deparse::constant(value, ty)));

@@ -33,12 +33,42 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         let input = self.coerce(expr, &to.base(), context, at)?;
         let of = to.user_type().expect("a domain is a user's type");
-        let mut rules = DomainRules { ty: to.clone(), not_null: false, checks: Vec::new() };
+        let mut rules =
+            DomainRules { ty: to.clone(), not_null: false, checks: Vec::new(), fields: Vec::new() };
         self.add_rules(of, &mut rules)?;
         if !rules.not_null && rules.checks.is_empty() {
             return Ok(input);
         }
         Ok(Expr::Domain { input: Box::new(input), rules: Arc::new(rules) })
+    }
+
+    /// A composite value, or an array of them, whose fields have to be what their domains ask. Values that come as text or
+    /// as parameters have met no cast of their fields.
+    pub(super) fn check_fields(&mut self, value: Expr, ty: &DataType) -> Result<Expr> {
+        let fields =
+            if self.verbatim || self.findings.is_some() { Vec::new() } else { self.field_rules(ty)? };
+        if fields.is_empty() {
+            return Ok(value);
+        }
+        let rules = DomainRules { ty: ty.clone(), not_null: false, checks: Vec::new(), fields };
+        Ok(Expr::Domain { input: Box::new(value), rules: Arc::new(rules) })
+    }
+
+    fn field_rules(&mut self, ty: &DataType) -> Result<Vec<(usize, DomainRules)>> {
+        let row = ty.base();
+        let row = row.element().unwrap_or(row).base();
+        let mut all = Vec::new();
+        for (at, field) in row.fields().iter().enumerate() {
+            let fields = self.field_rules(&field.ty)?;
+            let mut rules = DomainRules { ty: field.ty.clone(), not_null: false, checks: Vec::new(), fields };
+            if let Some(of) = field.ty.user_type().filter(|_| field.ty.is_domain()) {
+                self.add_rules(of, &mut rules)?;
+            }
+            if rules.not_null || !rules.checks.is_empty() || !rules.fields.is_empty() {
+                all.push((at, rules));
+            }
+        }
+        Ok(all)
     }
 
     /// What a domain asks: first what those beneath it ask, then its own checks by name.

@@ -146,6 +146,7 @@ impl Binder<'_> {
             [.., schema, name] => (Some(schema), name),
             [] => return Ok(None),
         };
+        schema.map_or(Ok(()), |schema| self.check_schema(schema))?;
         let Some(database) = snapshot.database(self.ctx.database) else { return Ok(None) };
         let path = self.ctx.search_path.iter().map(|s| if s == "$user" { self.ctx.user } else { s.as_str() });
         let schemas: Vec<&str> = schema.map_or_else(|| path.collect(), |s| vec![s.as_str()]);

@@ -267,7 +267,16 @@ impl Binder<'_> {
         };
         if let Some(fields) = fields {
             // A row IS NULL when all its fields are, and IS NOT NULL when none is.
-            let parts = fields.iter().map(|f| Expr::IsNull { input: Box::new(f.clone()), negated }).collect();
+            // A field that is a row itself counts as a value, whatever its own fields are.
+            let test = |f: &Expr| match f.ty() {
+                ty if (ty.is_composite() || ty == DataType::Record) && !self.verbatim => Expr::IsDistinct {
+                    left: Box::new(f.clone()),
+                    right: Box::new(Expr::null(ty)),
+                    negated: !negated,
+                },
+                _ => Expr::IsNull { input: Box::new(f.clone()), negated },
+            };
+            let parts = fields.iter().map(test).collect();
             return Ok(conjunction(parts));
         }
         if !self.verbatim && (input.ty().is_composite() || input.ty() == DataType::Record) {

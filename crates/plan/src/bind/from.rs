@@ -282,20 +282,12 @@ impl Binder<'_> {
         let mark =
             parts.first().filter(|p| alias.is_none() && Mark::of(p).is_some()).map(|mark| marked(mark));
         let alias = alias.or(mark.as_ref());
-        if let Relation::Object(object) = &relation
-            && parts.len() > 1
-        {
-            self.reach_schema(object.head().schema);
-        }
         match relation {
             Relation::Table(t) => {
                 if t.materialized.as_ref().is_some_and(|m| !m.is_populated) {
                     let message = format!("materialized view \"{}\" has not been populated", t.name);
                     return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                         .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
-                }
-                if parts.len() > 1 {
-                    self.reach_schema(t.schema);
                 }
                 if self.is_only(at) {
                     self.refuse_kept_only(&t, at)?;
@@ -434,8 +426,10 @@ impl Binder<'_> {
     }
 
     /// Notes the rights that reading a virtual table takes, whether it is written as a table or as a function.
-    pub(super) fn note_virtual_read(&mut self, v: &VirtualTable) {
-        self.needs.extend(meridian_catalog::secret(v).map(Need::Superuser));
+    pub(super) fn note_virtual_read(&mut self, v: &Arc<VirtualTable>) {
+        if v.readers != meridian_catalog::Readers::All {
+            self.needs.push(Need::Virtual(v.clone()));
+        }
     }
 
     fn virtual_item(&mut self, v: &Arc<VirtualTable>, alias: Option<&ast::TableAlias>) -> Result<FromItem> {

@@ -297,6 +297,17 @@ impl Binder<'_> {
             Some(ConflictTarget::Columns(names)) => Some(self.arbiters(table, alias.clone(), names)?),
             Some(ConflictTarget::OnConstraint(name)) => Some(self.arbiter_by_name(table, name)?),
         };
+        // A conflict tells of the values in the arbiter's columns.
+        let cols = self.new_cols(table.columns.len());
+        let indexes = arbiters.iter().flatten().filter_map(|id| table.index(*id));
+        let ordinals = indexes.flat_map(|index| {
+            index
+                .columns
+                .iter()
+                .filter_map(|part| table.columns.iter().position(|c| c.id == part.column && !c.hidden))
+        });
+        self.read.extend(ordinals.map(|ordinal| cols[ordinal]));
+        self.target_known_as(target, &cols);
         super::arbiter::refuse_deferrable(table, arbiters.as_deref())?;
         let update = match &c.action {
             OnConflictAction::DoNothing => None,

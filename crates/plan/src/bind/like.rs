@@ -22,6 +22,10 @@ impl Binder<'_> {
     /// Takes the columns over. The rest needs all columns, and comes with [`Binder::like_rest`].
     pub(super) fn like_columns(&mut self, clause: &LikeClause, d: &mut Definition) -> Result<Likened> {
         let table = self.stored_table(&clause.table.parts, clause.table.position)?;
+
+        if !self.authority().is(&table.owner) {
+            self.may_use(table.id.into(), meridian_catalog::Privileges::SELECT)?;
+        }
         let mut places = Vec::new();
         for column in table.columns.iter().filter(|c| !c.hidden) {
             if d.columns.iter().any(|known| known.name == column.name) {

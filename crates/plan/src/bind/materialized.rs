@@ -108,7 +108,7 @@ impl Binder<'_> {
         if r.concurrently {
             self.check_concurrently(&table, view, r.with_data)?;
         }
-        let query = Box::new(self.as_owner(&table.owner, |b| b.rows_of(&view.query))?);
+        let query = Box::new(self.run_as(&table.owner, |b| b.rows_of(&view.query))?);
         Ok(Ddl::Refresh { table, query, with_data: r.with_data })
     }
 

@@ -134,7 +134,7 @@ impl Binder<'_> {
                 let assignments = self.assignments(rows.table, list, scope, &rows.old_cols)?;
                 written.updated.get_or_insert_default().extend(assignments.iter().map(|(o, _)| *o));
                 allowed = self.merged_rows(rows.table, &rows.old_cols, PolicyCommand::Update)?;
-                checks = self.policy_checks(rows.table, &rows.new_cols, PolicyCommand::Update, false)?;
+                checks = self.policy_checks(rows.table, &rows.new_cols, PolicyCommand::Update, true)?;
                 MergeDeed::Update(assignments)
             }
             MergeAction::Insert(insert) => {

@@ -174,6 +174,10 @@ pub(crate) struct Binder<'a> {
     needs: Vec<Need>,
     /// The owner of the view whose query is being bound.
     acting_as: Option<String>,
+    /// The role that the statement runs as, where that is not the current one: the owner of a view that is refreshed.
+    invoker: Option<String>,
+    /// A function is called that takes long by design.
+    pub(crate) is_costly: bool,
     /// The tables whose policies are being bound, one within the other.
     policing: Vec<ObjectId>,
     /// Common table expressions that run once.
@@ -271,6 +275,8 @@ impl<'a> Binder<'a> {
             read: ColSet::new(),
             needs: Vec::new(),
             acting_as: None,
+            invoker: None,
+            is_costly: false,
             policing: Vec::new(),
             ctes: Vec::new(),
             col_refs: Vec::new(),
@@ -356,6 +362,7 @@ impl<'a> Binder<'a> {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
         };
+        schema.map_or(Ok(()), |schema| self.check_schema(schema))?;
         Ok(self.ctx.snapshot.resolve(self.ctx.database, self.ctx.search_path, self.ctx.user, schema, table))
     }
 

@@ -129,7 +129,20 @@ impl Binder<'_> {
                 let r = self.cast_row(r, &l.ty(), CastContext::Implicit, at)?;
                 self.operator(symbol, l, r, at)
             }
-            (l, r) => self.operator(symbol, l, r, at),
+            (l, r) => {
+                // PostgreSQL compares arrays of one type only. Integers of any width, and strings, are taken here as well.
+                let (left, right) = (l.ty(), r.ty());
+                let is_mixed = left.element().zip(right.element()).is_some_and(|(a, b)| {
+                    a.is_number() && b.is_number() && !a.same_type(&b) && !(a.is_integer() && b.is_integer())
+                });
+                if is_mixed
+                    && self.user_operator(None, symbol, &[left.clone(), right.clone()]).at(at)?.is_none()
+                {
+                    let message = format!("operator does not exist: {left} {symbol} {right}");
+                    return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).with_hint("No operator matches the given name and argument types. You might need to add explicit type casts.").at(at));
+                }
+                self.operator(symbol, l, r, at)
+            }
         }
     }
 
@@ -213,10 +226,12 @@ impl Binder<'_> {
             }
             cast.push(self.coerce_argument(a, t, at)?);
         }
-        if function.def.volatility == Volatility::Immutable && !self.verbatim {
+        self.is_costly |= function.def.is_costly();
+        if function.def.volatility == Volatility::Immutable && !self.verbatim && !function.def.is_costly() {
             let constants: Option<Vec<Datum>> = cast.iter().map(|a| a.as_const().cloned()).collect();
             if let Some(values) = constants
                 && let Ok(v) = function.call(self.ctx.eval, &values)
+                && (v.heap_size() <= FOLDED_BYTES_MAX || !function.def.expands())
             {
                 return Ok(Expr::Const(v, function.result_type.clone()));
             }
@@ -545,3 +560,6 @@ pub(super) fn operator_symbol(op: &BinaryOperator) -> Result<String> {
     }
     .to_owned())
 }
+
+/// A larger value that a function makes of constants is made when the statement runs, since plans are kept.
+const FOLDED_BYTES_MAX: usize = 1 << 20;

@@ -113,7 +113,13 @@ impl Binder<'_> {
         if limit.is_none() && offset.is_none() {
             return Ok(rel);
         }
-        Ok(Rel::Limit { input: Box::new(rel), limit, offset })
+        Ok(match rel {
+            // The sort keeps only the first rows if the limit stands right above it. Rows before an offset have their effects.
+            Rel::Project { input, exprs } if offset.is_none() && matches!(*input, Rel::Sort { .. }) => {
+                Rel::Project { input: Box::new(Rel::Limit { input, limit, offset }), exprs }
+            }
+            rel => Rel::Limit { input: Box::new(rel), limit, offset },
+        })
     }
 
     /// `FETCH FIRST n ROWS WITH TIES`: the rows whose rank is no greater than the offset and `n` together.

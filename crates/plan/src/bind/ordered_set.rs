@@ -65,7 +65,7 @@ impl Binder<'_> {
 
 impl AggregateCall {
     /// The arguments before WITHIN GROUP.
-    pub(super) fn direct_arguments(&self) -> &[Expr] {
+    pub fn direct_arguments(&self) -> &[Expr] {
         match &self.function {
             Aggregation::BuiltIn(function) => &self.args[..function.direct_arguments()],
             Aggregation::Defined(_) => &[],

@@ -54,6 +54,9 @@ impl Binder<'_> {
         // A column's sequence belongs to the table's owner.
         let parts = snapshot.users(id).iter().filter(|user| user.bond != Bond::Normal);
         let parts = parts.filter(|user| user.from.1 == Part::Whole).map(|user| user.from.0);
+        // Statistics keep their own owner.
+        let parts = parts
+            .filter(|part| !matches!(snapshot.object(*part), Some(meridian_catalog::Object::Statistics(_))));
         Ok(changed(std::iter::once(id).chain(parts).collect(), &to.name))
     }
 

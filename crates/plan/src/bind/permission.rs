@@ -129,8 +129,17 @@ impl Binder<'_> {
     }
 
     /// Binds what a view's query names: its owner must be allowed to, and not who reads the view.
-    pub(crate) fn as_owner<T>(&mut self, owner: &str, bind: impl FnOnce(&mut Self) -> T) -> T {
+    fn as_owner<T>(&mut self, owner: &str, bind: impl FnOnce(&mut Self) -> T) -> T {
         let outer = self.acting_as.replace(owner.to_owned());
+        let bound = bind(self);
+        self.acting_as = outer;
+        bound
+    }
+
+    /// Binds what is about the table behind the view that is written, as whom the view writes to it.
+    pub(super) fn behind_view<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let (_, role) = self.written_through();
+        let outer = std::mem::replace(&mut self.acting_as, role);
         let bound = bind(self);
         self.acting_as = outer;
         bound
@@ -144,12 +153,66 @@ impl Binder<'_> {
         bound
     }
 
-    /// Notes that a name mentions a schema, which must be open to the role.
-    pub(super) fn reach_schema(&mut self, schema: SchemaId) {
-        let need = Need::On(schema.into(), Privileges::USAGE);
-        if self.acting_as.is_none() && !self.needs.contains(&need) {
-            self.needs.push(need);
+    /// Refuses a schema that a name mentions, unless the role may look into it. Every look-up of a qualified name comes
+    /// here; stored SQL names objects by id, and the search path has no closed schemas.
+    pub(super) fn check_schema(&self, schema: &str) -> Result<()> {
+        self.authority().check_schema(self.ctx.snapshot, self.ctx.database, schema)
+    }
+
+    /// Binds the query of a view with the rights that it has: its owner's, or with `security_invoker` those of the role
+    /// that runs the statement, whatever views lie in between.
+    pub(super) fn as_view<T>(
+        &mut self,
+        view: &meridian_catalog::ViewDesc,
+        bind: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let role = self.role_within(view);
+        let outer = std::mem::replace(&mut self.acting_as, role);
+        let bound = bind(self);
+        self.acting_as = outer;
+        bound
+    }
+
+    /// The role whose rights count within a view; `None` for the one that runs the statement.
+    pub(super) fn role_within(&self, view: &meridian_catalog::ViewDesc) -> Option<String> {
+        match super::view_query::is_set(view, "security_invoker") {
+            true => self.invoker.clone(),
+            false => Some(view.head.owner.clone()),
         }
+    }
+
+    /// Binds what runs as another role than the current one, functions included.
+    pub(super) fn run_as<T>(&mut self, role: &str, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let (outer, first) = (self.invoker.replace(role.to_owned()), self.needs.len());
+        let bound = self.as_owner(role, bind);
+        let needs = self.needs.split_off(first);
+        self.needs.extend(needs.into_iter().map(|need| Need::Of(role.to_owned(), Box::new(need))));
+        self.invoker = outer;
+        bound
+    }
+
+    /// Refuses an object that the role lacks a privilege on.
+    pub(super) fn may_use(&self, id: ObjectId, wanted: Privileges) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        if self.authority().may(snapshot, id, Part::Whole).has(wanted) {
+            return Ok(());
+        }
+        let (kind, name, _) = snapshot.owned(id).unwrap_or_default();
+        Err(permission_denied(kind, name))
+    }
+
+    /// Refuses a definition with a type that the role may not use: one that the statement names, or one of a new table.
+    fn may_use_types(&self, ddl: &Ddl) -> Result<()> {
+        let mut types = self.types_used.borrow().clone();
+        match ddl {
+            Ddl::CreateTable(table) | Ddl::CreateTableAs { table, .. } => {
+                types.extend(table.columns.iter().filter_map(|c| Some(ObjectId(c.ty.user_type()?.oid))));
+            }
+            Ddl::CreateObject(_) | Ddl::ReplaceObject(_) | Ddl::AlterTable { .. } => {}
+            _ => return Ok(()),
+        }
+        types.retain(|id| matches!(self.ctx.snapshot.object(*id), Some(meridian_catalog::Object::Type(_))));
+        types.into_iter().try_for_each(|id| self.may_use(id, Privileges::USAGE))
     }
 
     /// All that the statement needs to be allowed.
@@ -182,12 +245,14 @@ impl Binder<'_> {
     }
 
     fn may_create(&self, id: ObjectId) -> Result<()> {
-        let snapshot = self.ctx.snapshot;
-        if self.authority().may(snapshot, id, Part::Whole).has(Privileges::CREATE) {
-            return Ok(());
+        match self.ctx.snapshot.database(self.ctx.database).filter(|_| id == SchemaId::TEMPORARY.into()) {
+            Some(database) => self.may_use(database.id.into(), Privileges::TEMPORARY).map_err(|_| {
+                let message =
+                    format!("permission denied to create temporary tables in database \"{}\"", database.name);
+                SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+            }),
+            None => self.may_use(id, Privileges::CREATE),
         }
-        let (kind, name, _) = snapshot.owned(id).unwrap_or_default();
-        Err(permission_denied(kind, name))
     }
 
     /// Refuses a foreign key to a table that the role may not refer to.
@@ -222,6 +287,7 @@ impl Binder<'_> {
         if who.is_superuser() {
             return Ok(());
         }
+        self.may_use_types(ddl)?;
         let denied = |message: &'static str| Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         let owns_index = |table: &TableRef, id: IndexId| {
             let name = table.index(id).map_or("", |i| i.name.as_str());

@@ -204,6 +204,20 @@ impl Binder<'_> {
             let condition = match condition {
                 None => Expr::Const(Datum::Bool(true), meridian_datum::DataType::Bool),
                 Some(sql) => {
+                    let snapshot = self.ctx.snapshot;
+                    let is_missing = |(id, part): &(meridian_catalog::ObjectId, Part)| match part {
+                        Part::Column(column) => snapshot.column_name(*id, *column).is_none(),
+                        _ => id.0 > table.id.0 && snapshot.owned(*id).is_none(),
+                    };
+                    if sql.refs.iter().any(is_missing) {
+                        let what = "names what did not exist at the moment that is read";
+                        return Err(policy_error(
+                            SqlState::INSUFFICIENT_PRIVILEGE,
+                            &policy.name,
+                            &table.name,
+                            what,
+                        ));
+                    }
                     let id = table.id.into();
                     if self.policing.contains(&id) {
                         let message =

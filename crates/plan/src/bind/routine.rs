@@ -62,6 +62,8 @@ struct Fit {
     score: (usize, usize, bool, bool),
     /// Whether every argument is of its type.
     is_exact: bool,
+    /// Whether every argument is of its type, or a literal that goes to a text.
+    is_uncast: bool,
 }
 
 impl Binder<'_> {
@@ -138,6 +140,7 @@ impl Binder<'_> {
         if named.is_empty() {
             return Ok(None);
         }
+        name.split_once('.').map_or(Ok(()), |(schema, _)| self.check_schema(schema))?;
         let (mut fits, mut undetermined) = (Vec::new(), None);
         for routine in named {
             match fit(routine, given, is_variadic) {
@@ -155,7 +158,10 @@ impl Binder<'_> {
         if lookup_function(name, &types).is_ok() && !self.is_free_name(name)
             || lookup_aggregate(name, &types).is_ok()
         {
-            fits.retain(|f| f.is_exact);
+            // One that takes any types gives way to a user's with the same name, whose types are declared.
+            let takes_any = lookup_function(name, &types)
+                .is_ok_and(|f| f.def.variadic && f.def.args.last() == Some(&meridian_datum::Ty::Any));
+            fits.retain(|f| f.is_exact || takes_any && f.is_uncast);
         }
         if fits.len() > 1 {
             let message = format!("function {} is not unique", shown_call(name, given));
@@ -289,7 +295,13 @@ impl Binder<'_> {
         at: u32,
     ) -> Result<Option<Expr>> {
         let types: Vec<_> = given.iter().map(|(name, a)| (name.clone(), a.ty())).collect();
-        let Some(routine) = self.find_routine(name, &types, is_variadic, false, at)? else { return Ok(None) };
+        let Some(routine) = self.find_routine(name, &types, is_variadic, false, at)? else {
+            // Stored SQL names its function by id, and no other one can stand in for it.
+            let marked = Callee::marked(name).and_then(|id| self.ctx.snapshot.object(id));
+            let Some(function) = marked else { return Ok(None) };
+            let types: Vec<DataType> = types.into_iter().map(|(_, ty)| ty).collect();
+            return Err(super::user_type::no_function(&function.head().name, &types).at(at));
+        };
         refuse_aggregate(&routine, at)?;
         let args = self.routine_arguments(&routine, given, is_variadic, at)?;
         Ok(Some(match self.inlined(&routine, &args) {
@@ -434,13 +446,15 @@ fn fit(
     };
     let inputs: Vec<&Parameter> = desc.inputs().collect();
     let takes_rest = inputs.last().is_some_and(|p| p.mode == Mode::Variadic) && !is_variadic;
-    let (mut exact, mut texts) = (0, 0);
+    let (mut exact, mut texts, mut is_uncast) = (0, 0, true);
     for (place, (_, ty)) in places.iter().zip(given) {
         let is_rest = takes_rest && *place == inputs.len() - 1;
         let wanted = match inputs[*place].ty.element() {
             Some(element) if is_rest => element,
             _ => inputs[*place].ty.clone(),
         };
+        is_uncast &=
+            ty.same_type(&wanted) || *ty == DataType::Unknown && wanted.category() == TypeCategory::String;
         // A type that was declared comes before one that was found.
         let is_declared = declared.inputs().nth(*place).is_some_and(|p| p.ty.polymorphic().is_none());
         if *ty == DataType::Unknown {
@@ -453,7 +467,7 @@ fn fit(
     }
     let needs_none = (0..inputs.len()).all(|at| places.contains(&at));
     let is_exact = exact == given.len() && needs_none;
-    Ok(Some(Fit { desc, score: (exact, texts, needs_none, !takes_rest), is_exact }))
+    Ok(Some(Fit { desc, score: (exact, texts, needs_none, !takes_rest), is_exact, is_uncast }))
 }
 
 /// For each argument the place of its parameter; `None` where they can't be these.

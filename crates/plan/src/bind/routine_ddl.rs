@@ -109,6 +109,9 @@ impl Binder<'_> {
     pub(super) fn routine(&self, kind: &str, name: &RoutineName) -> Result<Arc<RoutineDesc>> {
         let full = name.name.parts.join(".");
         let word = kind.to_ascii_lowercase();
+        if let [.., schema, _] = name.name.parts.as_slice() {
+            self.check_schema(schema)?;
+        }
         let mut found = self.routines_on_path(&full);
         found.retain(|r| match kind {
             "FUNCTION" => !r.is_procedure,
@@ -158,7 +161,9 @@ impl Binder<'_> {
                 routine.is_strict = options.is_strict.unwrap_or(routine.is_strict);
                 routine.is_definer = options.is_definer.unwrap_or(routine.is_definer);
                 for (name, value) in &options.settings {
-                    routine.settings.retain(|(known, _)| known != name);
+                    routine
+                        .settings
+                        .retain(|(known, _)| known != name && !(name == "all" && value.is_none()));
                     routine.settings.extend(value.clone().map(|value| (name.clone(), value)));
                 }
                 let Planning { parallel, cost, rows, .. } = options.planning.clone();
@@ -245,6 +250,8 @@ impl Binder<'_> {
         }
         if new.is_atomic {
             desc.atomic = Some(self.named_by_body(&desc)?);
+        } else if language == Language::Sql && self.ctx.checks_bodies {
+            self.check_sql_body(&desc)?;
         }
         self.put_routine(desc, new.or_replace)
     }

@@ -175,7 +175,9 @@ impl Binder<'_> {
             }
             level = s.parent;
         }
-        self.find_system_column(scope, name, position)
+        let found = self.find_system_column(scope, name, position)?;
+        found.iter().for_each(|column| column.collect_cols(&mut self.read));
+        Ok(found)
     }
 
     fn note_ref(&mut self, column: &ScopeColumn, table: &Arc<str>, position: u32) {
@@ -263,6 +265,7 @@ impl Binder<'_> {
         }
         let Some(c) = found else {
             if let Some(column) = self.system_column(t, name)? {
+                column.collect_cols(&mut self.read);
                 return Ok(column);
             }
             if !self.routines_named(name).is_empty() {

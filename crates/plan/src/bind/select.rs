@@ -404,6 +404,31 @@ impl Binder<'_> {
         self.project(functions.join(distinct.rel), items, Vec::new(), false, None)
     }
 
+    /// Volatile items that are no keys of the order are computed after the sort, as in PostgreSQL: their effects come in
+    /// that order, and only for the rows that a LIMIT takes.
+    fn project_after_sort(
+        &mut self,
+        rel: Rel,
+        mut items: Vec<Item>,
+        sort: Vec<SortItem>,
+        late: &[bool],
+    ) -> Result<BoundQuery> {
+        let column = |(col, ty)| Item::new(Expr::column(col, ty), String::new(), (0, 0));
+        let early = |(item, is_late): (&Item, &bool)| {
+            let expr = if *is_late { Expr::null(DataType::Bool) } else { item.named.expr.clone() };
+            Item::new(expr, String::new(), (0, 0))
+        };
+        let mut below: Vec<Item> = items.iter().zip(late).map(early).collect();
+        below.extend(rel.typed_cols().into_iter().map(column));
+        let sorted = self.project(rel, below, sort, false, None)?;
+        for ((item, out), _) in
+            items.iter_mut().zip(&sorted.columns).zip(late).filter(|(_, is_late)| !**is_late)
+        {
+            item.named.expr = Expr::column(out.col, out.ty.clone());
+        }
+        self.project(sorted.rel, items, Vec::new(), false, None)
+    }
+
     /// The output: a projection, duplicates dropped, sorted.
     fn project(
         &mut self,
@@ -413,6 +438,16 @@ impl Binder<'_> {
         is_distinct: bool,
         distinct_on: Option<Vec<OutputKey>>,
     ) -> Result<BoundQuery> {
+        let is_key = |at: usize| sort.iter().any(|s| matches!(s.key, OutputKey::Item(key, _) if key == at));
+        let is_late = |(at, item): (usize, &Item)| {
+            item.named.expr.is_volatile()
+                && !is_key(at)
+                && !sort.iter().any(|s| crate::same::same_form(s.key.expr(), &item.named.expr))
+        };
+        let late: Vec<bool> = items.iter().enumerate().map(is_late).collect();
+        if !sort.is_empty() && !is_distinct && distinct_on.is_none() && late.contains(&true) {
+            return self.project_after_sort(rel, items, sort, &late);
+        }
         let made = rel.col_set();
         let mut exprs: Vec<(ColId, Expr)> = Vec::with_capacity(items.len());
         let mut columns = Vec::with_capacity(items.len());

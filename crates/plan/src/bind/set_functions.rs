@@ -80,7 +80,10 @@ fn step_together(rel: Rel, mut calls: Vec<SetCall>) -> Rel {
             let mut all = Vec::new();
             let mut each = Vec::with_capacity(calls.len());
             for call in calls {
-                each.push((call.function, call.args.len()));
+                match call.function {
+                    SetFunction::Lockstep(inner) => each.extend(inner),
+                    function => each.push((function, call.args.len())),
+                }
                 all.extend(call.args);
             }
             (SetFunction::Lockstep(each), all, cols)

@@ -203,6 +203,7 @@ impl Binder<'_> {
                 format!("cannot subscript type {} because it does not support subscripting", array.ty());
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(position(root)));
         };
+        meridian_datum::array::check_dimensions(subscripts.len())?;
         Ok(Expr::Subscript { array: Box::new(array), subscripts, ty: element })
     }
 

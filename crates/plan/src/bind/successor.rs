@@ -40,6 +40,9 @@ pub fn plan_successor(
     {
         values.push(match source {
             Source::Same => Expr::column(table.ordinal(column.id), column.ty.clone()),
+            Source::Using(_) if new.generated && table.columns.iter().all(|old| old.id != column.id) => {
+                Expr::null(column.ty.clone())
+            }
             Source::Using(text) => {
                 let ast = crate::parse::parse_expression(text)?;
                 binder.transformed(table, &ast, &column.ty)?
@@ -51,6 +54,15 @@ pub fn plan_successor(
             Source::Value(value) => Expr::Const(value.clone(), column.ty.clone()),
         });
     }
+    // A new generated column is a function of the successor, whose other columns may have new types and values.
+    for (at, new) in after.columns.iter().enumerate().filter(|(at, c)| {
+        c.generated && table.columns.iter().all(|old| old.id != successor.table.columns[*at].id)
+    }) {
+        let ast = crate::parse::parse_expression(new.default.as_deref().unwrap_or("NULL"))?;
+        let mut value = binder.generated_value(&ast, new, &after)?;
+        put_values(&mut value, &values);
+        values[at] = value;
+    }
     let mut checks = Vec::with_capacity(successor.checks.len());
     for check in successor.table.checks.iter().filter(|c| successor.checks.contains(&c.name)) {
         let ast = crate::parse::parse_expression(&check.expr)?;
@@ -58,6 +70,13 @@ pub fn plan_successor(
         checks.push((check.name.clone(), condition));
     }
     Ok(SuccessorExprs { values, checks })
+}
+
+fn put_values(e: &mut Expr, values: &[Expr]) {
+    match e {
+        Expr::Column { index, .. } => *e = values[*index].clone(),
+        _ => e.for_each_child_mut(&mut |child| put_values(child, values)),
+    }
 }
 
 impl Binder<'_> {

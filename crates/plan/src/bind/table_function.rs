@@ -528,6 +528,18 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(at));
             }
         };
+        match function {
+            // The executor asks for SELECT on the table, which it learns from the argument.
+            ClusterFunction::CheckTable => {}
+            ClusterFunction::SplitAt
+            | ClusterFunction::MergeAt
+            | ClusterFunction::Scrub
+            | ClusterFunction::MoveReplica
+            | ClusterFunction::ChangeReplica(_)
+            | ClusterFunction::TransferLeader => {
+                self.needs.push(crate::needs::Need::Superuser("the cluster"));
+            }
+        }
         let is_one = function == ClusterFunction::CheckTable;
         if count.is_some_and(|n| n != args.len())
             || count.is_none() && args.is_empty()

@@ -50,9 +50,6 @@ impl Binder<'_> {
             };
             let triggers = &view.head.notes.triggers;
             if triggers.iter().any(|t| t.time == TriggerTime::Instead && t.is_about(event)) {
-                if parts.len() > 1 {
-                    self.reach_schema(view.head.schema);
-                }
                 let table = Arc::new(view.as_table());
                 self.note_table(&table);
                 return Ok(table);
@@ -70,9 +67,6 @@ impl Binder<'_> {
         if table.materialized.is_some() {
             let message = format!("cannot change materialized view \"{}\"", table.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-        }
-        if parts.len() > 1 {
-            self.reach_schema(table.schema);
         }
         self.note_table(&table);
         Ok(table)

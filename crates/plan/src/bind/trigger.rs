@@ -223,6 +223,7 @@ impl Binder<'_> {
             let message = format!("function {} must return type trigger", function.head.name);
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         }
+        self.may_use(function.head.id, Privileges::EXECUTE)?;
         Ok(function.head.id)
     }
 

@@ -69,6 +69,14 @@ impl Binder<'_> {
         if to.is_domain() {
             return self.make_domain(expr, to, context, position);
         }
+        // A row that was put together here has had each of its fields checked.
+        let is_checked =
+            expr.ty() == *to && context != CastContext::Assignment || matches!(expr, Expr::Row(_));
+        let value = self.plain_cast(expr, to, context, position)?;
+        if is_checked { Ok(value) } else { self.check_fields(value, to) }
+    }
+
+    fn plain_cast(&mut self, expr: Expr, to: &DataType, context: CastContext, position: u32) -> Result<Expr> {
         let from = expr.ty();
         if from == *to {
             return Ok(expr);
@@ -78,7 +86,25 @@ impl Binder<'_> {
         }
         if from.same_type(to) && (context == CastContext::Implicit || to.type_modifier() < 0) {
             // Only the modifier differs, and a type without one takes any value of the type.
-            return Ok(retyped(expr, &to.of_values()));
+            let expr = retyped(expr, &to.of_values());
+            if context == CastContext::Explicit && expr.ty().type_modifier() >= 0 && !self.verbatim {
+                // The result has lost the modifier, which a table that is made of it must not get.
+                return Ok(Expr::Cast { input: Box::new(expr), from, to: to.clone(), context });
+            }
+            return Ok(expr);
+        }
+        if let (Some(element), DataType::Array(_)) = (to.element().filter(DataType::is_composite), &from)
+            && is_record(&from)
+            && let Expr::Array { elements, .. } = expr
+        {
+            let cast = |e: Expr| {
+                let ty = if e.ty().is_array() { to } else { &element };
+                self.coerce(e, ty, context, position)
+            };
+            return Ok(Expr::Array {
+                elements: elements.into_iter().map(cast).collect::<Result<_>>()?,
+                ty: to.clone(),
+            });
         }
         if from.is_composite() && *to == DataType::Record {
             return Ok(expr);

@@ -51,12 +51,7 @@ impl Binder<'_> {
         }
         self.views.push(id);
         // A position in the view's text means nothing to the client.
-        let bound = if is_set(view, "security_invoker") {
-            self.stored_query(&view.query)
-        } else {
-            // Its owner must be allowed to read what it names.
-            self.as_owner(&view.head.owner, |b| b.stored_query(&view.query))
-        };
+        let bound = self.as_view(view, |b| b.stored_query(&view.query));
         let bound = bound.map_err(SqlError::without_position);
         self.views.pop();
         let bound = bound.at(at)?;
@@ -145,6 +140,7 @@ impl Binder<'_> {
         inner.ctes = std::mem::take(&mut self.ctes);
         inner.size = std::mem::take(&mut self.size);
         inner.acting_as.clone_from(&self.acting_as);
+        inner.invoker.clone_from(&self.invoker);
         inner.policing.clone_from(&self.policing);
         let bound = bind(&mut inner, query);
         self.next_col = inner.next_col;
@@ -152,6 +148,7 @@ impl Binder<'_> {
         self.time_dependent |= inner.time_dependent;
         self.locks_for_session |= inner.locks_for_session;
         self.calls_routine |= inner.calls_routine;
+        self.is_costly |= inner.is_costly;
         self.calls_volatile |= inner.calls_volatile;
         self.views = std::mem::take(&mut inner.views);
         self.uses = std::mem::take(&mut inner.uses);

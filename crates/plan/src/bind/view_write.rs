@@ -136,9 +136,7 @@ impl Binder<'_> {
         while let Some(view) = next {
             let ordinals = self.table_ordinals(&view, &written.table);
             views.push(ThroughView { view: view.head.id, owner: owner.clone(), ordinals });
-            if !is_set(&view, "security_invoker") {
-                owner = Some(view.head.owner.clone());
-            }
+            owner = self.role_within(&view);
             next = match view.base.and_then(|base| self.ctx.snapshot.object(base)) {
                 Some(Object::View(below)) => Some(below.clone()),
                 _ => None,
@@ -158,14 +156,6 @@ impl Binder<'_> {
             None => Some(table.ordinal(id)),
         };
         view.columns.iter().map(|c| c.source.and_then(ordinal)).collect()
-    }
-
-    /// Binds what is about the table behind the view that is written, as whom the view writes to it.
-    pub(super) fn behind_view<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
-        match self.written_through() {
-            (views, Some(owner)) if !views.is_empty() => self.as_owner(&owner, bind),
-            _ => bind(self),
-        }
     }
 
     /// Whether a view on the way hides its other rows from the conditions of the statement.
@@ -226,7 +216,7 @@ impl Binder<'_> {
             }
             _ => (table_columns(table, cols), Vec::new()),
         };
-        let (exprs, condition) = self.within(&view.query, |b, query| {
+        let bind = |b: &mut Binder<'_>, query: &ast::Query| {
             let unwritable = || SqlError::internal("a view that is written selects from one relation");
             let ast::SetExpr::Select(select) = &*query.body else { return Err(unwritable()) };
             let [ast::TableWithJoins { relation: ast::TableFactor::Table { name, alias, .. }, .. }] =
@@ -250,7 +240,8 @@ impl Binder<'_> {
             let condition =
                 condition.map(|e| b.condition(e, &mut Cx::new(&scope, Clause::Where))).transpose()?;
             Ok((exprs, condition))
-        })?;
+        };
+        let (exprs, condition) = self.as_view(view, |b| b.within(&view.query, bind))?;
         let always = Expr::Const(meridian_datum::Datum::Bool(true), DataType::Bool);
         conditions.push((view.clone(), condition.unwrap_or(always)));
         let column = |(i, (c, expr)): (usize, (&meridian_catalog::ViewColumn, Expr))| ScopeColumn {

@@ -253,9 +253,7 @@ impl Ddl {
             Ddl::DropOwned { is_temporary, .. } => *is_temporary,
             Ddl::Grant(granted) => granted.iter().any(|g| g.object.is_temporary()),
             Ddl::ChangeOwner { objects, .. } => objects.iter().any(|id| id.is_temporary()),
-            Ddl::CreateObject(object) | Ddl::ReplaceObject(object) => {
-                object.head().schema == SchemaId::TEMPORARY
-            }
+            Ddl::CreateObject(object) | Ddl::ReplaceObject(object) => object.is_temporary(),
             Ddl::Several(changes) => changes.iter().any(Ddl::is_temporary),
             Ddl::CreateDatabase { .. }
             | Ddl::DropDatabase { .. }

@@ -15,6 +15,9 @@ use crate::physical::{SpanBound, SpanKey, SpanRange, Spans};
 /// Most spans that lists and disjunctions are multiplied out to; beyond, the filter does the rest.
 const SPANS_MAX: usize = 4_096;
 
+/// The same behind an array, whose length is not known yet and multiplies them.
+const SPANS_BY_ARRAY_MAX: usize = 16;
+
 /// What a condition says about one column.
 #[derive(Clone, Debug)]
 enum Fact {
@@ -208,12 +211,19 @@ fn walk(
     let mut single = true;
     let mut has_null = false;
     let mut depth = 0;
+    // How many conditions were consumed before the first array.
+    let mut before_array: Option<usize> = None;
+    // From here on the executor may leave columns out of the spans, so the filter keeps their conditions.
+    let mut certain = None;
     for ordinal in keys {
         let col = cols[*ordinal];
         let on_col = || known.iter().filter(move |k| k.col == col);
         let equal = on_col().find(|k| matches!(k.fact, Fact::Equal(_)));
         let list = on_col().find(|k| match &k.fact {
-            Fact::In(v) => prefixes.len().saturating_mul(v.len()) <= SPANS_MAX,
+            Fact::In(v) => {
+                prefixes.len().saturating_mul(v.len())
+                    <= if before_array.is_some() { SPANS_BY_ARRAY_MAX } else { SPANS_MAX }
+            }
             Fact::AnyOf(_) => true,
             _ => false,
         });
@@ -228,10 +238,17 @@ fn walk(
                 has_null = true;
             }
             Fact::AnyOf(a) => {
+                if before_array.is_some() || prefixes.len() > 1 {
+                    certain.get_or_insert(consumed.len());
+                }
+                before_array.get_or_insert(consumed.len());
                 prefixes.iter_mut().for_each(|p| p.push(SpanKey::AnyOf(a.clone())));
                 single = false;
             }
             Fact::In(values) => {
+                if let Some(first) = before_array.filter(|_| values.len() > 1) {
+                    certain = Some(first);
+                }
                 single &= values.len() == 1;
                 prefixes = prefixes
                     .iter()
@@ -255,6 +272,8 @@ fn walk(
             fixed = depth;
         }
     }
+    let certain = certain.unwrap_or(usize::MAX);
+    consumed.truncate(certain);
     if prefixes.is_empty() {
         return IndexSpans { spans: Spans::Empty, consumed, fixed, used, points: false };
     }
@@ -266,6 +285,7 @@ fn walk(
         Some(ordinal) => bounds(cols[*ordinal], known, &mut consumed, &mut used),
         None => (SpanBound::Unbounded, SpanBound::Unbounded),
     };
+    consumed.truncate(certain);
     let open = |b: &SpanBound| matches!(b, SpanBound::Unbounded);
     let _ = table;
     if depth == 0 && open(&lower) && open(&upper) {

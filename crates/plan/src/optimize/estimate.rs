@@ -320,7 +320,8 @@ pub(crate) fn strip_relabel(e: &Expr) -> &Expr {
                 _ => 0,
             };
             let widens = rank(from) > 0 && rank(to) >= rank(from);
-            if source(from) && text(to) || widens { strip_relabel(input) } else { e }
+            let unmodified = from.same_type(to) && to.type_modifier() < 0;
+            if source(from) && text(to) || widens || unmodified { strip_relabel(input) } else { e }
         }
         _ => e,
     }

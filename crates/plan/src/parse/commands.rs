@@ -40,7 +40,7 @@ pub(crate) enum Command {
     /// `PREPARE`
     Prepare { name: String, types: Vec<sqlparser::ast::DataType>, statement: Arc<ParsedStatement> },
     /// `DECLARE`
-    Declare { name: String, scroll: bool, hold: bool, query: Arc<ParsedStatement> },
+    Declare { name: String, scroll: Option<bool>, hold: bool, query: Arc<ParsedStatement> },
     /// `EXECUTE`
     Execute { name: String, args: Vec<sqlparser::ast::Expr>, explain: Option<Arc<ParsedStatement>> },
     /// `BACKUP`, `RESTORE` and their kin
@@ -164,7 +164,7 @@ pub(super) fn read(
         }
         "START" => {
             c.expect_word("TRANSACTION")?;
-            SessionStatement::Begin(modes(&mut c)?)
+            SessionStatement::Begin(crate::session::TransactionModes { is_start: true, ..modes(&mut c)? })
         }
         "COMMIT" | "END" => {
             if c.word("PREPARED") {

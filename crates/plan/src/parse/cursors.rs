@@ -13,15 +13,17 @@ use crate::session::{FetchDirection, SessionStatement};
 /// `DECLARE name [options] CURSOR [WITH | WITHOUT HOLD] FOR query`; the first word is read.
 pub(super) fn declare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) -> Result<Command> {
     let name = c.ident()?;
-    let mut scroll = false;
+    let mut scroll = None;
     loop {
         let at = c.position();
         if c.word("BINARY") {
             return Err(SqlError::unsupported("a BINARY cursor").with_position(at));
-        } else if c.words(&["NO", "SCROLL"]) || c.word("ASENSITIVE") || c.word("INSENSITIVE") {
+        } else if c.words(&["NO", "SCROLL"]) {
+            scroll = Some(false);
+        } else if c.word("ASENSITIVE") || c.word("INSENSITIVE") {
             // No cursor sees what is written after it was declared.
         } else if c.word("SCROLL") {
-            scroll = true;
+            scroll = Some(true);
         } else {
             break;
         }

@@ -337,6 +337,7 @@ impl Fixture {
             eval: &self.eval,
             variables: &crate::NO_VARIABLES,
             random_serials: false,
+            checks_bodies: false,
             steering: Default::default(),
         }
     }

@@ -21,6 +21,9 @@ use crate::api::Severity;
 const LOCKS_MAX: usize = 4096;
 /// Warnings that a statement keeps until they are sent.
 const WARNINGS_MAX: usize = 1000;
+
+/// The messages that a statement's functions raise are kept until its end, up to this size.
+const TOLD_BYTES_MAX: usize = 32 << 20;
 /// How often a session that waits looks at the lock.
 const LOOK: Duration = Duration::from_millis(50);
 /// How often it looks whether it waits for a dead node, or in a circle.
@@ -74,6 +77,8 @@ struct State {
     /// What the client of the running statement is to be warned of. Unlocking is limited by nothing, warnings are: the
     /// rest of them says the same.
     warnings: Vec<(Severity, SqlError)>,
+    /// Their size.
+    told_bytes: usize,
 }
 
 /// The advisory locks of a session.
@@ -324,7 +329,24 @@ impl SessionLocks {
 
     /// Tells the client of the running statement something.
     pub(crate) fn tell(&self, severity: Severity, message: SqlError) {
-        self.state.lock().warnings.push((severity, message));
+        let mut state = self.state.lock();
+        if state.warnings.is_empty() {
+            state.told_bytes = 0;
+        }
+        let was_full = state.told_bytes > TOLD_BYTES_MAX;
+        state.told_bytes =
+            state.told_bytes.saturating_add(size_of::<SqlError>() + 256 + message.message.len());
+        match (was_full, state.told_bytes > TOLD_BYTES_MAX) {
+            (true, _) => {}
+            (false, true) => state.warnings.push((
+                Severity::Warning,
+                SqlError::new(
+                    SqlState::PROGRAM_LIMIT_EXCEEDED,
+                    "further messages of this statement are not sent",
+                ),
+            )),
+            (false, false) => state.warnings.push((severity, message)),
+        }
         self.has_warnings.store(true, Ordering::SeqCst);
     }
 

@@ -41,6 +41,8 @@ pub(crate) struct Settings {
     session: Arc<Layer>,
     local: Arc<Layer>,
     effective: Arc<Effective>,
+    /// The owner of the SECURITY DEFINER procedure that is running, who is the current role meanwhile.
+    definer: Option<Arc<str>>,
     /// Counts changes.
     generation: u64,
     /// Values that the client was last told.
@@ -71,6 +73,8 @@ pub(crate) struct Effective {
     pub(crate) session_user: Arc<str>,
     /// `row_security`
     pub(crate) row_security: bool,
+    /// `check_function_bodies`
+    pub(crate) checks_bodies: bool,
     /// `session_replication_role` is `replica`.
     pub(crate) is_replica: bool,
     /// `search_path`, `$user` left in.
@@ -210,6 +214,7 @@ impl Settings {
             session: empty.clone(),
             local: empty,
             effective: Arc::new(Effective::initial()),
+            definer: None,
             generation: 0,
             told: BTreeMap::new(),
             told_generation: 0,
@@ -290,6 +295,10 @@ impl Settings {
             }
             None => return Err(unknown(name)),
         };
+        if key == "session_authorization" {
+            // The new user of the session begins without a role.
+            self.set("role", Some("none"), is_local)?;
+        }
         let default = || -> Arc<str> {
             let initial = table::find(&key).map_or("", |s| s.default);
             self.defaults.get(&key).cloned().unwrap_or_else(|| initial.into())
@@ -308,6 +317,17 @@ impl Settings {
         }
         self.recompute();
         Ok(())
+    }
+
+    /// The owner of the SECURITY DEFINER procedure that is running.
+    pub(crate) fn definer(&self) -> Option<Arc<str>> {
+        self.definer.clone()
+    }
+
+    /// Such a procedure begins or ends.
+    pub(crate) fn set_definer(&mut self, definer: Option<Arc<str>>) {
+        self.definer = definer;
+        self.recompute();
     }
 
     /// `RESET ALL`, which leaves the session who it is.
@@ -434,9 +454,10 @@ impl Settings {
         let role = Some(self.value("role")).filter(|role| &**role != "none");
         self.effective = Arc::new(Effective {
             time_zone: self.time_zone(),
-            role: role.unwrap_or_else(|| session_user.clone()),
+            role: self.definer.clone().or(role).unwrap_or_else(|| session_user.clone()),
             session_user,
             row_security: &*self.value("row_security") == "on",
+            checks_bodies: &*self.value("check_function_bodies") == "on",
             is_replica: &*self.value("session_replication_role") == "replica",
             date_style: value::date_style(&self.value("DateStyle")),
             formats: self.formats(),
@@ -493,6 +514,7 @@ impl Effective {
             role: "".into(),
             session_user: "".into(),
             row_security: true,
+            checks_bodies: true,
             is_replica: false,
             search_path: Vec::new(),
             statement_timeout: None,

@@ -308,7 +308,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("tcp_keepalives_interval", "10", Kind::Bare { max: 32_767, unit: Unit::Seconds }),
     user("tcp_user_timeout", "0", Kind::Bare { max: MAX, unit: Unit::Milliseconds }),
     user("temp_buffers", "8MB", pages(100, 1_073_741_823)),
-    user("temp_file_limit", "-1", kilobytes(-1)),
+    superuser("temp_file_limit", "-1", kilobytes(-1)),
     user("temp_tablespaces", "", TABLESPACE),
     reported("TimeZone", "UTC", Kind::TimeZone),
     user("timezone_abbreviations", "Default", Kind::Abbreviations),

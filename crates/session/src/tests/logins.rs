@@ -177,7 +177,7 @@ async fn a_table_for_superusers_is_closed_as_a_function_too() {
     let (world, _root) = world().await;
     let mut ann = open(&world, "ann").await.unwrap();
     let closed: Vec<_> = meridian_catalog::virtual_tables()
-        .filter(|table| table.schema == "meridian" && meridian_catalog::secret(table).is_some())
+        .filter(|table| table.schema == "meridian" && table.readers == meridian_catalog::Readers::Superusers)
         .collect();
     assert!(closed.len() >= 4);
     for name in closed.iter().map(|table| table.name) {

@@ -60,7 +60,7 @@ const STATEMENTS: &[&str] = &[
     "revoke execute on function f{a} from public",
     "alter default privileges in schema {s} grant insert on tables to clerk",
     "alter default privileges grant usage on sequences to clerk",
-    "alter table p{a} owner to clerk",
+    "alter table t{a} owner to clerk",
     "alter role clerk in database drawn set work_mem = '{a}MB'",
     "alter role root in database drawn set lock_timeout = '{a}min'",
     "comment on table t{a} is 'table {b}'",

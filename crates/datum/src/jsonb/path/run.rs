@@ -87,12 +87,43 @@ impl<'a> Run<'a> {
         Run { session, ..self }
     }
 
-    /// All that the path reaches.
-    pub(crate) fn items(&self) -> Result<Vec<Jsonb>> {
+    /// The items that the path reaches, as far as it gets, and the error that has stopped it.
+    pub(crate) fn items(&self) -> (Vec<Jsonb>, Result<()>) {
         let place =
             Place { current: self.document, moment: None, length: 0, ignores_missing: self.path.is_lax };
-        let items = self.eval(&self.path.root, place)?;
-        Ok(items.into_iter().map(|item| item.node().to_jsonb()).collect())
+        let mut items = Vec::new();
+        let ended = self.gather(&self.path.root, place, &mut items);
+        (items.into_iter().map(|item| item.node().to_jsonb()).collect(), ended)
+    }
+
+    /// Whether the path is lax, so that a test for existence ends with the first item.
+    pub(crate) fn is_lax(&self) -> bool {
+        self.path.is_lax
+    }
+
+    /// Adds the items of an expression one by one, so that those before an error are kept.
+    fn gather<'p>(&'p self, e: &'p Expr, place: Place<'p>, out: &mut Vec<Item<'p>>) -> Result<()> {
+        match e {
+            Expr::Steps(from, steps) => {
+                for item in self.eval(from, place)? {
+                    self.walk(steps, item, place, out)?;
+                }
+            }
+            Expr::Sign(sign, e) => {
+                for item in self.opened(self.eval(e, place)?) {
+                    let number = item.node().number().ok_or_else(|| {
+                        let symbol = sign.symbol();
+                        let message =
+                            format!("operand of unary jsonpath operator {symbol} is not a numeric value");
+                        SqlError::new(SqlState::SQL_JSON_NUMBER_NOT_FOUND, message)
+                    })?;
+                    let number = if *sign == Arithmetic::Subtract { number.neg() } else { number };
+                    out.push(Item::made(Value::Number(number))?);
+                }
+            }
+            other => out.extend(self.eval(other, place)?),
+        }
+        Ok(())
     }
 
     fn eval<'p>(&'p self, e: &'p Expr, place: Place<'p>) -> Result<Vec<Item<'p>>> {
@@ -117,25 +148,9 @@ impl<'a> Run<'a> {
                 place.moment.map_or(Item::Part(place.current), |m| Item::Time(place.current.to_jsonb(), m)),
             ],
             Expr::Last => vec![Item::made(Value::Number((place.length as i64 - 1).into()))?],
-            Expr::Steps(from, steps) => {
+            Expr::Steps(..) | Expr::Sign(..) => {
                 let mut out = Vec::new();
-                for item in self.eval(from, place)? {
-                    self.walk(steps, item, place, &mut out)?;
-                }
-                out
-            }
-            Expr::Sign(sign, e) => {
-                let mut out = Vec::new();
-                for item in self.opened(self.eval(e, place)?) {
-                    let number = item.node().number().ok_or_else(|| {
-                        let symbol = sign.symbol();
-                        let message =
-                            format!("operand of unary jsonpath operator {symbol} is not a numeric value");
-                        SqlError::new(SqlState::SQL_JSON_NUMBER_NOT_FOUND, message)
-                    })?;
-                    let number = if *sign == Arithmetic::Subtract { number.neg() } else { number };
-                    out.push(Item::made(Value::Number(number))?);
-                }
+                self.gather(e, place, &mut out)?;
                 out
             }
             Expr::Arithmetic(op, a, b) => {

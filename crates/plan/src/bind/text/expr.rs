@@ -72,7 +72,11 @@ impl<'q> Writer<'_, 'q> {
             }
             return Ok(Node::Cast { input: Box::new(constant), to: to.clone(), implicit, by: By::Function });
         }
-        let is_same = from.same_type(to) && (implicit || to.type_modifier() < 0 || from == to);
+        // A cast that was written stays where it leads into a domain, or drops a modifier.
+        let is_same = from.same_type(to)
+            && (implicit
+                || from == to
+                || !to.is_domain() && to.type_modifier() < 0 && from.type_modifier() < 0);
         if is_same || matches!(to, DataType::Unknown | DataType::Record) {
             return Ok(node);
         }
