@@ -46,11 +46,13 @@ chaos: release
 	$(TARGET)/release/meridian sim --seed 1 --count 250 --quiet
 	$(TARGET)/release/meridian sim --for 60s
 	MORE_SEEDS=1 $(CARGO) test --release $(CRATES) --test whole_nodes
+	MERIDIAN_BACKUP_SEEDS=100 $(CARGO) test --release $(CRATES) --lib random_backups
 	$(CARGO) build --release $(CRATES) --bin chaos
 	$(TARGET)/release/chaos run
 	$(TARGET)/release/chaos network
 	$(TARGET)/release/chaos backup
 	$(TARGET)/release/chaos growth
+	./deploy/differential scripts 1 500
 
 # On demand: the time without writes after SIGKILL of a leader.
 failover: release

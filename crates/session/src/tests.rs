@@ -24,6 +24,7 @@ mod random_alter;
 mod random_backups;
 mod replace;
 mod replay;
+mod rights;
 mod schema_time;
 mod sequences;
 mod setting_rights;
