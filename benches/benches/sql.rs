@@ -132,6 +132,7 @@ fn planning(c: &mut Criterion) {
         eval: &eval,
         variables: &meridian_plan::NO_VARIABLES,
         random_serials: false,
+        checks_bodies: false,
         steering: Default::default(),
     };
     let sql = "SELECT abalance FROM accounts WHERE aid = 77";
