@@ -20,6 +20,7 @@ async fn last(session: &mut Session, script: &[&str]) -> String {
 const COUNT: &str = "select count(*) as n from t";
 const ONE: &str = "[n]\n1\nSELECT 1\n";
 const DENIED: &str = "ERROR 42501: permission denied for table t\n";
+const GONE: &str = "ERROR 42501: permission denied: role \"ann\" was dropped or renamed\n";
 /// The same for who was a superuser until now.
 const DEPOSED: &str = "PARAMETER is_superuser=off\nERROR 42501: permission denied for table t\n";
 
@@ -123,7 +124,8 @@ async fn the_session_of_a_dropped_role_may_do_nothing() {
     let mut ann = open(&world, "ann").await.unwrap();
     assert_eq!(last(&mut ann, &[COUNT]).await, ONE);
     assert_eq!(last(&mut root, &["drop role ann"]).await, "DROP ROLE\n");
-    assert_eq!(last(&mut ann, &[COUNT]).await, DEPOSED);
+    let told = last(&mut ann, &[COUNT]).await;
+    assert_eq!(told, format!("PARAMETER is_superuser=off\n{GONE}HINT: Connect again.\n"));
     assert!(last(&mut ann, &["create table u (x int)"]).await.starts_with("ERROR 42"));
 }
 
@@ -143,7 +145,7 @@ async fn nor_may_it_in_functions_or_to_other_sessions() {
     assert_eq!(last(&mut root, &["drop role ann"]).await, "DROP ROLE\n");
     for call in ["select f() as n", "select g() as n"] {
         let told = last(&mut ann, &[call]).await;
-        assert!(told.contains("ERROR 42501: permission denied for table t"), "{call}: {told}");
+        assert!(told.contains(GONE), "{call}: {told}");
     }
     let told = last(&mut ann, &[&format!("select pg_terminate_backend({pid})")]).await;
     assert!(told.contains("ERROR 42501"), "{told}");

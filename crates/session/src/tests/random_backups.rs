@@ -164,11 +164,12 @@ async fn the_catalog_shows_the_same_after_a_restore() {
             }
             run(&mut first, &format!("backup database drawn into {url}")).await;
         }
+        // Looking puts back what the node has taken ahead of a sequence, which a backup would have as a gap.
+        let expected = look(&mut session).await;
         run(&mut first, &format!("backup into {url}")).await;
         let catalog = world.factory.job_services().unwrap().catalog.acquire().await.unwrap();
         kinds.extend(catalog.snapshot().objects().map(kind));
         drop(catalog);
-        let expected = look(&mut session).await;
         run(&mut first, &format!("backup database drawn into {url}")).await;
         let empty = World::new().await;
         run(&mut empty.session().await, &format!("restore from {url}")).await;
