@@ -142,7 +142,7 @@ impl History {
 /// Something that the cluster had, and that a restore does not make.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Omission {
-    /// What it is, in the words of SQL: `subscription`, `schedule`, `replication slot`.
+    /// The kind, in the words of SQL: `subscription`, `schedule`, `replication slot`.
     #[prost(string, tag = "1")]
     pub kind: String,
     /// Its name.
@@ -283,7 +283,7 @@ impl Manifest {
     }
 }
 
-/// Whether a folder is named as [`backup_name`] names them. All others are somebody else's.
+/// Whether a folder is named as [`backup_name`] names them. Other folders are not backups.
 pub(crate) fn is_backup_name(name: &str) -> bool {
     name.split_once('T').is_some_and(|(day, _)| day.len() == 8 && day.bytes().all(|b| b.is_ascii_digit()))
 }

@@ -25,7 +25,7 @@ impl std::fmt::Debug for Clock {
     }
 }
 
-/// What a statement may spend. Functions whose result can be far larger than their arguments ask before they allocate.
+/// A statement's allowance. Functions whose result can be far larger than their arguments ask before they allocate.
 pub trait Budget: std::fmt::Debug + Send + Sync {
     /// Refuses a value of so many bytes, and any value once the statement is cancelled.
     ///

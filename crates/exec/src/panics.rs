@@ -10,7 +10,7 @@ use meridian_datum::{Result, SqlError};
 /// The panic hook has logged the place.
 ///
 /// # Errors
-/// Those of the work, and XX000.
+/// The errors of the work, and XX000 for a panic.
 pub fn contained<T>(work: impl Future<Output = Result<T>>) -> impl Future<Output = Result<T>> {
     AssertUnwindSafe(work).catch_unwind().map(|done| done.unwrap_or_else(|panic| Err(error_of(panic))))
 }

@@ -3,8 +3,8 @@
 //! ```text
 //!   write the plan -> add the new node without a vote -> it catches up -> promote it -> remove the old one -> delete the plan
 //! ```
-//! A shard has at most one [`Plan`], a note in the system keyspace. Whoever finds another move's plan carries that out first,
-//! beside its author. So a second move waits for the first, and a move whose author has died holds up nobody.
+//! A shard has at most one [`Plan`], a note in the system keyspace. A mover that finds another move's plan carries that out first,
+//! beside its author. So a second move waits for the first, and a move whose author has died blocks no other.
 //!
 //! Each step is chosen from the plan and one descriptor, and the shard takes it only at that descriptor's generation.
 //! Invariant: no step leaves fewer members that vote than the plan began with, however late its author is.

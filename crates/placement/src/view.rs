@@ -99,7 +99,7 @@ pub struct ShardView {
     pub is_loading: bool,
     /// The members have been the same for a while: nobody is changing them.
     pub is_steady: bool,
-    /// The members have changed a moment ago, or somebody else is adding voters: what is missing may be about to come.
+    /// The members have changed a moment ago, or another mover is adding voters: what is missing may be about to come.
     pub is_changing: bool,
     /// What it takes on a disk.
     pub bytes: u64,

@@ -63,7 +63,7 @@ impl Freed {
         change.takes.iter().any(|key| self.0.contains(&hash(key)))
     }
 
-    /// What is sent of a change in the second reading.
+    /// The part of a change that is sent in the second reading.
     pub fn among_updates(&self, change: RowChange) -> Option<RowChange> {
         if self.splits(&change) {
             return Some(RowChange { after: None, ..change });
@@ -71,7 +71,7 @@ impl Freed {
         change.is_update().then_some(change)
     }
 
-    /// What is sent of a change in the third reading.
+    /// The part of a change that is sent in the third reading.
     pub fn among_inserts(&self, change: RowChange) -> Option<RowChange> {
         (change.before.is_none() || self.splits(&change)).then(|| RowChange { before: None, ..change })
     }

@@ -33,7 +33,7 @@ pub struct Landing {
     roles: BTreeMap<RoleId, RoleId>,
     /// Roles that are made; those without a number yet have another one than in the backup.
     new_roles: Vec<RoleDesc>,
-    /// What roles that are there get.
+    /// Additions to roles that exist already.
     additions: Vec<RoleDesc>,
     /// What needs a number, by its number in the backup.
     open: Vec<u32>,

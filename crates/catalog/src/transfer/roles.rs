@@ -1,4 +1,4 @@
-//! What roles that are there already get of a backup.
+//! Merging a backup's roles into roles that exist already.
 
 use std::collections::BTreeSet;
 

@@ -295,7 +295,7 @@ pub(super) async fn cluster_function(
         }
         ClusterFunction::CheckTable => {
             let table = find_table(stmt, args.first().unwrap_or(&Datum::Null))?;
-            // What it finds names rows.
+            // The findings contain keys of rows.
             if !reads_all(&stmt.authority(), &stmt.catalog, &table) {
                 return Err(meridian_catalog::permission_denied("table", &table.name));
             }

@@ -193,7 +193,7 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     let mut changes = foreign_key::parents(&now, outside, TableId(0))?;
     let latest = services.committed().await?;
     let of_roles = landed.role_changes(&latest);
-    // A role that somebody changes at this very moment is not overwritten: the job begins again.
+    // A role that another session changes at this very moment is not overwritten: the job begins again.
     let planned_on = (!of_roles.is_empty()).then(|| latest.version());
     changes.extend(landed.changes.into_iter().chain(of_roles));
     changes.push(running.over(None)?);

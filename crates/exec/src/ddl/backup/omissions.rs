@@ -1,4 +1,4 @@
-//! What is in no backup. A copy that followed a publisher's slot, or wrote into the folder of the original and removed its chains,
+//! Objects in no backup. A copy that followed a publisher's slot, or wrote into the folder of the original and removed its chains,
 //! would harm the original. So these are only named, and people decide.
 
 use meridian_backup::{BackupPlan, Manifest, Omission, Omissions, RestorePlan, Scope};
@@ -38,7 +38,7 @@ pub(super) async fn find(services: &DdlServices, plan: &BackupPlan) -> Result<Om
     Ok(Omissions { all })
 }
 
-/// What a client that restores is told of them.
+/// The notices that a restore gives about omitted objects.
 pub(super) fn notices(manifest: &Manifest, plan: &RestorePlan) -> Vec<String> {
     let is_cluster = plan.kind == Scope::CLUSTER;
     if !is_cluster && plan.kind != Scope::DATABASES {
