@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use meridian_catalog::{Followed, FollowedTable, Identity, Subscription, quote_ident};
+use meridian_catalog::{
+    Followed, FollowedTable, Identity, ReplicaIdentity, Subscription, TableDesc, quote_ident,
+};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_publisher::{Change, Remote, Row, Value};
@@ -28,6 +30,8 @@ struct Table {
     from: Option<u64>,
     /// The publisher's columns that are `GENERATED ALWAYS AS IDENTITY` here.
     drawn: Vec<usize>,
+    /// The publisher's columns that make up the key of the table here, if old rows come with all of them.
+    own_key: Option<Vec<usize>>,
 }
 
 /// A copy of a table that the publisher has begun to send.
@@ -207,9 +211,12 @@ impl Applier {
                 if let Some(table) = self.wanted(id)? {
                     let before = old.as_ref().unwrap_or(&row);
                     // An identity column can't be set, not even to the value that it has.
-                    let stays = |at: usize| match table.remote.columns.get(at).is_some_and(|c| c.is_key) {
+                    let is_key = |at: usize| table.remote.columns.get(at).is_some_and(|c| c.is_key);
+                    let finds_row =
+                        |at: usize| table.own_key.as_ref().map_or(is_key(at), |key| key.contains(&at));
+                    let stays = |at: usize| match finds_row(at) {
                         true => before.get(at) == row.get(at),
-                        false => table.drawn.contains(&at),
+                        false => table.drawn.contains(&at) && (!is_key(at) || before.get(at) == row.get(at)),
                     };
                     let changed =
                         row.iter().enumerate().filter(|(at, new)| **new != Value::Unchanged && !stays(*at));
@@ -221,7 +228,7 @@ impl Applier {
                     let set =
                         columns.iter().zip(1..).map(|(at, n)| format!("{} = ${n}", name(&table.remote, *at)));
                     let set = set.collect::<Vec<_>>().join(", ");
-                    let condition = condition(&table.remote, before)?;
+                    let condition = condition(table, before)?;
                     let found = found(table, &condition, values.len());
                     let sql = format!("UPDATE {} SET {set} WHERE {found}", table.name);
                     values.extend(condition.values);
@@ -230,7 +237,7 @@ impl Applier {
             }
             Change::Delete(id, row) => {
                 if let Some(table) = self.wanted(id)? {
-                    let condition = condition(&table.remote, &row)?;
+                    let condition = condition(table, &row)?;
                     let found = found(table, &condition, 0);
                     let sql = format!("DELETE FROM {} WHERE {found}", table.name);
                     self.run(sql, condition.values).await?;
@@ -255,7 +262,7 @@ impl Applier {
 
     fn meet(&mut self, remote: Remote) {
         let name = format!("{}.{}", quote_ident(&remote.schema), quote_ident(&remote.name));
-        let table = Table { remote, name, looked_up: None, from: None, drawn: Vec::new() };
+        let table = Table { remote, name, looked_up: None, from: None, drawn: Vec::new(), own_key: None };
         self.tables.insert(table.remote.id, table);
     }
 
@@ -286,6 +293,7 @@ impl Applier {
                     .any(|c| c.name == columns[*at].name && c.identity == Some(Identity::Always))
             };
             table.drawn = (0..columns.len()).filter(is_drawn).collect();
+            table.own_key = own_key(&own, &table.remote);
             table.from = known.and_then(|known| known.copied);
             table.looked_up = Some(catalog.version());
         }
@@ -325,9 +333,20 @@ fn names(remote: &Remote, columns: &[usize]) -> String {
     columns.iter().map(|at| name(remote, *at)).collect::<Vec<_>>().join(", ")
 }
 
-/// What a row is known by.
-fn condition(remote: &Remote, row: &Row) -> Result<Condition> {
-    let columns: Vec<usize> = (0..remote.columns.len()).filter(|at| remote.columns[*at].is_key).collect();
+fn own_key(own: &TableDesc, remote: &Remote) -> Option<Vec<usize>> {
+    let index = match own.replica_identity() {
+        ReplicaIdentity::Index(index) => index,
+        ReplicaIdentity::Full | ReplicaIdentity::Nothing => own.key_index()?,
+    };
+    let sent = |name: &str| remote.columns.iter().position(|column| column.is_key && column.name == name);
+    index.columns.iter().map(|part| sent(&own.columns[own.ordinal(part.column)].name)).collect()
+}
+
+/// The condition that finds an old row. The table's own key comes first, as in PostgreSQL: under REPLICA IDENTITY FULL
+/// other columns may differ here, since the values that ALTER TABLE computes are not sent.
+fn condition(Table { remote, own_key, .. }: &Table, row: &Row) -> Result<Condition> {
+    let identity = || (0..remote.columns.len()).filter(|at| remote.columns[*at].is_key).collect();
+    let columns = own_key.clone().unwrap_or_else(identity);
     if columns.is_empty() || row.len() != remote.columns.len() {
         let message = format!(
             "publisher did not send replica identity column expected by the logical replication target relation \"{}.{}\"",
@@ -351,7 +370,7 @@ fn found(table: &Table, condition: &Condition, before: usize) -> String {
         }
     };
     let found = condition.columns.iter().enumerate().map(part).collect::<Vec<_>>().join(" AND ");
-    match remote.is_known_by_all {
+    match remote.is_known_by_all && table.own_key.is_none() {
         // The publisher sends a change for each one of several rows that are alike.
         true => format!("{found} AND ctid = (SELECT ctid FROM {} WHERE {found} LIMIT 1)", table.name),
         false => found,

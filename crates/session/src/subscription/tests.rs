@@ -130,3 +130,17 @@ fn publishers_are_asked_only_for_what_their_version_has() {
     assert!(!asks(110_022, "attgenerated") && asks(120_000, "attgenerated"));
     assert!(!asks(140_010, "attnames") && asks(150_000, "attnames"));
 }
+
+#[tokio::test]
+async fn a_row_that_comes_with_all_old_values_is_found_by_its_key() {
+    let mut f = Following::new().await;
+    run(&mut f.client, "ALTER TABLE t ADD v text; INSERT INTO t VALUES (1, 'here'), (2, 'here')").await;
+    let columns = ["id", "v"].map(|name| Column { name: name.into(), is_key: true }).into();
+    let remote = Remote { id: 1, schema: "public".into(), name: "t".into(), columns, is_known_by_all: true };
+    let row = |id: &'static str| vec![Value::Text(id.into()), Value::Text("there".into())];
+    let (update, delete) = (Change::Update(1, Some(row("1")), row("3")), Change::Delete(1, row("2")));
+    for change in [Change::Begin(1), Change::Table(remote), update, delete, Change::Commit(2)] {
+        f.applier.apply(change, false).await.unwrap();
+    }
+    assert_eq!(run(&mut f.client, "SELECT * FROM t").await, "[id | v]\n3 | there\nSELECT 1\n");
+}
