@@ -4,8 +4,9 @@ use meridian_datum::{SqlError, SqlState};
 
 use crate::descriptor::{IndexDesc, TableDesc};
 use crate::hint::Hint;
-use crate::ids::ColumnId;
+use crate::ids::{ColumnId, TableId};
 use crate::notes::Part;
+use crate::object::{PublicationDesc, Published};
 use crate::snapshot::CatalogSnapshot;
 
 /// What is sent of a row as it was before it was changed or deleted.
@@ -42,6 +43,26 @@ impl CatalogSnapshot {
         let database = self.schema_by_id(table.schema).map(|schema| schema.database);
         database
             .is_some_and(|database| self.publications(database).any(|p| p.publishes(self, table).is_some()))
+    }
+
+    /// The publications for which the changes of a table's rows are logged.
+    pub fn logged_for(&self, table: &TableDesc) -> Vec<(&PublicationDesc, Published<'_>)> {
+        if !self.has_publications() || !self.logs_changes() || table.partitioning.is_some() {
+            return Vec::new();
+        }
+        let all =
+            self.schema_by_id(table.schema).into_iter().flat_map(|schema| self.publications(schema.database));
+        all.filter_map(|publication| Some((&**publication, publication.publishes(self, table)?))).collect()
+    }
+
+    /// `true` if writes to a table are logged alike in both versions. Otherwise a
+    /// transaction that has written under the one must not commit under the other: subscribers would miss its rows.
+    pub(crate) fn logs_the_same(&self, other: &CatalogSnapshot, id: TableId) -> bool {
+        fn routes(catalog: &CatalogSnapshot, id: TableId) -> Vec<(&str, Published<'_>)> {
+            let logged = catalog.table(id).into_iter().flat_map(|table| catalog.logged_for(table));
+            logged.map(|(publication, published)| (publication.head.name.as_str(), published)).collect()
+        }
+        routes(self, id) == routes(other, id)
     }
 
     /// Refuses to update or to delete rows of a table where publications send that and subscribers could not find the rows.

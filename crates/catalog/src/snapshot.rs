@@ -71,6 +71,7 @@ pub struct CatalogSnapshot {
     version: u64,
     plans_version: u64,
     read_at: Timestamp,
+    logs_changes: bool,
     databases: BTreeMap<DatabaseId, Arc<DatabaseDesc>>,
     schemas: BTreeMap<SchemaId, Arc<SchemaDesc>>,
     tables: RedBlackTreeMapSync<TableId, TableRef>,
@@ -426,6 +427,15 @@ impl CatalogSnapshot {
         self.objects.get(&id)
     }
 
+    pub(crate) fn with_change_log(self, logs_changes: bool) -> Self {
+        CatalogSnapshot { logs_changes, ..self }
+    }
+
+    /// See [`CatalogVersion::logs_changes`](crate::CatalogVersion::logs_changes).
+    pub fn logs_changes(&self) -> bool {
+        self.logs_changes
+    }
+
     /// Whether there are publications, in whatever database.
     pub fn has_publications(&self) -> bool {
         !self.publications.is_empty()
@@ -507,7 +517,9 @@ impl CatalogSnapshot {
                 let children = |s: &CatalogSnapshot| -> Vec<(TableId, u64)> {
                     s.children(table).map(|t| (t.id, t.meaning())).collect()
                 };
-                meaning(self, table) == meaning(other, table) && children(self) == children(other)
+                meaning(self, table) == meaning(other, table)
+                    && children(self) == children(other)
+                    && self.logs_the_same(other, table)
             }
             _ => false,
         }

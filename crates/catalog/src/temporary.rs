@@ -203,7 +203,8 @@ impl CatalogChange {
             | CatalogChange::DropSchema(_)
             | CatalogChange::CreateRole(_)
             | CatalogChange::ReplaceRole(_)
-            | CatalogChange::DropRole(_) => false,
+            | CatalogChange::DropRole(_)
+            | CatalogChange::BeginChangeLog => false,
         }
     }
 }

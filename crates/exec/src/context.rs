@@ -175,6 +175,12 @@ impl Statement {
         self
     }
 
+    /// The same as a part of the transaction of `outer`, which commits its change log and runs its deferred checks.
+    pub(crate) fn deferring_to(mut self, outer: &Statement) -> Self {
+        self.env.deferred = outer.deferred.clone();
+        self
+    }
+
     /// The same in a transaction that began at another time.
     #[must_use]
     pub fn begun_at(mut self, time: i64) -> Self {

@@ -63,7 +63,7 @@ mod table;
 mod usage;
 
 pub use cancel::{CancelHandle, session_terminated};
-pub use changes::{ChangeStream, StreamMessage};
+pub use changes::{ChangeStream, PendingLog, Wanted, trim_change_log};
 pub use context::{Ctx, Environment, Statement};
 pub use foreign_keys::{Deferred, DeferredMark};
 pub use fragment::serve_fragment;

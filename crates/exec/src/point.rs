@@ -13,6 +13,7 @@ use meridian_plan::{Expr, StatementPlan};
 use meridian_types::Key;
 use smallvec::SmallVec;
 
+use crate::changes::Written;
 use crate::context::{Ctx, Statement};
 use crate::dml::{self, Constraints, Inserter, Target, duplicate_key, table_batch};
 use crate::eval::Row;
@@ -181,7 +182,7 @@ impl CompiledPoint {
         }
         let mut writes = Vec::with_capacity(1 + 2 * self.writer.secondary.len());
         self.writer.update(&old, &new[0], &self.changed, &mut writes)?;
-        stmt.note_rows(&p.table, meridian_kv_api::Use::Updated, 1);
+        stmt.note_rows(&p.table, &self.writer, Written::Updated(&[old], &new)).await?;
         stmt.write(writes).await?;
         for exclusion in self.writer.exclusions.iter().filter(|e| e.is_constrained_by(&self.changed)) {
             Box::pin(exclusion.check(stmt, &p.table, &new)).await?;
@@ -219,7 +220,7 @@ impl CompiledPoint {
         let stmt = ctx.stmt;
         let mut writes: Vec<KvWrite> = Vec::with_capacity(1 + self.writer.secondary.len());
         self.writer.delete(key, &old, &mut writes)?;
-        stmt.note_rows(&p.table, meridian_kv_api::Use::Deleted, 1);
+        stmt.note_rows(&p.table, &self.writer, Written::Deleted(std::slice::from_ref(&old))).await?;
         stmt.write(writes).await?;
         stmt.session.note_written(p.table.id, 1);
         let rows = match &p.returning {

@@ -36,6 +36,21 @@ pub(crate) async fn read_all(kv: &dyn Kv, span: Span) -> Result<Vec<(Key, Bytes)
     Ok(found)
 }
 
+/// The least key of a span that has a record.
+pub(crate) async fn first_key(kv: &dyn Kv, span: Span) -> Result<Option<Key>> {
+    let txn = reading(kv);
+    let mut rest = Some(span).filter(|span| !span.is_empty());
+    while let Some(span) = rest {
+        let request = ScanRequest { span, reverse: false, limit: 1, locking: Locking::PLAIN };
+        let page = txn.scan(request).await.map_err(sql_error)?;
+        if let Some((key, _)) = page.rows.into_iter().next() {
+            return Ok(Some(key));
+        }
+        rest = page.resume;
+    }
+    Ok(None)
+}
+
 /// Changes some records together. The change is given them as they are, leaves them as they shall be, and is told whether an attempt
 /// before may have done it already.
 pub(crate) async fn change<const N: usize, T>(

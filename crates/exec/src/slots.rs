@@ -9,6 +9,7 @@ use bytes::Bytes;
 use meridian_catalog::{CatalogSnapshot, DatabaseDesc, DatabaseId, Slot, SlotReader};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::SystemKey;
+use meridian_keys::change_log::Lane;
 use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions};
 use meridian_types::{Duration, Key, Span, Timestamp, TtInterval};
 
@@ -52,7 +53,10 @@ impl Slots {
         }
         let is_here = |schema| catalog.schema_by_id(schema).is_some_and(|s| s.database == slot.database);
         let tables = catalog.tables().filter(|table| is_here(table.schema) && catalog.is_published(table));
-        let mut spans = tables.map(|table| rows_span(catalog, table)).collect::<Result<Vec<_>>>()?;
+        let mut spans: Vec<Span> = match catalog.logs_changes() {
+            true => Lane::all(slot.database.0).map(Lane::span).collect(),
+            false => tables.map(|table| rows_span(catalog, table)).collect::<Result<_>>()?,
+        };
         spans.extend([SystemKey::truncations(), Span::point(&SystemKey::CatalogVersion.encode())]);
         spans.sort_by(|a, b| a.start.cmp(&b.start));
         let read = tokio::time::timeout(ASKING_MAX, self.read_each_shard(spans, slot.confirmed)).await;

@@ -28,9 +28,11 @@ impl Statement {
     }
 
     /// Counts rows that are written.
-    pub(crate) fn note_rows(&self, table: &TableDesc, what: Use, rows: usize) {
+    pub(crate) fn count_rows(&self, table: &TableDesc, what: Use, rows: usize) {
         self.session.note_use(table.id, Usage::WHOLE, &[(what, rows as u64)]);
         if rows > 0 {
+            // A cascade may reach tables that the plan does not name.
+            self.deferred.note_used(&[table.id.into()]);
             self.deferred.note_written(&self.catalog, table);
         }
     }

@@ -29,6 +29,7 @@
 //! | `08 14 database name` | [`SystemKey::Subscription`]: changes of another server that are followed | its record | CREATE SUBSCRIPTION, who follows |
 //! | `08 15 subscription` | [`SystemKey::Followed`]: how far they are followed | places of all tables | the transactions that apply them |
 //! | `08 0e folder` | [`SystemKey::Folder`]: the node that a data folder belongs to | node id | the node that admits it |
+//! | `80 01 01 columns` | the [`change_log`] | records of changes | transactions on published tables |
 //! | `80 table index columns` | [`IndexKey`]: a row or an index entry | encoded columns | SQL |
 //! | `80 table index bucket columns` | the same of an index with buckets; see [`bucket()`] | encoded columns | SQL |
 //! | `80 table index columns 05 table index columns` | a row of a child table, interleaved in its parent's row | encoded columns | SQL |
@@ -50,6 +51,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod bucket;
+pub mod change_log;
 mod decimal;
 mod error;
 mod ids;

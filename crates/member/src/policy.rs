@@ -9,7 +9,10 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, Locality, Part, Placement, Regions, Survival, TableDesc};
+use meridian_catalog::{
+    CatalogSnapshot, DatabaseDesc, Locality, Part, Placement, Regions, Survival, TableDesc,
+};
+use meridian_keys::change_log::Lane;
 use meridian_keys::{Direction, IndexId, KeyBuilder, TableId, index_span, table_span};
 use meridian_placement::{Policy, Votes};
 use meridian_types::{Key, Span};
@@ -99,6 +102,18 @@ fn parts(catalog: &CatalogSnapshot, table: &TableDesc) -> Vec<(Span, Policy)> {
     parts
 }
 
+/// The lanes of a database's change log. They are shared out among its regions, and survive what its tables survive.
+fn lanes(database: &DatabaseDesc) -> impl Iterator<Item = (Span, Policy)> {
+    Lane::all(database.id.0).map(|lane| {
+        let at_home = |regions: &Regions| {
+            let home = regions.all.iter().nth(lane.home(regions.all.len()));
+            policy(regions, &Locality::Regional(home.cloned()))
+        };
+        let placement = database.notes.placements.get(&Part::Whole).cloned().unwrap_or_default();
+        (lane.span(), placed(database.notes.regions.as_ref().map(at_home).unwrap_or_default(), placement))
+    })
+}
+
 impl Policies {
     pub(crate) fn new(catalog: &CatalogSnapshot) -> Self {
         // Most clusters have none, and tables may be many.
@@ -112,14 +127,18 @@ impl Policies {
         // Tables share policies, of which there are few.
         let mut known = vec![Arc::new(Policy::default())];
         let mut tables = Vec::new();
-        for table in catalog.tables().filter(|table| table.partitioning.is_none()) {
-            for (span, wanted) in parts(catalog, table) {
-                let shared = known.iter().find(|policy| ***policy == wanted).cloned().unwrap_or_else(|| {
-                    known.push(Arc::new(wanted));
-                    known[known.len() - 1].clone()
-                });
-                tables.push((span, shared));
-            }
+        let stored = catalog.tables().filter(|table| table.partitioning.is_none());
+        let publishing = catalog
+            .databases()
+            .filter(|d| catalog.logs_changes() && catalog.publications(d.id).next().is_some());
+        for (span, wanted) in
+            stored.flat_map(|table| parts(catalog, table)).chain(publishing.flat_map(|d| lanes(d)))
+        {
+            let shared = known.iter().find(|policy| ***policy == wanted).cloned().unwrap_or_else(|| {
+                known.push(Arc::new(wanted));
+                known[known.len() - 1].clone()
+            });
+            tables.push((span, shared));
         }
         tables.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
         Policies { tables }
@@ -181,6 +200,15 @@ mod tests {
         assert_eq!(told(Placement { regions: names(&["c", "b"]), ..none() }), r#"c {"b", "c"} {} None"#);
         let elsewhere = Placement { leader: Some("b".into()), readers: names(&["c"]), ..none() };
         assert_eq!(told(elsewhere), r#"b {} {"c"} None"#);
+    }
+
+    #[test]
+    fn every_region_has_lanes_of_the_change_log() {
+        let notes =
+            meridian_catalog::Notes { regions: Some(regions(Survival::Region)), ..Default::default() };
+        let database = DatabaseDesc { id: Default::default(), name: "d".into(), owner: "o".into(), notes };
+        assert!(lanes(&database).all(|(_, policy)| policy.spread.len() == 3));
+        assert_eq!(lanes(&database).filter_map(|(_, policy)| policy.home).collect::<String>(), "aaabbbcc");
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::{CatalogError, CatalogStore};
+use meridian_catalog::{CatalogChange, CatalogError, CatalogStore};
 use meridian_keys::SystemKey;
 use meridian_kv::Gateway;
 use meridian_kv::nodes::{Decommissioned, is_decommissioned, node_record};
@@ -37,11 +37,19 @@ pub(crate) async fn ensure(
     }
     retry("create the first databases", || async {
         let txn = gateway.begin(ReadWriteOptions::default());
-        let made = CatalogStore::bootstrap(&*txn).await;
-        finish(&*txn, made.map(drop).map_err(kv_error)).await
+        finish(&*txn, bootstrap(&*txn).await.map_err(kv_error)).await
     })
     .await;
     write_own(gateway, me, versions).await
+}
+
+/// A new cluster has no older build to go back to, so it begins with all gates open.
+async fn bootstrap(txn: &dyn KvTxn) -> Result<(), CatalogError> {
+    if CatalogStore::bootstrap(txn).await? {
+        CatalogStore::apply(txn, [CatalogChange::BeginChangeLog]).await?;
+        txn.write(vec![crate::versions::of_new_cluster()]).await?;
+    }
+    Ok(())
 }
 
 /// This node's record, as it is now. A node that is to be no more stays so.

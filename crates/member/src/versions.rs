@@ -244,6 +244,11 @@ async fn members(gateway: &Gateway) -> Result<Vec<(NodeId, Value)>, KvError> {
     Ok(all.into_iter().filter(|(_, record)| !is_decommissioned(record.to_string().as_bytes())).collect())
 }
 
+/// The write that gives a new cluster the newest version of this build.
+pub(crate) fn of_new_cluster() -> KvWrite {
+    KvWrite { key: setting(VERSION), value: Some(Spoken::BUILD.newest.to_string().into()) }
+}
+
 fn setting(name: &str) -> meridian_types::Key {
     SystemKey::Setting(name.to_owned()).encode()
 }

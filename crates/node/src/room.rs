@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use meridian_keys::is_system_key;
+use meridian_keys::{change_log, is_system_key};
 use meridian_shard::{Request, Write};
 use meridian_storage::{Room, Space, StorageError};
 use meridian_types::{GroupId, NodeId, Span};
@@ -61,11 +61,11 @@ pub(crate) struct Rooms {
     pub(crate) has_short_logs: AtomicBool,
 }
 
-/// True for requests that make the data grow. Those that end transactions do not, nor do those that make room: deletions, and
-/// whatever the catalog notes.
+/// True for requests that make the data grow. Those that end transactions do not, nor do those that make room: deletions with
+/// their entries in the change log, and changes of the catalog.
 pub(crate) fn adds_rows(request: &Request) -> bool {
-    let adds =
-        |writes: &[Write]| writes.iter().any(|w| w.value.is_some() && !is_system_key(w.key.as_bytes()));
+    let is_row = |key: &[u8]| !is_system_key(key) && !change_log::contains(key);
+    let adds = |writes: &[Write]| writes.iter().any(|w| w.value.is_some() && is_row(w.key.as_bytes()));
     match request {
         Request::Stage { writes, .. }
         | Request::Hide { writes, .. }

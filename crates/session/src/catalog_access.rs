@@ -113,6 +113,7 @@ impl Session {
         let catalog = &self.shared.catalog;
         let snapshot = t.snapshot_timestamp();
         if let Some(lease) = &mut t.lease {
+            lease.note_used(&t.deferred.take_used());
             if lease.private.is_none()
                 && catalog.version() != lease.guard.snapshot().version()
                 && let Some(newer) = catalog.advance(&lease.guard, &lease.used)
@@ -270,7 +271,15 @@ impl Session {
         if let Some(until) = self.locks.bound()? {
             kv.limit_commit_timestamp(until);
         }
+        let t = self.transaction.as_mut().expect("the transaction is open");
+        if let Some(lease) = &mut t.lease {
+            lease.note_used(&t.deferred.take_used());
+        }
         let t = self.transaction.as_ref().expect("the transaction is open");
+        if let Some(log) = t.deferred.log() {
+            let seal = log.seal(&*self.shared.kv, kv, self.shared.server.cluster.gc_ttl());
+            Box::pin(self.cancel.guard(seal)).await??;
+        }
         let Some(lease) = &t.lease else { return self.cancel.commit(kv).await };
         if let Some(change) = t.changed_catalog {
             t.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;

@@ -354,6 +354,10 @@ impl ClusterSettings {
         }
     }
 
+    pub(crate) fn has(&self, gate: Gate) -> bool {
+        self.version.has(gate)
+    }
+
     /// What the cluster's version is to become, if it is to rise.
     pub fn version_target(&self) -> Option<Version> {
         self.values.read().target

@@ -133,9 +133,10 @@ impl Session {
 
     /// After a conflict: whether it is enough to run the statement again, which has its locks by now.
     pub(crate) fn begins_again(&self) -> bool {
-        let kv = self.transaction.as_ref().and_then(|t| t.kv.as_ref());
-        let again = kv.is_some_and(|kv| kv.begin_again());
+        let Some(t) = &self.transaction else { return false };
+        let again = t.kv.as_ref().is_some_and(|kv| kv.begin_again());
         if again {
+            t.deferred.restart_statement();
             self.locks.run_again();
             self.sequences.run_again();
         }
@@ -301,6 +302,7 @@ impl Session {
             Some(kv) if t.kv_read_only => kv.read_nearby(catalog.are_global(&planned.uses)),
             Some(kv) => {
                 kv.begin_statement();
+                t.deferred.begin_statement();
                 let writes = matches!(planned.tag, Tag::Insert | Tag::Update | Tag::Delete);
                 kv.leave_locks(writes && effective.staleness != Staleness::Strong);
             }

@@ -258,6 +258,7 @@ impl SessionFactory {
         let shutdown = shutdown.shared();
         tokio::spawn(self.clone().run_jobs(shutdown.clone()));
         tokio::spawn(self.clone().run_subscriptions(shutdown.clone()));
+        tokio::spawn(self.clone().keep_change_log(shutdown.clone()));
         tokio::spawn(self.clone().keep_advisory_locks(shutdown.clone()));
         tokio::spawn(self.clone().deliver_notifications(shutdown));
     }

@@ -232,6 +232,12 @@ impl Session {
             None => None,
         };
         let Some(t) = &self.transaction else { return Ok(()) };
+        // A transaction that only reads may have emitted messages.
+        if (t.kv.is_none() || t.kv_read_only)
+            && let Some(log) = t.deferred.log()
+        {
+            Box::pin(self.cancel.guard(log.commit_alone(&*self.shared.kv))).await??;
+        }
         if let Some(kv) = t.kv.clone() {
             if t.kv_read_only {
                 kv.commit().await.map_err(sql_error)?;

@@ -52,9 +52,12 @@ impl Replica {
         self.config.log_bytes = bytes;
     }
 
-    /// True where raising the horizon to this would remove rows that no schema reaches any more.
+    /// True where raising the horizon to this would remove rows that no schema reaches any more. Abandoned entries of the
+    /// change log do not count: subscribers read them for all of the ordinary retention.
     pub fn would_purge(&self, horizon: Timestamp) -> bool {
-        horizon > self.state.gc_horizon && self.state.has_abandoned(horizon)
+        let mut due = self.state.abandoned.iter().take_while(|(at, _)| *at <= horizon);
+        horizon > self.state.gc_horizon
+            && due.any(|(_, span)| !meridian_keys::change_log::contains(span.start.as_bytes()))
     }
 
     /// Reads below are refused. A driver that reads outside of the replica's lock looks again when it has read: a

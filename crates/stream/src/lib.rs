@@ -1,10 +1,9 @@
 //! Committed changes as PostgreSQL's logical replication sends them: plugin `pgoutput`, protocol versions 1 to 4.
 //!
 //! ```text
-//!   changes of each table, by (commit timestamp, key)
-//!     -> merge      one sequence of all tables, cut into transactions
-//!     -> order      the rows of a transaction, so that no unique value is taken before it is free
-//!     -> messages   Begin, Relation, Insert, Update, Delete, Truncate, Commit
+//!   changes of each source, by (commit timestamp, key)
+//!     -> merge      one sequence of all sources, cut into transactions
+//!     -> output     Begin, Relation, Insert, Update, Delete, Truncate, Message, Commit
 //!     -> frames     with their places in the stream, as the body of CopyData
 //! ```
 //! The crate reads nothing, sends nothing and has no clock. Places in a stream are commit timestamps ([`Lsn`]), so any node can go
@@ -19,9 +18,11 @@ mod lsn;
 mod merge;
 mod messages;
 mod order;
+mod output;
 
 pub use frames::{FeedbackError, Reply, keepalive, parse_reply, xlog_data};
 pub use lsn::{Lsn, postgres_micros};
 pub use merge::{Merge, Next, Piece, SourceChange};
-pub use messages::{Encoder, Relation, RelationColumn, ReplicaIdentity, TypeName};
-pub use order::{Freed, RowChange, in_order};
+pub use messages::{Encoder, Relation, RelationColumn, ReplicaIdentity, TypeName, rendered};
+pub use order::{Freed, RowChange, UniqueValues, in_order, order_updates};
+pub use output::{Output, StreamMessage};

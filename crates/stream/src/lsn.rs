@@ -38,6 +38,11 @@ impl Lsn {
         Lsn((at.as_nanos().saturating_sub(ROWS) + number.min(ROWS - 1)).min(at.as_nanos()))
     }
 
+    /// The place of a moment that is given in microseconds since 2000.
+    pub fn of_postgres_micros(micros: i64) -> Lsn {
+        Lsn(u64::try_from(micros + POSTGRES_EPOCH_MICROS).unwrap_or_default() * 1000)
+    }
+
     /// The newest moment of which everything lies before this place.
     pub const fn seen(self) -> Timestamp {
         Timestamp::from_nanos(self.0.saturating_sub(1))

@@ -26,6 +26,11 @@ pub enum ReplicaIdentity {
 }
 
 impl ReplicaIdentity {
+    /// The inverse of [`ReplicaIdentity::byte`].
+    pub fn of_byte(byte: u8) -> Option<Self> {
+        [Self::Default, Self::Nothing, Self::Full, Self::Index].into_iter().find(|known| known.byte() == byte)
+    }
+
     /// As in `pg_class.relreplident`.
     pub fn byte(self) -> u8 {
         match self {
@@ -59,8 +64,12 @@ pub struct Relation {
 pub struct RelationColumn {
     /// Its name.
     pub name: Arc<str>,
-    /// Its type.
-    pub data_type: DataType,
+    /// `pg_attribute.atttypid`
+    pub type_oid: u32,
+    /// `pg_attribute.atttypmod`
+    pub type_modifier: i32,
+    /// The type of its values in rows; `None` where they are [`rendered`].
+    pub value_type: Option<DataType>,
     /// It is part of the replica identity.
     pub is_key: bool,
 }
@@ -137,8 +146,8 @@ impl Encoder {
         for column in &relation.columns {
             out.put_u8(u8::from(column.is_key));
             text(out, &column.name);
-            out.put_u32(column.data_type.oid());
-            out.put_i32(column.data_type.type_modifier());
+            out.put_u32(column.type_oid);
+            out.put_i32(column.type_modifier);
         }
     }
 
@@ -179,12 +188,29 @@ impl Encoder {
     }
 
     /// Tables that were emptied.
-    pub fn truncate(&self, out: &mut impl BufMut, tables: &[u32]) {
+    pub fn truncate(&self, out: &mut impl BufMut, tables: &[u32], restarts_identity: bool) {
         out.put_u8(b'T');
         out.put_u32(tables.len() as u32);
-        // Neither CASCADE nor RESTART IDENTITY: what else was emptied is in the list.
-        out.put_u8(0);
+        // The bit of CASCADE is never set: the list has every table that was emptied.
+        out.put_u8(u8::from(restarts_identity) << 1);
         tables.iter().for_each(|oid| out.put_u32(*oid));
+    }
+
+    /// A message of `pg_logical_emit_message`.
+    pub fn message(
+        &self,
+        out: &mut impl BufMut,
+        is_transactional: bool,
+        place: Lsn,
+        prefix: &str,
+        content: &[u8],
+    ) {
+        out.put_u8(b'M');
+        out.put_u8(u8::from(is_transactional));
+        out.put_u64(place.0);
+        text(out, prefix);
+        out.put_u32(u32::try_from(content.len()).expect("a value is below 4 GiB"));
+        out.put_slice(content);
     }
 
     fn row(&self, out: &mut Vec<u8>, relation: &Relation, row: &[Datum], part: Part) {
@@ -198,15 +224,28 @@ impl Encoder {
             out.put_u8(if self.is_binary { b'b' } else { b't' });
             let length_at = out.len();
             out.put_u32(0);
-            if self.is_binary {
-                write_binary(value, &column.data_type, out);
-            } else {
-                write_text(&self.context, value, &column.data_type, out);
+            match &column.value_type {
+                Some(ty) if self.is_binary => write_binary(value, ty, out),
+                Some(ty) => write_text(&self.context, value, ty, out),
+                None => out.put_slice(rendered_form(value, self.is_binary)),
             }
             let length = u32::try_from(out.len() - length_at - 4).expect("a value is below 4 GiB");
             out[length_at..length_at + 4].copy_from_slice(&length.to_be_bytes());
         }
     }
+}
+
+/// A value in both forms that subscribers may ask for, so that it can be sent after its type has changed or gone: the
+/// text, a zero byte, and the binary form. The change log stores it.
+pub fn rendered(text: &str, value: &Datum, data_type: &DataType) -> Datum {
+    let mut both = [text.as_bytes(), &[0]].concat();
+    write_binary(value, data_type, &mut both);
+    Datum::Bytea(both.into())
+}
+
+fn rendered_form(value: &Datum, is_binary: bool) -> &[u8] {
+    let Datum::Bytea(both) = value else { panic!("a rendered value is a string of bytes") };
+    both.splitn(2, |byte| *byte == 0).nth(usize::from(is_binary)).expect("a rendered value has two forms")
 }
 
 /// Transactions that follow each other have different numbers, none of which PostgreSQL uses for something else.
@@ -231,7 +270,13 @@ mod tests {
     const AT: Timestamp = Timestamp::from_nanos(946_684_801_000_000_000);
 
     fn relation(identity: ReplicaIdentity) -> Relation {
-        let column = |name: &str, data_type, is_key| RelationColumn { name: name.into(), data_type, is_key };
+        let column = |name: &str, ty: DataType, is_key| RelationColumn {
+            name: name.into(),
+            type_oid: ty.oid(),
+            type_modifier: ty.type_modifier(),
+            value_type: Some(ty),
+            is_key,
+        };
         Relation {
             oid: 0x4001,
             schema: "public".into(),
@@ -307,7 +352,7 @@ mod tests {
 
     #[test]
     fn truncate_lists_its_tables() {
-        let bytes = written(false, |e, out| e.truncate(out, &[0x4001, 0x4003]));
+        let bytes = written(false, |e, out| e.truncate(out, &[0x4001, 0x4003], false));
         assert_eq!(bytes, b"T\0\0\0\x02\0\0\0\x40\x01\0\0\x40\x03");
     }
 }

@@ -1,7 +1,7 @@
-//! The order in which a subscriber can apply the rows of one transaction.
+//! An order in which a subscriber can apply rows that have changed at once: those of one UPDATE, or those of a transaction
+//! that is known only by its versions.
 //!
-//! The store knows what a transaction has left behind, and not in which order it wrote. A subscriber checks unique values row by
-//! row, so a value has to be free before another row takes it:
+//! A subscriber checks unique values row by row, so a value has to be free before another row takes it:
 //!
 //! ```text
 //!   deletes, updates, inserts
@@ -9,7 +9,7 @@
 //! Among the updates, the one that frees a value comes before the one that takes it. Where updates wait for each other in a circle,
 //! as when two rows exchange their values, one of them is sent as a delete and an insert.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -27,10 +27,27 @@ pub struct RowChange {
     pub before: Option<Vec<Datum>>,
     /// The row after; `None` for one that is gone.
     pub after: Option<Vec<Datum>>,
-    /// Values of unique indexes that an update gives up. Keys of different indexes differ.
-    pub frees: Vec<Key>,
-    /// Values of unique indexes that an update takes.
-    pub takes: Vec<Key>,
+    /// Empty but for updates.
+    pub unique: UniqueValues,
+}
+
+/// The keys of unique indexes that an update gives up and takes. Keys of different indexes differ.
+#[derive(Clone, Debug, Default)]
+pub struct UniqueValues {
+    frees: Vec<Key>,
+    takes: Vec<Key>,
+}
+
+impl UniqueValues {
+    /// From the keys of the old and the new row in each unique index.
+    pub fn of(keys: impl IntoIterator<Item = [Option<Key>; 2]>) -> Self {
+        let mut values = UniqueValues::default();
+        for [old, new] in keys.into_iter().filter(|[old, new]| old != new) {
+            values.frees.extend(old);
+            values.takes.extend(new);
+        }
+        values
+    }
 }
 
 impl RowChange {
@@ -56,11 +73,11 @@ fn hash(key: &Key) -> u64 {
 impl Freed {
     /// Takes in a change of the first reading.
     pub fn note(&mut self, change: &RowChange) {
-        self.0.extend(change.frees.iter().map(hash));
+        self.0.extend(change.unique.frees.iter().map(hash));
     }
 
     fn splits(&self, change: &RowChange) -> bool {
-        change.takes.iter().any(|key| self.0.contains(&hash(key)))
+        change.unique.takes.iter().any(|key| self.0.contains(&hash(key)))
     }
 
     /// The part of a change that is sent in the second reading.
@@ -89,24 +106,26 @@ pub fn in_order(changes: Vec<RowChange>) -> Vec<RowChange> {
             inserts.push(change);
         }
     }
-    if updates.iter().all(|u| u.takes.is_empty()) {
-        ordered.extend(updates);
-    } else {
-        let (sequence, split) = sequence(&updates);
-        let mut updates: Vec<Option<RowChange>> = updates.into_iter().map(Some).collect();
-        for at in split {
-            let update = updates[at].take().expect("an update is split once");
-            inserts.push(RowChange { before: None, ..update.clone() });
-            ordered.push(RowChange { after: None, ..update });
-        }
-        ordered.extend(sequence.into_iter().map(|at| updates[at].take().expect("an update is sent once")));
+    let values: Vec<UniqueValues> =
+        updates.iter_mut().map(|update| std::mem::take(&mut update.unique)).collect();
+    let (sequence, split) = order_updates(&values);
+    let mut updates: Vec<Option<RowChange>> = updates.into_iter().map(Some).collect();
+    for at in split {
+        let update = updates[at].take().expect("an update is split once");
+        inserts.push(RowChange { before: None, ..update.clone() });
+        ordered.push(RowChange { after: None, ..update });
     }
+    ordered.extend(sequence.into_iter().map(|at| updates[at].take().expect("an update is sent once")));
     ordered.extend(inserts);
     ordered
 }
 
-/// The order of updates, and those that are to be split.
-fn sequence(updates: &[RowChange]) -> (Vec<usize>, Vec<usize>) {
+/// The indexes of the updates that are sent whole, in order, and of those that become a delete before them and an insert
+/// after them. An order that works already is kept.
+pub fn order_updates(updates: &[UniqueValues]) -> (Vec<usize>, Vec<usize>) {
+    if updates.iter().all(|update| update.takes.is_empty()) {
+        return ((0..updates.len()).collect(), Vec::new());
+    }
     let mut owners: HashMap<&Key, usize> = HashMap::new();
     for (at, update) in updates.iter().enumerate() {
         owners.extend(update.frees.iter().map(|key| (key, at)));
@@ -121,20 +140,20 @@ fn sequence(updates: &[RowChange]) -> (Vec<usize>, Vec<usize>) {
         }
     }
     let mut waits: Vec<usize> = needs.iter().map(Vec::len).collect();
-    let mut ready: VecDeque<usize> = (0..updates.len()).filter(|at| waits[*at] == 0).collect();
+    let mut ready: BTreeSet<usize> = (0..updates.len()).filter(|at| waits[*at] == 0).collect();
     let (mut sequence, mut split) = (Vec::with_capacity(updates.len()), Vec::new());
     let mut is_done = vec![false; updates.len()];
     let mut is_passed = vec![false; updates.len()];
     let mut first = 0;
     loop {
-        while let Some(at) = ready.pop_front() {
+        while let Some(at) = ready.pop_first() {
             if !std::mem::replace(&mut is_done[at], true) {
                 sequence.push(at);
             }
             for follower in std::mem::take(&mut followers[at]) {
                 waits[follower] -= 1;
                 if waits[follower] == 0 && !is_done[follower] {
-                    ready.push_back(follower);
+                    ready.insert(follower);
                 }
             }
         }
@@ -154,7 +173,7 @@ fn sequence(updates: &[RowChange]) -> (Vec<usize>, Vec<usize>) {
         path.iter().for_each(|at| is_passed[*at] = false);
         is_done[at] = true;
         split.push(at);
-        ready.push_back(at);
+        ready.insert(at);
     }
 }
 
@@ -185,8 +204,7 @@ mod tests {
             relation: relation(),
             before: before.map(row),
             after: after.map(row),
-            frees: before.filter(|_| moves).map(key).into_iter().collect(),
-            takes: after.filter(|_| moves).map(key).into_iter().collect(),
+            unique: UniqueValues::of(moves.then(|| [before.map(key), after.map(key)])),
         }
     }
 

@@ -46,6 +46,8 @@ impl fmt::Display for Version {
 pub enum Gate {
     /// Nodes tell each other their versions. All that came with it needs no gate of its own.
     Versions = 2,
+    /// Transactions on published tables write the change log, and streams read it.
+    ChangeLog = 3,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
     /// to nodes that do not, with each step of an upgrade in any order.
     Rehearsal = 1_000_000,
@@ -53,7 +55,7 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 2] = [Gate::Versions, Gate::Rehearsal];
+    pub const ALL: [Gate; 3] = [Gate::Versions, Gate::ChangeLog, Gate::Rehearsal];
 
     /// The version that opens it.
     pub const fn version(self) -> Version {
@@ -78,7 +80,7 @@ pub struct Spoken {
 
 impl Spoken {
     /// What this build speaks: everything from the release before it on.
-    pub const BUILD: Spoken = Spoken { oldest: Gate::Versions.version(), newest: Gate::Versions.version() };
+    pub const BUILD: Spoken = Spoken { oldest: Gate::Versions.version(), newest: Gate::ChangeLog.version() };
 
     /// What simulated nodes of a build after this one speak.
     pub const REHEARSAL: Spoken = Spoken { newest: Gate::Rehearsal.version(), ..Spoken::BUILD };
@@ -179,7 +181,7 @@ mod tests {
 
     #[test]
     fn numbers_are_frozen() {
-        assert_eq!(Gate::ALL.map(|gate| gate.version().get()), [2, 1_000_000]);
+        assert_eq!(Gate::ALL.map(|gate| gate.version().get()), [2, 3, 1_000_000]);
         assert!(Gate::ALL.is_sorted_by_key(|gate| gate.version()), "a new gate comes before the rehearsal");
         assert!(Spoken::BUILD.newest < Gate::Rehearsal.version(), "no real node knows the rehearsal");
     }

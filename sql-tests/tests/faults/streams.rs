@@ -221,6 +221,7 @@ async fn a_subscription_copies_tables_and_follows_their_changes() {
     let copy = connect(&cluster.url(1).replace("defaultdb", "copy")).await.unwrap();
     let tables = "CREATE TABLE drawn (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, note text);
                   CREATE TABLE named (name text PRIMARY KEY, id int GENERATED ALWAYS AS IDENTITY, n int);
+                  CREATE TABLE loaded (id int PRIMARY KEY, note text);
                   CREATE TABLE alike (n int, note text); ALTER TABLE alike REPLICA IDENTITY FULL";
     for client in [&source, &copy] {
         client.batch_execute(tables).await.unwrap();
@@ -234,6 +235,7 @@ async fn a_subscription_copies_tables_and_follows_their_changes() {
         .await
         .unwrap();
     let all = "SELECT string_agg(line, ' ' ORDER BY line) FROM (SELECT t::text AS line FROM drawn t
+               UNION ALL SELECT (count(*), sum(id), sum(length(note)))::text FROM loaded
                UNION ALL SELECT t::text FROM named t UNION ALL SELECT t::text FROM alike t) lines";
     for change in [
         "SELECT 1",
@@ -241,6 +243,8 @@ async fn a_subscription_copies_tables_and_follows_their_changes() {
          UPDATE named SET name = 'z' WHERE name = 'b'; INSERT INTO drawn (note) VALUES ('d');
          DELETE FROM alike WHERE ctid = (SELECT min(ctid) FROM alike);
          UPDATE alike SET note = 'one' WHERE ctid = (SELECT min(ctid) FROM alike)",
+        // Large enough to go to the shards before its commit, as its log does.
+        "INSERT INTO loaded SELECT g, repeat('x', 3000) FROM generate_series(1, 8000) g",
     ] {
         source.batch_execute(change).await.unwrap();
         let expected: Option<String> = source.query_one(all, &[]).await.unwrap().get(0);

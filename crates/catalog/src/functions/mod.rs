@@ -51,6 +51,7 @@ enum A {
     TimestampTz,
     Oid,
     Text,
+    Bytea,
     Name,
     Lsn,
     OidVector,
@@ -75,6 +76,7 @@ impl A {
             A::Oid => DataType::Oid,
             A::Text => DataType::Text,
             A::Name => DataType::Name,
+            A::Bytea => DataType::Bytea,
             A::Lsn => lsn_type(),
             A::OidVector => DataType::OidVector,
             A::Int4Array => R::Int4Array.data_type(),
@@ -93,6 +95,7 @@ impl A {
             A::TimestampTz => *actual == DataType::TimestampTz,
             A::Int4 | A::Int8 | A::Int2 => actual.is_integer(),
             A::Bool => *actual == DataType::Bool,
+            A::Bytea => *actual == DataType::Bytea,
             A::Lsn => *actual == lsn_type(),
             A::Text | A::Name => actual.is_string(),
             A::Oid | A::Class => actual.is_oid_like(),
@@ -330,6 +333,8 @@ catalog_functions! {
     DropSlot -> Void: "pg_drop_replication_slot"(Name);
     /// Passes over changes that a slot's subscriber has not read.
     AdvanceSlot -> Record: "pg_replication_slot_advance"(Name, Lsn);
+    /// Writes a message for subscribers into the change log.
+    EmitMessage -> Lsn: "pg_logical_emit_message"(Bool, Text, Text), "pg_logical_emit_message"(Bool, Text, Bytea);
     /// How a table is partitioned.
     GetPartkeydef -> Text: "pg_get_partkeydef"(Oid);
     /// What the rows of a partition have in common.
@@ -551,7 +556,7 @@ impl CatalogFunction {
     /// Whether it is a function on replication slots, or asks for a place in the changes that they keep.
     pub fn is_about_slots(self) -> bool {
         use CatalogFunction as F;
-        matches!(self, F::CreateSlot | F::DropSlot | F::AdvanceSlot | F::CurrentLsn)
+        matches!(self, F::CreateSlot | F::DropSlot | F::AdvanceSlot | F::CurrentLsn | F::EmitMessage)
     }
 
     /// Whether it is a function on sequences.
@@ -654,6 +659,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::CreateSlot
         | F::DropSlot
         | F::AdvanceSlot
+        | F::EmitMessage
         | F::CurrentLsn => Err(SqlError::unsupported("a function that has to be waited for in this place")),
         F::Version
         | F::CurrentDatabase

@@ -185,6 +185,8 @@ impl Applying<'_> {
                 self.role(&role.name).await?;
                 self.put_role(&role).await
             }
+            // The record of the version has it.
+            CatalogChange::BeginChangeLog => Ok(()),
             CatalogChange::DropRole(name) => {
                 // What another change has made since may be the role's.
                 if let Some(expected) = self.planned_on.filter(|planned_on| planned_on + 1 != self.version) {

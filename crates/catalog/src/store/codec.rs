@@ -331,6 +331,8 @@ struct VersionRecord {
     /// What the last versions have changed, the oldest first.
     #[prost(message, repeated, tag = "4")]
     changes: Vec<ChangesRecord>,
+    #[prost(bool, tag = "5")]
+    logs_changes: bool,
 }
 
 /// The descriptors and statistics that a version has changed.
@@ -806,6 +808,7 @@ pub(crate) fn encode_version(v: CatalogVersion, changes: &Changes) -> Bytes {
         valid_from: v.valid_from.as_nanos(),
         before: v.before.as_nanos(),
         changes: changes.collect(),
+        logs_changes: v.logs_changes,
     };
     record.encode_to_vec().into()
 }
@@ -816,6 +819,7 @@ pub(crate) fn decode_version(bytes: &[u8]) -> Result<(CatalogVersion, Changes), 
         version: record.version,
         valid_from: Timestamp::from_nanos(record.valid_from),
         before: Timestamp::from_nanos(record.before),
+        logs_changes: record.logs_changes,
     };
     Ok((version, Changes(record.changes.into_iter().map(|c| (c.version, c.ids)).collect())))
 }

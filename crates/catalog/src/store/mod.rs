@@ -108,6 +108,8 @@ pub enum CatalogChange {
     ReplaceRole(Box<RoleDesc>),
     /// The role of this name goes. Nothing may mention it.
     DropRole(String),
+    /// Sets [`CatalogVersion::logs_changes`]. The gate `ChangeLog` must be open.
+    BeginChangeLog,
 }
 
 /// The stored version of the catalog.
@@ -120,6 +122,8 @@ pub struct CatalogVersion {
     pub valid_from: Timestamp,
     /// A timestamp at which the version before it stood.
     pub before: Timestamp,
+    /// Transactions on published tables write the change log. Once set, it is set in all later versions.
+    pub logs_changes: bool,
 }
 
 /// What a node has to know to plan: the version, and what is announced.
@@ -232,7 +236,7 @@ impl CatalogStore {
     /// Reads everything. In a read-only transaction the snapshot carries its timestamp, in a read-write one
     /// [`Timestamp::ZERO`], since that has none before its commit.
     pub async fn load(txn: &dyn KvTxn) -> Result<CatalogSnapshot, CatalogError> {
-        let version = Self::version(txn).await?.version;
+        let CatalogVersion { version, logs_changes, .. } = Self::version(txn).await?;
         let mut descriptors = Vec::new();
         for (key, value) in scan(txn, SystemKey::descriptors()).await? {
             descriptors.push(Descriptor::decode(&value).map_err(|e| corrupt(&key, &e))?);
@@ -240,7 +244,7 @@ impl CatalogStore {
         let statistics = Self::statistics(txn, SystemKey::all_statistics()).await?;
         let read_at = txn.read_timestamp().unwrap_or(Timestamp::ZERO);
         let snapshot = CatalogSnapshot::of(version, read_at, descriptors).with_statistics(statistics);
-        Ok(snapshot.with_roles(Self::roles(txn).await?))
+        Ok(snapshot.with_change_log(logs_changes).with_roles(Self::roles(txn).await?))
     }
 
     /// The statistics of the tables in a span. A table's own record comes before those of its columns.
@@ -289,8 +293,8 @@ impl CatalogStore {
         known: &CatalogSnapshot,
     ) -> Result<CatalogSnapshot, CatalogError> {
         let (found, changes) = Self::read_version(txn, Locking::SHARED).await?;
-        let changed =
-            (known.version() > 0).then(|| changes.between(known.version(), found.version)).flatten();
+        let is_comparable = known.version() > 0 && known.logs_changes() == found.logs_changes;
+        let changed = is_comparable.then(|| changes.between(known.version(), found.version)).flatten();
         let Some(changed) = changed else { return Self::load(txn).await };
         let mut next = Vec::with_capacity(changed.len());
         let mut roles = None;
@@ -382,6 +386,8 @@ impl CatalogStore {
         let (mut stored, mut log) = Self::read_version(txn, Locking::EXCLUSIVE).await?;
         let found = stored.version;
         stored.version += 1;
+        let changes: Vec<CatalogChange> = changes.into_iter().collect();
+        stored.logs_changes |= changes.contains(&CatalogChange::BeginChangeLog);
         let changed = match (apply::apply(txn, stored.version, planned_on, changes).await, planned_on) {
             (Err(error), Some(planned_on)) if found > planned_on && error.contradicts() => {
                 return Err(CatalogError::Overtaken { planned_on, found });

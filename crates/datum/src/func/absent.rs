@@ -12,7 +12,7 @@ const ABSENT: &str = "\
     pg_xact_commit_timestamp* mxid_age pg_get_multixact_members currtid2 \
     pg_backup_start pg_backup_stop pg_create_restore_point pg_switch_wal pg_walfile_name* pg_promote pg_wal_replay_* \
     pg_last_xact_replay_timestamp pg_get_wal_* pg_control_* pg_create_physical_replication_slot \
-    pg_copy_physical_replication_slot pg_copy_logical_replication_slot pg_logical_slot_* pg_logical_emit_message \
+    pg_copy_physical_replication_slot pg_copy_logical_replication_slot pg_logical_slot_* \
     pg_replication_origin_* \
     pg_ls_* pg_read_file pg_read_binary_file pg_stat_file pg_current_logfile pg_rotate_logfile pg_reload_conf \
     pg_log_backend_memory_contexts pg_relation_filepath pg_filenode_relation pg_tablespace_databases \

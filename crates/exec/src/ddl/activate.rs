@@ -32,6 +32,9 @@ const AHEAD_MAX: Duration = Duration::from_secs(10);
 /// Whether a plan that was made before the change could go wrong after it.
 pub(super) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -> bool {
     match change {
+        // Writers must log their changes from one timestamp on.
+        CatalogChange::CreateObject(meridian_catalog::Object::Publication(_))
+        | CatalogChange::BeginChangeLog => true,
         CatalogChange::CreateDatabase(_)
         | CatalogChange::CreateSchema(_)
         | CatalogChange::CreateObject(_)
@@ -40,9 +43,9 @@ pub(super) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -
         | CatalogChange::RemoveTable(_) => false,
         // A parent's rows must not be deleted past the children.
         CatalogChange::CreateTable(table) => table.interleave.is_some(),
-        CatalogChange::ReplaceTable(table) => {
-            before.table(table.id).is_some_and(|old| old.meaning() != table.meaning())
-        }
+        CatalogChange::ReplaceTable(table) => before.table(table.id).is_some_and(|old| {
+            old.meaning() != table.meaning() || old.is_publishable() != table.is_publishable()
+        }),
         CatalogChange::ReplaceObject(object) => {
             before.object(object.id()).is_some_and(|old| !old.means_the_same(object))
         }
@@ -70,6 +73,19 @@ fn kv_cause(error: &CatalogError) -> Option<&KvError> {
 }
 
 impl DdlServices {
+    /// Makes all transactions from one timestamp on write the change log, unless they do so already.
+    ///
+    /// # Errors
+    /// Those of a schema change.
+    pub fn begin_change_log(&self) -> futures::future::BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if !self.catalog.acquire().await.map_err(sql_error)?.snapshot().logs_changes() {
+                self.change(vec![CatalogChange::BeginChangeLog]).await?;
+            }
+            Ok(())
+        })
+    }
+
     /// Changes descriptors in a transaction of their own. Returns when the change is in force on every node, with the
     /// time since when.
     pub(super) async fn change(&self, changes: Vec<CatalogChange>) -> Result<Timestamp> {

@@ -86,11 +86,11 @@ impl DdlServices {
                     for triggers in &triggers {
                         triggers.before_statement(statement, TriggerEvent::Truncate, &[]).await?;
                     }
+                    rows::publish_truncate(statement, tables, !restart.is_empty()).await?;
                     for table in tables {
                         check_writable(table)?;
                         rows::truncate(statement, table).await?;
                     }
-                    rows::mark_truncated(statement, tables).await?;
                     for triggers in &triggers {
                         triggers.after_statement(statement, TriggerEvent::Truncate, &[]).await?;
                     }
@@ -207,7 +207,9 @@ impl DdlServices {
         let mut all = DdlOutcome::default();
         let mut catalog = statement.catalog.clone();
         for change in changes {
-            let step = self.statement(statement.txn.clone(), catalog.clone(), &statement.planned);
+            let step = self
+                .statement(statement.txn.clone(), catalog.clone(), &statement.planned)
+                .deferring_to(statement);
             let outcome = Box::pin(self.run_in_transaction(&change.on(&catalog), &step, committed)).await?;
             all.notices.extend(outcome.notices);
             all.made = outcome.made.or(all.made);

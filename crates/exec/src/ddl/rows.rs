@@ -7,6 +7,7 @@ use meridian_keys as keys;
 use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions, ScanRequest};
 use meridian_types::{Key, KeyValues, Span, limits};
 
+use crate::changes::TableLog;
 use crate::context::Statement;
 use crate::table::{Decoded, IndexReader};
 
@@ -91,11 +92,32 @@ pub(super) async fn truncate(statement: &Statement, table: &TableDesc) -> Result
     Ok(())
 }
 
-/// Lets subscribers know that it was TRUNCATE that removed the rows.
-pub(super) async fn mark_truncated(statement: &Statement, tables: &[TableRef]) -> Result<()> {
+/// Tells subscribers of a TRUNCATE that is about to empty these tables.
+pub(super) async fn publish_truncate(
+    statement: &Statement,
+    tables: &[TableRef],
+    restarts: bool,
+) -> Result<()> {
     if !statement.catalog.has_publications() {
         return Ok(());
     }
+    if !statement.catalog.logs_changes() {
+        return mark_truncated(statement, tables).await;
+    }
+    for table in tables {
+        let log = TableLog::of(&statement.catalog, table)?;
+        let Some(log) = log.filter(|log| log.truncates_in_part(tables)) else { continue };
+        let mut pages = RowPages::new(statement, table, Locking::EXCLUSIVE)?;
+        while let Some((_, batch)) = pages.next().await? {
+            let rows: Vec<_> = (0..batch.len()).map(|row| batch.row(row)).collect();
+            statement.log_truncated_rows(&log, tables, &rows).await?;
+        }
+    }
+    statement.log_truncate(tables, restarts)
+}
+
+/// Without a change log, streams tell TRUNCATE from DELETE by a mark.
+async fn mark_truncated(statement: &Statement, tables: &[TableRef]) -> Result<()> {
     let mark = |table: &TableRef| {
         let table = keys::TableId::new(u64::from(table.id.0));
         KvWrite { key: keys::SystemKey::Truncation(table).encode(), value: Some(Bytes::new()) }

@@ -40,7 +40,14 @@ impl DdlServices {
         let guard = self.catalog.acquire().await.map_err(sql_error)?;
         let txn: Arc<dyn KvTxn> = Arc::from(self.kv.begin(ReadWriteOptions::default()));
         let statement = self.statement(txn.clone(), guard.snapshot().clone(), planned);
-        let made = self.run_in_transaction(ddl, &statement, guard.snapshot());
+        let made = async {
+            let outcome = self.run_in_transaction(ddl, &statement, guard.snapshot()).await?;
+            // The function of a default may have written to a published table.
+            if let Some(log) = statement.deferred.log() {
+                log.seal(&*self.kv, &*txn, self.session.retention()).await?;
+            }
+            Result::<_>::Ok(outcome)
+        };
         let made = tokio::time::timeout(PATIENCE, made).await.ok().and_then(|outcome| outcome.ok()?.changed);
         let at = match &made {
             Some((change, _)) => self.announce_small(&*txn, *change, &guard, planned).await.ok(),

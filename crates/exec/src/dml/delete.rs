@@ -11,6 +11,7 @@ use meridian_types::{Key, Span};
 use super::along::may_write_along;
 use super::constraints::key_text;
 use super::{ROWS_AT_ONCE, TableRow, Target, WRITE_ROWS, partitioned};
+use crate::changes::Written;
 use crate::context::Statement;
 use crate::foreign_keys::Watch;
 use crate::ops;
@@ -80,7 +81,6 @@ pub(crate) async fn remove(target: &Target<'_>, rows: &[TableRow]) -> Result<()>
         return target.wrote_parts(TriggerEvent::Delete, rows, &[]).await;
     }
     target.check_unchanged("deleted", rows)?;
-    stmt.note_rows(&target.plan.table, meridian_kv_api::Use::Deleted, rows.len());
     for chunk in rows.chunks(WRITE_ROWS) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
         for row in chunk {
@@ -91,6 +91,7 @@ pub(crate) async fn remove(target: &Target<'_>, rows: &[TableRow]) -> Result<()>
             target.writer.delete(key, row, &mut writes)?;
         }
         stmt.write(writes).await?;
+        target.note_rows(Written::Deleted(chunk)).await?;
         if let Some(watch) = &target.watch {
             Box::pin(watch.removed(stmt, chunk)).await?;
         }
@@ -104,7 +105,7 @@ pub(crate) async fn remove(target: &Target<'_>, rows: &[TableRow]) -> Result<()>
 /// Removes rows of a partition that are on their way to another one.
 pub(super) async fn remove_quietly(target: &Target<'_>, rows: &[TableRow]) -> Result<()> {
     target.check_unchanged("updated", rows)?;
-    target.ctx.stmt.note_rows(&target.plan.table, meridian_kv_api::Use::Deleted, rows.len());
+    target.note_rows(Written::Deleted(rows)).await?;
     for chunk in rows.chunks(WRITE_ROWS) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
         for row in chunk {
@@ -148,7 +149,6 @@ async fn remove_children(
         if !cascade {
             return Err(still_referenced(target, row, &child));
         }
-        stmt.deferred.note_written(&stmt.catalog, &child);
         if stmt.catalog.has_publications() {
             stmt.catalog.check_replica_identity(&child, true)?;
         }
@@ -158,6 +158,7 @@ async fn remove_children(
             writer.delete(child_key, &child_row, writes)?;
             removed.push(child_row);
         }
+        stmt.note_rows(&child, &writer, Written::Deleted(&removed)).await?;
         // Their removal is written together with the row's, and what it means is looked at afterwards.
         if target.watch.is_some() {
             Box::pin(Watch::new(&stmt.catalog, &child)?.removed(stmt, &removed)).await?;

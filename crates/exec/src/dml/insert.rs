@@ -10,6 +10,7 @@ use meridian_plan::{Operator as Op, Plan};
 use meridian_types::Key;
 
 use super::{Loader, TableRow, Target, WRITE_ROWS, duplicate_key, literal_row, partitioned, upsert};
+use crate::changes::Written;
 use crate::ops::{self, BoxOperator};
 
 /// Runs an INSERT; returns how many rows were written.
@@ -194,6 +195,7 @@ impl<'t, 'a> Inserter<'t, 'a> {
                     e
                 })?;
                 self.target.ctx.stmt.write(writes).await?;
+                self.target.note_rows(Written::Inserted(&rows)).await?;
                 self.target.check_excluded(&rows, |_| true).await?;
                 self.target.added(&rows).await?;
                 self.taken += rows.len();
@@ -217,6 +219,7 @@ pub(super) async fn insert_quietly(target: &Target<'_>, rows: &[TableRow]) -> Re
     for rows in rows.chunks(WRITE_ROWS) {
         let writes = new_entries(target, rows).await.map_err(|(_, e)| e)?;
         target.ctx.stmt.write(writes).await?;
+        target.note_rows(Written::Inserted(rows)).await?;
         target.check_excluded(rows, |_| true).await?;
     }
     Ok(())
@@ -249,7 +252,6 @@ async fn new_entries(
         }
         target.writer.insert(primary_key, row, &mut writes).map_err(other)?;
     }
-    stmt.note_rows(table, meridian_kv_api::Use::Inserted, rows.len());
     if let [_] = keys.as_slice() {
         let key = keys.pop().expect("there is one key");
         if stmt.written_at(key, Locking::EXCLUSIVE).await.map_err(other)?.is_some() {

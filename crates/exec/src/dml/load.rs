@@ -13,6 +13,7 @@ use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::{KvError, NewRows};
 
 use super::{TableRow, Target};
+use crate::changes::Written;
 use crate::run::Away;
 use crate::table::EntryBuffer;
 
@@ -147,7 +148,15 @@ impl<T> Loader<T> {
             return Ok(lot);
         }
         let rows = lot.iter().map(|(batch, _)| batch.len()).sum();
-        stmt.note_rows(table, meridian_kv_api::Use::Inserted, rows);
+        if target.writer.log.is_none() {
+            stmt.count_rows(table, meridian_kv_api::Use::Inserted, rows);
+        } else {
+            for (batch, _) in &lot {
+                let mut rows: Vec<TableRow> = (0..batch.len()).map(|row| batch.row(row)).collect();
+                rows.iter_mut().try_for_each(|row| target.writer.complete(row))?;
+                target.note_rows(Written::Inserted(&rows)).await?;
+            }
+        }
         stmt.session.note_written(table.id, rows as u64);
         self.written += rows as u64;
         Ok(Vec::new())

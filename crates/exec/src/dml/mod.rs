@@ -27,6 +27,7 @@ use meridian_plan::modify::{ConflictAction, Modify, ModifyAction};
 use meridian_plan::{Expr, Operator as Op, Plan};
 use meridian_types::Key;
 
+use crate::changes::Written;
 use crate::context::Ctx;
 use crate::exclusion::Exclusion;
 use crate::foreign_keys::Watch;
@@ -133,6 +134,10 @@ impl<'a> Target<'a> {
             }
         }
         Ok(())
+    }
+
+    async fn note_rows(&self, rows: Written<'_>) -> Result<()> {
+        self.ctx.stmt.note_rows(&self.plan.table, &self.writer, rows).await
     }
 
     /// What tells a row that was read from others.

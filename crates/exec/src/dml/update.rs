@@ -11,6 +11,7 @@ use meridian_types::Key;
 use super::along::{keys_stay, may_write_along};
 use super::insert::check_parents;
 use super::{ROWS_AT_ONCE, TableRow, Target, WRITE_ROWS, duplicate_key, partitioned};
+use crate::changes::Written;
 use crate::eval::{Row, Scope};
 use crate::memory::Reservation;
 use crate::ops;
@@ -263,7 +264,7 @@ pub(crate) async fn write(
         super::delete::refuse_children(target, old, new).await?;
     }
     let stmt = target.ctx.stmt;
-    stmt.note_rows(&target.plan.table, meridian_kv_api::Use::Updated, old.len());
+    target.note_rows(Written::Updated(old, new)).await?;
     let mut additions: Vec<KvWrite> = Vec::new();
     for (old, new) in old.chunks(WRITE_ROWS).zip(new.chunks(WRITE_ROWS)) {
         stmt.checkpoint().await?;

@@ -1,19 +1,20 @@
 //! What a transaction does later: keys that it looks at again at SET CONSTRAINTS or before it commits, constraint triggers that it
-//! calls then, and notifications.
+//! calls then, notifications, and its change log.
 
 use crate::routine::Cursors;
 use meridian_types::Key;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, TableDesc, TableId, Timing};
+use meridian_catalog::{CatalogSnapshot, ObjectId, TableDesc, TableId, Timing};
 use meridian_datum::{Datum, Result};
 use meridian_plan::session::Listening;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
 use super::follow::{Cause, broken_by, violation};
 use super::link::Link;
-use crate::changes::WrittenTables;
+use crate::changes::{LogState, PendingLog, WrittenTables};
 use crate::context::Statement;
 use crate::dml::Fired;
 use crate::memory::MemoryAccount;
@@ -21,20 +22,36 @@ use crate::news::News;
 
 /// What a transaction has deferred. It begins with nothing.
 #[derive(Clone, Debug)]
-pub struct Deferred(Arc<Mutex<Arc<State>>>);
+pub struct Deferred(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    state: Mutex<Arc<State>>,
+    /// Apart from `state`, because each statement marks the log, and a marked state is copied by its next change.
+    log: Mutex<Log>,
+    /// The tables that were written, and the objects that statements of functions and triggers were planned on.
+    used: Mutex<SmallVec<[ObjectId; 4]>>,
+}
+
+#[derive(Debug, Default)]
+struct Log {
+    now: LogState,
+    before_statement: LogState,
+}
 
 impl Default for Deferred {
     fn default() -> Self {
         // Most transactions defer nothing, and need not make and drop a state of their own. One for each thread, so that
         // processors do not fight over its count.
         thread_local!(static NOTHING: Arc<State> = Arc::default());
-        Deferred(Arc::new(Mutex::new(NOTHING.with(Arc::clone))))
+        let state = Mutex::new(NOTHING.with(Arc::clone));
+        Deferred(Arc::new(Shared { state, log: Mutex::default(), used: Mutex::default() }))
     }
 }
 
 /// How it was at a savepoint.
 #[derive(Clone, Debug)]
-pub struct DeferredMark(Arc<State>);
+pub struct DeferredMark(Arc<State>, LogState);
 
 #[derive(Clone, Debug, Default)]
 struct State {
@@ -70,7 +87,7 @@ impl State {
 impl Deferred {
     /// Whether a constraint is not looked at now.
     pub(crate) fn waits(&self, constraint: (u32, Timing)) -> bool {
-        self.0.lock().waits(constraint)
+        self.0.state.lock().waits(constraint)
     }
 
     /// Has a trigger called later. Its rows take so many bytes, and all of them together what a statement may hold.
@@ -78,7 +95,7 @@ impl Deferred {
     /// # Errors
     /// 53200 where they take more.
     pub(crate) fn call(&self, fired: Fired, bytes: usize, memory: &MemoryAccount) -> Result<()> {
-        let mut state = self.0.lock();
+        let mut state = self.0.state.lock();
         let calls = &mut Arc::make_mut(&mut state).calls;
         calls.push_back((Arc::new(fired), bytes));
         memory.check(calls.iter().map(|(_, bytes)| bytes).sum())
@@ -86,7 +103,7 @@ impl Deferred {
 
     /// Looks at the cursors that functions have opened, or changes them.
     pub fn cursors<T>(&self, change: impl FnOnce(&mut Cursors) -> T) -> T {
-        change(&mut Arc::make_mut(&mut self.0.lock()).cursors)
+        change(&mut Arc::make_mut(&mut self.0.state.lock()).cursors)
     }
 
     /// Notes entries to be looked at again.
@@ -102,7 +119,7 @@ impl Deferred {
         let size = |(key, values): &(Key, Vec<Datum>)| {
             2 * key.as_bytes().len() + (2 + values.len()) * size_of::<Datum>()
         };
-        let mut state = self.0.lock();
+        let mut state = self.0.state.lock();
         let all = &mut Arc::make_mut(&mut state).suspects;
         let at = all.iter().position(|(known, ..)| *known == of).unwrap_or_else(|| {
             all.push((of, Vec::new(), 0));
@@ -115,7 +132,7 @@ impl Deferred {
 
     /// Takes the entries of a constraint that is due.
     pub(crate) fn next_suspects(&self, is_end: bool) -> Option<(Exclusive, Suspects)> {
-        let mut state = self.0.lock();
+        let mut state = self.0.state.lock();
         let at = state
             .suspects
             .iter()
@@ -126,20 +143,20 @@ impl Deferred {
 
     /// The next trigger that is to be called at the end, or that does not wait any more.
     fn next_call(&self, is_end: bool) -> Option<Arc<Fired>> {
-        let mut state = self.0.lock();
+        let mut state = self.0.state.lock();
         let at = state.calls.iter().position(|(fired, _)| is_end || !state.waits(fired.constraint()))?;
         Arc::make_mut(&mut state).calls.remove(at).map(|(fired, _)| fired)
     }
 
     pub(super) fn add(&self, link: &Link, cause: Cause, keys: Vec<Vec<Datum>>) {
-        let mut state = self.0.lock();
+        let mut state = self.0.state.lock();
         let of = (link.child().id, link.key().oid, cause);
         Arc::make_mut(&mut state).keys.entry(of).or_default().extend(keys);
     }
 
     /// SET CONSTRAINTS, of those with these oids or of all.
     pub fn set(&self, constraints: Option<&[u32]>, is_deferred: bool) {
-        let mut state = self.0.lock();
+        let mut state = self.0.state.lock();
         let state = Arc::make_mut(&mut state);
         match constraints {
             None => (state.all, state.some) = (Some(is_deferred), BTreeMap::new()),
@@ -152,24 +169,65 @@ impl Deferred {
     /// # Errors
     /// 22023 for a channel or a payload that is none, 54000 for too much at once.
     pub fn notify(&self, channel: &str, payload: &str) -> Result<()> {
-        Arc::make_mut(&mut self.0.lock()).news.notify(channel, payload)
+        Arc::make_mut(&mut self.0.state.lock()).news.notify(channel, payload)
     }
 
     /// Changes to what the session listens, once the transaction has committed.
     pub fn listen(&self, change: Listening) {
-        Arc::make_mut(&mut self.0.lock()).news.listen(change);
+        Arc::make_mut(&mut self.0.state.lock()).news.listen(change);
     }
 
     /// What is told and listened to then; `None` for nothing.
     pub fn news(&self) -> Option<News> {
-        let state = self.0.lock();
+        let state = self.0.state.lock();
         (!state.news.is_empty()).then(|| state.news.clone())
+    }
+
+    /// Appends to the change log, which `new` begins if the transaction has none.
+    pub(crate) fn with_log<T>(
+        &self,
+        new: impl FnOnce() -> PendingLog,
+        append: impl FnOnce(&mut PendingLog) -> T,
+    ) -> T {
+        append(Arc::make_mut(self.0.log.lock().now.get_or_insert_with(|| Arc::new(new()))))
+    }
+
+    /// The change log, which the commit must [seal](PendingLog::seal).
+    pub fn log(&self) -> Option<Arc<PendingLog>> {
+        self.0.log.lock().now.clone()
+    }
+
+    /// Marks the change log for [`Deferred::restart_statement`].
+    pub fn begin_statement(&self) {
+        let log = &mut *self.0.log.lock();
+        log.before_statement.clone_from(&log.now);
+    }
+
+    /// Drops the records of a statement that runs again within its transaction.
+    pub fn restart_statement(&self) {
+        let log = &mut *self.0.log.lock();
+        log.now.clone_from(&log.before_statement);
+    }
+
+    /// Notes objects that the plan of the client's statement may not name.
+    pub(crate) fn note_used(&self, uses: &[ObjectId]) {
+        let mut used = self.0.used.lock();
+        for id in uses {
+            if !used.contains(id) {
+                used.push(*id);
+            }
+        }
+    }
+
+    /// Takes the noted objects. The transaction must not outlive a change to any of them.
+    pub fn take_used(&self) -> SmallVec<[ObjectId; 4]> {
+        std::mem::take(&mut self.0.used.lock())
     }
 
     /// Notes that rows of a table are written, for [`Deferred::check_published`].
     pub(crate) fn note_written(&self, catalog: &CatalogSnapshot, table: &TableDesc) {
-        if catalog.has_publications() && !self.0.lock().written.has(table) {
-            Arc::make_mut(&mut self.0.lock()).written.note(table);
+        if catalog.has_publications() && !catalog.logs_changes() && !self.0.state.lock().written.has(table) {
+            Arc::make_mut(&mut self.0.state.lock()).written.note(table);
         }
     }
 
@@ -178,23 +236,24 @@ impl Deferred {
     /// # Errors
     /// 0A000
     pub fn check_published(&self, before: &CatalogSnapshot, after: &CatalogSnapshot) -> Result<()> {
-        self.0.lock().written.check(before, after)
+        self.0.state.lock().written.check(before, after)
     }
 
     /// Whether nothing is left to be looked at.
     pub fn is_empty(&self) -> bool {
-        let state = self.0.lock();
+        let state = self.0.state.lock();
         state.keys.is_empty() && state.calls.is_empty() && state.suspects.is_empty()
     }
 
     /// How it is now.
     pub fn mark(&self) -> DeferredMark {
-        DeferredMark(self.0.lock().clone())
+        DeferredMark(self.0.state.lock().clone(), self.log())
     }
 
     /// Brings back how it was.
     pub fn restore(&self, mark: &DeferredMark) {
-        *self.0.lock() = mark.0.clone();
+        *self.0.state.lock() = mark.0.clone();
+        self.0.log.lock().now.clone_from(&mark.1);
     }
 }
 
@@ -226,7 +285,7 @@ impl Statement {
                     return Err(violation(self, &link, cause, key));
                 }
             }
-            Arc::make_mut(&mut self.deferred.0.lock()).keys.remove(of);
+            Arc::make_mut(&mut self.deferred.0.state.lock()).keys.remove(of);
         }
         Ok(())
     }

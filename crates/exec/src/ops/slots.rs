@@ -49,6 +49,16 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
     if function == CatalogFunction::CurrentLsn {
         return lsn(stmt, current(stmt)?);
     }
+    if function == CatalogFunction::EmitMessage {
+        let content = match &args[2] {
+            Datum::Bytea(bytes) => bytes,
+            text => text.as_str().unwrap_or_default().as_bytes(),
+        };
+        let (is_transactional, prefix) =
+            (args[0].as_bool() == Some(true), args[1].as_str().unwrap_or_default());
+        let place = Box::pin(stmt.emit_message(is_transactional, prefix, content)).await?;
+        return lsn(stmt, Timestamp::from_nanos(place.0));
+    }
     check_may_replicate(&stmt.authority())?;
     let name = args[0].as_str().unwrap_or_default();
     let record = |values: [Datum; 2]| Datum::Record(Arc::from(values));

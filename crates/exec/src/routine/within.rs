@@ -168,6 +168,7 @@ impl Host for Within<'_> {
             let message = format!("cannot execute {name} in a read-only transaction");
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
         }
+        stmt.deferred.note_used(&planned.uses);
         let statement = stmt.nested(planned, stmt.within(params), stmt.depth);
         run_statement(statement).await
     }

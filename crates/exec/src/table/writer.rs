@@ -1,6 +1,7 @@
 //! From rows to keys and values.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexId, IndexState, TableDesc};
@@ -19,6 +20,7 @@ use super::reader::key_columns;
 use super::sketch::{list_token, push_sketch};
 use super::stored::Stored;
 use super::successor::{Heir, Occasion};
+use crate::changes::TableLog;
 use crate::exclusion::Exclusion;
 
 /// A column of a value.
@@ -396,6 +398,8 @@ pub(crate) struct TableWriter {
     /// What rows may not be together.
     pub(crate) exclusions: Vec<Exclusion>,
     generated: Generated,
+    /// `None` unless the table is published.
+    pub(crate) log: Option<Arc<TableLog>>,
 }
 
 impl TableWriter {
@@ -405,10 +409,10 @@ impl TableWriter {
     /// 40001 while a schema change rewrites the table.
     pub(crate) fn new(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
         crate::ddl::check_writable(table)?;
-        Self::of_any(catalog, table)
+        Ok(TableWriter { log: TableLog::of(catalog, table)?, ..Self::of_any(catalog, table)? })
     }
 
-    /// A writer for the schema change that has locked the table.
+    /// A writer for the schema change that has locked the table. Subscribers are not sent its writes.
     pub(crate) fn of_any(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
         let mut secondary: Vec<IndexWriter> =
             table.indexes.iter().map(|i| IndexWriter::new(catalog, table, i)).collect::<Result<_>>()?;
@@ -417,7 +421,7 @@ impl TableWriter {
         secondary.extend(others.into_iter().map(|e| e.writer));
         let generated = Generated::of(catalog, table)?;
         let primary = IndexWriter::new(catalog, table, &table.primary)?;
-        Ok(TableWriter { primary, secondary, exclusions, generated })
+        Ok(TableWriter { primary, secondary, exclusions, generated, log: None })
     }
 
     /// Gives a row that is about to be written the values of its generated columns.

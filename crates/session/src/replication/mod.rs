@@ -11,6 +11,7 @@
 
 mod command;
 mod keeper;
+mod upkeep;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,10 +22,10 @@ use meridian_catalog::{
     Authority, Slot, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
 };
 use meridian_datum::{Batch, DataType, Datum, SqlError, SqlState};
-use meridian_exec::{ChangeStream, Slots, StreamMessage, lsn_text, sql_error};
+use meridian_exec::{ChangeStream, Slots, Wanted, lsn_text, sql_error};
 use meridian_plan::planned::AsOf;
 use meridian_plan::session::{Isolation, TransactionModes};
-use meridian_stream::{Encoder, Lsn, Reply, keepalive, parse_reply, xlog_data};
+use meridian_stream::{Encoder, Lsn, Reply, StreamMessage, keepalive, parse_reply, xlog_data};
 use meridian_types::Timestamp;
 
 use crate::api::{CommandTag, Field, Flow, Format, ResultSink, RowDescription};
@@ -95,6 +96,7 @@ fn text_fields(names: &[(&str, DataType)]) -> Arc<RowDescription> {
 struct PluginOptions {
     publications: Vec<String>,
     is_binary: bool,
+    messages: bool,
 }
 
 fn invalid(message: String) -> SqlError {
@@ -103,7 +105,7 @@ fn invalid(message: String) -> SqlError {
 
 impl PluginOptions {
     fn of(options: &[(String, String)]) -> Result<Self, SqlError> {
-        let (mut version, mut publications, mut is_binary) = (0, None, false);
+        let (mut version, mut publications, mut is_binary, mut messages) = (0, None, false, false);
         for (at, (name, value)) in options.iter().enumerate() {
             if options[..at].iter().any(|(other, _)| other == name) {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
@@ -118,8 +120,9 @@ impl PluginOptions {
                     publications = Some(names.ok_or_else(error)?);
                 }
                 "binary" => is_binary = is_on(name, value)?,
-                // Nothing is sent before its commit, and there are no messages of other plugins.
-                "streaming" | "messages" => _ = is_on(name, value)?,
+                "messages" => messages = is_on(name, value)?,
+                // The option allows to send a transaction before its commit, and does not demand it.
+                "streaming" => _ = is_on(name, value)?,
                 "two_phase" if !is_on(name, value)? => {}
                 "two_phase" => return Err(two_phase()),
                 _ => return Err(invalid(format!("unrecognized pgoutput option: {name}"))),
@@ -133,7 +136,7 @@ impl PluginOptions {
         }
         let publications =
             publications.ok_or_else(|| invalid("publication_names parameter missing".into()))?;
-        Ok(PluginOptions { publications, is_binary })
+        Ok(PluginOptions { publications, is_binary, messages })
     }
 }
 
@@ -365,8 +368,10 @@ impl Session {
         let mut context = self.eval_context();
         context.clock = None;
         let encoder = Encoder { is_binary: options.is_binary, context };
-        let store = (self.shared.kv.clone(), self.shared.catalog.clone());
-        let changes = ChangeStream::new(store, database, options.publications.clone(), after, encoder);
+        let wanted =
+            Wanted { database, publications: options.publications.clone(), messages: options.messages };
+        let changes =
+            ChangeStream::new(self.shared.kv.clone(), self.shared.catalog.clone(), wanted, after, encoder);
         let reading = Reading {
             changes,
             slot: keeper,
@@ -402,7 +407,8 @@ impl Session {
 
     async fn try_next_changes(&mut self, sink: &mut dyn ResultSink) -> Result<Duration, SqlError> {
         let clock = self.now();
-        let until = self.shared.kv.now().map_err(sql_error)?.earliest();
+        // The stream also reads the catalog of the next timestamp, which must have come.
+        let until = self.shared.kv.now().map_err(sql_error)?.earliest().prev();
         // A subscriber that says nothing is asked for a sign of life after half of the time, and has the other half to give one.
         let patience = self.settings.lock().effective().sender_timeout.map(|timeout| timeout / 2);
         let is_over = |since: Instant| patience.is_some_and(|patience| since.elapsed() > patience);
@@ -416,7 +422,7 @@ impl Session {
         let begun = Instant::now();
         let mut is_idle = false;
         if reading.unsent.is_empty() {
-            let next = self.cancel.guard(reading.changes.next(until)).await?;
+            let next = self.cancel.guard(meridian_exec::contained(reading.changes.next(until))).await?;
             match next.map_err(|e| of_slot(&reading.slot.name, e))? {
                 Some(messages) => reading.unsent = messages.into(),
                 None => is_idle = true,

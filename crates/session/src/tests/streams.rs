@@ -1,6 +1,8 @@
 //! Streams of changes, as a subscriber sees them.
 
+mod log;
 mod upkeep;
+mod versions;
 
 use async_trait::async_trait;
 use bytes::Buf;
@@ -65,6 +67,11 @@ impl Subscriber {
         let line = match data.get_u8() {
             b'B' => "BEGIN".to_owned(),
             b'C' => "COMMIT".to_owned(),
+            b'M' => {
+                let kind = if data.get_u8() == 1 { "MESSAGE" } else { "LONE" };
+                data.advance(8);
+                format!("{kind} {} {}", cstring(&mut data), data[4..].escape_ascii())
+            }
             b'Y' => {
                 data.advance(4);
                 format!("TYPE {}.{}", cstring(&mut data), cstring(&mut data))
@@ -185,7 +192,7 @@ async fn run(session: &mut Session, sql: &str) -> String {
 async fn start(session: &mut Session, place: Lsn, publications: &str) -> Result<Subscriber, SqlError> {
     let mut subscriber = Subscriber::default();
     let command = format!(
-        "START_REPLICATION SLOT s LOGICAL {place} (proto_version '1', publication_names '{publications}')"
+        "START_REPLICATION SLOT s LOGICAL {place} (proto_version '1', messages 'on', publication_names '{publications}')"
     );
     let flow = session.simple_query(&command, &mut subscriber).await?;
     assert_eq!(flow, Flow::CopyBoth);
@@ -206,59 +213,42 @@ fn confirm(session: &mut Session, subscriber: &Subscriber) {
     session.heed_subscriber(&data).unwrap();
 }
 
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, u int)";
+const PUBLICATION: &str = "CREATE PUBLICATION p FOR ALL TABLES";
+
+/// The changes that a subscriber is sent who comes after some statements.
+async fn changes(
+    (_world, mut client, mut replica): (World, Session, Session),
+    statements: &[&str],
+) -> Vec<String> {
+    for sql in statements {
+        run(&mut client, sql).await;
+    }
+    let mut subscriber = start(&mut replica, Lsn(0), "p").await.unwrap();
+    let mut lines = read(&mut replica, &mut subscriber).await;
+    lines.retain(|line| !["BEGIN", "COMMIT", "TYPE", "RELATION"].iter().any(|word| line.starts_with(word)));
+    lines
+}
+
+/// A cluster with a change log, a client, and a replication connection with the slot `s`.
 async fn world(setup: &[&str]) -> (World, Session, Session) {
     let world = World::new().await;
+    world.factory.begin_change_log().await.unwrap();
+    with_slot(world, setup).await
+}
+
+/// The same at cluster version 2.
+async fn world_without_log(setup: &[&str]) -> (World, Session, Session) {
+    with_slot(World::new().await, setup).await
+}
+
+async fn with_slot(world: World, setup: &[&str]) -> (World, Session, Session) {
     let (mut client, mut replica) = (world.session().await, replicating(&world).await);
     for sql in setup {
         run(&mut client, sql).await;
     }
     run(&mut replica, "CREATE_REPLICATION_SLOT s LOGICAL pgoutput (SNAPSHOT 'nothing')").await;
     (world, client, replica)
-}
-
-#[tokio::test]
-async fn a_subscriber_is_sent_every_transaction_whole_and_in_order() {
-    let (_world, mut client, mut replica) = world(&[
-        "CREATE TYPE mood AS ENUM ('ok', 'sad')",
-        "CREATE TABLE t (id int PRIMARY KEY, v text UNIQUE, m mood)",
-        "CREATE TABLE log (line text)",
-        "CREATE TABLE other (id int PRIMARY KEY)",
-        "CREATE PUBLICATION p FOR TABLE t, log",
-        "INSERT INTO t VALUES (1, 'before', 'ok')",
-    ])
-    .await;
-    let mut subscriber = start(&mut replica, Lsn(0), "p").await.unwrap();
-    run(&mut client, "INSERT INTO t VALUES (2, 'b', 'sad'), (3, 'c', NULL)").await;
-    run(&mut client, "INSERT INTO other VALUES (1)").await;
-    run(
-        &mut client,
-        "BEGIN; INSERT INTO log VALUES ('x'); DELETE FROM t WHERE id = 1; UPDATE t SET v = 'd' WHERE id = 3; COMMIT",
-    )
-    .await;
-    let expected = [
-        "BEGIN",
-        "TYPE public.mood",
-        "RELATION public.t d (id*,v,m)",
-        "I t N:2,b,sad",
-        "I t N:3,c,-",
-        "COMMIT",
-        "BEGIN",
-        "D t K:1,-,-",
-        "U t N:3,d,-",
-        "RELATION public.log n (line)",
-        "I log N:x",
-        "COMMIT",
-    ];
-    assert_eq!(read(&mut replica, &mut subscriber).await, expected);
-    // Two rows exchange what is unique.
-    run(&mut client, "BEGIN; UPDATE t SET v = 'x' WHERE id = 2; UPDATE t SET v = 'b' WHERE id = 3; UPDATE t SET v = 'd' WHERE id = 2; COMMIT").await;
-    let exchanged = read(&mut replica, &mut subscriber).await;
-    assert_eq!(exchanged.len(), 5, "{exchanged:?}");
-    assert!(exchanged[1].starts_with("D t K:") && exchanged[3].starts_with("I t N:"), "{exchanged:?}");
-    // A new primary key is another row.
-    run(&mut client, "UPDATE t SET id = 9 WHERE id = 2").await;
-    let moved = read(&mut replica, &mut subscriber).await;
-    assert_eq!(moved, ["BEGIN", "D t K:2,-,-", "I t N:9,d,sad", "COMMIT"]);
 }
 
 #[tokio::test]
@@ -293,86 +283,88 @@ async fn a_stream_goes_on_where_its_subscriber_was() {
 
 #[tokio::test]
 async fn changes_have_the_schema_of_their_time() {
-    let (_world, mut client, mut replica) =
-        world(&["CREATE TABLE t (id int PRIMARY KEY, a int)", "CREATE PUBLICATION p FOR ALL TABLES"]).await;
-    run(&mut client, "INSERT INTO t VALUES (1, 1)").await;
-    run(&mut client, "ALTER TABLE t ADD COLUMN b int DEFAULT 5").await;
-    run(&mut client, "INSERT INTO t VALUES (2, 2, 2)").await;
-    run(&mut client, "ALTER TABLE t ALTER COLUMN a TYPE text").await;
-    run(&mut client, "INSERT INTO t VALUES (3, 'x', 3)").await;
-    run(&mut client, "TRUNCATE t").await;
-    run(&mut client, "BEGIN; CREATE TABLE new (id int PRIMARY KEY); INSERT INTO new VALUES (1); COMMIT")
-        .await;
-    run(&mut client, "BEGIN; TRUNCATE t; INSERT INTO t VALUES (4, 'y', 4); COMMIT").await;
-    let mut subscriber = start(&mut replica, Lsn(0), "p").await.unwrap();
-    let expected = [
-        "BEGIN",
-        "RELATION public.t d (id*,a)",
-        "I t N:1,1",
-        "COMMIT",
-        "BEGIN",
-        "RELATION public.t d (id*,a,b)",
-        "I t N:2,2,2",
-        "COMMIT",
-        "BEGIN",
-        "RELATION public.t d (id*,a,b)",
-        "I t N:3,x,3",
-        "COMMIT",
-        "BEGIN",
-        "TRUNCATE t",
-        "COMMIT",
-        "BEGIN",
-        "RELATION public.new d (id*)",
-        "I new N:1",
-        "COMMIT",
-        "BEGIN",
-        "TRUNCATE t",
-        "I t N:4,y,4",
-        "COMMIT",
-    ];
-    assert_eq!(read(&mut replica, &mut subscriber).await, expected);
+    let setup = ["CREATE TABLE t (id int PRIMARY KEY, a int)", "CREATE PUBLICATION p FOR ALL TABLES"];
+    for (_world, mut client, mut replica) in [world(&setup).await, world_without_log(&setup).await] {
+        run(&mut client, "INSERT INTO t VALUES (1, 1)").await;
+        run(&mut client, "ALTER TABLE t ADD COLUMN b int DEFAULT 5").await;
+        run(&mut client, "INSERT INTO t VALUES (2, 2, 2)").await;
+        run(&mut client, "ALTER TABLE t ALTER COLUMN a TYPE text").await;
+        run(&mut client, "INSERT INTO t VALUES (3, 'x', 3)").await;
+        run(&mut client, "TRUNCATE t").await;
+        run(&mut client, "BEGIN; CREATE TABLE new (id int PRIMARY KEY); INSERT INTO new VALUES (1); COMMIT")
+            .await;
+        run(&mut client, "BEGIN; TRUNCATE t; INSERT INTO t VALUES (4, 'y', 4); COMMIT").await;
+        let mut subscriber = start(&mut replica, Lsn(0), "p").await.unwrap();
+        let expected = [
+            "BEGIN",
+            "RELATION public.t d (id*,a)",
+            "I t N:1,1",
+            "COMMIT",
+            "BEGIN",
+            "RELATION public.t d (id*,a,b)",
+            "I t N:2,2,2",
+            "COMMIT",
+            "BEGIN",
+            "RELATION public.t d (id*,a,b)",
+            "I t N:3,x,3",
+            "COMMIT",
+            "BEGIN",
+            "TRUNCATE t",
+            "COMMIT",
+            "BEGIN",
+            "RELATION public.new d (id*)",
+            "I new N:1",
+            "COMMIT",
+            "BEGIN",
+            "TRUNCATE t",
+            "I t N:4,y,4",
+            "COMMIT",
+        ];
+        assert_eq!(read(&mut replica, &mut subscriber).await, expected);
+    }
 }
 
 #[tokio::test]
 async fn publications_say_which_rows_and_columns_are_sent() {
-    let (_world, mut client, mut replica) = world(&[
+    let setup = [
         "CREATE TABLE t (id int PRIMARY KEY, v int, secret text)",
         "CREATE TABLE part (id int PRIMARY KEY) PARTITION BY RANGE (id)",
         "CREATE TABLE part1 PARTITION OF part FOR VALUES FROM (0) TO (10)",
         "CREATE PUBLICATION few FOR TABLE t (id, v) WHERE (id > 10) WITH (publish = 'insert, update')",
         "CREATE PUBLICATION whole FOR TABLE part WITH (publish_via_partition_root = true)",
-    ])
-    .await;
-    let mut subscriber = start(&mut replica, Lsn(0), "few,whole").await.unwrap();
-    run(&mut client, "INSERT INTO t VALUES (1, 1, 's'), (11, 1, 's')").await;
-    run(&mut client, "UPDATE t SET v = 2").await;
-    run(&mut client, "DELETE FROM t").await;
-    run(&mut client, "INSERT INTO part VALUES (5)").await;
-    let expected = [
-        "BEGIN",
-        "RELATION public.t d (id*,v)",
-        "I t N:11,1",
-        "COMMIT",
-        "BEGIN",
-        "U t N:11,2",
-        "COMMIT",
-        "BEGIN",
-        "RELATION public.part d (id*)",
-        "I part N:5",
-        "COMMIT",
     ];
-    assert_eq!(read(&mut replica, &mut subscriber).await, expected);
-    run(&mut client, "DROP PUBLICATION few").await;
-    let gone = loop {
-        match replica.next_changes(&mut subscriber).await {
-            Ok(_) => {}
-            Err(e) => break e,
-        }
-    };
-    assert_eq!(
-        (gone.state, &*gone.message),
-        (SqlState::UNDEFINED_OBJECT, "publication \"few\" does not exist")
-    );
+    for (_world, mut client, mut replica) in [world(&setup).await, world_without_log(&setup).await] {
+        let mut subscriber = start(&mut replica, Lsn(0), "few,whole").await.unwrap();
+        run(&mut client, "INSERT INTO t VALUES (1, 1, 's'), (11, 1, 's')").await;
+        run(&mut client, "UPDATE t SET v = 2").await;
+        run(&mut client, "DELETE FROM t").await;
+        run(&mut client, "INSERT INTO part VALUES (5)").await;
+        let expected = [
+            "BEGIN",
+            "RELATION public.t d (id*,v)",
+            "I t N:11,1",
+            "COMMIT",
+            "BEGIN",
+            "U t N:11,2",
+            "COMMIT",
+            "BEGIN",
+            "RELATION public.part d (id*)",
+            "I part N:5",
+            "COMMIT",
+        ];
+        assert_eq!(read(&mut replica, &mut subscriber).await, expected);
+        run(&mut client, "DROP PUBLICATION few").await;
+        let gone = loop {
+            match replica.next_changes(&mut subscriber).await {
+                Ok(_) => {}
+                Err(e) => break e,
+            }
+        };
+        assert_eq!(
+            (gone.state, &*gone.message),
+            (SqlState::UNDEFINED_OBJECT, "publication \"few\" does not exist")
+        );
+    }
 }
 
 #[tokio::test]

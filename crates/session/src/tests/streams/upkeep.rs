@@ -1,28 +1,17 @@
 //! Streams where they meet changes of the schema, large transactions, and clients that keep places of their own.
 
-use std::collections::HashMap;
-
 use meridian_datum::SqlState;
 use meridian_kv_api::Kv;
 use meridian_stream::Lsn;
 
-use super::{confirm, read, run, start, world};
+use super::{PUBLICATION, TABLE, changes, confirm, read, run, start, world, world_without_log};
 use crate::Session;
-use crate::tests::TextSink;
 
-const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, u int)";
-const PUBLICATION: &str = "CREATE PUBLICATION p FOR ALL TABLES";
-
-/// The rows and truncations that a subscriber is sent who comes after some statements.
+/// The changes of some statements, which are the same with the change log and without it.
 async fn sent_after(setup: &[&str], statements: &[&str]) -> Vec<String> {
-    let (_world, mut client, mut replica) = world(setup).await;
-    for sql in statements {
-        run(&mut client, sql).await;
-    }
-    let mut subscriber = start(&mut replica, Lsn(0), "p").await.unwrap();
-    let mut lines = read(&mut replica, &mut subscriber).await;
-    lines.retain(|line| !["BEGIN", "COMMIT", "TYPE", "RELATION"].iter().any(|word| line.starts_with(word)));
-    lines
+    let logged = changes(world(setup).await, statements).await;
+    assert_eq!(logged, changes(world_without_log(setup).await, statements).await);
+    logged
 }
 
 async fn value(session: &mut Session, sql: &str) -> String {
@@ -56,26 +45,6 @@ async fn rows_have_the_labels_of_their_time() {
 }
 
 #[tokio::test]
-async fn a_block_is_refused_whose_rows_a_stream_would_miss() {
-    let (_world, mut client, _replica) = world(&[TABLE, "INSERT INTO t VALUES (1, 1)", PUBLICATION]).await;
-    let blocks = [
-        "ALTER TABLE t ADD x serial; INSERT INTO t VALUES (2, 2)",
-        "ALTER TABLE t ALTER u TYPE text; DELETE FROM t WHERE id = 1",
-        "ALTER TABLE t ALTER u TYPE text; UPDATE t SET u = 'x'",
-        "ALTER TABLE t ALTER u TYPE text; TRUNCATE t",
-        "ALTER TABLE t ADD w int; UPDATE t SET w = id; ALTER TABLE t ALTER u TYPE text",
-    ];
-    for block in blocks {
-        let sql = format!("BEGIN; {block}; COMMIT");
-        let refused = client.simple_query(&sql, &mut TextSink::default()).await.unwrap_err();
-        assert_eq!(refused.state, SqlState::FEATURE_NOT_SUPPORTED, "{block}");
-        assert_eq!(run(&mut client, "SELECT * FROM t").await, "[id | u]\n1 | 1\nSELECT 1\n");
-    }
-    run(&mut client, "DROP PUBLICATION p").await;
-    run(&mut client, &format!("BEGIN; {}; COMMIT", blocks[0])).await;
-}
-
-#[tokio::test]
 async fn a_block_may_rewrite_a_table_behind_its_rows_and_write_to_others() {
     let block =
         "BEGIN; INSERT INTO t VALUES (1, 1); ALTER TABLE t ALTER u TYPE text; INSERT INTO done VALUES (7);
@@ -95,27 +64,6 @@ async fn rows_that_lie_by_region_are_known_by_their_key() {
     let statements =
         ["UPDATE t SET u = 2", "ALTER TABLE t REPLICA IDENTITY USING INDEX t_pkey", "DELETE FROM t"];
     assert_eq!(sent_after(&setup, &statements).await, ["U t N:1,2", "D t K:1,-"]);
-}
-
-#[tokio::test]
-async fn a_large_transaction_takes_no_unique_value_before_it_is_free() {
-    let setup = [
-        "CREATE TABLE t (id int PRIMARY KEY, place int UNIQUE, v text)",
-        "INSERT INTO t SELECT g, g, repeat('a', 100000) FROM generate_series(1, 120) g",
-        PUBLICATION,
-    ];
-    let block = "BEGIN; UPDATE t SET place = -place; UPDATE t SET place = 1 - place; COMMIT";
-    let mut places: HashMap<i32, i32> = (1..=120).map(|id| (id, id)).collect();
-    for line in sent_after(&setup, &[block]).await {
-        let mut numbers = line.split([':', ',']).skip(1).map_while(|text| text.parse::<i32>().ok());
-        let id = numbers.next().unwrap();
-        assert_eq!(places.remove(&id).is_none(), line.starts_with('I'), "row {id}");
-        if let Some(place) = numbers.next() {
-            assert!(places.values().all(|taken| *taken != place), "row {id} takes {place}");
-            places.insert(id, place);
-        }
-    }
-    assert_eq!(places, (1..=120).map(|id| (id, id + 1)).collect());
 }
 
 #[tokio::test]

@@ -100,7 +100,7 @@ impl Gateway {
             let stored = CatalogVersion {
                 version: record.version,
                 valid_from: record.valid_from,
-                before: Timestamp::ZERO,
+                ..CatalogVersion::default()
             };
             let fence = value(1).map(|bytes| Timestamp::from_nanos(word(bytes, 0)));
             let is_new = record.version != self.lease.newest_version();

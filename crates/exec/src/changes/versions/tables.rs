@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{
-    CatalogSnapshot, Changes, ColumnId, DatabaseId, ObjectId, PublicationDesc, Published, ReplicaIdentity,
-    TableId, TableRef,
-};
-use meridian_datum::{Datum, EvalContext, Result, SqlError, SqlState};
+use meridian_catalog::{CatalogSnapshot, Changes, PublicationDesc, Published, TableId, TableRef};
+use meridian_datum::{Datum, Result, SqlError};
 use meridian_plan::{Expr, published_rows};
-use meridian_stream::{Relation, RelationColumn, ReplicaIdentity as Identity, RowChange, TypeName};
-use meridian_types::{Change, Key, Span};
+use meridian_stream::{Relation, ReplicaIdentity as Identity, RowChange, UniqueValues};
+use meridian_types::{Change, Span};
 
+use crate::changes::relation::{depth, different_column_lists, is_sent, relation};
+use crate::changes::{Wanted, undefined_publication};
 use crate::eval::{Row, Scope};
 use crate::table::{Decoded, IndexReader, IndexWriter, Prefix};
 
@@ -37,13 +36,6 @@ pub(super) struct PublishedTable {
     unique: Vec<IndexWriter>,
 }
 
-/// What to find out of a version of the catalog.
-#[derive(Clone, Debug)]
-pub(super) struct Wanted {
-    pub(super) database: DatabaseId,
-    pub(super) publications: Vec<String>,
-}
-
 /// All that is sent.
 #[derive(Default)]
 pub(super) struct PublishedTables {
@@ -52,11 +44,8 @@ pub(super) struct PublishedTables {
 }
 
 fn publications<'c>(catalog: &'c CatalogSnapshot, wanted: &Wanted) -> Result<Vec<&'c Arc<PublicationDesc>>> {
-    let find = |name: &String| {
-        catalog.publication(wanted.database, name).ok_or_else(|| {
-            SqlError::new(SqlState::UNDEFINED_OBJECT, format!("publication \"{name}\" does not exist"))
-        })
-    };
+    let find =
+        |name: &String| catalog.publication(wanted.database, name).ok_or_else(|| undefined_publication(name));
     wanted.publications.iter().map(find).collect()
 }
 
@@ -90,22 +79,13 @@ impl PublishedTables {
 
 impl PublishedTable {
     fn new(catalog: &CatalogSnapshot, table: &TableRef, published: &[Published<'_>]) -> Result<Self> {
-        // Where publications disagree, the table that has all the others as its parts stands for them.
-        let depth = |p: &&Published<'_>| {
-            let parent = |id: &TableId| catalog.table(*id)?.partition.as_ref().map(|part| part.parent);
-            std::iter::successors(Some(p.as_table), parent).count()
-        };
-        let as_table = published.iter().min_by_key(depth).expect("a publication has the table").as_table;
+        let as_table = published.iter().map(|p| p.as_table).min_by_key(|id| depth(catalog, *id));
+        let as_table = as_table.expect("a publication has the table");
         let shown = catalog.table(as_table).expect("a publication knows tables that are there");
         let published: Vec<&Published<'_>> = published.iter().filter(|p| p.as_table == as_table).collect();
         let columns = published[0].columns;
         if published.iter().any(|p| p.columns != columns) {
-            let schema = catalog.schema_name(shown);
-            let message = format!(
-                "cannot use different column lists for table \"{schema}.{}\" in different publications",
-                shown.name
-            );
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            return Err(different_column_lists(catalog.schema_name(shown), &shown.name));
         }
         let conditions = |has: fn(&Changes) -> bool| -> Result<Conditions> {
             let of = published.iter().filter(|p| has(&p.changes));
@@ -116,17 +96,14 @@ impl PublishedTable {
         let place = |name: &str| table.columns.iter().position(|c| c.name == name);
         let places: Option<Vec<usize>> = shown.columns.iter().map(|c| place(&c.name)).collect();
         let places = places.ok_or_else(|| SqlError::internal("a partition lacks a column of its table"))?;
-        let is_sent = |id: ColumnId| columns.is_none_or(|columns| columns.contains(&id));
-        let sent = shown.columns.iter().enumerate();
-        let sent = sent.filter(|(_, c)| !c.hidden && !c.generated && is_sent(c.id)).map(|(at, _)| at);
-        let sent: Vec<usize> = sent.collect();
+        let sent = (0..shown.columns.len()).filter(|at| is_sent(&shown.columns[*at], columns)).collect();
         let all: Vec<usize> = (0..table.columns.len()).collect();
         let unique = table.indexes.iter().filter(|index| index.unique);
         let has = |has: fn(&Changes) -> bool| published.iter().any(|p| has(&p.changes));
         Ok(PublishedTable {
             span: rows_span(catalog, table)?,
             rows: IndexReader::new(catalog, table, &table.primary, &all)?,
-            relation: Arc::new(relation(catalog, shown, &sent)),
+            relation: Arc::new(relation(catalog, table, shown, columns)),
             changes: Changes {
                 inserts: has(|c| c.inserts),
                 updates: has(|c| c.updates),
@@ -144,12 +121,7 @@ impl PublishedTable {
     }
 
     /// What a subscriber is told of a change; `None` for nothing, and where the key is not a row of this table.
-    pub(super) fn row_change(
-        &self,
-        change: &Change,
-        truncated: &[TableId],
-        eval: &EvalContext,
-    ) -> Result<Option<RowChange>> {
+    pub(super) fn row_change(&self, change: &Change, truncated: &[TableId]) -> Result<Option<RowChange>> {
         let row = |value: &Option<bytes::Bytes>| -> Result<Option<Vec<Datum>>> {
             let Some(value) = value else { return Ok(None) };
             let mut row = vec![Datum::Null; self.table.columns.len()];
@@ -164,7 +136,7 @@ impl PublishedTable {
         let meets = |conditions: &Conditions, row: &[Datum]| -> Result<bool> {
             let Some(conditions) = conditions else { return Ok(true) };
             for condition in conditions {
-                if Scope::of_row_in(eval).datum(condition, Row::Values(row))?.as_bool() == Some(true) {
+                if Scope::of_row().datum(condition, Row::Values(row))?.as_bool() == Some(true) {
                     return Ok(true);
                 }
             }
@@ -191,20 +163,17 @@ impl PublishedTable {
         if old.is_none() && new.is_none() || old.is_some() && !is_known {
             return Ok(None);
         }
-        let (mut frees, mut takes) = (Vec::new(), Vec::new());
-        if let (Some(_), Some(_), Some(before), Some(after)) = (&old, &new, &before, &after) {
-            for index in &self.unique {
-                let key = |row: &[Datum]| index.existing_constrained_key(row);
-                let (was, is): (Option<Key>, Option<Key>) = (key(before), key(after));
-                if was != is {
-                    frees.extend(was);
-                    takes.extend(is);
-                }
+        let unique = match (&old, &new, &before, &after) {
+            (Some(_), Some(_), Some(before), Some(after)) => {
+                let keys =
+                    |index: &IndexWriter| [before, after].map(|row| index.existing_constrained_key(row));
+                UniqueValues::of(self.unique.iter().map(keys))
             }
-        }
+            _ => UniqueValues::default(),
+        };
         let sent = |row: Vec<Datum>| self.sent.iter().map(|at| row[*at].clone()).collect();
         let (before, after) = (old.map(sent), new.map(sent));
-        Ok(Some(RowChange { relation: self.relation.clone(), before, after, frees, takes }))
+        Ok(Some(RowChange { relation: self.relation.clone(), before, after, unique }))
     }
 
     /// Whether a transaction that has made `next` of the table has its changes told by this version still.
@@ -225,45 +194,4 @@ impl PublishedTable {
 /// Where the rows of a table lie, maybe among those of others.
 pub(crate) fn rows_span(catalog: &CatalogSnapshot, table: &TableRef) -> Result<Span> {
     Ok(Span::prefix(&Prefix::of(catalog, table, &table.primary)?.start().finish()))
-}
-
-/// A table as subscribers are told of it, with these of its columns.
-fn relation(catalog: &CatalogSnapshot, table: &TableRef, sent: &[usize]) -> Relation {
-    let key: Vec<ColumnId> = match table.replica_identity() {
-        ReplicaIdentity::Index(index) => index.columns.iter().map(|c| c.column).collect(),
-        ReplicaIdentity::Full | ReplicaIdentity::Nothing => Vec::new(),
-    };
-    let identity = match table.replica_identity() {
-        ReplicaIdentity::Nothing => Identity::Nothing,
-        ReplicaIdentity::Full => Identity::Full,
-        ReplicaIdentity::Index(index) if table.is_key(index) => Identity::Default,
-        ReplicaIdentity::Index(_) => Identity::Index,
-    };
-    let column = |at: &usize| {
-        let column = &table.columns[*at];
-        RelationColumn {
-            name: column.name.as_str().into(),
-            data_type: column.ty.clone(),
-            is_key: identity == Identity::Full || key.contains(&column.id),
-        }
-    };
-    let columns: Vec<RelationColumn> = sent.iter().map(column).collect();
-    let mut types: Vec<TypeName> = Vec::new();
-    for ty in columns.iter().map(|c| &c.data_type).filter(|ty| TypeName::is_needed(ty.oid())) {
-        let schema = ty.user_type().and_then(|t| catalog.object(ObjectId(t.oid)));
-        let schema = schema.and_then(|object| catalog.schema_by_id(object.head().schema));
-        let schema = schema.map_or("public", |schema| &*schema.name);
-        let name = TypeName { oid: ty.oid(), schema: schema.into(), name: ty.pg_name().into() };
-        if !types.contains(&name) {
-            types.push(name);
-        }
-    }
-    Relation {
-        oid: table.id.0,
-        schema: catalog.schema_name(table).into(),
-        name: table.name.as_str().into(),
-        identity,
-        columns,
-        types,
-    }
 }

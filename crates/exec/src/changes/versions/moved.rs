@@ -39,7 +39,9 @@ impl WrittenTables {
                     .with_detail(
                         "Subscribers would not be sent what was written after the table was altered.",
                     )
-                    .with_hint("Alter the table in one transaction, and change its rows in another."));
+                    .with_hint(
+                        "Use two transactions, or finish the upgrade with SET CLUSTER SETTING version = 3.",
+                    ));
             }
         }
         Ok(())

@@ -1,0 +1,182 @@
+//! Statements append their changes to the log of their transaction.
+
+use meridian_catalog::{TableDesc, TableId, TableRef};
+use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_keys::change_log::{LANES, Lane};
+use meridian_kv_api::Use;
+use meridian_stream::{Lsn, UniqueValues, order_updates};
+
+use super::pending::PendingLog;
+use super::record::{self, LogicalMessage, Record};
+use super::table_log::{Route, TableLog};
+use crate::context::Statement;
+use crate::dml::TableRow;
+use crate::kv_error::sql_error;
+use crate::table::TableWriter;
+
+/// Rows of one table that a statement writes.
+#[derive(Clone, Copy)]
+pub(crate) enum Written<'a> {
+    Inserted(&'a [TableRow]),
+    /// The old rows, and the new ones in the same order.
+    Updated(&'a [TableRow], &'a [TableRow]),
+    Deleted(&'a [TableRow]),
+}
+
+/// A row before and after a change.
+type Step<'a> = (Option<&'a [Datum]>, Option<&'a [Datum]>);
+
+impl<'a> Written<'a> {
+    /// The changes in an order in which a subscriber can apply them one by one.
+    fn steps(self, writer: &TableWriter) -> Vec<Step<'a>> {
+        let (old, new) = match self {
+            Written::Inserted(rows) => return rows.iter().map(|row| (None, Some(&row[..]))).collect(),
+            Written::Deleted(rows) => return rows.iter().map(|row| (Some(&row[..]), None)).collect(),
+            Written::Updated([old], [new]) => return vec![(Some(old), Some(new))],
+            Written::Updated(old, new) => (old, new),
+        };
+        // Meridian checks unique values at the end of the statement, and a subscriber after each row.
+        let values = |(old, new): (&TableRow, &TableRow)| {
+            let keys = writer.unique_indexes();
+            UniqueValues::of(keys.map(|index| [old, new].map(|row| index.existing_constrained_key(row))))
+        };
+        let values: Vec<UniqueValues> = old.iter().zip(new).map(values).collect();
+        let (whole, split) = order_updates(&values);
+        let deletes = split.iter().map(|at| (Some(&old[*at][..]), None));
+        let updates = whole.iter().map(|at| (Some(&old[*at][..]), Some(&new[*at][..])));
+        let inserts = split.iter().map(|at| (None, Some(&new[*at][..])));
+        deletes.chain(updates).chain(inserts).collect()
+    }
+
+    fn is_sent_by(self, route: &Route) -> bool {
+        match self {
+            Written::Inserted(_) => route.changes.inserts,
+            Written::Updated(..) => route.changes.updates,
+            Written::Deleted(_) => route.changes.deletes,
+        }
+    }
+}
+
+impl Statement {
+    /// Counts written rows, and logs them if their table is published. Every write of a user's rows passes here.
+    pub(crate) async fn note_rows(
+        &self,
+        table: &TableDesc,
+        writer: &TableWriter,
+        rows: Written<'_>,
+    ) -> Result<()> {
+        match rows {
+            Written::Inserted(rows) => self.count_rows(table, Use::Inserted, rows.len()),
+            Written::Updated(rows, _) => self.count_rows(table, Use::Updated, rows.len()),
+            Written::Deleted(rows) => self.count_rows(table, Use::Deleted, rows.len()),
+        }
+        let Some(log) = &writer.log else { return Ok(()) };
+        Box::pin(self.log_steps(log, rows.steps(writer), &|route| rows.is_sent_by(route))).await
+    }
+
+    async fn log_steps(
+        &self,
+        table: &TableLog,
+        steps: Vec<Step<'_>>,
+        sends: &(dyn Fn(&Route) -> bool + Sync),
+    ) -> Result<()> {
+        for (old, new) in steps {
+            let Some(row) = table.row(self, old, new, sends) else { continue };
+            let chunks = self.deferred.with_log(
+                || PendingLog::new(table.lane(new.or(old), self.lane_choice())),
+                |log| {
+                    log.describe(table);
+                    log.push(Record::Row(row));
+                    log.take_chunks(&*self.kv, &*self.txn).map_err(sql_error)
+                },
+            )?;
+            if !chunks.is_empty() {
+                self.wait(self.txn.write(chunks)).await?;
+                self.checkpoint().await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn lane_choice(&self) -> u64 {
+        self.txn.id().map_or(0, |id| id.seq)
+    }
+
+    /// Logs rows of a truncated partition as deletes, for the publications of [`TableLog::truncates_in_part`].
+    pub(crate) async fn log_truncated_rows(
+        &self,
+        table: &TableLog,
+        emptied: &[TableRef],
+        rows: &[TableRow],
+    ) -> Result<()> {
+        let steps = rows.iter().map(|row| (Some(&row[..]), None)).collect();
+        self.log_steps(table, steps, &|route| loses_a_part(route, emptied)).await
+    }
+
+    /// Logs a TRUNCATE of these tables.
+    pub(crate) fn log_truncate(&self, emptied: &[TableRef], restarts_identity: bool) -> Result<()> {
+        let logs = emptied.iter().filter_map(|table| TableLog::of(&self.catalog, table).transpose());
+        let logs = logs.collect::<Result<Vec<_>>>()?;
+        let Some(first) = logs.first() else { return Ok(()) };
+        let record = record::Truncate {
+            tables: logs.iter().map(|table| table.id.0).collect(),
+            emptied: emptied.iter().map(|table| table.id.0).collect(),
+            restarts_identity,
+        };
+        self.deferred.with_log(
+            || PendingLog::new(first.lane(None, self.lane_choice())),
+            |log| {
+                logs.iter().for_each(|table| log.describe(table));
+                log.push(Record::Truncate(record));
+            },
+        );
+        Ok(())
+    }
+
+    /// `pg_logical_emit_message`
+    pub(crate) async fn emit_message(
+        &self,
+        is_transactional: bool,
+        prefix: &str,
+        content: &[u8],
+    ) -> Result<Lsn> {
+        if !self.catalog.logs_changes() {
+            let message = "pg_logical_emit_message needs version 3 of the cluster";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_hint("Finish the upgrade with SET CLUSTER SETTING version = 3."));
+        }
+        let database = self.catalog.database(self.session.database());
+        let database = database.ok_or_else(|| SqlError::internal("the session's database is gone"))?.id.0;
+        let new_log = || PendingLog::new(Lane { database, number: self.lane_choice() as u8 % LANES });
+        let record = Record::Message(LogicalMessage {
+            is_transactional,
+            prefix: prefix.into(),
+            content: content.into(),
+        });
+        if !is_transactional {
+            let mut log = new_log();
+            log.push(record);
+            return self.cancel.guard(log.commit_alone(&*self.kv)).await?.map(Lsn::after);
+        }
+        // Full chunks stay in memory: the transaction may be read-only, or in the middle of a load.
+        self.deferred.with_log(new_log, |log| {
+            log.push(record);
+            self.memory.check(log.held_bytes())
+        })?;
+        // The message gets its place at the commit. The statement's time lies before that, and is the same in a retry.
+        Ok(Lsn::of_postgres_micros(self.eval.statement_timestamp))
+    }
+}
+
+/// `true` if the subscribers of a route know a partitioned table, and only some of its partitions are emptied.
+fn loses_a_part(route: &Route, emptied: &[TableRef]) -> bool {
+    let is_emptied = |id: TableId| emptied.iter().any(|table| table.id == id);
+    route.changes.deletes && route.has_identity && !is_emptied(route.as_table)
+}
+
+impl TableLog {
+    /// `true` if some subscribers can learn of this table's truncation only row by row.
+    pub(crate) fn truncates_in_part(&self, emptied: &[TableRef]) -> bool {
+        self.has_route(|route| loses_a_part(route, emptied))
+    }
+}

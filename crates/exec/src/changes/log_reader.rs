@@ -1,0 +1,201 @@
+//! Reads the change log of a database in the order of commits.
+//!
+//! The reader moves through time in stretches. The heads of a stretch's commits have keys in that stretch or at most
+//! [`COMMIT_WINDOW`] before it, so a subscriber that is far behind reads no more of the log than it needs.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use bytes::BytesMut;
+use meridian_datum::Result;
+use meridian_keys::change_log::{self, Lane, Section};
+use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_stream::{Merge, Next};
+use meridian_types::{Duration, Span, Timestamp};
+use prost::Message;
+
+use super::decoder::Decoder;
+use super::record::{Head, Record, damaged};
+use super::{COMMIT_WINDOW, PIECE_BYTES, Progress, Stream, undefined_publication};
+use crate::kv_error::sql_error;
+use crate::records;
+
+/// A stretch ends so long after its first head.
+const STRETCH: Duration = Duration::from_secs(30);
+
+/// Chunks that are read at once: one megabyte.
+const PAGE_CHUNKS: usize = 64;
+
+#[derive(Default)]
+pub(super) struct LogReader {
+    /// The merge of all lanes over the stretch at hand, and the end of that stretch.
+    stretch: Option<(Merge, Timestamp)>,
+    /// Transactions that the merge has given and that are not fully sent.
+    commits: VecDeque<Commit>,
+    decoder: Decoder,
+    publications: Option<Publications>,
+}
+
+/// A transaction that is being sent.
+struct Commit {
+    at: Timestamp,
+    /// Transactions with equal timestamps share one Begin and one Commit, which follows the last of them.
+    is_last: bool,
+    head: Head,
+    next_chunk: u64,
+    /// The beginning of a record that goes on in the next chunk.
+    unread: BytesMut,
+}
+
+/// The subscriber's publications at one moment. None of them was dropped between the stream's start and that moment.
+struct Publications {
+    at: Timestamp,
+    catalog_version: u64,
+    existing: Vec<String>,
+}
+
+impl LogReader {
+    pub(super) async fn step(&mut self, stream: &mut Stream, until: Timestamp) -> Result<Progress> {
+        if let Some(commit) = self.commits.pop_front() {
+            return self.send(stream, commit).await;
+        }
+        let Some((merge, end)) = &mut self.stretch else {
+            if until <= stream.seen {
+                return Ok(Progress::CaughtUp);
+            }
+            let until = self.check_publications(stream, until).await?;
+            let end = end_of_stretch(stream, until).await?;
+            self.stretch = Some((Merge::new(heads(stream, end), stream.seen, end, PIECE_BYTES), end));
+            return Ok(Progress::Read(0));
+        };
+        match merge.proceed() {
+            Next::Read(requests) => stream.read_pages(merge, requests).await?,
+            Next::Piece(piece) => {
+                let count = piece.changes.len();
+                for (number, (_, change)) in piece.changes.into_iter().enumerate() {
+                    let head = Head::decode(change.value.unwrap_or_default()).map_err(damaged)?;
+                    let is_last = piece.is_last && number + 1 == count;
+                    self.commits.push_back(Commit {
+                        at: piece.at,
+                        is_last,
+                        head,
+                        next_chunk: 0,
+                        unread: BytesMut::new(),
+                    });
+                }
+            }
+            Next::End => (stream.seen, self.stretch) = (*end, None),
+        }
+        Ok(Progress::Read(0))
+    }
+
+    /// Sends the next page of a transaction.
+    async fn send(&mut self, stream: &mut Stream, mut commit: Commit) -> Result<Progress> {
+        if commit.next_chunk == 0 {
+            self.decoder.begin_transaction();
+        }
+        let is_tail = commit.next_chunk == commit.head.chunks;
+        if is_tail {
+            commit.unread.extend_from_slice(&commit.head.tail);
+        } else {
+            commit.read_chunks(stream).await?;
+        }
+        let read = commit.unread.len();
+        while let Some(record) = Record::take_from(&mut commit.unread)? {
+            self.decoder.send(record, commit.at, commit.is_last, &stream.wanted, &mut stream.output)?;
+        }
+        if !is_tail {
+            self.commits.push_front(commit);
+        } else if !commit.unread.is_empty() {
+            return Err(damaged("a transaction ends within a record"));
+        } else if commit.is_last {
+            stream.output.commit();
+        }
+        Ok(Progress::Read(read))
+    }
+
+    /// Returns how far the stream may go towards `until`. Nothing is logged for a dropped publication, so the stream ends
+    /// there with 42704, even if another one has got its name since.
+    async fn check_publications(&mut self, stream: &Stream, until: Timestamp) -> Result<Timestamp> {
+        let known = match &mut self.publications {
+            Some(known) => known,
+            unknown => {
+                let first = Publications::at(stream, stream.seen).await?;
+                // A slot may be older than its publication.
+                let last = Publications::at(stream, until).await?;
+                let is_missing =
+                    |name: &&String| !first.existing.contains(name) && !last.existing.contains(name);
+                if let Some(name) = stream.wanted.publications.iter().find(is_missing) {
+                    return Err(undefined_publication(name));
+                }
+                unknown.insert(first)
+            }
+        };
+        if known.at > stream.seen {
+            return Ok(known.at.min(until));
+        }
+        if stream.catalog_after(until).await?.version() != known.catalog_version {
+            for moment in stream.catalog_changes(until).await? {
+                let next = Publications::at(stream, moment).await?;
+                match known.existing.iter().find(|name| !next.existing.contains(name)) {
+                    None => *known = next,
+                    Some(name) if moment.prev() == stream.seen => return Err(undefined_publication(name)),
+                    Some(_) => {
+                        known.at = moment.prev();
+                        return Ok(known.at);
+                    }
+                }
+            }
+        }
+        known.at = until;
+        Ok(until)
+    }
+}
+
+impl Publications {
+    async fn at(stream: &Stream, at: Timestamp) -> Result<Publications> {
+        let catalog = stream.catalog_after(at).await?;
+        let mut existing = stream.wanted.publications.clone();
+        existing.retain(|name| catalog.publication(stream.wanted.database, name).is_some());
+        Ok(Publications { at, catalog_version: catalog.version(), existing })
+    }
+}
+
+impl Commit {
+    async fn read_chunks(&mut self, stream: &Stream) -> Result<()> {
+        let key = |number| change_log::chunk(&self.head.chunks_at, number);
+        let span = Span::new(key(self.next_chunk), Some(key(self.head.chunks)));
+        let options = ReadOnlyOptions { bound: ReadBound::At(self.at), single_operation: true };
+        let request = ScanRequest { span, reverse: false, limit: PAGE_CHUNKS, locking: Locking::PLAIN };
+        let page = stream.kv.begin_read_only(options).scan(request).await.map_err(sql_error)?;
+        let first = self.next_chunk;
+        for (found, chunk) in page.rows {
+            if found == key(self.next_chunk) {
+                self.unread.extend_from_slice(&chunk);
+                self.next_chunk += 1;
+            }
+        }
+        // Chunks are trimmed by the time at which their transaction began to write, which may be long before its head.
+        if self.next_chunk == first { Err(super::trimmed()) } else { Ok(()) }
+    }
+}
+
+/// For each lane, the keys that heads have if they commit after the stream's place and up to `until`.
+fn heads(stream: &Stream, until: Timestamp) -> Vec<Span> {
+    let times: Range<Timestamp> = stream.seen.saturating_sub(COMMIT_WINDOW)..until.next();
+    Lane::all(stream.wanted.database.0).map(|lane| lane.during(Section::Heads, times.clone())).collect()
+}
+
+/// A stretch passes over any length of time without commits.
+async fn end_of_stretch(stream: &Stream, until: Timestamp) -> Result<Timestamp> {
+    if until <= stream.seen + STRETCH {
+        return Ok(until);
+    }
+    let mut first = until;
+    for span in heads(stream, until) {
+        if let Some(key) = records::first_key(&*stream.kv, span).await? {
+            first = first.min(change_log::parse(key.as_bytes()).map_err(damaged)?.1);
+        }
+    }
+    Ok(until.min(first.max(stream.seen) + STRETCH))
+}

@@ -1,0 +1,142 @@
+//! The log of an open transaction.
+//!
+//! Full chunks become writes of the transaction as they come, so the log of a large one holds little memory, and a
+//! rollback undoes them with the rows. The head is written just before the commit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use meridian_catalog::TableId;
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_keys::change_log::{self, Lane, Section};
+use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, ReadWriteOptions};
+use meridian_types::{Duration, Key, Timestamp};
+use prost::Message;
+
+use super::COMMIT_WINDOW;
+use super::record::{Head, Record};
+use super::table_log::TableLog;
+use crate::kv_error::sql_error;
+
+/// Small, because the first write after a savepoint copies the unfinished chunk.
+const CHUNK_BYTES: usize = 16 << 10;
+
+/// Attempts of a log that is committed by itself. It has no conflicts, and fails only with a leader.
+const ATTEMPTS: u32 = 8;
+
+/// The records of one transaction.
+///
+/// Invariant: the records are `written` chunks in the transaction, then `unwritten`, then `tail`.
+#[derive(Clone, Debug)]
+pub struct PendingLog {
+    lane: Lane,
+    /// The last description of each table in the log.
+    described: BTreeMap<TableId, Bytes>,
+    /// The time and the key prefix of the chunks, once one is written.
+    chunks_at: Option<(Timestamp, Key)>,
+    written: u64,
+    unwritten: Vec<Bytes>,
+    tail: BytesMut,
+}
+
+impl PendingLog {
+    pub(super) fn new(lane: Lane) -> Self {
+        let (described, unwritten, tail) = Default::default();
+        PendingLog { lane, described, chunks_at: None, written: 0, unwritten, tail }
+    }
+
+    pub(super) fn push(&mut self, record: Record) {
+        record.append_to(&mut self.tail);
+        while self.tail.len() >= CHUNK_BYTES {
+            self.unwritten.push(self.tail.split_to(CHUNK_BYTES).freeze());
+        }
+    }
+
+    /// Describes a table, unless the log has this description of it already.
+    pub(super) fn describe(&mut self, table: &TableLog) {
+        if self.described.get(&table.id) != Some(&table.description) {
+            self.described.insert(table.id, table.description.clone());
+            self.push(Record::Table(table.description.clone()));
+        }
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.unwritten.len() * CHUNK_BYTES + self.tail.len()
+    }
+
+    fn entry(&self, section: Section, kv: &dyn Kv, txn: &dyn KvTxn) -> Result<(Timestamp, Key), KvError> {
+        let now = kv.now()?.earliest();
+        Ok((now, self.lane.entry(section, now, txn.id().expect("a transaction that writes has an id"))))
+    }
+
+    /// Takes the full chunks, which the caller writes in `txn`.
+    pub(super) fn take_chunks(&mut self, kv: &dyn Kv, txn: &dyn KvTxn) -> Result<Vec<KvWrite>, KvError> {
+        if self.chunks_at.is_none() && !self.unwritten.is_empty() {
+            self.chunks_at = Some(self.entry(Section::Chunks, kv, txn)?);
+        }
+        let Some((_, prefix)) = &self.chunks_at else { return Ok(Vec::new()) };
+        let write = |(chunk, number)| KvWrite {
+            key: change_log::chunk(prefix.as_bytes(), number),
+            value: Some(chunk),
+        };
+        let writes: Vec<KvWrite> = self.unwritten.drain(..).zip(self.written..).map(write).collect();
+        self.written += writes.len() as u64;
+        Ok(writes)
+    }
+
+    async fn write(mut self, kv: &dyn Kv, txn: &dyn KvTxn) -> Result<(), KvError> {
+        let mut writes = self.take_chunks(kv, txn)?;
+        let (now, key) = self.entry(Section::Heads, kv, txn)?;
+        let chunks_at = self.chunks_at.map(|(_, prefix)| prefix.into_bytes()).unwrap_or_default();
+        let head = Head { chunks_at, chunks: self.written, tail: self.tail.freeze() };
+        writes.push(KvWrite { key, value: Some(head.encode_to_vec().into()) });
+        // Readers look no further back for heads. A commit is never below the time of its last write.
+        txn.limit_commit_timestamp(now + COMMIT_WINDOW);
+        txn.write(writes).await
+    }
+
+    /// Writes the rest of the log in its transaction, which commits next. `retention` is the setting `gc.ttl`.
+    ///
+    /// # Errors
+    /// 72000 where the first chunks would be trimmed before subscribers have had time to read them.
+    pub async fn seal(self: Arc<Self>, kv: &dyn Kv, txn: &dyn KvTxn, retention: Duration) -> Result<()> {
+        let longest = COMMIT_WINDOW + Duration::from_nanos(retention.as_nanos() / 2);
+        if let Some((first, _)) = self.chunks_at
+            && kv.now().map_err(sql_error)?.earliest().since(first) > longest
+        {
+            let message = "the transaction has written to published tables for more than half of \"gc.ttl\"";
+            return Err(SqlError::new(SqlState::SNAPSHOT_TOO_OLD, message)
+                .with_hint("Raise the cluster setting \"gc.ttl\", or use shorter transactions."));
+        }
+        Arc::unwrap_or_clone(self).write(kv, txn).await.map_err(sql_error)
+    }
+
+    /// Commits a log that has only messages in a transaction of its own, and returns its timestamp.
+    ///
+    /// # Errors
+    /// The store's.
+    pub async fn commit_alone(&self, kv: &dyn Kv) -> Result<Timestamp> {
+        assert_eq!(self.written, 0, "chunks belong to the transaction that has written them");
+        let mut attempt = 1;
+        loop {
+            let txn = kv.begin(ReadWriteOptions::default());
+            let commit = async {
+                self.clone().write(kv, &*txn).await?;
+                txn.commit().await
+            };
+            let error = match commit.await {
+                Ok(at) => return Ok(at.expect("a transaction that has written has a timestamp")),
+                Err(error) => error,
+            };
+            txn.rollback().await;
+            if !matches!(error, KvError::Retry { .. }) || attempt == ATTEMPTS {
+                return Err(sql_error(error));
+            }
+            attempt += 1;
+        }
+    }
+}
+
+/// A transaction's log at one moment; `None` before its first record. Copies share the log until one of them grows.
+pub(crate) type LogState = Option<Arc<PendingLog>>;

@@ -1,0 +1,72 @@
+//! Describes a table of the catalog for subscribers.
+
+use meridian_catalog::{
+    CatalogSnapshot, ColumnDesc, ColumnId, ObjectId, ReplicaIdentity, TableDesc, TableId,
+};
+use meridian_datum::{SqlError, SqlState};
+use meridian_stream::{Relation, RelationColumn, ReplicaIdentity as Identity, TypeName};
+
+/// The number of partitioned tables above a table. Where publications send a partition as different tables, the topmost
+/// one counts.
+pub(super) fn depth(catalog: &CatalogSnapshot, table: TableId) -> u32 {
+    let parent = |id: &TableId| catalog.table(*id)?.partition.as_ref().map(|part| part.parent);
+    std::iter::successors(parent(&table), parent).count() as u32
+}
+
+/// `true` if a publication with this list of columns sends the column.
+pub(super) fn is_sent(column: &ColumnDesc, listed: Option<&[ColumnId]>) -> bool {
+    !column.hidden && !column.generated && listed.is_none_or(|listed| listed.contains(&column.id))
+}
+
+/// The relation under which the rows of `table` are sent: `shown` is the table itself, or a partitioned one above it.
+pub(super) fn relation(
+    catalog: &CatalogSnapshot,
+    table: &TableDesc,
+    shown: &TableDesc,
+    listed: Option<&[ColumnId]>,
+) -> Relation {
+    // A partition with an identity of its own may be updated although its parent has none.
+    let identified = if shown.replica_identity() == ReplicaIdentity::Nothing { table } else { shown };
+    let (identity, key) = match identified.replica_identity() {
+        ReplicaIdentity::Nothing => (Identity::Nothing, &[][..]),
+        ReplicaIdentity::Full => (Identity::Full, &[][..]),
+        ReplicaIdentity::Index(index) if identified.is_key(index) => (Identity::Default, &index.columns[..]),
+        ReplicaIdentity::Index(index) => (Identity::Index, &index.columns[..]),
+    };
+    let key: Vec<&ColumnDesc> =
+        identified.columns.iter().filter(|column| key.iter().any(|part| part.column == column.id)).collect();
+    let sent = shown.columns.iter().filter(|column| is_sent(column, listed));
+    let mut types: Vec<TypeName> = Vec::new();
+    for ty in sent.clone().map(|column| &column.ty).filter(|ty| TypeName::is_needed(ty.oid())) {
+        let object = ty.user_type().and_then(|ty| catalog.object(ObjectId(ty.oid)));
+        let schema = object.and_then(|object| catalog.schema_by_id(object.head().schema));
+        let schema = schema.map_or("public", |schema| &*schema.name);
+        let name = TypeName { oid: ty.oid(), schema: schema.into(), name: ty.pg_name().into() };
+        if !types.contains(&name) {
+            types.push(name);
+        }
+    }
+    let describe = |column: &ColumnDesc| RelationColumn {
+        name: column.name.as_str().into(),
+        type_oid: column.ty.oid(),
+        type_modifier: column.ty.type_modifier(),
+        value_type: Some(column.ty.clone()),
+        is_key: identity == Identity::Full || key.iter().any(|part| part.name == column.name),
+    };
+    Relation {
+        oid: shown.id.0,
+        schema: catalog.schema_name(shown).into(),
+        name: shown.name.as_str().into(),
+        identity,
+        columns: sent.map(describe).collect(),
+        types,
+    }
+}
+
+/// 0A000, for a subscriber whose publications disagree.
+#[cold]
+pub(super) fn different_column_lists(schema: &str, table: &str) -> SqlError {
+    let message =
+        format!("cannot use different column lists for table \"{schema}.{table}\" in different publications");
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+}

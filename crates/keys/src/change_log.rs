@@ -1,0 +1,133 @@
+//! Keys of the change log, where transactions on published tables record their changes (docs/decisions/0065).
+//!
+//! ```text
+//!   80 01 01 | database lane 1 time node seq          the head of a transaction; `time` is when its commit began
+//!   80 01 01 | database lane 2 time node seq number   a chunk of a large one; `time` is when it wrote the first
+//! ```
+//! The log is laid out like a table with a reserved id, so its shards split, merge and move like any others.
+
+use meridian_types::{Key, Span, Timestamp, TxnId};
+
+use crate::{Direction, IndexId, IndexKey, KeyBuilder, KeyError, TableId, table_span};
+
+/// The ids of users' tables begin at 16,384.
+const TABLE: TableId = TableId::new(1);
+
+/// Lanes of a database's log. Keys ascend with time, so one lane would send all writes to one shard.
+pub const LANES: u8 = 8;
+
+/// One lane of a database's log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Lane {
+    /// The database's id, never zero.
+    pub database: u32,
+    /// Below [`LANES`].
+    pub number: u8,
+}
+
+/// The two sections of a lane. Each is ordered by time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Section {
+    /// One entry for each transaction.
+    Heads = 1,
+    /// The records that do not fit into their transaction's head.
+    Chunks = 2,
+}
+
+fn key(columns: impl IntoIterator<Item = u64>) -> Key {
+    let mut key = KeyBuilder::index(TABLE, IndexId::PRIMARY);
+    columns.into_iter().for_each(|column| key.push_int(column as i64, Direction::Ascending));
+    key.finish()
+}
+
+/// The lanes of all databases.
+pub fn span() -> Span {
+    Span::new(key([1]), table_span(TABLE).end)
+}
+
+/// `true` for a key in [`span`], and for [`last_trim`].
+pub fn contains(key: &[u8]) -> bool {
+    IndexKey::parse(key).is_ok_and(|key| key.table == TABLE)
+}
+
+/// The key of the time at which a node last began to trim the log.
+pub fn last_trim() -> Key {
+    key([0])
+}
+
+/// The key of a chunk, from the [`Lane::entry`] of its transaction.
+pub fn chunk(entry: &[u8], number: u64) -> Key {
+    let mut key = KeyBuilder::from_prefix(entry);
+    key.push_int(number as i64, Direction::Ascending);
+    key.finish()
+}
+
+/// The lane and the time of a head or a chunk.
+///
+/// # Errors
+/// The key is neither.
+pub fn parse(key: &[u8]) -> Result<(Lane, Timestamp), KeyError> {
+    let mut columns = IndexKey::parse(key)?.columns;
+    let mut next = || columns.read_int(Direction::Ascending);
+    let (database, number, _section, time) = (next()?, next()?, next()?, next()?);
+    Ok((Lane { database: database as u32, number: number as u8 }, Timestamp::from_nanos(time as u64)))
+}
+
+impl Lane {
+    /// All lanes of a database, in the order of their keys.
+    pub fn all(database: u32) -> impl Iterator<Item = Lane> + Clone {
+        (0..LANES).map(move |number| Lane { database, number })
+    }
+
+    /// The index of the lane's home among so many regions of its database.
+    pub fn home(self, regions: usize) -> usize {
+        usize::from(self.number) * regions / usize::from(LANES)
+    }
+
+    fn key(self, rest: &[u64]) -> Key {
+        key([self.database.into(), self.number.into()].into_iter().chain(rest.iter().copied()))
+    }
+
+    /// Both sections.
+    pub fn span(self) -> Span {
+        Span::new(self.key(&[]), Some(Lane { number: self.number + 1, ..self }.key(&[])))
+    }
+
+    /// The entries of a section whose times lie in a range.
+    pub fn during(self, section: Section, times: std::ops::Range<Timestamp>) -> Span {
+        let bound = |time: Timestamp| self.key(&[section as u64, time.as_nanos()]);
+        Span::new(bound(times.start), Some(bound(times.end)))
+    }
+
+    /// The key of a transaction's head, or the prefix of its chunks.
+    pub fn entry(self, section: Section, time: Timestamp, txn: TxnId) -> Key {
+        self.key(&[section as u64, time.as_nanos(), txn.node.get().into(), txn.seq])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_types::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn keys_are_frozen_and_lie_in_their_spans() {
+        let (lane, at) = (Lane { database: 5, number: 7 }, Timestamp::from_nanos);
+        let txn = TxnId { first_start: at(1), node: NodeId::new(3), seq: 4 };
+        let key = chunk(lane.entry(Section::Chunks, at(9), txn).as_bytes(), 6);
+        let bytes = key.as_bytes();
+        assert_eq!(bytes, b"\x80\x01\x01\x21\x05\x21\x07\x21\x02\x21\x09\x21\x03\x21\x04\x21\x06");
+        assert_eq!(parse(bytes), Ok((lane, at(9))));
+        assert!(contains(bytes) && span().contains(bytes) && lane.span().contains(bytes));
+        assert!(lane.during(Section::Chunks, at(9)..at(10)).contains(bytes));
+        assert!(!lane.during(Section::Chunks, at(0)..at(9)).contains(bytes));
+        assert!(!lane.during(Section::Heads, at(0)..at(99)).contains(bytes));
+        assert!(!span().contains(last_trim().as_bytes()));
+    }
+
+    #[test]
+    fn regions_have_neighbouring_lanes() {
+        assert_eq!(Lane::all(1).map(|lane| lane.home(3)).collect::<Vec<_>>(), [0, 0, 0, 1, 1, 1, 2, 2]);
+    }
+}

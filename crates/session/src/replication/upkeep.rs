@@ -1,0 +1,47 @@
+//! A node's background work for the change log: it begins the log after an upgrade, and trims it.
+
+use std::time::Duration;
+
+use meridian_datum::Result;
+use meridian_exec::trim_change_log;
+use meridian_types::Gate;
+
+use crate::factory::SessionFactory;
+
+/// How often a node looks whether the log may begin. The look reads only memory.
+const LOOK_FOR_GATE: Duration = Duration::from_millis(500);
+
+/// How often it looks whether a trim is due.
+const LOOK_FOR_TRIM: Duration = Duration::from_secs(60);
+
+impl SessionFactory {
+    /// Runs until `shutdown` resolves. The server spawns it once per node.
+    pub(crate) async fn keep_change_log(self, shutdown: impl Future<Output = ()> + Send) {
+        let shared = &self.shared;
+        let work = async {
+            while !shared.catalog.latest().logs_changes() {
+                tokio::time::sleep(LOOK_FOR_GATE).await;
+                if shared.server.cluster.has(Gate::ChangeLog)
+                    && let Err(error) = self.begin_change_log().await
+                {
+                    tracing::debug!(%error, "the change log could not be begun");
+                }
+            }
+            loop {
+                tokio::time::sleep(LOOK_FOR_TRIM).await;
+                if let Err(error) = trim_change_log(&*shared.kv, shared.server.cluster.gc_ttl()).await {
+                    tracing::debug!(%error, "the change log could not be trimmed");
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = shutdown => {}
+            () = work => {}
+        }
+    }
+
+    pub(crate) async fn begin_change_log(&self) -> Result<()> {
+        self.job_services()?.begin_change_log().await
+    }
+}
