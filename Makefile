@@ -53,6 +53,7 @@ chaos: release
 	$(TARGET)/release/chaos backup
 	$(TARGET)/release/chaos growth
 	./deploy/differential scripts 1 500
+	./deploy/drills/streams 1 100
 
 # On demand: the time without writes after SIGKILL of a leader.
 failover: release
@@ -60,13 +61,15 @@ failover: release
 	$(TARGET)/release/chaos failover
 
 # On demand: the operator's pages of docs, followed in a fresh folder, moves between Meridian and PostgreSQL under load,
-# a change stream read by psycopg2 (needs python3-psycopg2), backups in object stores (need minio and azurite), the files for
+# a change stream read by psycopg2 (needs python3-psycopg2) and by Debezium (needs a JDK),
+# backups in object stores (need minio and azurite), the files for
 # Compose and Kubernetes (docs/running.md says what they need), the console in a browser (needs chromium), and an upgrade from
 # the release before.
 drills: release
 	./deploy/drills/manual
 	./deploy/drills/postgres
 	./deploy/drills/psycopg2
+	./deploy/drills/debezium
 	./deploy/drills/s3
 	./deploy/drills/gs
 	./deploy/drills/azure key

@@ -45,3 +45,12 @@ start_cluster() { # binary
     patiently "$1" init --host "$(at 7)"
     for n in 1 2 3; do await_node $n; done
 }
+# Prints the folder of a Python package, which is fetched once for each machine.
+package() { # name==version
+    local folder=${XDG_CACHE_HOME:-$HOME/.cache}/meridian/$1
+    if [ ! -d "$folder" ]; then
+        python3 -m venv venv && venv/bin/pip install --quiet --no-deps --target "$folder.$$" "$1" >&2 || return
+        mv "$folder.$$" "$folder"
+    fi
+    echo "$folder"
+}
