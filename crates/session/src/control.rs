@@ -1,18 +1,20 @@
 //! Statements that the session carries out itself.
 
+mod prepared;
+mod savepoints;
+
 use std::sync::Arc;
 
 use meridian_catalog::TableRef;
-use meridian_datum::{Batch, CastContext, DataType, Datum, SqlError, SqlState, can_cast, cast};
+use meridian_datum::{Batch, DataType, Datum, SqlError, SqlState};
 use meridian_exec::Deferred;
 use meridian_kv_api::{LockWait, Locking, Newer, ReadLock};
-use meridian_plan::StatementPlan;
 use meridian_plan::session::{Discard, Listening, SessionStatement, TransactionModes};
 use meridian_types::Timestamp;
 
+pub(crate) use prepared::{duplicate_statement, unknown_statement};
+
 use crate::api::{CommandTag, Flow, ResultSink, RowDescription, Severity};
-use crate::block::Mark;
-use crate::extended::Prepared;
 use crate::modes::{Modes, isolation_name, isolation_of};
 use crate::session::Session;
 
@@ -322,107 +324,6 @@ impl Session {
         self.note_modes();
     }
 
-    fn savepoint(&mut self, name: &str) -> Result<&'static str, SqlError> {
-        let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
-        if !t.is_explicit {
-            return Err(only_in_block("SAVEPOINT"));
-        }
-        self.mark(name);
-        Ok("SAVEPOINT")
-    }
-
-    /// Marks a place in the open transaction.
-    pub(crate) fn mark(&mut self, name: &str) {
-        let settings = self.settings.lock().mark();
-        let portals = self.portals.born();
-        let temporary = self.temporary_mark();
-        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
-        let kv = t.kv.as_ref().filter(|_| !t.kv_read_only).map(|kv| kv.savepoint());
-        let catalog = t.lease.as_ref().and_then(|lease| lease.private().cloned());
-        let changed_catalog = t.changed_catalog;
-        let deferred = t.deferred.mark();
-        t.savepoints.push(Mark {
-            name: name.to_owned(),
-            kv,
-            settings,
-            portals,
-            changed_catalog,
-            catalog,
-            temporary,
-            deferred,
-            read_only: t.modes.read_only,
-        });
-    }
-
-    fn release(&mut self, name: &str) -> Result<&'static str, SqlError> {
-        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
-        if !t.is_explicit {
-            return Err(only_in_block("RELEASE SAVEPOINT"));
-        }
-        self.forget_mark(name)?;
-        Ok("RELEASE")
-    }
-
-    /// Forgets the last mark of a name, and those after it.
-    pub(crate) fn forget_mark(&mut self, name: &str) -> Result<(), SqlError> {
-        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
-        let at = t.find_savepoint(name)?;
-        if let (Some(kv), Some(mark)) = (&t.kv, t.savepoints[at].kv) {
-            kv.release(mark);
-        }
-        t.modes.read_only = t.savepoints[at].read_only;
-        t.savepoints.truncate(at);
-        self.note_modes();
-        Ok(())
-    }
-
-    async fn roll_back_to(&mut self, name: &str) -> Result<&'static str, SqlError> {
-        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
-        if !t.is_explicit {
-            return Err(only_in_block("ROLLBACK TO SAVEPOINT"));
-        }
-        self.back_to_mark(name).await?;
-        Ok("ROLLBACK")
-    }
-
-    /// Undoes what came after the last mark of a name. The mark stays.
-    pub(crate) async fn back_to_mark(&mut self, name: &str) -> Result<(), SqlError> {
-        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
-        let at = t.find_savepoint(name)?;
-        t.savepoints.truncate(at + 1);
-        let mark = &t.savepoints[at];
-        let (settings, portals) = (mark.settings.clone(), mark.portals);
-        let outcome = match (&t.kv, mark.kv) {
-            _ if t.kv_read_only => Ok(()),
-            (Some(kv), Some(to)) => kv.rollback_to(to).await,
-            // The store's transaction began after the mark: nothing written before it is to be kept.
-            (Some(kv), None) => {
-                let age = kv.id();
-                kv.rollback().await;
-                t.kv = None;
-                t.retry_of = age;
-                Ok(())
-            }
-            (None, _) => Ok(()),
-        };
-        outcome.map_err(meridian_exec::sql_error)?;
-        t.changed_catalog = mark.changed_catalog;
-        t.deferred.restore(&mark.deferred);
-        if let Some(lease) = &mut t.lease {
-            lease.set_private(mark.catalog.clone());
-        }
-        if let Some(temporary) = &mut self.temporary {
-            temporary.restore(mark.temporary.clone());
-        }
-        t.is_failed = false;
-        t.modes.read_only = mark.read_only;
-        self.note_modes();
-        self.portals.retain(|portal| portal.outlives() || portal.born <= portals);
-        self.settings.lock().restore(&settings);
-        self.bump_settings();
-        Ok(())
-    }
-
     fn set_transaction(
         &mut self,
         modes: &TransactionModes,
@@ -516,118 +417,6 @@ impl Session {
         Ok("RESET")
     }
 
-    fn prepare(
-        &mut self,
-        name: &str,
-        types: Vec<DataType>,
-        parsed: Arc<meridian_plan::ParsedStatement>,
-    ) -> Result<&'static str, SqlError> {
-        if self.statements.contains_key(name) {
-            return Err(duplicate_statement(name));
-        }
-        let plan = Arc::new(self.plan(&parsed, &types)?);
-        let text = parsed.text.clone();
-        self.statements.insert(
-            name.to_owned(),
-            Arc::new(Prepared::new(text, Some(parsed), types, plan, true, self.now())),
-        );
-        self.note_prepared();
-        Ok("PREPARE")
-    }
-
-    async fn execute_prepared(
-        &mut self,
-        (name, explain): (&str, Option<&meridian_plan::ParsedStatement>),
-        (args, types): (&[meridian_plan::Expr], &[DataType]),
-        describes: bool,
-        asked: Option<&Arc<RowDescription>>,
-        sink: &mut dyn ResultSink,
-    ) -> Result<Flow, SqlError> {
-        let prepared = self.find_statement(name)?;
-        self.check_ends(name)?;
-        if let Some(parsed) = &prepared.parsed {
-            self.look_back(parsed).await?;
-        }
-        let mut plan = self.current_plan(&prepared)?;
-        let wanted = plan.planned.param_types.clone();
-        if let Some((explain, parsed)) = explain.zip(prepared.parsed.as_ref()) {
-            plan = Arc::new(self.plan(&Arc::new(explain.of(parsed)?), &wanted)?);
-        }
-        if args.len() != wanted.len() {
-            let message = format!("wrong number of parameters for prepared statement \"{name}\"");
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_detail(format!(
-                "Expected {} parameters but got {}.",
-                wanted.len(),
-                args.len()
-            )));
-        }
-        let refused = types.iter().zip(&wanted).position(|(from, to)| {
-            *from != DataType::Unknown && !can_cast(from, to, CastContext::Assignment)
-        });
-        if let Some(at) = refused {
-            let (number, from, to) = (at + 1, &types[at], &wanted[at]);
-            let message =
-                format!("parameter ${number} of type {from} cannot be coerced to the expected type {to}");
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-                .with_hint("You will need to rewrite or cast the expression."));
-        }
-        let mut params = Vec::with_capacity(args.len());
-        if !args.is_empty() {
-            let statement = self.statement(&plan.planned, Vec::new())?;
-            for ((arg, from), to) in args.iter().zip(types).zip(&wanted) {
-                let value = statement.ctx().constant(arg).await?;
-                params.push(cast(&statement.eval, value, from, to, CastContext::Assignment)?);
-            }
-        }
-        // In the formats that Bind has asked for, where it knew the result.
-        let is_asked = |own: &RowDescription, asked: &RowDescription| {
-            let types =
-                |rows: &RowDescription| rows.fields.iter().map(|f| f.data_type.clone()).collect::<Vec<_>>();
-            types(own) == types(asked)
-        };
-        let rows = match (&plan.rows, asked) {
-            (Some(own), Some(asked)) if is_asked(own, asked) => Some(asked.clone()),
-            (own, _) => own.clone(),
-        };
-        let plan = self.plan_for(plan, &params)?;
-        Box::pin(self.run_plan(&plan, params, rows, describes, sink)).await
-    }
-
-    /// Parse takes an EXECUTE of a statement that leads back to it.
-    fn check_ends(&self, name: &str) -> Result<(), SqlError> {
-        let next = |name: &str| {
-            let plan = self.statements.get(name)?.plan.lock().planned.clone();
-            match &plan.plan {
-                StatementPlan::Session(s) => match s.as_ref() {
-                    SessionStatement::Execute { name, .. } => Some(name.clone()),
-                    _ => None,
-                },
-                _ => None,
-            }
-        };
-        let mut named = name.to_owned();
-        for _ in 0..=self.statements.len() {
-            match next(&named) {
-                Some(name) => named = name,
-                None => return Ok(()),
-            }
-        }
-        Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"))
-    }
-
-    fn deallocate(&mut self, name: Option<&str>) -> Result<&'static str, SqlError> {
-        let tag = match name {
-            None => {
-                self.statements.clear();
-                "DEALLOCATE ALL"
-            }
-            Some(name) if self.statements.remove(name).is_some() => "DEALLOCATE",
-            Some(name) => return Err(unknown_statement(name)),
-        };
-        self.note_prepared();
-        Ok(tag)
-    }
-
     fn discard(&mut self, what: Discard) -> Result<&'static str, SqlError> {
         Ok(match what {
             Discard::All => {
@@ -684,24 +473,4 @@ impl Session {
         }
         Ok("LOCK TABLE")
     }
-}
-
-/// 42P05.
-#[cold]
-pub(crate) fn duplicate_statement(name: &str) -> SqlError {
-    SqlError::new(
-        SqlState::DUPLICATE_PREPARED_STATEMENT,
-        format!("prepared statement \"{name}\" already exists"),
-    )
-}
-
-/// 26000.
-#[cold]
-pub(crate) fn unknown_statement(name: &str) -> SqlError {
-    let message = if name.is_empty() {
-        "unnamed prepared statement does not exist".to_owned()
-    } else {
-        format!("prepared statement \"{name}\" does not exist")
-    };
-    SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
 }

@@ -1,0 +1,145 @@
+//! PREPARE, EXECUTE and DEALLOCATE.
+
+use std::sync::Arc;
+
+use meridian_datum::{CastContext, DataType, SqlError, SqlState, can_cast, cast};
+use meridian_plan::StatementPlan;
+use meridian_plan::session::SessionStatement;
+
+use crate::api::{Flow, ResultSink, RowDescription};
+use crate::extended::Prepared;
+use crate::session::Session;
+
+impl Session {
+    pub(super) fn prepare(
+        &mut self,
+        name: &str,
+        types: Vec<DataType>,
+        parsed: Arc<meridian_plan::ParsedStatement>,
+    ) -> Result<&'static str, SqlError> {
+        if self.statements.contains_key(name) {
+            return Err(duplicate_statement(name));
+        }
+        let plan = Arc::new(self.plan(&parsed, &types)?);
+        let text = parsed.text.clone();
+        self.statements.insert(
+            name.to_owned(),
+            Arc::new(Prepared::new(text, Some(parsed), types, plan, true, self.now())),
+        );
+        self.note_prepared();
+        Ok("PREPARE")
+    }
+
+    pub(super) async fn execute_prepared(
+        &mut self,
+        (name, explain): (&str, Option<&meridian_plan::ParsedStatement>),
+        (args, types): (&[meridian_plan::Expr], &[DataType]),
+        describes: bool,
+        asked: Option<&Arc<RowDescription>>,
+        sink: &mut dyn ResultSink,
+    ) -> Result<Flow, SqlError> {
+        let prepared = self.find_statement(name)?;
+        self.check_ends(name)?;
+        if let Some(parsed) = &prepared.parsed {
+            self.look_back(parsed).await?;
+        }
+        let mut plan = self.current_plan(&prepared)?;
+        let wanted = plan.planned.param_types.clone();
+        if let Some((explain, parsed)) = explain.zip(prepared.parsed.as_ref()) {
+            plan = Arc::new(self.plan(&Arc::new(explain.of(parsed)?), &wanted)?);
+        }
+        if args.len() != wanted.len() {
+            let message = format!("wrong number of parameters for prepared statement \"{name}\"");
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_detail(format!(
+                "Expected {} parameters but got {}.",
+                wanted.len(),
+                args.len()
+            )));
+        }
+        let refused = types.iter().zip(&wanted).position(|(from, to)| {
+            *from != DataType::Unknown && !can_cast(from, to, CastContext::Assignment)
+        });
+        if let Some(at) = refused {
+            let (number, from, to) = (at + 1, &types[at], &wanted[at]);
+            let message =
+                format!("parameter ${number} of type {from} cannot be coerced to the expected type {to}");
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                .with_hint("You will need to rewrite or cast the expression."));
+        }
+        let mut params = Vec::with_capacity(args.len());
+        if !args.is_empty() {
+            let statement = self.statement(&plan.planned, Vec::new())?;
+            for ((arg, from), to) in args.iter().zip(types).zip(&wanted) {
+                let value = statement.ctx().constant(arg).await?;
+                params.push(cast(&statement.eval, value, from, to, CastContext::Assignment)?);
+            }
+        }
+        // In the formats that Bind has asked for, where it knew the result.
+        let is_asked = |own: &RowDescription, asked: &RowDescription| {
+            let types =
+                |rows: &RowDescription| rows.fields.iter().map(|f| f.data_type.clone()).collect::<Vec<_>>();
+            types(own) == types(asked)
+        };
+        let rows = match (&plan.rows, asked) {
+            (Some(own), Some(asked)) if is_asked(own, asked) => Some(asked.clone()),
+            (own, _) => own.clone(),
+        };
+        let plan = self.plan_for(plan, &params)?;
+        Box::pin(self.run_plan(&plan, params, rows, describes, sink)).await
+    }
+
+    /// Parse takes an EXECUTE of a statement that leads back to it.
+    fn check_ends(&self, name: &str) -> Result<(), SqlError> {
+        let next = |name: &str| {
+            let plan = self.statements.get(name)?.plan.lock().planned.clone();
+            match &plan.plan {
+                StatementPlan::Session(s) => match s.as_ref() {
+                    SessionStatement::Execute { name, .. } => Some(name.clone()),
+                    _ => None,
+                },
+                _ => None,
+            }
+        };
+        let mut named = name.to_owned();
+        for _ in 0..=self.statements.len() {
+            match next(&named) {
+                Some(name) => named = name,
+                None => return Ok(()),
+            }
+        }
+        Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"))
+    }
+
+    pub(super) fn deallocate(&mut self, name: Option<&str>) -> Result<&'static str, SqlError> {
+        let tag = match name {
+            None => {
+                self.statements.clear();
+                "DEALLOCATE ALL"
+            }
+            Some(name) if self.statements.remove(name).is_some() => "DEALLOCATE",
+            Some(name) => return Err(unknown_statement(name)),
+        };
+        self.note_prepared();
+        Ok(tag)
+    }
+}
+
+/// 42P05.
+#[cold]
+pub(crate) fn duplicate_statement(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::DUPLICATE_PREPARED_STATEMENT,
+        format!("prepared statement \"{name}\" already exists"),
+    )
+}
+
+/// 26000.
+#[cold]
+pub(crate) fn unknown_statement(name: &str) -> SqlError {
+    let message = if name.is_empty() {
+        "unnamed prepared statement does not exist".to_owned()
+    } else {
+        format!("prepared statement \"{name}\" does not exist")
+    };
+    SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
+}

@@ -1,0 +1,110 @@
+//! Savepoints, of clients and of the exception blocks of routines.
+
+use meridian_datum::SqlError;
+
+use super::only_in_block;
+use crate::block::Mark;
+use crate::session::Session;
+
+impl Session {
+    pub(super) fn savepoint(&mut self, name: &str) -> Result<&'static str, SqlError> {
+        let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
+        if !t.is_explicit {
+            return Err(only_in_block("SAVEPOINT"));
+        }
+        self.mark(name);
+        Ok("SAVEPOINT")
+    }
+
+    /// Marks a place in the open transaction.
+    pub(crate) fn mark(&mut self, name: &str) {
+        let settings = self.settings.lock().mark();
+        let portals = self.portals.born();
+        let temporary = self.temporary_mark();
+        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
+        let kv = t.kv.as_ref().filter(|_| !t.kv_read_only).map(|kv| kv.savepoint());
+        let catalog = t.lease.as_ref().and_then(|lease| lease.private().cloned());
+        let changed_catalog = t.changed_catalog;
+        let deferred = t.deferred.mark();
+        t.savepoints.push(Mark {
+            name: name.to_owned(),
+            kv,
+            settings,
+            portals,
+            changed_catalog,
+            catalog,
+            temporary,
+            deferred,
+            read_only: t.modes.read_only,
+        });
+    }
+
+    pub(super) fn release(&mut self, name: &str) -> Result<&'static str, SqlError> {
+        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
+        if !t.is_explicit {
+            return Err(only_in_block("RELEASE SAVEPOINT"));
+        }
+        self.forget_mark(name)?;
+        Ok("RELEASE")
+    }
+
+    /// Forgets the last mark of a name, and those after it.
+    pub(crate) fn forget_mark(&mut self, name: &str) -> Result<(), SqlError> {
+        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
+        let at = t.find_savepoint(name)?;
+        if let (Some(kv), Some(mark)) = (&t.kv, t.savepoints[at].kv) {
+            kv.release(mark);
+        }
+        t.modes.read_only = t.savepoints[at].read_only;
+        t.savepoints.truncate(at);
+        self.note_modes();
+        Ok(())
+    }
+
+    pub(super) async fn roll_back_to(&mut self, name: &str) -> Result<&'static str, SqlError> {
+        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
+        if !t.is_explicit {
+            return Err(only_in_block("ROLLBACK TO SAVEPOINT"));
+        }
+        self.back_to_mark(name).await?;
+        Ok("ROLLBACK")
+    }
+
+    /// Undoes what came after the last mark of a name. The mark stays.
+    pub(crate) async fn back_to_mark(&mut self, name: &str) -> Result<(), SqlError> {
+        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
+        let at = t.find_savepoint(name)?;
+        t.savepoints.truncate(at + 1);
+        let mark = &t.savepoints[at];
+        let (settings, portals) = (mark.settings.clone(), mark.portals);
+        let outcome = match (&t.kv, mark.kv) {
+            _ if t.kv_read_only => Ok(()),
+            (Some(kv), Some(to)) => kv.rollback_to(to).await,
+            // The store's transaction began after the mark: nothing written before it is to be kept.
+            (Some(kv), None) => {
+                let age = kv.id();
+                kv.rollback().await;
+                t.kv = None;
+                t.retry_of = age;
+                Ok(())
+            }
+            (None, _) => Ok(()),
+        };
+        outcome.map_err(meridian_exec::sql_error)?;
+        t.changed_catalog = mark.changed_catalog;
+        t.deferred.restore(&mark.deferred);
+        if let Some(lease) = &mut t.lease {
+            lease.set_private(mark.catalog.clone());
+        }
+        if let Some(temporary) = &mut self.temporary {
+            temporary.restore(mark.temporary.clone());
+        }
+        t.is_failed = false;
+        t.modes.read_only = mark.read_only;
+        self.note_modes();
+        self.portals.retain(|portal| portal.outlives() || portal.born <= portals);
+        self.settings.lock().restore(&settings);
+        self.bump_settings();
+        Ok(())
+    }
+}
