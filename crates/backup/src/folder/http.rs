@@ -24,6 +24,9 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
+use super::providers::Environment;
+use super::proxy::Proxy;
+
 /// How long a connection may take to come about.
 const CONNECT: Duration = Duration::from_secs(5);
 /// A request is given up after a period of this length in which no byte has moved. A file may take as long as it needs.
@@ -40,6 +43,17 @@ const ROOTS: &[&str] = &[
 #[derive(Clone, Debug, Default)]
 pub(super) struct Http {
     tls: Arc<OnceLock<Arc<ClientConfig>>>,
+    proxy: Option<Proxy>,
+}
+
+impl Http {
+    /// A client for a store's server.
+    ///
+    /// # Errors
+    /// As for [`Proxy::of`].
+    pub(super) fn to(server: &str, variable: Environment<'_>) -> Result<Http, String> {
+        Ok(Http { tls: Arc::default(), proxy: Proxy::of(server, variable)? })
+    }
 }
 
 impl HttpConnector for Http {
@@ -92,7 +106,10 @@ impl HttpService for Http {
         }
         let request = HttpRequest::from_parts(parts, body);
         let connect = async {
-            let stream = TcpStream::connect((host.as_str(), port)).await?;
+            let stream = match &self.proxy {
+                Some(proxy) => proxy.tunnel(authority.host(), port).await?,
+                None => TcpStream::connect((host.as_str(), port)).await?,
+            };
             stream.set_nodelay(true)?;
             if !is_tls {
                 return Ok((Some(stream), None));
@@ -104,7 +121,7 @@ impl HttpService for Http {
         let connected = tokio::time::timeout(CONNECT, connect).await;
         let connected = connected.map_err(|_| late(HttpErrorKind::Connect, "connection", CONNECT))?;
         let failed = |e: std::io::Error| match e.kind() {
-            // TLS has refused the server's certificate, and would again.
+            // TLS has refused the server's certificate, or the proxy the tunnel, and would again.
             std::io::ErrorKind::InvalidData => error(HttpErrorKind::Unknown, e),
             _ => error(HttpErrorKind::Connect, e),
         };

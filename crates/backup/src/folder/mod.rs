@@ -1,8 +1,10 @@
 //! Where backups lie.
 
 mod http;
+mod key_file;
 mod local;
 mod providers;
+mod proxy;
 mod store;
 
 use std::ops::Range;

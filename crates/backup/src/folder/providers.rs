@@ -1,18 +1,21 @@
 //! Clients of S3, Google Cloud Storage and Azure Blob Storage.
 //!
-//! Server and credentials come from the node's environment, and from nowhere else. `object_store` has defaults for both: it
+//! Server and credentials come from the node's environment and from files that it names. `object_store` has defaults for both: it
 //! would speak to the provider's servers, and ask the machine's metadata service for credentials. So it always gets both,
 //! and no client is made without them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AwsCredential, Checksum};
-use object_store::azure::{AzureAccessKey, AzureCredential, MicrosoftAzureBuilder, split_sas};
+use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider, Checksum};
+use object_store::azure::{
+    AzureAccessKey, AzureCredential, AzureCredentialProvider, MicrosoftAzureBuilder, split_sas,
+};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{BackoffConfig, ObjectStore, RetryConfig, StaticCredentialProvider};
 
 use super::http::Http;
+use super::key_file::{KeyFile, aws_profile};
 use crate::{BackupError, Result};
 
 pub(super) const S3_ENDPOINT: &str = "AWS_ENDPOINT_URL";
@@ -20,6 +23,8 @@ pub(super) const S3_KEY: &str = "AWS_ACCESS_KEY_ID";
 pub(super) const S3_SECRET: &str = "AWS_SECRET_ACCESS_KEY";
 /// Only temporary credentials have one.
 const S3_TOKEN: &str = "AWS_SESSION_TOKEN";
+pub(super) const S3_KEY_FILE: &str = "AWS_SHARED_CREDENTIALS_FILE";
+const S3_PROFILE: &str = "AWS_PROFILE";
 const S3_REGION: &str = "AWS_REGION";
 pub(super) const GOOGLE_ENDPOINT: &str = "GOOGLE_STORAGE_ENDPOINT";
 /// The path of a service account's key file.
@@ -28,6 +33,7 @@ pub(super) const AZURE_ENDPOINT: &str = "AZURE_STORAGE_ENDPOINT";
 pub(super) const AZURE_ACCOUNT: &str = "AZURE_STORAGE_ACCOUNT_NAME";
 pub(super) const AZURE_KEY: &str = "AZURE_STORAGE_ACCOUNT_KEY";
 pub(super) const AZURE_SIGNATURE: &str = "AZURE_STORAGE_SAS_TOKEN";
+pub(super) const AZURE_SIGNATURE_FILE: &str = "AZURE_STORAGE_SAS_TOKEN_FILE";
 
 /// A request is repeated for so long. Then a statement fails, while a job begins again behind its last file.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -113,19 +119,28 @@ fn retry() -> RetryConfig {
 }
 
 fn s3(bucket: &str, variable: Environment<'_>) -> Made {
-    let [endpoint, key_id, secret_key] = required([S3_ENDPOINT, S3_KEY, S3_SECRET], variable)?;
-    let credentials = AwsCredential { key_id, secret_key, token: variable(S3_TOKEN) };
+    let (endpoint, credentials): (_, AwsCredentialProvider) =
+        if variable(S3_KEY).is_none() && variable(S3_KEY_FILE).is_some() {
+            let [endpoint, path] = required([S3_ENDPOINT, S3_KEY_FILE], variable)?;
+            let profile = variable(S3_PROFILE).unwrap_or_else(|| "default".to_owned());
+            let file = KeyFile::open(path, move |text| aws_profile(text, &profile));
+            (endpoint, Arc::new(file.ok_or_else(|| format!("a readable file with keys in {S3_KEY_FILE}"))?))
+        } else {
+            let [endpoint, key_id, secret_key] = required([S3_ENDPOINT, S3_KEY, S3_SECRET], variable)?;
+            let keys = AwsCredential { key_id, secret_key, token: variable(S3_TOKEN) };
+            (endpoint, Arc::new(StaticCredentialProvider::new(keys)))
+        };
     let builder = AmazonS3Builder::new()
         .with_bucket_name(bucket)
         .with_region(variable(S3_REGION).unwrap_or_else(|| "us-east-1".to_owned()))
-        .with_endpoint(endpoint)
-        .with_credentials(Arc::new(StaticCredentialProvider::new(credentials)))
+        .with_endpoint(endpoint.clone())
+        .with_credentials(credentials)
         .with_retry(retry())
         // A bucket with Object Lock refuses files that come without a checksum.
         .with_checksum_algorithm(Checksum::SHA256)
         // Not every store that speaks the protocol removes several files by one request.
         .with_disable_bulk_delete(true)
-        .with_http_connector(Http::default());
+        .with_http_connector(Http::to(&endpoint, variable)?);
     Ok(Arc::new(builder.build().map_err(|_| format!("a usable {S3_ENDPOINT}"))?))
 }
 
@@ -137,26 +152,31 @@ fn google(bucket: &str, variable: Environment<'_>) -> Made {
         .with_base_url(&endpoint)
         .with_service_account_path(key_file)
         .with_retry(retry())
-        .with_http_connector(Http::default());
+        .with_http_connector(Http::to(&endpoint, variable)?);
     let unusable = |_| format!("a readable key file of a service account in {GOOGLE_KEY_FILE}");
     Ok(Arc::new(builder.build().map_err(unusable)?))
 }
 
 fn azure(bucket: &str, variable: Environment<'_>) -> Made {
-    let is_signed = variable(AZURE_KEY).is_none() && variable(AZURE_SIGNATURE).is_some();
-    let name = if is_signed { AZURE_SIGNATURE } else { AZURE_KEY };
-    let [endpoint, account, secret] = required([AZURE_ENDPOINT, AZURE_ACCOUNT, name], variable)?;
-    let credentials = match is_signed {
-        true => split_sas(&secret).map(AzureCredential::SASToken),
-        false => AzureAccessKey::try_new(&secret).map(AzureCredential::AccessKey).map_err(Into::into),
+    let mut names = [AZURE_KEY, AZURE_SIGNATURE, AZURE_SIGNATURE_FILE].into_iter();
+    let name = names.find(|name| variable(name).is_some()).unwrap_or(AZURE_KEY);
+    let [endpoint, account, value] = required([AZURE_ENDPOINT, AZURE_ACCOUNT, name], variable)?;
+    let signature = |text: &str| {
+        split_sas(text.trim()).ok().filter(|pairs| !pairs.is_empty()).map(AzureCredential::SASToken)
     };
-    let credentials = credentials.map_err(|_| format!("a well-formed {name}"))?;
+    let fixed = |credentials| Arc::new(StaticCredentialProvider::new(credentials)) as AzureCredentialProvider;
+    let credentials = match name {
+        AZURE_KEY => AzureAccessKey::try_new(&value).ok().map(AzureCredential::AccessKey).map(fixed),
+        AZURE_SIGNATURE => signature(&value).map(fixed),
+        _ => KeyFile::open(value, signature).map(|file| Arc::new(file) as AzureCredentialProvider),
+    };
+    let credentials = credentials.ok_or_else(|| format!("a well-formed {name}"))?;
     let builder = MicrosoftAzureBuilder::new()
         .with_container_name(bucket)
         .with_account(account)
-        .with_endpoint(endpoint)
-        .with_credentials(Arc::new(StaticCredentialProvider::new(credentials)))
+        .with_endpoint(endpoint.clone())
+        .with_credentials(credentials)
         .with_retry(retry())
-        .with_http_connector(Http::default());
+        .with_http_connector(Http::to(&endpoint, variable)?);
     Ok(Arc::new(builder.build().map_err(|_| format!("a usable {AZURE_ENDPOINT}"))?))
 }

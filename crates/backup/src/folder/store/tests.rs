@@ -2,11 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
 use super::server::{Store, serve};
 use super::*;
 use crate::folder::providers::{
-    AZURE_ACCOUNT, AZURE_ENDPOINT, AZURE_KEY, AZURE_SIGNATURE, GOOGLE_ENDPOINT, GOOGLE_KEY_FILE, S3_ENDPOINT,
-    S3_KEY, S3_SECRET,
+    AZURE_ACCOUNT, AZURE_ENDPOINT, AZURE_KEY, AZURE_SIGNATURE, AZURE_SIGNATURE_FILE, GOOGLE_ENDPOINT,
+    GOOGLE_KEY_FILE, S3_ENDPOINT, S3_KEY, S3_KEY_FILE, S3_SECRET,
 };
 
 type Variables = Vec<(&'static str, String)>;
@@ -170,4 +172,67 @@ async fn a_store_that_stays_busy_or_hangs_up_is_away() {
             assert!(matches!(error, BackupError::Away { .. }), "{error}");
         }
     }
+}
+
+#[tokio::test]
+async fn an_open_folder_takes_renewed_keys_from_their_file() {
+    let address = serve(&Arc::default()).await;
+    let path = std::env::temp_dir().join(format!("meridian-test-keys-{}", std::process::id()));
+    let profiles =
+        "[other]\naws_access_key_id = key\n[default]\naws_access_key_id = ?\naws_secret_access_key=s\n";
+    for (url, server, file, content, good) in [
+        ("s3://bucket", S3_ENDPOINT, S3_KEY_FILE, profiles, "key"),
+        ("azure://bucket", AZURE_ENDPOINT, AZURE_SIGNATURE_FILE, "sv=1&sig=?\n", "secret"),
+    ] {
+        let variables = vec![
+            (server, address.clone()),
+            (AZURE_ACCOUNT, "key".to_owned()),
+            (file, path.display().to_string()),
+        ];
+        assert!(
+            matches!(open(url, &variables), Err(BackupError::NoCredentials { missing, .. }) if missing.contains(file))
+        );
+        std::fs::write(&path, content.replace('?', "expired")).unwrap();
+        let folder = open(url, &variables).unwrap();
+        assert!(matches!(folder.get("a").await, Err(BackupError::Denied { .. })));
+        std::fs::write(&path, content.replace('?', good)).unwrap();
+        folder.put("a", Bytes::from_static(b"1")).await.unwrap();
+        std::fs::write(&path, "").unwrap();
+        assert_eq!(folder.get("a").await.unwrap(), "1", "the file is being rewritten");
+        std::fs::remove_file(&path).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn tls_goes_through_the_proxy_whose_refusal_is_told() {
+    const HANDSHAKE: u8 = 22;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let [(_, mut variables), ..] = logins(&format!("https://{address}"));
+    variables.push(("https_proxy", format!("http://ann:p%40ss@{address}")));
+    let proxy = async {
+        for status in ["503 Busy", "200 OK", "407 Who"] {
+            let (mut stream, mut head) = (listener.accept().await.unwrap().0, String::new());
+            while !head.ends_with("\r\n\r\n") {
+                head.push(stream.read_u8().await.unwrap().into());
+            }
+            assert!(
+                head.starts_with(&format!("CONNECT {address} ")) && head.contains("Basic YW5uOnBAc3M="),
+                "{head}"
+            );
+            stream.write_all(format!("HTTP/1.1 {status}\r\n\r\n").as_bytes()).await.unwrap();
+            if status == "200 OK" {
+                assert_eq!(stream.read_u8().await.unwrap(), HANDSHAKE);
+            }
+        }
+    };
+    let folder = open("s3://bucket", &variables).unwrap();
+    let (got, ()) = tokio::join!(folder.get("a"), proxy);
+    let detail = format!("the proxy {address}: HTTP/1.1 407 Who");
+    assert_eq!(got, Err(BackupError::Read { name: "s3://bucket/a".to_owned(), detail }));
+
+    variables.push(("HTTPS_PROXY", format!("socks5://{address}")));
+    assert!(matches!(open("s3://bucket", &variables), Err(BackupError::NoCredentials { .. })));
+    variables.push(("NO_PROXY", "localhost,127.0.0.0/8".to_owned()));
+    open("s3://bucket", &variables).unwrap();
 }
