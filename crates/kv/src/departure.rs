@@ -112,6 +112,18 @@ impl ClusterAdmin {
         self.gateway.update(vec![key.clone()], change).await
     }
 
+    /// Notes that `node` is leaving; `true` if it has no replica, and so will keep none.
+    ///
+    /// The note is written before the map is read, while a mover writes the map before it reads the note. So either a new
+    /// replica is seen here, or its mover takes it back.
+    ///
+    /// # Errors
+    /// The system shard can't be reached.
+    pub async fn is_vacated(&self, node: NodeId) -> Result<bool, KvError> {
+        self.note_leaving(node, LEAVING_FOR).await?;
+        Ok(self.whole_map().await?.iter().all(|shard| kind_of(shard, node).is_none()))
+    }
+
     /// Moves one replica away from `node`, or waits for a move that is in the way; how many are left.
     ///
     /// # Errors

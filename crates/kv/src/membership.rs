@@ -138,6 +138,11 @@ impl ClusterAdmin {
                 return refuse(format!("node {node} is being decommissioned"));
             }
             if self.try_change(&shard, (node, kind), &mut tries, &mut hand_overs).await? {
+                // A decommission may have found the node empty since the check above.
+                if gains && before.is_none() && self.leaving().await?.contains(&node) {
+                    Box::pin(self.change(group, (node, None), 0)).await?;
+                    return refuse(format!("node {node} is being decommissioned"));
+                }
                 return Ok(());
             }
             tries.pause(&self.gateway.core, "the members of a shard can't be changed").await?;

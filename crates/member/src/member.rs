@@ -280,8 +280,7 @@ impl Member {
     /// # Errors
     /// As for [`ClusterAdmin::move_one_away`].
     pub async fn decommission(&self, node: NodeId) -> Result<Option<usize>, KvError> {
-        let had_any = self.cluster.whole_map().await?;
-        if had_any.iter().any(|shard| shard.replicas.iter().any(|(member, _)| *member == node)) {
+        if !self.cluster.is_vacated(node).await? {
             return self.cluster.move_one_away(node).await.map(Some);
         }
         nodes::mark(&self.gateway, node).await?;

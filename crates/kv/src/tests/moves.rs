@@ -111,3 +111,13 @@ async fn a_node_that_no_other_can_replace_is_not_leaving() {
     assert!(admin.leaving().await.unwrap().is_empty());
     assert_eq!(members(&fake, 1), "1 2 3");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_a_decommission_has_found_empty_stays_empty() {
+    let (fake, _, _, admin) = admin_of(4).await;
+    assert!(admin.is_vacated(node(4)).await.unwrap());
+    let refused = admin.move_replica(3, node(1), node(4)).await.unwrap_err();
+    assert!(refused.to_string().contains("node 4 is being decommissioned"), "{refused}");
+    assert_eq!(members(&fake, 3), "1 2 3");
+    assert!(!admin.is_vacated(node(3)).await.unwrap());
+}
