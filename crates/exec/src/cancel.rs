@@ -18,6 +18,8 @@ const BY_USER: u8 = 1;
 const BY_TIMEOUT: u8 = 2;
 /// The whole session ends, so this reason stays when the next statement begins.
 const BY_ADMINISTRATOR: u8 = 3;
+/// This reason ends the session, too.
+const BY_TRANSACTION_TIMEOUT: u8 = 4;
 
 /// Cancels the statement that a session is running (57014). Cheap to clone; outlives the session harmlessly.
 ///
@@ -44,6 +46,16 @@ impl CancelHandle {
         self.set(BY_ADMINISTRATOR);
     }
 
+    /// Ends the session with 25P04, because its transaction has taken too long.
+    pub fn time_transaction_out(&self) {
+        self.set(BY_TRANSACTION_TIMEOUT);
+    }
+
+    /// The error with which the session ends.
+    pub fn termination(&self) -> SqlError {
+        cancelled(self.0.reason.load(Ordering::Acquire).max(BY_ADMINISTRATOR))
+    }
+
     /// Returns when the session is to end.
     pub async fn terminated(&self) {
         loop {
@@ -57,7 +69,7 @@ impl CancelHandle {
 
     /// Whether the session is to end.
     pub fn is_terminated(&self) -> bool {
-        self.0.reason.load(Ordering::Acquire) == BY_ADMINISTRATOR
+        self.0.reason.load(Ordering::Acquire) >= BY_ADMINISTRATOR
     }
 
     /// Cancels the statement when this much time has passed; `None` takes an earlier deadline back.
@@ -88,7 +100,7 @@ impl CancelHandle {
     /// Forgets a cancellation: a statement begins.
     pub fn reset(&self) {
         let reason = self.0.reason.load(Ordering::Acquire);
-        if reason != RUNNING && reason != BY_ADMINISTRATOR {
+        if reason != RUNNING && reason < BY_ADMINISTRATOR {
             // Fails only where an administrator has just ended the session.
             let _is_reset =
                 self.0.reason.compare_exchange(reason, RUNNING, Ordering::AcqRel, Ordering::Acquire);
@@ -196,13 +208,16 @@ fn elapsed_micros() -> u64 {
 fn cancelled(reason: u8) -> SqlError {
     match reason {
         BY_ADMINISTRATOR => session_terminated(),
+        BY_TRANSACTION_TIMEOUT => {
+            SqlError::new(SqlState::TRANSACTION_TIMEOUT, "terminating connection due to transaction timeout")
+        }
         BY_TIMEOUT => SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout"),
         _ => SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"),
     }
 }
 
 /// 57P01: an administrator, or the node's shutdown, ends the session.
-pub fn session_terminated() -> SqlError {
+fn session_terminated() -> SqlError {
     SqlError::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
 }
 

@@ -62,7 +62,7 @@ mod subscriptions;
 mod table;
 mod usage;
 
-pub use cancel::{CancelHandle, session_terminated};
+pub use cancel::CancelHandle;
 pub use changes::{ChangeStream, PendingLog, Wanted, trim_change_log};
 pub use context::{Ctx, Environment, Statement};
 pub use foreign_keys::{Deferred, DeferredMark};

@@ -8,7 +8,6 @@ use futures::FutureExt;
 use meridian_datum::{SqlError, SqlState};
 use meridian_session::{
     BindParams, CancelHandle, Flow, Format, NetworkSettings, ResultSink, Session, TransactionStatus,
-    session_terminated,
 };
 use pgwire::messages::PgWireFrontendMessage as Message;
 use pgwire::messages::extendedquery::{Bind, Close, Describe, Execute, Parse};
@@ -69,7 +68,7 @@ where
     exchange.rest();
     loop {
         if cancel.is_terminated() || (closes && exchange.is_between_transactions()) {
-            exchange.sink.fatal(&session_terminated()).await;
+            exchange.sink.fatal(&cancel.termination()).await;
             return Ending::Whole;
         }
         if exchange.mode == Mode::Streaming {
@@ -202,7 +201,7 @@ where
 
     fn error(&mut self, error: &SqlError) {
         // The end of the session is told once, by the loop over messages.
-        if !(self.cancel.is_terminated() && error.state == SqlState::ADMIN_SHUTDOWN) {
+        if !(self.cancel.is_terminated() && error.state == self.cancel.termination().state) {
             self.sink.error(error);
         }
     }
@@ -491,6 +490,7 @@ where
 
     /// The client is to move: the idle timeouts begin to count.
     fn rest(&mut self) {
+        self.session.time_transaction();
         self.idle = self.session.idle_timeout().map(|(timeout, error)| (Instant::now() + timeout, error));
         let network = self.session.network();
         if network != self.network {

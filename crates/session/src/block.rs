@@ -31,6 +31,7 @@ use crate::journal::{Journal, Lost};
 use crate::modes::Modes;
 use crate::settings::SettingsMark;
 use crate::several::Outlook;
+use crate::transaction_timeout::Timer;
 
 /// A transaction of the session.
 pub(crate) struct Transaction {
@@ -64,6 +65,8 @@ pub(crate) struct Transaction {
     pub(crate) savepoints: Vec<Mark>,
     /// `now()`, in microseconds of the PostgreSQL epoch.
     pub(crate) started: i64,
+    /// Enforces `transaction_timeout`.
+    pub(crate) timer: Option<Timer>,
     /// Some statement ran, so that SET TRANSACTION comes too late.
     pub(crate) has_run: bool,
     /// What the commit has to do, when descriptors were changed.
@@ -129,6 +132,7 @@ impl Transaction {
             settings,
             savepoints: Vec::new(),
             started,
+            timer: None,
             has_run: false,
             changed_catalog: None,
             temporary: None,

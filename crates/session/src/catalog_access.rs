@@ -106,6 +106,7 @@ impl Lease {
 impl Session {
     /// Holds the catalog for the open transaction, or a newer one for its next statement.
     pub(crate) async fn lease(&mut self) -> Result<(), SqlError> {
+        self.time_transaction();
         let Some(t) = &mut self.transaction else { return Ok(()) };
         if t.is_failed {
             return Ok(());

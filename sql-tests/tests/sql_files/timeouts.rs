@@ -116,6 +116,30 @@ async fn end_of(url: &str, sql: &str) -> (Error, Client) {
     (connection.await.unwrap().unwrap_err(), client)
 }
 
+/// A transaction that lasts too long ends its session, whether it is idle, waits or computes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_transactions_end_their_sessions() {
+    let cluster = cluster("transaction-timeout").await;
+    let url = cluster.url(1);
+    let (error, _client) = end_of(&url, "BEGIN; DELETE FROM t; SET transaction_timeout = '200ms'").await;
+    assert_eq!(
+        (code(&error), message(&error)),
+        ("25P04", "terminating connection due to transaction timeout")
+    );
+    for endless in ["SELECT pg_sleep(3600)", "DO 'BEGIN LOOP NULL; END LOOP; END'"] {
+        let client = connect(&url).await.unwrap();
+        client.batch_execute("SET transaction_timeout = '200ms'").await.unwrap();
+        assert_eq!(code(&client.batch_execute(endless).await.unwrap_err()), "25P04");
+        assert!(client.batch_execute("SELECT 1").await.is_err(), "the connection is closed");
+    }
+    let client = connect(&url).await.unwrap();
+    assert_eq!(
+        client.execute("DELETE FROM t WHERE id = 1", &[]).await.unwrap(),
+        1,
+        "the first one is undone"
+    );
+}
+
 /// Idle sessions are ended with PostgreSQL's words, and what they had locked is free.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_sessions_are_ended() {

@@ -87,6 +87,8 @@ pub(crate) struct Effective {
     pub(crate) lock_timeout: Option<std::time::Duration>,
     /// `log_min_duration_statement`; `None` when -1.
     pub(crate) slow_after: Option<std::time::Duration>,
+    /// `transaction_timeout`; `None` when 0.
+    pub(crate) transaction_timeout: Option<std::time::Duration>,
     /// `idle_in_transaction_session_timeout`; `None` when 0.
     pub(crate) idle_in_transaction_timeout: Option<std::time::Duration>,
     /// `idle_session_timeout`; `None` when 0.
@@ -462,6 +464,7 @@ impl Settings {
             date_style: value::date_style(&self.value("DateStyle")),
             formats: self.formats(),
             search_path: list::split(&self.value("search_path")).unwrap_or_default(),
+            transaction_timeout: timeout("transaction_timeout"),
             statement_timeout: timeout("statement_timeout"),
             sender_timeout: timeout("wal_sender_timeout"),
             lock_timeout: timeout("lock_timeout"),
@@ -517,6 +520,7 @@ impl Effective {
             checks_bodies: true,
             is_replica: false,
             search_path: Vec::new(),
+            transaction_timeout: None,
             statement_timeout: None,
             sender_timeout: None,
             lock_timeout: None,

@@ -324,6 +324,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("transaction_deferrable", "off", B),
     user("transaction_isolation", "serializable", ISOLATION),
     user("transaction_read_only", "off", B),
+    user("transaction_timeout", "0", milliseconds(0)),
     fixed("transform_null_equals", "off", B),
     user("transparent_retries", "on", B),
     user("transparent_retry_limit", "1MB", kilobytes(0)),
