@@ -39,6 +39,12 @@ impl Suspect<'_> {
         let wanted = self.columns.len();
         let record = self.record.strip_prefix("\u{feff}".as_bytes()).unwrap_or(self.record);
         let has_mark = record.len() < self.record.len();
+        if self.format.kind != CopyKind::Binary && std::str::from_utf8(record).is_err() {
+            return Some(
+                "The line is not UTF-8. Name the file's encoding, for example with ENCODING 'WIN1252'."
+                    .to_owned(),
+            );
+        }
         if record.iter().all(|b| b.is_ascii_whitespace() || *b == self.format.delimiter) {
             return Some(format!("Line {} is empty. Remove empty lines from the data.", self.line));
         }

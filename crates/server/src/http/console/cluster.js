@@ -92,14 +92,17 @@ function state(node) {
 const used = node => node.disk_total
   && meter(1 - node.disk_free / node.disk_total, `${bytes(node.disk_free)} free of ${bytes(node.disk_total)}`, 0.9);
 
+// A node counts for itself, so the numbers of one that does not answer are unknown.
+const counted = name => node => (node.live ? count(node[name]) : '?');
+
 const NODES = [
   { name: 'node', of: node => `n${node.node}`, kind: 'key' },
   { name: 'region, zone', of: node => [node.region, h('span', { class: 'soft' }, ` ${node.zone}`)] },
   { name: 'state', of: state },
-  { name: 'leads', of: node => count(node.leads), kind: 'num' },
-  { name: 'replicas', of: node => count(node.replicas), kind: 'num' },
-  { name: 'sessions', of: node => count(node.sessions), kind: 'num' },
-  { name: 'transactions', of: node => count(node.transactions), kind: 'num' },
+  { name: 'leads', of: counted('leads'), kind: 'num' },
+  { name: 'replicas', of: counted('replicas'), kind: 'num' },
+  { name: 'sessions', of: counted('sessions'), kind: 'num' },
+  { name: 'transactions', of: counted('transactions'), kind: 'num' },
   { name: 'disk', of: used, kind: 'key' },
   { name: 'up', of: node => seconds(node.uptime_s), kind: 'num' },
   { name: 'SQL', of: node => h('code', null, node.sql_address), kind: 'key' },
