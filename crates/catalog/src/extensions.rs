@@ -119,3 +119,40 @@ pub(crate) fn extensions_in(text: &str) -> impl Iterator<Item = ObjectId> + '_ {
     let names = text.split("\"\0function ").skip(1);
     names.filter_map(|rest| extension_of(rest.split_once('"')?.0).map(|e| ObjectId(e.object)))
 }
+
+/// Stored SQL has this comment, with the name of an extension, before the infix operators and set-returning functions
+/// of that extension: `a /*extension:citext*/= b`. Without a schema, they would be missing in a dump, or mean others.
+/// The mark is a comment so that earlier releases read the text, too.
+pub(crate) const EXTENSION_MARK: &str = "/*extension:";
+
+impl Extension {
+    /// One of its infix operators or set-returning functions in stored SQL.
+    pub fn marked(&self, name: &str) -> String {
+        format!("{EXTENSION_MARK}{}*/{name}", self.name)
+    }
+}
+
+/// The mark at the start of a text: its extension, the name behind it, and the length of both.
+pub(crate) fn mark_at(text: &str) -> Option<(&'static Extension, &str, usize)> {
+    let marked = text.split([' ', '\n', '(']).next()?;
+    let (extension, name) = marked.strip_prefix(EXTENSION_MARK)?.split_once("*/")?;
+    let extension = EXTENSIONS.iter().find(|e| e.name == extension)?;
+    (!name.contains('/')).then_some((extension, name, marked.len()))
+}
+
+/// The text without such marks. Names for whose extension `schema` gives one are qualified by it.
+pub(crate) fn with_schemas(text: &str, schema: &dyn Fn(&Extension) -> Option<String>) -> String {
+    let (mut out, quoted) = (text.to_owned(), crate::stored_oids::quoted(text));
+    for (at, _) in
+        text.rmatch_indices(EXTENSION_MARK).filter(|(at, _)| !quoted.iter().any(|range| range.contains(at)))
+    {
+        let Some((extension, name, length)) = mark_at(&text[at..]) else { continue };
+        let shown = match schema(extension) {
+            None => name.to_owned(),
+            Some(schema) if name.starts_with(char::is_alphabetic) => format!("{schema}.{name}"),
+            Some(schema) => format!("OPERATOR({schema}.{name})"),
+        };
+        out.replace_range(at..at + length, &shown);
+    }
+    out
+}

@@ -81,7 +81,7 @@ const NAME_BYTES_MAX: usize = 63;
 /// The generators of a table's identity columns that have no sequence.
 pub(crate) fn identity_sequences(table: &TableDesc) -> impl Iterator<Item = IdentitySequence<'_>> {
     let counts =
-        |c: &ColumnDesc| c.default.as_deref().is_some_and(|d| stored_oids::relations(d).next().is_some());
+        |c: &ColumnDesc| c.default.as_deref().is_some_and(|d| stored_oids::objects(d).next().is_some());
     table.columns.iter().filter(move |c| c.identity.is_some() && !counts(c)).map(|column| {
         const LABEL: &str = "_seq";
         let mut name = format!("{}_{}", table.name, column.name);

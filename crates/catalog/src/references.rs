@@ -12,10 +12,12 @@ use rpds::HashTrieMapSync;
 
 use crate::descriptor::TableDesc;
 use crate::extensions::extensions_in;
-use crate::ids::{ObjectId, TableId};
+use crate::ids::{FIRST_USER_OID, ObjectId, TableId};
 use crate::notes::Part;
+use crate::partition::PartitionKey;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::CodecError;
+use crate::stored_oids;
 use crate::types::types_in;
 
 /// What becomes of an object when what it refers to is dropped (`pg_depend.deptype`).
@@ -59,6 +61,14 @@ impl Reference {
     }
 }
 
+/// The references of a stored expression: to each type, extension, routine and relation that it names. Every descriptor
+/// with such a text calls this, so that DROP, restores and the order of dumps agree.
+pub(crate) fn of_text(from: (ObjectId, Part), text: &str) -> impl Iterator<Item = Reference> + '_ {
+    let constants = stored_oids::objects(text).filter(move |id| id.0 >= FIRST_USER_OID && *id != from.0);
+    let named = types_in(text).chain(extensions_in(text)).chain(routines_in(text)).chain(constants);
+    named.map(move |to| Reference { from, to: (to, Part::Whole), bond: Bond::Normal })
+}
+
 impl TableDesc {
     /// What the table needs.
     pub fn references(&self) -> Vec<Reference> {
@@ -86,7 +96,14 @@ impl TableDesc {
             })
         });
         let mut texts: Vec<(Part, &str)> = Vec::new();
-        texts.extend(self.columns.iter().filter_map(|c| Some((Part::Default(c.id), c.default.as_deref()?))));
+        for key in self.partitioning.iter().flat_map(|p| &p.keys) {
+            if let PartitionKey::Expression { text, .. } = key {
+                texts.push((Part::Whole, text));
+            }
+        }
+        // The sequence of an identity depends on its column, and not the other way round.
+        let defaults = self.columns.iter().filter(|c| c.identity.is_none());
+        texts.extend(defaults.filter_map(|c| Some((Part::Default(c.id), c.default.as_deref()?))));
         texts.extend(self.checks.iter().map(|c| (Part::Constraint(c.oid), c.expr.as_str())));
         texts.extend(
             self.notes.triggers.iter().filter_map(|t| Some((Part::Trigger(t.oid), t.condition.as_deref()?))),
@@ -100,17 +117,7 @@ impl TableDesc {
             let extensions = i.columns.iter().filter_map(|c| Class::by_oid(c.class?)?.extension());
             extensions.map(move |to| Reference { from, to: (ObjectId(to), Part::Whole), bond: Bond::Normal })
         });
-        let named = texts.into_iter().flat_map(|(part, text)| {
-            types_in(text)
-                .chain(extensions_in(text))
-                .chain(routines_in(text))
-                .map(move |needed| (part, needed))
-        });
-        let named = named.map(|(part, ty)| Reference {
-            from: (self.id.into(), part),
-            to: (ty, Part::Whole),
-            bond: Bond::Normal,
-        });
+        let named = texts.into_iter().flat_map(|(part, text)| of_text((self.id.into(), part), text));
         let policies = self.notes.security.policies.iter().flat_map(|policy| {
             let from = (self.id.into(), Part::Policy(policy.oid));
             policy.using.iter().chain(&policy.check).flat_map(move |condition| condition.references(from))
@@ -133,19 +140,7 @@ impl TableDesc {
             .chain(query)
             .chain(policies)
             .chain(triggers)
-            .chain(self.used_by_defaults())
             .collect()
-    }
-
-    /// The sequences that defaults draw from. An identity's own has no life without it.
-    fn used_by_defaults(&self) -> impl Iterator<Item = Reference> + '_ {
-        let defaults = self.columns.iter().filter(|c| c.identity.is_none());
-        let defaults = defaults.filter_map(|c| Some((c.id, c.default.as_deref()?)));
-        defaults.flat_map(|(column, text)| {
-            let from = (self.id.into(), Part::Default(column));
-            let to = move |object| Reference { from, to: (object, Part::Whole), bond: Bond::Normal };
-            crate::stored_oids::relations(text).map(to)
-        })
     }
 }
 

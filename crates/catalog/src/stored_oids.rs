@@ -1,31 +1,24 @@
-//! Relations in stored texts: `nextval('16390'::regclass)`.
+//! Objects in the constants of stored texts: `nextval('16390'::regclass)`.
 //!
-//! A default names a sequence by its oid, so that it needs no change when the sequence gets another name.
+//! Such a constant holds an oid, so that the text needs no change when the object gets another name.
 
 use std::borrow::Cow;
 use std::ops::Range;
 
+use meridian_datum::DataType;
+
 use crate::ids::ObjectId;
 
-const CAST: &str = "::regclass";
-
-/// The literals in a text that are cast to `regclass` and are numbers: where they stand, without quotes.
-fn literals(text: &str) -> Vec<(Range<usize>, u32)> {
-    let mut found = Vec::new();
-    if !text.contains(CAST) {
-        return found;
-    }
-    let bytes = text.as_bytes();
-    let mut at = 0;
+/// Where the string literals and quoted names of a text stand, with their quotes.
+pub(crate) fn quoted(text: &str) -> Vec<Range<usize>> {
+    let (bytes, mut found, mut at) = (text.as_bytes(), Vec::new(), 0);
     while at < bytes.len() {
-        let quote = bytes[at];
+        let (quote, start) = (bytes[at], at);
+        at += 1;
         if quote != b'\'' && quote != b'"' {
-            at += 1;
             continue;
         }
-        let has_escapes = quote == b'\'' && at > 0 && bytes[at - 1].eq_ignore_ascii_case(&b'e');
-        let start = at + 1;
-        at = start;
+        let has_escapes = quote == b'\'' && start > 0 && bytes[start - 1].eq_ignore_ascii_case(&b'e');
         while at < bytes.len() {
             if bytes[at] == b'\\' && has_escapes || bytes[at] == quote && bytes.get(at + 1) == Some(&quote) {
                 at += 2;
@@ -35,38 +28,47 @@ fn literals(text: &str) -> Vec<(Range<usize>, u32)> {
                 at += 1;
             }
         }
-        let end = at.min(bytes.len());
-        at = end + 1;
-        if quote == b'\''
-            && text.get(at..).is_some_and(|rest| rest.starts_with(CAST))
-            && let Some(oid) = text.get(start..end).and_then(|number| number.parse().ok())
-        {
-            found.push((start..end, oid));
-        }
+        at = (at + 1).min(bytes.len());
+        found.push(start..at);
     }
     found
 }
 
-/// The relations that a stored text names by oid.
-pub(crate) fn relations(text: &str) -> impl Iterator<Item = ObjectId> {
-    literals(text).into_iter().map(|(_, oid)| ObjectId(oid))
+/// The literals that are numbers and are cast to a type of objects: where they stand, without quotes.
+fn literals(text: &str) -> Vec<(Range<usize>, u32, DataType)> {
+    if !text.contains("'::reg") {
+        return Vec::new();
+    }
+    let literal = |range: Range<usize>| {
+        let oid = text[range.clone()].strip_prefix('\'')?.strip_suffix('\'')?.parse().ok()?;
+        let ty =
+            match text[range.end..].strip_prefix("::")?.split(|c: char| !c.is_ascii_lowercase()).next()? {
+                "regclass" => DataType::RegClass,
+                "regtype" => DataType::RegType,
+                "regproc" => DataType::RegProc,
+                "regprocedure" => DataType::RegProcedure,
+                "regoper" => DataType::RegOper,
+                "regoperator" => DataType::RegOperator,
+                "regnamespace" => DataType::RegNamespace,
+                _ => return None,
+            };
+        Some((range.start + 1..range.end - 1, oid, ty))
+    };
+    quoted(text).into_iter().filter_map(literal).collect()
+}
+
+/// The objects that a stored text names by oid.
+pub(crate) fn objects(text: &str) -> impl Iterator<Item = ObjectId> {
+    literals(text).into_iter().map(|(_, oid, _)| ObjectId(oid))
 }
 
 /// The text with names in the places of oids.
-pub(crate) fn with_names<'t>(text: &'t str, name: &dyn Fn(u32) -> String) -> Cow<'t, str> {
-    let found = literals(text);
-    if found.is_empty() {
-        return Cow::Borrowed(text);
+pub(crate) fn with_names<'t>(text: &'t str, name: &dyn Fn(u32, &DataType) -> String) -> Cow<'t, str> {
+    let mut out = Cow::Borrowed(text);
+    for (range, oid, ty) in literals(text).into_iter().rev() {
+        out.to_mut().replace_range(range, &name(oid, &ty).replace('\'', "''"));
     }
-    let mut out = String::with_capacity(text.len() + 32);
-    let mut from = 0;
-    for (range, oid) in found {
-        out.push_str(&text[from..range.start]);
-        out.push_str(&name(oid).replace('\'', "''"));
-        from = range.end;
-    }
-    out.push_str(&text[from..]);
-    Cow::Owned(out)
+    out
 }
 
 #[cfg(test)]
@@ -76,9 +78,9 @@ mod tests {
     #[test]
     fn only_numbers_that_are_cast_are_relations() {
         let text = r#"f("a'b", 'it''s ''7''::regclass', E'\'8\'::regclass', nextval('16390'::regclass))"#;
-        assert_eq!(relations(text).collect::<Vec<_>>(), [ObjectId(16_390)]);
-        let named = with_names(text, &|oid| format!("o'{oid}"));
+        assert_eq!(objects(text).collect::<Vec<_>>(), [ObjectId(16_390)]);
+        let named = with_names(text, &|oid, _| format!("o'{oid}"));
         assert!(named.ends_with("nextval('o''16390'::regclass))"), "{named}");
-        assert_eq!(with_names("'t'::regclass", &|_| panic!("it is a name already")), "'t'::regclass");
+        assert_eq!(with_names("'t'::regclass", &|_, _| panic!("it is a name already")), "'t'::regclass");
     }
 }

@@ -7,9 +7,13 @@ use crate::row_type;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use meridian_datum::{DataType, Datum, Field, UserKind, UserType, decode_values, encode_values};
+use meridian_datum::{
+    ArrayValue, DataType, Datum, EvalContext, Field, UserKind, UserType, decode_values, encode_values,
+    to_text,
+};
 
 use crate::descriptor::TableDesc;
+use crate::extensions::{EXTENSION_MARK, with_schemas};
 use crate::functions::quote_ident;
 use crate::ids::ObjectId;
 use crate::object::{Object, TypeDesc, TypeKind};
@@ -184,6 +188,37 @@ pub(crate) fn types_in(text: &str) -> impl Iterator<Item = ObjectId> + '_ {
     names.filter_map(|rest| rest.split_once('"')?.0.parse().ok().map(ObjectId))
 }
 
+/// Begins a constant array of enum labels. The blank tells it from an array that was written with ARRAY.
+const LABELS: &str = "ARRAY ['\0";
+
+/// A constant array of enum labels in stored SQL, in a form that outlasts RENAME VALUE. `None` for other values.
+pub fn stored_labels(value: &Datum, ty: &DataType) -> Option<String> {
+    let (Datum::Array(array), DataType::Array(element)) = (value, ty) else { return None };
+    let stored = |label: &Datum| match label {
+        Datum::Enum(label) => Some(format!("'{}'::{}", label.stored_text(), element.stored_name())),
+        _ => None,
+    };
+    let labels = array.elements().iter().map(stored).collect::<Option<Vec<_>>>()?;
+    let is_list =
+        array.dimensions() == ArrayValue::new((**element).clone(), array.elements().to_vec()).dimensions();
+    (is_list && !labels.is_empty() && !element.is_domain()).then(|| format!("ARRAY [{}]", labels.join(", ")))
+}
+
+/// The literal for a text of [`stored_labels`].
+fn labels_literal(stored: &str, snapshot: &CatalogSnapshot) -> Option<String> {
+    let element = snapshot.user_type(types_in(stored).next()?.0)?;
+    let label = |place: &str| element.user_type()?.value_named(place).map(Datum::Enum);
+    let labels = stored.split('\'').skip(1).step_by(2).map(label).collect::<Option<Vec<_>>>()?;
+    let (ty, array) = (DataType::array(element.clone()), ArrayValue::new(element, labels));
+    let text = to_text(&EvalContext::default(), &Datum::Array(Arc::new(array)), &ty);
+    Some(format!("'{}'::{}", text.replace('\'', "''"), ty.stored_name()))
+}
+
+/// Whether a text has marks that clients must not see.
+pub(crate) fn has_marks(text: &str) -> bool {
+    text.contains('\0') || text.contains(EXTENSION_MARK)
+}
+
 /// An expression of a descriptor as clients see it: with the names that types and labels have now.
 pub(crate) fn with_names(
     text: &str,
@@ -191,7 +226,14 @@ pub(crate) fn with_names(
     name: impl Fn(&str) -> Option<String>,
 ) -> String {
     let mut out = String::with_capacity(text.len());
-    let mut rest = text;
+    let mut text = text.to_owned();
+    while let Some(start) = text.find(LABELS)
+        && let Some(end) = text[start..].find(']').map(|length| start + length)
+        && let Some(literal) = labels_literal(&text[start..end], snapshot)
+    {
+        text.replace_range(start..=end, &literal);
+    }
+    let mut rest = text.as_str();
     // The quotation mark before the zero byte belongs to the marker.
     while let Some(at) = rest.find('\0').filter(|at| *at > 0) {
         let Some((marker, after)) = rest[at + 1..].split_once(&rest[at - 1..at]) else { break };
@@ -208,7 +250,7 @@ pub(crate) fn with_names(
 
 /// The same for messages, which name no schemas.
 pub fn readable(text: &str, snapshot: &CatalogSnapshot) -> String {
-    with_names(text, snapshot, |marker| match marker.split_once(' ')? {
+    with_names(&with_schemas(text, &|_| None), snapshot, |marker| match marker.split_once(' ')? {
         ("type", oid) => {
             let oid = oid.parse().ok()?;
             snapshot.user_type(oid).or_else(|| DataType::from_oid(oid, -1)).map(|ty| ty.to_string())

@@ -1,7 +1,7 @@
 //! What each isolation level forbids, and what it lets pass.
 
 use meridian_sql_tests::isolation::{Conflicts, Spec, Verdict, run_spec};
-use meridian_sql_tests::{Cluster, ClusterKind, package_folder};
+use meridian_sql_tests::{Cluster, ClusterKind, connect, package_folder};
 
 /// The specs in which PostgreSQL 15 lets an interleaving pass that is not serializable. These are forms of write skew.
 const REPEATABLE_READ: [&str; 5] = ["g1c", "g1c-predicate", "g2", "g2-item", "g2-two-edges"];
@@ -41,5 +41,25 @@ async fn weaker_levels_show_their_own_anomalies_and_no_others() {
         shown.sort();
         allowed.sort_unstable();
         assert_eq!(shown, allowed, "{level}");
+    }
+}
+
+/// As the workers of `pg_dump --jobs` do.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_exported_snapshot_shows_the_same_rows_at_another_node() {
+    let cluster = Cluster::start(ClusterKind::Demo, "exported").await;
+    let (leader, worker) = (connect(&cluster.url(0)).await.unwrap(), connect(&cluster.url(1)).await.unwrap());
+    leader.batch_execute("CREATE TABLE t (n int)").await.unwrap();
+    for (before, access) in [(0_i64, "READ ONLY"), (1, "READ WRITE")] {
+        let begin = format!("BEGIN ISOLATION LEVEL REPEATABLE READ, {access}");
+        leader.batch_execute(&begin).await.unwrap();
+        let name: String = leader.query_one("SELECT pg_export_snapshot()", &[]).await.unwrap().get(0);
+        worker.batch_execute("INSERT INTO t VALUES (1)").await.unwrap();
+        worker.batch_execute(&format!("{begin}; SET TRANSACTION SNAPSHOT '{name}'")).await.unwrap();
+        for client in [&leader, &worker] {
+            let rows: i64 = client.query_one("SELECT count(*) FROM t", &[]).await.unwrap().get(0);
+            assert_eq!(rows, before, "{access}");
+            client.batch_execute("COMMIT").await.unwrap();
+        }
     }
 }

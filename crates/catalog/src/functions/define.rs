@@ -200,7 +200,7 @@ fn closes_at_end(text: &str) -> bool {
 
 pub(crate) fn check_def(expr: &str, validated: bool, is_pretty: bool) -> String {
     let valid = if validated { "" } else { " NOT VALID" };
-    match (without_parentheses(expr), is_call(expr)) {
+    match (without_parentheses(expr), is_call(expr) || expr.starts_with("\"\0")) {
         _ if is_pretty => format!("CHECK ({}){valid}", pretty(expr)),
         (None, false) => format!("CHECK (({expr})){valid}"),
         _ => format!("CHECK ({expr}){valid}"),

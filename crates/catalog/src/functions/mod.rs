@@ -7,6 +7,7 @@
 
 mod define;
 mod describe;
+mod join_aliases;
 mod partition;
 pub(crate) mod pretty;
 mod privileges;
@@ -278,6 +279,8 @@ catalog_functions! {
     CursorKey -> Text: "meridian_cursor_key"(Text, Oid, Int4);
     /// How much of the queue of notifications is taken.
     NotificationQueueUsage -> Float8: "pg_notification_queue_usage"();
+    /// The name under which other transactions read this one's snapshot.
+    ExportSnapshot -> Text: "pg_export_snapshot"();
     /// Waits for some seconds.
     Sleep -> Void: "pg_sleep"(Float8);
     /// Waits for some time.
@@ -547,7 +550,7 @@ impl CatalogFunction {
         use CatalogFunction as F;
         self.is_about_sequences()
             || matches!(self, F::BlockingPids | F::IsBlockedBy | F::CancelBackend | F::TerminateBackend)
-            || matches!(self, F::Sleep | F::SleepFor | F::SleepUntil)
+            || matches!(self, F::Sleep | F::SleepFor | F::SleepUntil | F::ExportSnapshot)
             || matches!(self, F::Notify | F::NotificationQueueUsage | F::TriggerDepth)
             || self.is_about_slots()
             || AdvisoryCall::of(self).is_some()
@@ -607,7 +610,7 @@ pub(crate) fn shown_text<'t>(
     snapshot: &CatalogSnapshot,
     session: &dyn SessionInfo,
 ) -> Cow<'t, str> {
-    crate::stored_oids::with_names(text, &|oid| reg_text(oid, &DataType::RegClass, snapshot, session))
+    crate::stored_oids::with_names(text, &|oid, ty| reg_text(oid, ty, snapshot, session))
 }
 
 /// Calls a function. The arguments are of the types that [`lookup_catalog_function`] gave.
@@ -621,8 +624,13 @@ pub fn evaluate(
         return Ok(Datum::Null);
     }
     let scope = Scope { snapshot, session };
+    use CatalogFunction as F;
+    let is_definition =
+        matches!(function, F::GetIndexdef | F::GetConstraintdef | F::GetTriggerDef | F::GetArgumentDefault);
     match evaluate_in(function, args, scope)? {
-        Datum::Text(text) if text.contains('\0') => Ok(Datum::from(stored_text(&text, scope))),
+        Datum::Text(text) if is_definition || crate::types::has_marks(&text) => {
+            Ok(Datum::from(stored_text(&text, scope)))
+        }
         value => Ok(value),
     }
 }
@@ -643,6 +651,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::NotificationQueueUsage
         | F::TriggerDepth
         | F::Sleep
+        | F::ExportSnapshot
         | F::SleepFor
         | F::SleepUntil
         | F::AdvisoryLock

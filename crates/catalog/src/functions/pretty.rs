@@ -86,6 +86,7 @@ fn tokens(text: &str) -> Option<Vec<Token<'_>>> {
                     _ => end,
                 }
             }
+            '/' if word.starts_with(crate::extensions::EXTENSION_MARK) => crate::extensions::mark_at(word)?.2,
             c if OPERATORS.contains(c) => word.find(|c| !OPERATORS.contains(c)).unwrap_or(word.len()),
             c => c.len_utf8(),
         };

@@ -134,7 +134,15 @@ pub(super) fn builtin_type_text(ty: &DataType, scope: Scope<'_>) -> String {
 
 /// An expression of a descriptor with the names that types and labels have now.
 pub(crate) fn stored_text(text: &str, scope: Scope<'_>) -> String {
-    crate::types::with_names(text, scope.snapshot, |marker| match marker.split_once(' ')? {
+    let schema_of = |extension: &crate::Extension| {
+        let schema = scope
+            .snapshot
+            .schema_by_id(scope.snapshot.extension_schema(scope.session.database(), extension)?)?;
+        (!search_schemas(scope).contains(&schema.name)).then(|| quote_ident(&schema.name))
+    };
+    let text =
+        crate::extensions::with_schemas(&super::shown_text(text, scope.snapshot, scope.session), &schema_of);
+    crate::types::with_names(&text, scope.snapshot, |marker| match marker.split_once(' ')? {
         ("type", oid) => type_text_in(oid.parse().ok()?, scope),
         ("function", name) => Some(function_text(name, scope)),
         ("routine", oid) => Some(routine_text(super::routine::routine(scope, oid.parse().ok()?)?, scope)),

@@ -3,7 +3,8 @@
 
 use meridian_datum::{Datum, Result};
 
-use super::reg::stored_text;
+use super::join_aliases::JoinAliases;
+use super::reg::{search_schemas, stored_text};
 use super::visible::{class, is_visible};
 use super::{CatalogFunction, Scope, quote_ident};
 use crate::descriptor::TableDesc;
@@ -66,9 +67,10 @@ pub(crate) fn materialized_def(
 pub(crate) fn shown(sql: &Sql, own: &[&str], scope: Scope<'_>, is_pretty: bool) -> String {
     let mut out = String::new();
     let (mut column, mut alias) = (0, 0);
-    // Where the pretty form has left out a parenthesis.
+    // Where this form has left out a parenthesis.
     let mut left_out = None;
     let pieces = pieces(&sql.text);
+    let aliases = JoinAliases::of(sql, &pieces, scope.snapshot);
     for (at, piece) in pieces.iter().enumerate() {
         match piece {
             Piece::Text(text) => {
@@ -76,25 +78,35 @@ pub(crate) fn shown(sql: &Sql, own: &[&str], scope: Scope<'_>, is_pretty: bool) 
                     // The line that began with it has nothing else.
                     out.truncate(out.trim_end_matches([' ', '\n']).len());
                 }
-                out.push_str(text);
+                let with_aliases = match at.checked_sub(1).map(|before| pieces[before]) {
+                    Some(Piece::Reference(number))
+                        if sql.refs[number].1 == Part::Whole && !text.starts_with('.') =>
+                    {
+                        aliases.behind(sql.refs[number].0, text, scope.snapshot)
+                    }
+                    _ => None,
+                };
+                out.push_str(with_aliases.as_deref().unwrap_or(text));
             }
             Piece::Reference(number) => {
                 let is_qualifier =
                     matches!(pieces.get(at + 1), Some(Piece::Text(text)) if text.starts_with('.'));
-                out.push_str(&reference(sql, *number, scope, is_qualifier));
+                out.push_str(&reference(sql, *number, &aliases, scope, is_qualifier));
             }
             Piece::Constant(number) => {
                 let name = relation_name(sql.refs[*number].0, scope, false);
                 out.push_str(&format!("'{}'", name.replace('\'', "''")));
             }
             Piece::Own(number) => out.push_str(&quote_ident(own.get(number - 1).unwrap_or(&"?column?"))),
-            Piece::Merged(Side::Reference(number)) => out.push_str(&reference(sql, *number, scope, true)),
-            Piece::Merged(Side::Name(name)) => out.push_str(&quote_ident(name)),
+            Piece::Merged(Side::Reference(number), _) => {
+                out.push_str(&reference(sql, *number, &aliases, scope, true))
+            }
+            Piece::Merged(Side::Name(name), _) => out.push_str(&quote_ident(&name.replace("\"\"", "\""))),
             Piece::Control(b'(') if !is_pretty => out.push('('),
             Piece::Control(b')') if !is_pretty => out.push(')'),
-            Piece::Control(b'(') => left_out = Some(out.len()),
             Piece::Control(b'[') if is_pretty => out.push('('),
             Piece::Control(b']') if is_pretty => out.push(')'),
+            Piece::Control(b'(' | b'[') => left_out = Some(out.len()),
             Piece::Control(b'~') => column = out.len(),
             Piece::Control(b'=') => alias = out.len(),
             Piece::Control(b';') => {
@@ -106,10 +118,43 @@ pub(crate) fn shown(sql: &Sql, own: &[&str], scope: Scope<'_>, is_pretty: bool) 
             Piece::Control(_) => {}
         }
     }
-    stored_text(&out, scope)
+    stored_text(&with_user_operators(out, sql, scope), scope)
 }
 
-fn reference(sql: &Sql, number: usize, scope: Scope<'_>, is_qualifier: bool) -> String {
+/// Gives each `OPERATOR(schema.symbol)` the schema that its operator has now, or none where the search path finds it.
+fn with_user_operators(mut text: String, sql: &Sql, scope: Scope<'_>) -> String {
+    const WORD: &str = "OPERATOR(";
+    let quoted = crate::stored_oids::quoted(&text);
+    let is_code = |at: &usize| !quoted.iter().any(|range| range.contains(at));
+    let starts: Vec<usize> = text.rmatch_indices(WORD).map(|(at, _)| at).filter(is_code).collect();
+    for start in starts {
+        let Some(end) = text[start..].match_indices(')').map(|(at, _)| start + at).find(is_code) else {
+            continue;
+        };
+        let Some((written, symbol)) = text[start + WORD.len()..end].rsplit_once('.') else { continue };
+        let schemas = sql.refs.iter().filter_map(|(id, _)| match scope.snapshot.object(*id)? {
+            Object::Operator(o) if o.head.name == symbol => scope.snapshot.schema_by_id(o.head.schema),
+            _ => None,
+        });
+        let Some(schema) = schemas.max_by_key(|schema| quote_ident(&schema.name) == written) else {
+            continue;
+        };
+        let shown = match search_schemas(scope).contains(&schema.name) {
+            true => symbol.to_owned(),
+            false => format!("{WORD}{}.{symbol})", quote_ident(&schema.name)),
+        };
+        text.replace_range(start..=end, &shown);
+    }
+    text
+}
+
+fn reference(
+    sql: &Sql,
+    number: usize,
+    aliases: &JoinAliases,
+    scope: Scope<'_>,
+    is_qualifier: bool,
+) -> String {
     let (id, part) = sql.refs[number];
     let Part::Column(column) = part else {
         if !is_qualifier {
@@ -117,7 +162,10 @@ fn reference(sql: &Sql, number: usize, scope: Scope<'_>, is_qualifier: bool) -> 
         }
         return objects::relation(scope.snapshot, id.0).map_or_else(String::new, |r| quote_ident(r.name()));
     };
-    scope.snapshot.column_name(id, column).map_or_else(String::new, quote_ident)
+    scope
+        .snapshot
+        .column_name(id, column)
+        .map_or_else(String::new, |name| quote_ident(aliases.name(id, name)))
 }
 
 /// A relation's name, with its schema where the search path does not find it, or always.

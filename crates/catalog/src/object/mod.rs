@@ -40,7 +40,7 @@ pub use view::{CheckOption, Materialized, Sql, ViewColumn, ViewDesc};
 pub(crate) use view::{MaterializedRecord, SqlRecord};
 
 use crate::ids::{ColumnId, DatabaseId, ObjectId, SchemaId};
-use crate::notes::{Notes, NotesRecord};
+use crate::notes::{Notes, NotesRecord, Part};
 use crate::privilege::Securable;
 use crate::references::Reference;
 use crate::store::CodecError;
@@ -209,12 +209,38 @@ impl Object {
         }
     }
 
+    /// Takes out a part that goes with something that it needs: a view's trigger or default, or a domain's check.
+    pub fn remove(&mut self, part: Part) {
+        match (&mut *self, part) {
+            (Object::View(view), Part::Default(column)) => {
+                Arc::make_mut(view).columns[column.0 as usize - 1].default = None
+            }
+            (Object::Type(ty), Part::Constraint(oid)) => {
+                let before = ty.clone();
+                if let TypeKind::Domain(domain) = &mut Arc::make_mut(ty).kind {
+                    domain.checks.retain(|check| before.check_oid(&check.name) != oid);
+                }
+            }
+            (view, Part::Trigger(oid)) => view.head_mut().notes.triggers.retain(|trigger| trigger.oid != oid),
+            _ => panic!("{part:?} does not go by itself"),
+        }
+        let notes = &mut self.head_mut().notes;
+        notes.comments.remove(&part);
+        notes.revocations += 1;
+    }
+
     /// The database of an object that lies in no schema.
     pub fn database(&self) -> Option<DatabaseId> {
         match self {
             Object::Publication(p) => Some(p.database()),
             Object::Cast(c) => Some(c.database()),
-            _ => None,
+            // Restores choose by this, so a new kind must not compile until it has its case.
+            Object::View(_)
+            | Object::Sequence(_)
+            | Object::Type(_)
+            | Object::Routine(_)
+            | Object::Operator(_)
+            | Object::Statistics(_) => None,
         }
     }
 

@@ -5,11 +5,11 @@ use prost::Message;
 
 use super::Head;
 use super::aggregate::{AggregateDesc, AggregateRecord};
-use super::callee::{Callee, routines_in};
+use super::callee::Callee;
 use crate::ids::ObjectId;
 use crate::memo::Memo;
 use crate::notes::Part;
-use crate::references::{Bond, Reference};
+use crate::references::{Bond, Reference, of_text};
 use crate::store::{CodecError, data_type};
 
 /// A function or a procedure.
@@ -207,7 +207,8 @@ impl RoutineDesc {
             _ => None,
         };
         let callees = self.aggregate.iter().flat_map(|a| a.callees()).filter_map(Callee::routine);
-        let defaults = self.parameters.iter().filter_map(|p| p.default.as_deref()).flat_map(routines_in);
+        let defaults = self.parameters.iter().filter_map(|p| p.default.as_deref());
+        let defaults = defaults.flat_map(|text| of_text((self.head.id, Part::Whole), text)).map(|r| r.to.0);
         let named = self.atomic.iter().flatten().copied();
         needing(self.head.id, self.types(), rows.into_iter().chain(callees).chain(defaults).chain(named))
     }

@@ -13,8 +13,13 @@
 //! | `\0(` `\0)` | parentheses of the plain form |
 //! | `\0[` `\0]` | parentheses of the pretty form |
 //! | `\0~` `\0=` `\0;` | between the first two a column, between the last two its alias, which shows where it differs |
+//! | `\0~` at the end | the references include the primary keys that GROUP BY relies on |
 
 use super::Sql;
+use crate::{IndexId, Part, TableId};
+
+/// Earlier releases read this mark and show nothing for it.
+const KEYS_STATED: &str = "\0~";
 
 /// A side of a column in USING.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,8 +40,8 @@ pub(crate) enum Piece<'a> {
     Constant(usize),
     /// The name of the n-th own column, from 1.
     Own(usize),
-    /// The left side of a column in USING.
-    Merged(Side<'a>),
+    /// A column in USING, on the left and on the right.
+    Merged(Side<'a>, Side<'a>),
     /// The byte behind the zero.
     Control(u8),
 }
@@ -101,7 +106,7 @@ pub(crate) fn pieces(text: &str) -> Vec<Piece<'_>> {
             (b' ', _) => Piece::Reference(number()),
             (b':', _) => Piece::Own(number()),
             _ => match Mark::of(mark) {
-                Some(Mark::Merged(left, _)) => Piece::Merged(left),
+                Some(Mark::Merged(left, right)) => Piece::Merged(left, right),
                 _ => panic!("{mark:?} marks nothing"),
             },
         });
@@ -124,6 +129,22 @@ fn closing(text: &str, quote: char) -> usize {
 }
 
 impl Sql {
+    /// Stands for a table's primary key among the references, whichever index holds it.
+    pub const PRIMARY_KEY: Part = Part::Index(IndexId::PRIMARY);
+
+    /// Notes the tables whose primary keys let the query name columns that it does not group by.
+    pub fn state_keys(&mut self, tables: impl IntoIterator<Item = TableId>) {
+        self.refs.extend(tables.into_iter().map(|table| (table.into(), Sql::PRIMARY_KEY)));
+        if self.text.contains("GROUP BY") {
+            self.text.push_str(KEYS_STATED);
+        }
+    }
+
+    /// `false` for a grouping view of an earlier release, which did not note such keys.
+    pub(crate) fn states_keys(&self) -> bool {
+        self.text.ends_with(KEYS_STATED)
+    }
+
     /// The text that the parser reads, in which names are marks.
     pub fn for_parser(&self) -> String {
         let mut text = self.text.clone();
@@ -164,7 +185,7 @@ mod tests {
             Piece::Text(" FROM "),
             Piece::Reference(0),
             Piece::Text(" JOIN u USING ("),
-            Piece::Merged(Side::Reference(1)),
+            Piece::Merged(Side::Reference(1), Side::Name("b")),
             Piece::Text(")"),
         ];
         assert_eq!(pieces(text), expected);

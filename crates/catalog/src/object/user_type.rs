@@ -9,7 +9,7 @@ use super::range::{RangeDesc, RangeRecord};
 use crate::ids::ObjectId;
 use crate::notes::Part;
 use crate::objects::derived_oid;
-use crate::references::{Bond, Reference};
+use crate::references::{Bond, Reference, of_text};
 use crate::store::{CodecError, data_type};
 
 /// A type that a user has made.
@@ -175,13 +175,15 @@ impl TypeDesc {
         let needed =
             bases.into_iter().chain(self.fields().iter().map(|f| &f.ty)).filter_map(DataType::named_oid);
         let checks = self.domain().into_iter().flat_map(|d| &d.checks);
-        let needed = needed.chain(checks.flat_map(|check| super::routines_in(&check.expr)).map(|id| id.0));
+        let checks = checks.map(|check| (Part::Constraint(self.check_oid(&check.name)), &check.expr));
+        let default = self.domain().and_then(|d| Some((Part::Whole, d.default.as_ref()?)));
+        let named = checks.chain(default).flat_map(|(part, text)| of_text((self.head.id, part), text));
         let reference = |oid: u32| Reference {
             from: (self.head.id, Part::Whole),
             to: (ObjectId(oid), Part::Whole),
             bond: Bond::Normal,
         };
-        needed.map(reference).collect()
+        needed.map(reference).chain(named).collect()
     }
 }
 

@@ -11,7 +11,7 @@ use crate::descriptor::{ColumnDesc, IndexDesc, IndexState, TableDesc};
 use crate::ids::{ColumnId, IndexId, ObjectId, TableId};
 use crate::memo::Memo;
 use crate::notes::{Part, PartRecord};
-use crate::references::{Bond, Reference};
+use crate::references::{Bond, Reference, of_text};
 use crate::store::{CodecError, data_type};
 
 /// SQL that a descriptor keeps. What it names may be renamed: such things stand in the text as markers, and are kept by
@@ -32,7 +32,8 @@ pub struct Sql {
 impl Sql {
     /// What an object needs because of the text.
     pub(crate) fn references(&self, from: (ObjectId, Part)) -> impl Iterator<Item = Reference> + '_ {
-        self.refs.iter().map(move |to| Reference { from, to: *to, bond: Bond::Normal })
+        let marked = self.refs.iter().map(move |to| Reference { from, to: *to, bond: Bond::Normal });
+        marked.chain(of_text(from, &self.text).filter(|r| !self.refs.contains(&r.to)))
     }
 }
 
@@ -82,7 +83,13 @@ impl ViewDesc {
             to: (trigger.function, Part::Whole),
             bond: Bond::Normal,
         });
-        self.query.references((self.head.id, Part::Whole)).chain(triggers).collect()
+        let defaults = self.columns.iter().zip(1..).flat_map(|(column, number)| {
+            of_text(
+                (self.head.id, Part::Default(ColumnId(number))),
+                column.default.as_deref().unwrap_or_default(),
+            )
+        });
+        self.query.references((self.head.id, Part::Whole)).chain(triggers).chain(defaults).collect()
     }
 
     /// The view in the guise of a table without rows: what triggers that are called instead of a write see of it.

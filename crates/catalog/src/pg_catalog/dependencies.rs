@@ -13,7 +13,7 @@ use crate::extensions::{EXTENSIONS, OWN, types_of};
 use crate::functions::{as_view, rule_oid};
 use crate::ids::{ColumnId, ObjectId, SchemaId, TableId};
 use crate::notes::{Notes, Part};
-use crate::object::{Object, Space};
+use crate::object::{Object, Space, Sql};
 use crate::objects::identity_sequences;
 use crate::procs;
 use crate::references::{Bond, Reference};
@@ -77,6 +77,7 @@ fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) -> Option<A
         Part::Whole => Some((class, id.0, 0)),
         Part::Column(column) => Some((CLASS_OID, id.0, column.0)),
         Part::Default(column) => Some((DEFAULT, default_oid(id, column), 0)),
+        Sql::PRIMARY_KEY => Some((CONSTRAINT, table()?.key_index()?.constraint_oid?, 0)),
         Part::Index(index) => Some((CLASS_OID, table()?.index(index)?.oid, 0)),
         Part::Constraint(oid) => Some((CONSTRAINT, oid, 0)),
         Part::Policy(oid) => Some((POLICY, oid, 0)),
@@ -122,25 +123,24 @@ pub(crate) fn part(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<St
     })
 }
 
-/// The primary keys that a query may rely on to name columns that it does not group by: a GROUP BY has the whole key,
-/// and the query names a column of the table that is not there. A dump must make these keys before the view.
-fn grouping_keys(snapshot: &CatalogSnapshot, query: &crate::Sql) -> std::collections::BTreeSet<u32> {
-    let mut keys = std::collections::BTreeSet::new();
-    for rest in query.text.split("GROUP BY").skip(1) {
-        // Each clause of a stored query stands on a line of its own.
-        let clause = rest.lines().next().unwrap_or_default();
-        let is_grouped = |of: (ObjectId, Part)| {
-            let numbers = query.refs.iter().enumerate().filter(|(_, named)| **named == of);
-            numbers.into_iter().any(|(number, _)| clause.contains(&format!("\"\0 {number}\"")))
-        };
-        let ungrouped = query.refs.iter().filter(|of| matches!(of.1, Part::Column(_)) && !is_grouped(**of));
-        for (id, _) in ungrouped {
-            let key = snapshot.table(TableId(id.0)).and_then(|table| table.key_index());
-            let key = key.filter(|key| key.columns.iter().all(|c| is_grouped((*id, Part::Column(c.column)))));
-            keys.extend(key.and_then(|key| key.constraint_oid));
-        }
-    }
-    keys
+/// The primary keys that a view of an earlier release may rely on: all whose columns stand behind a GROUP BY. A key too
+/// many only makes a dump define the view later.
+fn unstated_keys(snapshot: &CatalogSnapshot, query: &Sql) -> Vec<u32> {
+    let Some((_, rest)) = query.text.split_once("GROUP BY").filter(|_| !query.states_keys()) else {
+        return Vec::new();
+    };
+    let is_grouped = |column| {
+        query
+            .refs
+            .iter()
+            .position(|r| *r == column)
+            .is_some_and(|number| rest.contains(&format!("\"\0 {number}\"")))
+    };
+    let key_of = |(id, _): &(ObjectId, Part)| {
+        let key = snapshot.table(TableId(id.0))?.key_index()?;
+        key.constraint_oid.filter(|_| key.columns.iter().all(|c| is_grouped((*id, Part::Column(c.column)))))
+    };
+    query.refs.iter().filter(|(_, part)| *part == Part::Whole).filter_map(key_of).collect()
 }
 
 fn letter(bond: Bond) -> Datum {
@@ -171,7 +171,7 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         }
         if let Some(view) = &t.materialized {
             push((REWRITE, rule_oid(t.id.into()), 0), (CLASS_OID, t.id.0, 0), Bond::Internal);
-            for key in grouping_keys(snapshot, &view.query) {
+            for key in unstated_keys(snapshot, &view.query) {
                 push((REWRITE, rule_oid(t.id.into()), 0), (CONSTRAINT, key, 0), Bond::Normal);
             }
         }
@@ -207,7 +207,7 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     }
     for (view, _) in views(ctx) {
         push((REWRITE, rule_oid(view.head.id), 0), (CLASS_OID, view.head.id.0, 0), Bond::Internal);
-        for key in grouping_keys(snapshot, &view.query) {
+        for key in unstated_keys(snapshot, &view.query) {
             push((REWRITE, rule_oid(view.head.id), 0), (CONSTRAINT, key, 0), Bond::Normal);
         }
         for (_, number) in view.columns.iter().zip(1..).filter(|(c, _)| c.default.is_some()) {
@@ -217,6 +217,11 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     }
     for object in ctx.objects() {
         references.extend(object.references());
+        if let Object::Type(ty) = object {
+            for check in ty.domain().into_iter().flat_map(|domain| &domain.checks) {
+                push((CONSTRAINT, ty.check_oid(&check.name), 0), (TYPE, ty.head.id.0, 0), Bond::Auto);
+            }
+        }
         if let Object::Publication(publication) = object {
             for member in publication.members() {
                 let member = (publication.head.id, Part::Member(member));
@@ -230,7 +235,9 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     }
     // Of foreign keys their columns are named above.
     let is_key = |r: &Reference| {
-        matches!(r.from.1, Part::Constraint(_)) && snapshot.table(TableId(r.to.0.0)).is_some()
+        snapshot
+            .table(TableId(r.from.0.0))
+            .is_some_and(|t| t.foreign_keys.iter().any(|k| r.from.1 == Part::Constraint(k.oid)))
     };
     for r in references.into_iter().filter(|r| !is_key(r)) {
         if let (Some(from), Some(to)) = (user(snapshot, r.from), address(snapshot, r.to)) {

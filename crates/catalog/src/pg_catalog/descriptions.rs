@@ -50,9 +50,13 @@ fn address(object: &Object, part: Part) -> Option<(u32, u32, u32)> {
     };
     match part {
         Part::Whole => Some((class, object.id().0, 0)),
-        Part::Column(column) => Some((class, object.id().0, column.0)),
+        Part::Column(column) => match object {
+            Object::Type(ty) => Some((CLASS_OID, ty.relation()?, column.0)),
+            _ => Some((class, object.id().0, column.0)),
+        },
         Part::Constraint(oid) => Some((CONSTRAINT, oid, 0)),
-        Part::Default(_) | Part::Index(_) | Part::Policy(_) | Part::Trigger(_) | Part::Member(_) => None,
+        Part::Trigger(oid) => Some((TRIGGER, oid, 0)),
+        Part::Default(_) | Part::Index(_) | Part::Policy(_) | Part::Member(_) => None,
     }
 }
 
@@ -168,7 +172,10 @@ pub(crate) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         CatalogFunction::ColumnDescription => {
             let column = args[1].as_int().and_then(|n| u32::try_from(n).ok()).filter(|n| *n > 0);
             column.and_then(|column| {
-                let notes = snapshot.notes(ObjectId(id))?;
+                let is_composite = |o: &&Object| matches!(o, Object::Type(ty) if ty.relation() == Some(id));
+                let notes = snapshot
+                    .notes(ObjectId(id))
+                    .or_else(|| Some(&snapshot.objects().find(is_composite)?.head().notes))?;
                 comment(notes, Part::Column(ColumnId(column)))
             })
         }

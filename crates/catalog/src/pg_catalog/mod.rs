@@ -130,7 +130,7 @@ pub fn virtual_rows(
     };
     for value in rows.iter_mut().flatten() {
         if let Datum::Text(text) = value
-            && text.contains('\0')
+            && crate::types::has_marks(text)
         {
             *value = Datum::from(stored_text(text, ctx.scope));
         }
@@ -302,6 +302,13 @@ const PSEUDO_TYPES: &[(u32, &str)] = &[
     (2283, "anyelement"),
     (2776, "anynonarray"),
     (3500, "anyenum"),
+    (3831, "anyrange"),
+    (4537, "anymultirange"),
+    (4538, "anycompatiblemultirange"),
+    (5077, "anycompatible"),
+    (5078, "anycompatiblearray"),
+    (5079, "anycompatiblenonarray"),
+    (5080, "anycompatiblerange"),
     (269, "table_am_handler"),
     (325, "index_am_handler"),
 ];

@@ -14,7 +14,7 @@ use crate::hint::Hint;
 use crate::ids::{ColumnId, ObjectId, TableId};
 use crate::notes::Part;
 use crate::objects::{derived_oid, is_listed};
-use crate::references::Reference;
+use crate::references::{Bond, Reference};
 use crate::snapshot::CatalogSnapshot;
 use crate::virtual_table::{VirtualTable, virtual_tables};
 
@@ -121,6 +121,9 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         }
     }
     for (s, schema) in ctx.sequences() {
+        // The sequence of an identity is like its table.
+        let owner = s.owned_by.filter(|(_, _, bond)| *bond == Bond::Internal);
+        let owner = owner.and_then(|(table, ..)| ctx.scope.snapshot.table(table));
         rows.push([
             oid(s.head.id.oid()),
             text(&*s.head.name),
@@ -130,7 +133,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             oid(s.counter_id().oid()),
             Datum::Float4(1.0),
             flag(false),
-            text("p"),
+            owner.map_or_else(|| text("p"), |table| persistence(table)),
             text("S"),
             int(SEQUENCE_COLUMNS.len()),
             int(0),

@@ -83,10 +83,7 @@ impl Renumber<'_> {
 
     /// SQL text, which names types and relations by their numbers.
     fn text(&self, text: String) -> String {
-        let text = match text.contains("::regclass") {
-            true => stored_oids::with_names(&text, &|oid| (self.id)(oid).to_string()).into_owned(),
-            false => text,
-        };
+        let text = stored_oids::with_names(&text, &|oid, _| (self.id)(oid).to_string()).into_owned();
         self.marked(self.marked(text, TYPE), ROUTINE_MARK)
     }
 

@@ -8,7 +8,7 @@ const ABSENT: &str = "\
     query_to_xml* schema_to_xml* table_to_xml* \
     lo_close lo_creat lo_create lo_export lo_from_bytea lo_get lo_import lo_lseek* lo_open lo_put lo_tell* \
     lo_truncate* lo_unlink loread lowrite \
-    pg_current_snapshot txid_current_snapshot pg_xact_status txid_status pg_export_snapshot pg_last_committed_xact \
+    pg_current_snapshot txid_current_snapshot pg_xact_status txid_status pg_last_committed_xact \
     pg_xact_commit_timestamp* mxid_age pg_get_multixact_members currtid2 \
     pg_backup_start pg_backup_stop pg_create_restore_point pg_switch_wal pg_walfile_name* pg_promote pg_wal_replay_* \
     pg_last_xact_replay_timestamp pg_get_wal_* pg_control_* pg_create_physical_replication_slot \

@@ -341,6 +341,10 @@ impl Alteration {
                 }
                 self.new_sequences.extend(new);
             }
+            AlterAction::SetSchema { schema } => {
+                self.table.schema = *schema;
+                self.sequences.extend(sequence::moved_with(&statement.catalog, self.table.id, *schema));
+            }
             AlterAction::AlterSequence { sequence, restart } => {
                 self.sequences.push(services.alter_sequence(sequence, *restart).await?);
             }
@@ -580,7 +584,6 @@ impl Alteration {
                     self.table.storage_parameters.extend(value.iter().map(|v| (name.clone(), v.clone())));
                 }
             }
-            AlterAction::SetSchema { schema } => self.table.schema = *schema,
             other => return Err(SqlError::internal(format!("{other:?} is not a change of names"))),
         }
         Ok(())

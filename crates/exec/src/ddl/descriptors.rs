@@ -199,12 +199,9 @@ impl DdlServices {
                 parts = others;
                 continue;
             }
-            if let Some(view) = catalog.object(id) {
-                // It has no parts that go by themselves but triggers.
-                let mut notes = view.head().notes.clone();
-                notes.triggers.retain(|trigger| !own.contains(&(id, Part::Trigger(trigger.oid))));
-                notes.revocations += 1;
-                changes.extend(catalog.annotated(id, notes));
+            if let Some(mut object) = catalog.object(id).cloned() {
+                own.iter().for_each(|(_, part)| object.remove(*part));
+                changes.push(CatalogChange::ReplaceObject(object));
                 parts = others;
                 continue;
             }

@@ -108,6 +108,20 @@ pub(super) fn create(sequence: Arc<SequenceDesc>) -> CatalogChange {
     CatalogChange::CreateObject(Object::Sequence(sequence))
 }
 
+/// Moves the sequences that a table owns into its new schema.
+pub(super) fn moved_with(
+    catalog: &meridian_catalog::CatalogSnapshot,
+    table: TableId,
+    schema: SchemaId,
+) -> impl Iterator<Item = CatalogChange> {
+    let owned = catalog.users(table.into()).iter().filter_map(|user| catalog.sequence(user.from.0));
+    owned.map(move |sequence| {
+        let mut moved = Object::Sequence(sequence.clone());
+        moved.head_mut().schema = schema;
+        CatalogChange::ReplaceObject(moved)
+    })
+}
+
 /// The sequences that go with columns of a table.
 pub(super) fn dropped_with<'c>(
     catalog: &'c meridian_catalog::CatalogSnapshot,

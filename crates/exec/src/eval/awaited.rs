@@ -11,10 +11,14 @@ use futures::future::BoxFuture;
 use meridian_catalog::advisory::AdvisoryCall;
 use meridian_catalog::{CatalogFunction, ObjectId, Part, Privileges, SequenceDesc, permission_denied};
 use meridian_datum::{Batch, Datum, Result, SqlError, SqlState, Volatility};
+use meridian_keys::SystemKey;
+use meridian_kv_api::Locking;
 use meridian_plan::Expr;
+use meridian_plan::planned::AsOf;
 
 use super::{Resolved, Row, domain};
 use crate::context::{Ctx, Statement};
+use crate::kv_error::sql_error;
 use crate::ops::{advisory, sessions, slots};
 use crate::session_view::SequenceCall;
 
@@ -196,6 +200,7 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
         }
         F::TriggerDepth => return Ok(Datum::Int(stmt.trigger_depth.into())),
         F::NotificationQueueUsage => return stmt.session.queue_usage().await.map(Datum::Float8),
+        F::ExportSnapshot => return export_snapshot(stmt).await,
         F::Sleep | F::SleepFor | F::SleepUntil => return sleep(stmt, &args[0]).await,
         other => panic!("{other:?} is evaluated with its expression"),
     };
@@ -217,6 +222,18 @@ fn check_sequence(stmt: &Statement, function: CatalogFunction, oid: &Datum) -> R
     }
     let (kind, name, _) = stmt.catalog.owned(id).unwrap_or_default();
     Err(permission_denied(kind, name))
+}
+
+/// The name of the transaction's snapshot, or of the present where each statement has its own.
+async fn export_snapshot(stmt: &Statement) -> Result<Datum> {
+    // A transaction chooses its snapshot at its first read. Any key serves that is never written.
+    let read = stmt.txn.get(SystemKey::Setting(String::new()).encode(), Locking::PLAIN);
+    stmt.cancel.guard(read).await?.map_err(sql_error)?;
+    let at = match stmt.txn.read_timestamp() {
+        Some(at) => at,
+        None => stmt.kv.now().map_err(sql_error)?.latest(),
+    };
+    Ok(Datum::from(AsOf::snapshot_name(at)))
 }
 
 /// Waits for a number of seconds, for an interval, or until a moment.

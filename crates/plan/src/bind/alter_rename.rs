@@ -1,15 +1,14 @@
 //! What a table keeps as text about its columns, when one of them gets another name.
 
-use meridian_catalog::{CatalogSnapshot, CheckDesc, ColumnDesc, TableRef};
+use meridian_catalog::{CatalogSnapshot, CheckDesc, ColumnDesc, TableRef, quote_ident};
 use meridian_datum::Result;
 use sqlparser::ast;
 
 use super::name_of;
-use super::stored::plain_ident;
 use crate::ddl::RenamedText;
 use crate::expr::Expr;
-use crate::parse::WHOLE_ROW;
-use crate::walk::rewrite_exprs;
+use crate::parse::{parse_expression, slice};
+use crate::walk::any_expr;
 
 /// The checks that mention a column, with its name replaced.
 pub(super) fn renamed_checks(table: &TableRef, from: &str, to: &str) -> Result<Vec<(String, String)>> {
@@ -61,20 +60,23 @@ pub(super) fn renamed_texts(table: &TableRef, from: &str, to: &str) -> Result<Ve
 
 /// An expression's text with a column's name replaced; `None` where it does not mention the column.
 fn renamed(text: &str, from: &str, to: &str) -> Result<Option<String>> {
-    let mut ast = crate::parse::parse_expression(text)?;
-    let mut changed = false;
-    rewrite_exprs(&mut ast, |e| {
+    let mut places = Vec::new();
+    any_expr(&parse_expression(text)?, |e| {
         let ident = match e {
             ast::Expr::Identifier(i) => Some(i),
-            ast::Expr::CompoundIdentifier(parts) => parts.last_mut(),
+            ast::Expr::CompoundIdentifier(parts) => parts.last(),
             _ => None,
         };
-        if let Some(i) = ident
-            && name_of(i) == from
-        {
-            *i = plain_ident(to);
-            changed = true;
-        }
+        let spans = ident.filter(|i| name_of(i) == from).map(|i| [i.span.start, i.span.end]);
+        places.extend(spans.map(|span| span.map(|at| slice(text, 1, at.column).len())));
+        false
     });
-    Ok(changed.then(|| ast.to_string().replace(&format!("\"{WHOLE_ROW}\""), "*")))
+    // `(value).name` is a field, and no column.
+    places.retain(|[start, _]| !text[..*start].ends_with(")."));
+    places.sort_unstable();
+    places.dedup();
+    // Only the names are replaced: printing the tree would lose PostgreSQL's layout and the marks of operators.
+    let mut out = text.to_owned();
+    places.iter().rev().for_each(|[start, end]| out.replace_range(start..end, &quote_ident(to)));
+    Ok((!places.is_empty()).then_some(out))
 }

@@ -133,7 +133,8 @@ impl Binder<'_> {
                 let written = function.arguments.iter().flatten().map(|ty| self.routine_type(ty));
                 let mut taken = written.collect::<Result<Vec<_>>>()?;
                 taken.extend(taken.is_empty().then(|| from.clone()));
-                let (callee, result) = self.callee(&function.name.parts.join("."), &taken)?;
+                let (callee, result) =
+                    self.callee(&crate::parse::dotted::join(&function.name.parts), &taken)?;
                 if !can_cast(&from, &taken[0], CastContext::Implicit)
                     || ![DataType::Int4, DataType::Bool].starts_with(&taken[1..])
                 {

@@ -1,7 +1,7 @@
 //! What aggregates, operators and casts have in common: the statements about them, and the functions that they are made of.
 
 use meridian_catalog::{Callee, Object, Privileges, Returns, fixed_type, operator_functions};
-use meridian_datum::{CastContext, DataType, Result, SqlState, can_cast};
+use meridian_datum::{CastContext, DataType, Result, can_cast};
 
 use super::{At, Binder, BoundCommand};
 use crate::ddl::Ddl;
@@ -60,10 +60,7 @@ impl Binder<'_> {
         for subject in what {
             match self.subject(subject, "DROP") {
                 Ok((id, _)) => roots.push(id),
-                Err(e)
-                    if if_exists
-                        && matches!(e.state, SqlState::UNDEFINED_FUNCTION | SqlState::UNDEFINED_OBJECT) =>
-                {
+                Err(e) if if_exists && super::drop::is_missing(&e) => {
                     self.notices.push(format!("{}, skipping", e.message));
                 }
                 Err(e) => return Err(e),

@@ -293,18 +293,22 @@ impl Binder<'_> {
                 }
                 _ => Some(e.to_string()),
             },
-            _ => Some(e.to_string()),
+            _ => Some(self.pinned_text(e)?),
         })
     }
 
     /// The text that PostgreSQL would print of a default, if it reads back as the same one.
     fn printed_default(&mut self, e: &ast::Expr, column: &NewColumn) -> Option<String> {
-        let outer = self.findings.replace(Box::default());
-        let bound = self.default_bound(e, column);
-        let findings = std::mem::replace(&mut self.findings, outer).expect("put there above");
+        // Both are bound with findings, under which the checks of fields are left out.
+        let bind = |binder: &mut Self, e: &ast::Expr| {
+            let outer = binder.findings.replace(Box::default());
+            let bound = binder.default_bound(e, column);
+            bound.ok().zip(std::mem::replace(&mut binder.findings, outer))
+        };
+        let (bound, findings) = bind(self, e)?;
         let text = self.default_sql(e, &findings, &column.ty).ok()?;
-        let again = self.default_bound(&crate::parse::parse_expression(&text).ok()?, column);
-        same_form(&bound.ok()?, &again.ok()?).then_some(text)
+        let (again, _) = bind(self, &crate::parse::parse_expression(&text).ok()?)?;
+        same_form(&bound, &again).then_some(text)
     }
 
     /// The default of a column to be, over no row.
@@ -507,7 +511,7 @@ impl Binder<'_> {
         d.constraints.push(name.clone());
         let expr = match self.verbatim_text(e, d, Clause::Check) {
             Some(text) => text,
-            None => super::stored::unqualified(e).to_string(),
+            None => self.pinned_text(&super::stored::unqualified(e))?,
         };
         d.checks.push(NewCheck { name, expr, condition, not_valid });
         Ok(())

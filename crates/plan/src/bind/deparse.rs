@@ -5,9 +5,10 @@
 //! folded, AND is not flattened.
 
 use meridian_catalog::{Callee, Mode};
-use meridian_catalog::{CatalogFunction, FUNCTION_MARK, extension_of, quote_ident};
+use meridian_catalog::{CatalogFunction, FUNCTION_MARK, extension_of, quote_ident, stored_labels};
 use meridian_datum::{DataType, Datum, EvalContext, TimeZone, to_text};
 
+use super::extension::{extension_of_rows, stored_operator};
 use crate::expr::Expr;
 use crate::logical::ColId;
 
@@ -32,6 +33,9 @@ pub(super) fn deparse(e: &Expr, columns: &[Named]) -> Option<String> {
 
 /// A function's name in stored SQL. Those of extensions have a schema that may get another name.
 pub(super) fn function_name(name: &str) -> String {
+    if let Some(extension) = extension_of_rows(name) {
+        return extension.marked(name);
+    }
     if extension_of(name).is_some() { format!("\"{FUNCTION_MARK}{name}\"") } else { quote_ident(name) }
 }
 
@@ -77,6 +81,7 @@ impl Writer<'_> {
     fn argument(&mut self, e: &Expr) -> Option<()> {
         let declared = match e {
             Expr::Column { index, .. } => self.columns.iter().find(|c| c.col == *index).map(|c| &c.ty),
+            Expr::Domain { rules, .. } => Some(&rules.ty),
             _ => None,
         };
         let Some(domain) = declared.filter(|ty| ty.is_domain()) else { return self.write(e) };
@@ -189,7 +194,9 @@ impl Writer<'_> {
             Expr::AnyAll { all, function, left, array } => {
                 self.text("(");
                 self.argument(left)?;
-                self.out.extend([" ", function.def.name, if *all { " ALL (" } else { " ANY (" }]);
+                let symbol =
+                    stored_operator(function.def.name, &function.arg_types[0], &function.arg_types[1]);
+                self.out.extend([" ", &symbol, if *all { " ALL (" } else { " ANY (" }]);
                 self.write(array)?;
                 self.text("))");
             }
@@ -214,7 +221,11 @@ impl Writer<'_> {
                 for (at, (arg, parameter)) in args.iter().zip(routine.desc.inputs()).enumerate() {
                     self.text(if at > 0 { ", " } else { "" });
                     self.text(if parameter.mode == Mode::Variadic { "VARIADIC " } else { "" });
-                    self.write(arg)?;
+                    if parameter.ty.is_domain() {
+                        self.write(arg)?;
+                    } else {
+                        self.argument(arg)?;
+                    }
                 }
                 self.text(")");
             }
@@ -237,7 +248,9 @@ impl Writer<'_> {
                 self.text(")");
                 Some(())
             }
-            (_, [left, right]) if is_operator => self.infix(left, name, right),
+            (_, [left, right]) if is_operator => {
+                self.infix(left, &stored_operator(name, &left.ty(), &right.ty()), right)
+            }
             ("timezone", [zone, stamp]) => self.infix(stamp, "AT TIME ZONE", zone),
             ("extract", [Expr::Const(Datum::Text(field), _), value]) => {
                 self.out.extend(["EXTRACT(", &**field, " FROM "]);
@@ -264,6 +277,9 @@ impl Writer<'_> {
         if value.is_null() {
             self.out.extend(["NULL::", &ty.stored_name()]);
             return;
+        }
+        if let Some(labels) = stored_labels(value, ty) {
+            return self.text(&labels);
         }
         let text = match value {
             Datum::Enum(label) => label.stored_text(),

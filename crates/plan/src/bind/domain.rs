@@ -39,6 +39,9 @@ impl Binder<'_> {
         if !rules.not_null && rules.checks.is_empty() {
             return Ok(input);
         }
+        if matches!(&input, Expr::Domain { rules, .. } if rules.ty == *to) {
+            return Ok(input);
+        }
         Ok(Expr::Domain { input: Box::new(input), rules: Arc::new(rules) })
     }
 
@@ -118,7 +121,7 @@ impl Binder<'_> {
             &written?,
             &[deparse::Named { col, name: deparse::VALUE.to_owned(), ty: ty.clone() }],
         );
-        Ok((lowered, text.unwrap_or_else(|| ast.to_string())))
+        Ok((lowered, text.map_or_else(|| self.pinned_text(ast), Ok)?))
     }
 
     /// The default that a column's type brings, where the column has none itself.

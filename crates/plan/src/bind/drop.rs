@@ -333,6 +333,14 @@ impl Binder<'_> {
                 let name = quote_ident(trigger.map_or("", |t| &t.name));
                 return format!("trigger {name} on {} {}", object.kind(), quote_ident(&object.head().name));
             }
+            if let Part::Default(column) = part {
+                let column = snapshot.column_name(id, column).unwrap_or_default();
+                return format!("default value for column {column} of {}", self.describe((id, Part::Whole)));
+            }
+            if let (Object::Type(ty), Part::Constraint(oid)) = (object, part) {
+                let check = ty.domain().and_then(|d| d.checks.iter().find(|c| ty.check_oid(&c.name) == oid));
+                return format!("constraint {}", check.map_or("", |c| &c.name));
+            }
             if let (Object::Publication(publication), Part::Member(member)) = (object, part) {
                 let member = match snapshot.schema_by_id(SchemaId(member.0)) {
                     Some(schema) => format!("schema {}", quote_ident(&schema.name)),
@@ -394,4 +402,15 @@ fn is_interleaved(table: Option<&TableRef>, parent: ObjectId, part: Part) -> boo
 /// The article of a kind of object.
 pub(super) fn article(word: &str) -> &'static str {
     if word.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" }
+}
+
+/// Whether an error says that a name means nothing. IF EXISTS passes over an object whose schema, table or types are missing, too.
+pub(super) fn is_missing(error: &SqlError) -> bool {
+    matches!(
+        error.state,
+        SqlState::UNDEFINED_FUNCTION
+            | SqlState::UNDEFINED_OBJECT
+            | SqlState::UNDEFINED_TABLE
+            | SqlState::INVALID_SCHEMA_NAME
+    )
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use meridian_catalog::{EXTENSIONS, Extension, ObjectId, SchemaId, TableId, extension_of_type};
 use meridian_datum::func::{SetDef, all_set_functions, extension_of_function};
 use meridian_datum::inverted::Class;
-use meridian_datum::{DataType, FunctionDef, Result, SqlError, SqlState, lookup_operator};
+use meridian_datum::{DataType, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, lookup_operator};
 use sqlparser::ast;
 
 use super::schema::undefined_schema;
@@ -91,8 +91,7 @@ impl Binder<'_> {
         [left, right]: [&DataType; 2],
     ) -> Result<()> {
         let found = lookup_operator(symbol, Some(left), right)?;
-        let by_name = EXTENSIONS.iter().find(|e| e.name == found.def.extension);
-        let extension = by_name.or_else(|| found.arg_types.iter().find_map(extension_of_type));
+        let extension = extension_of_operator(&found);
         let snapshot = self.ctx.snapshot;
         let made = extension.and_then(|e| snapshot.extension_schema(self.ctx.database, e));
         if made.and_then(|id| snapshot.schema_by_id(id)).is_some_and(|own| own.name == schema) {
@@ -118,11 +117,9 @@ impl Binder<'_> {
 
     /// Whether a name of a function is that of an extension that was not made. Users may give it to their own.
     pub(super) fn is_free_name(&self, name: &str) -> bool {
-        let of_type = |def: &SetDef| def.args.iter().find_map(|ty| extension_of_type(&ty.data_type()?));
-        let mut sets = all_set_functions().filter(|def| def.name == name).map(of_type);
-        let of_set = sets.next().flatten().filter(|_| sets.all(|e| e.is_some()));
         let of_function = extension_of_function(name);
-        let extension = of_set.or_else(|| EXTENSIONS.iter().find(|e| Some(e.name) == of_function));
+        let extension =
+            extension_of_rows(name).or_else(|| EXTENSIONS.iter().find(|e| Some(e.name) == of_function));
         extension.is_some_and(|e| !self.has_extension(e))
     }
 
@@ -176,4 +173,25 @@ impl Binder<'_> {
         let database = database.and_then(|id| snapshot.database_by_id(id));
         database.is_some_and(|database| database.name == self.ctx.database)
     }
+}
+
+fn extension_of_operator(operator: &ResolvedFunction) -> Option<&'static Extension> {
+    let by_name = EXTENSIONS.iter().find(|e| e.name == operator.def.extension);
+    // Operators on arrays of an extension's type are built in.
+    let is_on_arrays = operator.arg_types.iter().any(|ty| ty.is_array() && ty.extension().is_some());
+    by_name.or_else(|| operator.arg_types.iter().find_map(extension_of_type).filter(|_| !is_on_arrays))
+}
+
+/// The symbol of a built-in infix operator in stored SQL.
+pub(super) fn stored_operator(symbol: &str, left: &DataType, right: &DataType) -> String {
+    let extension =
+        lookup_operator(symbol, Some(left), right).ok().and_then(|found| extension_of_operator(&found));
+    extension.map_or_else(|| symbol.to_owned(), |extension| extension.marked(symbol))
+}
+
+/// The extension that a set-returning function comes from.
+pub(super) fn extension_of_rows(name: &str) -> Option<&'static Extension> {
+    let of_type = |def: &SetDef| def.args.iter().find_map(|ty| extension_of_type(&ty.data_type()?));
+    let mut sets = all_set_functions().filter(|def| def.name == name).map(of_type);
+    sets.next().flatten().filter(|_| sets.all(|e| e.is_some()))
 }

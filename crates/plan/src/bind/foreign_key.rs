@@ -220,6 +220,9 @@ impl Binder<'_> {
         };
         let Some(index) = index else { return Ok(()) };
         let what = format!("constraint {} on table {}", index.name, table.name);
+        if index.id == IndexId::PRIMARY {
+            self.drop_grouping_views(table, &what, cascade, out)?;
+        }
         let needed = format!("index {}", index.name);
         let needs = |k: &ForeignKeyDesc| table.unique_on(&k.referenced).is_some_and(|i| i.id == index.id);
         self.drop_keys(table, &what, &needed, needs, cascade, out)

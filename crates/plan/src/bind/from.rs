@@ -284,7 +284,7 @@ impl Binder<'_> {
         let alias = alias.or(mark.as_ref());
         match relation {
             Relation::Table(t) => {
-                if t.materialized.as_ref().is_some_and(|m| !m.is_populated) {
+                if !self.only_defines && t.materialized.as_ref().is_some_and(|m| !m.is_populated) {
                     let message = format!("materialized view \"{}\" has not been populated", t.name);
                     return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                         .with_hint("Use the REFRESH MATERIALIZED VIEW command."));

@@ -20,7 +20,7 @@ use crate::parse::{VARIADIC, WHOLE_ROW};
 fn extension_with(function: &str) -> Option<&'static str> {
     match function {
         "gen_random_uuid" => Some("pgcrypto"),
-        other => extension_of(other).map(|e| e.name),
+        other => extension_of(other).or_else(|| super::extension::extension_of_rows(other)).map(|e| e.name),
     }
 }
 
@@ -67,15 +67,25 @@ pub(super) fn is_row_constructor(f: &ast::Function) -> bool {
 }
 
 impl Binder<'_> {
-    /// Functions of an extension are in the schema that it was made in.
-    fn check_function_schema(&self, f: &ast::Function) -> Result<()> {
-        let parts = function_names(&f.name)?;
-        let [schema, name] = parts.as_slice() else { return Ok(()) };
-        let Some(extension) = extension_with(name).filter(|_| schema != "pg_catalog") else { return Ok(()) };
-        let snapshot = self.ctx.snapshot;
-        let made = snapshot.database(self.ctx.database).and_then(|d| d.notes.extensions.get(extension));
-        let is_there = made.and_then(|id| snapshot.schema_by_id(*id)).is_some_and(|s| s.name == *schema);
-        if is_there { Ok(()) } else { Err(no_such_function(&parts, position_of(&f.name))) }
+    /// The name of a function without its schema, if that is the schema of the function's extension.
+    pub(super) fn of_extension<'p>(&self, parts: &'p [String]) -> Option<&'p String> {
+        let ([schema, name], snapshot) = (parts, self.ctx.snapshot) else { return None };
+        let made = snapshot.database(self.ctx.database)?.notes.extensions.get(extension_with(name)?)?;
+        (snapshot.schema_by_id(*made)?.name == *schema).then_some(name)
+    }
+
+    /// A call. Outside of an extension's schema, the names of its functions are free for those of users.
+    pub(super) fn call_of<'f>(&self, f: &'f ast::Function) -> Result<CallSyntax<'f>> {
+        let (mut call, parts) = (call_syntax(f)?, function_names(&f.name)?);
+        let [schema, name] = parts.as_slice() else { return Ok(call) };
+        if schema != "pg_catalog" && extension_with(name).is_some() && self.of_extension(&parts).is_none() {
+            call.name = crate::parse::dotted::join(&parts);
+            call.written.clone_from(&call.name);
+            if self.routines_on_path(&call.name).is_empty() {
+                return Err(no_such_function(&parts, call.position));
+            }
+        }
+        Ok(call)
     }
 
     /// `ROW(...)`, in which `t.*` stands for columns.
@@ -107,8 +117,7 @@ impl Binder<'_> {
         if let Some(plain) = marked_rows(f) {
             return self.function(&plain, cx);
         }
-        let call = call_syntax(f)?;
-        self.check_function_schema(f)?;
+        let call = self.call_of(f)?;
         if is_row_constructor(f) {
             return self.row(&call.args, cx);
         }
@@ -384,7 +393,7 @@ fn unique_rowid(ctx: &EvalContext, _args: &[Datum]) -> Result<Datum> {
 }
 
 /// The call with each argument `t.*` marked as a whole row, if it has any. In `ROW(t.*, 1)` its columns come in its place.
-fn marked_rows(f: &ast::Function) -> Option<ast::Function> {
+pub(super) fn marked_rows(f: &ast::Function) -> Option<ast::Function> {
     let FunctionArguments::List(list) = &f.args else { return None };
     let is_star = |a: &FunctionArg| matches!(a, FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_)));
     if !list.args.iter().any(is_star) {
@@ -416,13 +425,11 @@ pub(super) fn call_syntax(f: &ast::Function) -> Result<CallSyntax<'_>> {
     let at = position_of(&f.name);
     let parts = function_names(&f.name)?;
     let name = match parts.as_slice() {
-        [n] => n.clone(),
         [s, n] if s == "pg_catalog" => n.clone(),
         [s, n] if s == "meridian" => format!("meridian.{n}"),
         // The binder knows whether it is in that schema.
         [_, n] if extension_with(n).is_some() => n.clone(),
-        // A user's.
-        _ => parts.join("."),
+        _ => crate::parse::dotted::join(&parts),
     };
     let name = name.strip_prefix(FUNCTION_MARK).map_or_else(|| name.clone(), str::to_owned);
     if !matches!(f.parameters, FunctionArguments::None) || f.uses_odbc_syntax {

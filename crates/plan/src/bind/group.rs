@@ -1,5 +1,6 @@
 //! GROUP BY: its keys and grouping sets, and what a query level refers to above its groups.
 
+use meridian_catalog::TableRef;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, lookup_operator};
 use sqlparser::ast::{self, GroupByExpr};
 
@@ -239,7 +240,20 @@ impl Binder<'_> {
         let direct = || aggs.iter().flat_map(|(_, call)| call.direct_arguments());
         direct().for_each(|e| e.collect_cols(&mut used));
         if g.sets.is_none() {
-            add_dependent_keys(&rel, &mut keys, &used);
+            let mut tables = self.partitioned.clone();
+            tables.retain(|(_, cols)| cols.iter().any(|col| g.own.contains(*col)));
+            joined_tables(&rel, &mut tables);
+            for (table, cols) in tables {
+                let more = dependent_keys(&table, &cols, &keys, &used);
+                if let Some(findings) = &mut self.findings {
+                    let above = items.iter().map(|i| &i.named.expr).chain(sort.iter().map(|s| s.key.expr()));
+                    if above.chain(&having).any(|e| more.iter().any(|(col, _)| is_ungrouped(*col, e, &keys)))
+                    {
+                        findings.keys.insert(table.id);
+                    }
+                }
+                keys.extend(more);
+            }
         }
         let mut allowed = ColSet::from_cols(keys.iter().map(|(c, _)| *c));
         allowed.extend(aggs.iter().map(|(c, _)| *c));
@@ -292,24 +306,40 @@ pub(super) struct Key {
     item: Option<usize>,
 }
 
-/// A table whose whole primary key is grouped by determines its other columns: those that are used become keys too.
-fn add_dependent_keys(rel: &Rel, keys: &mut Vec<(ColId, Expr)>, used: &ColSet) {
-    if let Rel::Get(g) = rel {
-        let grouped = |ordinal: usize| keys.iter().any(|(c, _)| *c == g.cols[ordinal]);
-        let key = g.table.key_index().map(|key| g.table.index_ordinals(key));
-        if key.is_some_and(|key| key.iter().all(|o| grouped(*o))) {
-            let more: Vec<(ColId, Expr)> = g
-                .cols
-                .iter()
-                .zip(&g.table.columns)
-                .filter(|(c, _)| used.contains(**c) && !keys.iter().any(|(k, _)| k == *c))
-                .map(|(c, d)| (*c, Expr::column(*c, d.ty.clone())))
-                .collect();
-            keys.extend(more);
+/// Whether an expression reads a column outside of the expressions that are grouped by.
+fn is_ungrouped(col: ColId, e: &Expr, keys: &[(ColId, Expr)]) -> bool {
+    if !e.cols().contains(col) || keys.iter().any(|(_, key)| same_item(key, e)) {
+        return false;
+    }
+    let mut is_found = matches!(e, Expr::Column { .. }) || e.has_subquery();
+    e.for_each_child(&mut |child| is_found |= is_ungrouped(col, child, keys));
+    is_found
+}
+
+/// The stored tables of a FROM clause, with their columns.
+fn joined_tables(rel: &Rel, out: &mut Vec<(TableRef, Vec<ColId>)>) {
+    match rel {
+        Rel::Get(g) => out.push((g.table.clone(), g.cols.clone())),
+        Rel::Filter { .. } | Rel::Join { .. } | Rel::Guard { .. } => {
+            rel.for_each_input(&mut |r| joined_tables(r, out))
         }
-        return;
+        _ => {}
     }
-    if matches!(rel, Rel::Filter { .. } | Rel::Join { .. }) {
-        rel.for_each_input(&mut |r| add_dependent_keys(r, keys, used));
+}
+
+/// A table whose whole primary key is grouped by determines its other columns: those that are used become keys too.
+fn dependent_keys(
+    table: &TableRef,
+    cols: &[ColId],
+    keys: &[(ColId, Expr)],
+    used: &ColSet,
+) -> Vec<(ColId, Expr)> {
+    let is_grouped = |col: ColId| keys.iter().any(|(key, _)| *key == col);
+    let key = table.key_index().map(|key| table.index_ordinals(key));
+    if !key.is_some_and(|key| key.iter().all(|ordinal| is_grouped(cols[*ordinal]))) {
+        return Vec::new();
     }
+    let others =
+        cols.iter().zip(&table.columns).filter(|(col, _)| used.contains(**col) && !is_grouped(**col));
+    others.map(|(col, column)| (*col, Expr::column(*col, column.ty.of_values()))).collect()
 }

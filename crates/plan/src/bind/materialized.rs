@@ -40,6 +40,7 @@ impl Binder<'_> {
             d.columns.push(NewColumn::plain(c.name, c.ty));
         }
         let primary = hidden_key(&mut d);
+        self.only_defines = !m.with_data;
         let rows = self.rows_of(&query)?;
         let table = CreateTable {
             schema,

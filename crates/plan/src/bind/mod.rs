@@ -79,6 +79,7 @@ mod parameters;
 mod part;
 mod partition;
 mod permission;
+mod pinned;
 mod placement;
 mod policy;
 mod polymorphic;
@@ -238,6 +239,10 @@ pub(crate) struct Binder<'a> {
     size: Size,
     /// What the parts of the syntax tree mean, where its text is to be kept.
     findings: Option<Box<Findings>>,
+    /// The statement stores its queries and does not run them, so they may name materialized views without rows.
+    only_defines: bool,
+    /// The partitioned tables in FROM, with their columns: the plan has only their partitions.
+    partitioned: Vec<(TableRef, Vec<ColId>)>,
     /// What the marks of stored SQL stand for, while that is bound.
     stored: Option<Arc<[(ObjectId, Part)]>>,
     /// Views whose queries are being bound, each within the one before it.
@@ -306,6 +311,8 @@ impl<'a> Binder<'a> {
             verbatim: false,
             size: Size::default(),
             findings: None,
+            only_defines: false,
+            partitioned: Vec::new(),
             stored: None,
             views: Vec::new(),
             inlining: Vec::new(),

@@ -6,6 +6,7 @@ use meridian_catalog::{Object, OperatorDesc};
 use meridian_datum::{
     CastContext, DataType, ResolvedFunction, Result, SqlError, SqlState, can_cast, lookup_operator,
 };
+use sqlparser::ast::BinaryOperator;
 
 use super::{At, Binder};
 use crate::ddl::Ddl;
@@ -16,6 +17,14 @@ use crate::parse::{Setting, Subject, TableName};
 pub(super) fn built_in(symbol: &str, operands: &[DataType]) -> Result<ResolvedFunction> {
     let (right, left) = operands.split_last().expect("an operator has an operand");
     lookup_operator(symbol, left.first(), right)
+}
+
+/// The schema in `OPERATOR(schema.symbol)`. sqlparser keeps it as it was spelled.
+pub(super) fn operator_schema(op: &BinaryOperator) -> Option<String> {
+    let BinaryOperator::PGCustomBinaryOperator(parts) = op else { return None };
+    let [schema, _] = parts.as_slice() else { return None };
+    let quoted = schema.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
+    Some(quoted.map_or_else(|| schema.to_ascii_lowercase(), |name| name.replace("\"\"", "\"")))
 }
 
 /// `integer === text`

@@ -42,8 +42,7 @@ impl Binder<'_> {
             return self.overlaps(l, r, at);
         }
         let symbol = operator_symbol(op).map_err(|e| e.at(at))?;
-        if let BinaryOperator::PGCustomBinaryOperator(parts) = op
-            && let [schema, _] = parts.as_slice()
+        if let Some(schema) = &super::operator::operator_schema(op)
             && schema != "pg_catalog"
         {
             if let Some(found) = self.user_operator(Some(schema), &symbol, &[l.ty(), r.ty()]).at(at)? {

@@ -28,7 +28,16 @@ fn policy_error(state: SqlState, name: &str, table: &str, what: &str) -> SqlErro
 
 impl Binder<'_> {
     pub(super) fn policy_statement(&mut self, s: &PolicySyntax) -> Result<Ddl> {
-        let table = self.stored_table(&s.table.parts, s.table.position)?;
+        let table = match self.stored_table(&s.table.parts, s.table.position) {
+            Err(e)
+                if matches!(s.action, PolicyAction::Drop { if_exists: true, .. })
+                    && super::drop::is_missing(&e) =>
+            {
+                self.notices.push(format!("{}, skipping", e.message));
+                return Ok(Ddl::Nothing);
+            }
+            found => found?,
+        };
         if !self.authority().is(&table.owner) {
             return Err(must_be_owner("table", &table.name));
         }
@@ -139,6 +148,8 @@ impl Binder<'_> {
     ) -> Result<(Sql, Expr)> {
         let cols = self.new_cols(table.columns.len());
         let row = self.target_scope(table, None, &cols);
+        self.only_defines = true;
+        let e = &super::pinned::with_marked_rows(e);
         let outer = self.findings.replace(Box::default());
         let scope = Scope { from: row.clone(), ..Scope::default() };
         let bound = self.condition(e, &mut Cx::new(&scope, clause));

@@ -103,7 +103,8 @@ impl Binder<'_> {
         if meridian_datum::is_function(name) {
             return None;
         }
-        let parts: Vec<String> = name.splitn(2, '.').map(str::to_owned).collect();
+        let (schema, name) = crate::parse::dotted::split(name);
+        let parts: Vec<String> = schema.into_iter().chain([name]).collect();
         let is_range = |ty: &DataType| matches!(ty, DataType::Plain(_)) && ty.user_type().is_some();
         self.user_type(&parts).ok().flatten().filter(is_range)
     }

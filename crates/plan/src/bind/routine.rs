@@ -19,6 +19,7 @@ use super::{At, Binder};
 use crate::PlanContext;
 use crate::expr::Expr;
 use crate::needs::Need;
+use crate::parse::dotted;
 use crate::physical::SetFunction;
 use crate::routine::syntax::TypeName;
 use crate::routine::{Routine, Variables};
@@ -77,7 +78,7 @@ impl Binder<'_> {
     /// has that one's schema before `pg_catalog`: else any role that may create functions could have all others run one.
     pub(super) fn routines_named(&self, name: &str) -> Vec<Arc<RoutineDesc>> {
         let mut found = self.routines_on_path(name);
-        if !found.is_empty() && !name.contains('.') && Callee::marked(name).is_none() {
+        if !found.is_empty() && dotted::split(name).0.is_none() && Callee::marked(name).is_none() {
             let path = self.ctx.search_path;
             let earlier = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
             let is_earlier = |routine: &RoutineDesc| {
@@ -100,9 +101,10 @@ impl Binder<'_> {
             return vec![routine.clone()];
         }
         let Some(database) = snapshot.database(self.ctx.database) else { return Vec::new() };
-        let is_qualified = name.contains('.');
-        let (schemas, name): (Vec<&str>, &str) = match name.split_once('.') {
-            Some((schema, name)) => (vec![schema], name),
+        let (schema, name) = dotted::split(name);
+        let (is_qualified, name) = (schema.is_some(), name.as_str());
+        let (schemas, name): (Vec<&str>, &str) = match &schema {
+            Some(schema) => (vec![schema], name),
             None => {
                 let path = self.ctx.search_path.iter();
                 (path.map(|s| if s == "$user" { self.ctx.user } else { s.as_str() }).collect(), name)
@@ -140,7 +142,7 @@ impl Binder<'_> {
         if named.is_empty() {
             return Ok(None);
         }
-        name.split_once('.').map_or(Ok(()), |(schema, _)| self.check_schema(schema))?;
+        dotted::split(name).0.map_or(Ok(()), |schema| self.check_schema(&schema))?;
         let (mut fits, mut undetermined) = (Vec::new(), None);
         for routine in named {
             match fit(routine, given, is_variadic) {
@@ -335,7 +337,7 @@ impl Binder<'_> {
         }
         let given = args.iter().enumerate().map(|(i, (a, _))| (name_of(i), a.clone()));
         let args = self.routine_arguments(&routine, given.collect(), false, at)?;
-        let short = name.rsplit('.').next().unwrap_or(name);
+        let short = &*dotted::split(name).1;
         let outputs = match routine.columns.as_slice() {
             [] => vec![(Arc::from(routine.output_name().unwrap_or(short)), routine.result.clone())],
             columns => columns.to_vec(),

@@ -39,7 +39,7 @@ impl Binder<'_> {
                 for name in names {
                     match self.routine(kind, name) {
                         Ok(routine) => roots.push(routine.head.id),
-                        Err(e) if *if_exists && e.state == SqlState::UNDEFINED_FUNCTION => {
+                        Err(e) if *if_exists && super::drop::is_missing(&e) => {
                             self.notices.push(format!("{}, skipping", e.message));
                         }
                         Err(e) => return Err(e),
@@ -107,7 +107,7 @@ impl Binder<'_> {
 
     /// The one routine that DROP and ALTER name.
     pub(super) fn routine(&self, kind: &str, name: &RoutineName) -> Result<Arc<RoutineDesc>> {
-        let full = name.name.parts.join(".");
+        let full = crate::parse::dotted::join(&name.name.parts);
         let word = kind.to_ascii_lowercase();
         if let [.., schema, _] = name.name.parts.as_slice() {
             self.check_schema(schema)?;
@@ -249,7 +249,9 @@ impl Binder<'_> {
             return Err(invalid("SQL functions cannot return type trigger"));
         }
         if new.is_atomic {
-            desc.atomic = Some(self.named_by_body(&desc)?);
+            let named = self.named_by_body(&desc)?;
+            desc.body = self.qualified_body(&desc.body, &named)?;
+            desc.atomic = Some(named);
         } else if language == Language::Sql && self.ctx.checks_bodies {
             self.check_sql_body(&desc)?;
         }

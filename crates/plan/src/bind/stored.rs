@@ -37,7 +37,9 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("a row value in the key of an index").at(position(e)));
         }
         let name = super::column_name::column_name(e).unwrap_or_else(|| "expr".to_owned());
-        Ok(NewExpression { name, text, ty, is_call: is_call(e) })
+        // A user's operator has become a call of its function.
+        let is_call = is_call(e) || is_call(&crate::parse::parse_expression(&text)?);
+        Ok(NewExpression { name, text, ty, is_call })
     }
 
     pub(super) fn stored_text(
@@ -65,7 +67,7 @@ impl Binder<'_> {
         }
         let text = match self.verbatim_text(e, d, clause) {
             Some(text) => text,
-            None => canonical(e, &d.columns).at(at)?,
+            None => self.pinned_text(&canonical(e, &d.columns).at(at)?)?,
         };
         // Such texts are bound wherever rows are written, on stacks of ordinary size.
         if crate::parse::is_deep_expression(&text)? {
@@ -299,11 +301,11 @@ pub(super) fn unqualified(e: &ast::Expr) -> ast::Expr {
     copy
 }
 
-/// The text of an expression that was bound.
-fn canonical(e: &ast::Expr, columns: &[NewColumn]) -> Result<String> {
+/// The stored form of an expression that was bound.
+fn canonical(e: &ast::Expr, columns: &[NewColumn]) -> Result<ast::Expr> {
     let mut copy = e.clone();
     try_rewrite_exprs(&mut copy, |e| to_stored_form(e, columns))?;
-    Ok(copy.to_string())
+    Ok(copy)
 }
 
 /// Whether an expression is printed as a call, as PostgreSQL has it.

@@ -123,7 +123,12 @@ impl Binder<'_> {
         if relation.is_empty() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "column name must be qualified"));
         }
-        let found = self.unplaced(relation)?;
+        let found = match (self.unplaced(relation), self.find_type(relation)) {
+            (Err(_), Ok(Some(Object::Type(ty)))) if ty.relation().is_some() => {
+                Relation::Object(Object::Type(ty))
+            }
+            (found, _) => found?,
+        };
         let undefined = |relation: &str| {
             let message = format!("column \"{column}\" of relation \"{relation}\" does not exist");
             SqlError::new(SqlState::UNDEFINED_COLUMN, message)

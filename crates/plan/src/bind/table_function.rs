@@ -85,7 +85,8 @@ impl Binder<'_> {
     ) -> Result<FromItem> {
         let parts = names_of(name)?;
         let at = position_of(name);
-        let function = parts.join(".");
+        let function =
+            self.of_extension(&parts).cloned().unwrap_or_else(|| crate::parse::dotted::join(&parts));
         let mut names = Vec::with_capacity(args.len());
         let mut exprs = Vec::with_capacity(args.len());
         for a in args {
@@ -124,7 +125,7 @@ impl Binder<'_> {
         scope.from = left.clone();
         let mut cx = Cx::new(&scope, Clause::FromFunction);
         let (written, name) = (name, name.trim_start_matches("pg_catalog."));
-        let short = name.rsplit('.').next().unwrap_or(name);
+        let short = &*crate::parse::dotted::split(name).1;
         if name == "pg_get_keywords" && args.is_empty() && !ordinality {
             return self.key_words(alias);
         }

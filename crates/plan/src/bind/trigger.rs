@@ -56,7 +56,16 @@ impl Binder<'_> {
     }
 
     pub(super) fn trigger_statement(&mut self, s: &TriggerSyntax) -> Result<Ddl> {
-        let (table, kind) = self.with_triggers(&s.table)?;
+        let (table, kind) = match self.with_triggers(&s.table) {
+            Err(e)
+                if matches!(s.action, TriggerAction::Drop { if_exists: true, .. })
+                    && super::drop::is_missing(&e) =>
+            {
+                self.notices.push(format!("{}, skipping", e.message));
+                return Ok(Ddl::Nothing);
+            }
+            found => found?,
+        };
         let who = self.authority();
         if let TriggerAction::Create(new) = &s.action {
             refuse_kind(new, &table, kind)?;
@@ -247,12 +256,6 @@ impl Binder<'_> {
             None => None,
             Some(e) => {
                 let refused = |message| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-                let text = e.to_string().replace(&format!("\"{WHOLE_ROW}\""), "*");
-                let text = if text.contains('\'') {
-                    text
-                } else {
-                    text.replace("OLD.*", "old.*").replace("NEW.*", "new.*")
-                };
                 let mut rows = trigger_rows(table);
                 if !new.is_of_rows {
                     rows.0.clear();
@@ -304,6 +307,12 @@ impl Binder<'_> {
                 if bound.has_subquery() {
                     return refused("cannot use subquery in trigger WHEN condition");
                 }
+                let text = self.pinned_text(e)?.replace(&format!("\"{WHOLE_ROW}\""), "*");
+                let text = if text.contains('\'') {
+                    text
+                } else {
+                    text.replace("OLD.*", "old.*").replace("NEW.*", "new.*")
+                };
                 Some(deparse(&bound, &names).unwrap_or(text))
             }
         };

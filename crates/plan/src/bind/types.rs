@@ -390,6 +390,10 @@ impl Binder<'_> {
             DataType::from_name(last).filter(|ty| ty.extension().is_some() && self.has_type(ty, Some(schema)))
         };
         let ty = match last {
+            // Only the key word means `bit(1)`.
+            "bit" if builtin && modifiers.is_empty() => {
+                DataType::from_name(last).ok_or_else(missing)?.without_modifier()
+            }
             "char" if builtin && (quoted || parts.len() > 1) => DataType::InternalChar,
             "xml" if builtin => {
                 return Err(SqlError::unsupported(format!("type {last}")));

@@ -1,6 +1,6 @@
 //! What needs the columns of a table: views, triggers and policies, as far as they name them.
 
-use meridian_catalog::{Bond, ColumnDesc, ObjectId, Part, Reference, TableRef, TriggerDesc};
+use meridian_catalog::{Bond, ColumnDesc, ObjectId, Part, Reference, Sql, TableRef, TriggerDesc};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -96,6 +96,35 @@ impl Binder<'_> {
             dropped.parts.extend(members);
             out.push(AlterAction::DropUsers(dropped));
         }
+        Ok(())
+    }
+
+    /// Takes along the views whose GROUP BY relies on a primary key that is dropped. `key` names it in messages.
+    ///
+    /// # Errors
+    /// 2BP01 where CASCADE was not said.
+    pub(super) fn drop_grouping_views(
+        &mut self,
+        table: &TableRef,
+        key: &str,
+        cascade: bool,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let users = self.ctx.snapshot.users(table.id.into()).iter();
+        let views: Vec<ObjectId> = users.filter(|r| r.to.1 == Sql::PRIMARY_KEY).map(|r| r.from.0).collect();
+        if views.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<String> = views.iter().map(|view| self.describe((*view, Part::Whole))).collect();
+        if !cascade {
+            let needed: Vec<String> = names.iter().map(|view| format!("{view} depends on {key}")).collect();
+            let message = format!("cannot drop {key} because other objects depend on it");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(needed.join("\n"))
+                .with_hint(CASCADE_HINT));
+        }
+        self.notices.extend(names.iter().map(|view| format!("drop cascades to {view}")));
+        out.push(AlterAction::DropUsers(self.with_users(&views, true)?));
         Ok(())
     }
 

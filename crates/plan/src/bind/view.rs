@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use meridian_catalog::{ColumnId, Head, Notes, Object, ObjectId, Relation, ViewColumn, ViewDesc};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
+use sqlparser::ast;
 
-use super::expr::{Clause, Cx, position};
 use super::schema::undefined_schema;
 use super::scope::Scope;
 use super::{At, Binder, undefined_table};
-use crate::ddl::Ddl;
+use crate::ddl::{Ddl, NewColumn};
 use crate::parse::{AlterView, CreateView, TableName, ViewAction};
 
 impl Binder<'_> {
@@ -63,6 +63,8 @@ impl Binder<'_> {
     /// The columns of a view to be, and the text of its query.
     pub(super) fn view_query(&mut self, v: &CreateView) -> Result<(Vec<ViewColumn>, meridian_catalog::Sql)> {
         let query = v.query.query().ok_or_else(|| SqlError::internal("a view has a query"))?;
+        let query = &super::pinned::with_marked_rows(query);
+        self.only_defines = true;
         self.findings = Some(Box::default());
         let bound = self.query(query, &Scope::default())?;
         let findings = self.findings.take().expect("put there above");
@@ -102,13 +104,44 @@ impl Binder<'_> {
         if again.columns.len() != names.len() || !bound.columns.iter().zip(&again.columns).all(same) {
             return Err(SqlError::internal("the text of this view does not read back as its query"));
         }
-        let column = |(c, name): (super::query::OutCol, String)| ViewColumn {
+        let column = |(at, (c, name)): (usize, (super::query::OutCol, String))| ViewColumn {
             name,
-            ty: c.ty,
+            ty: self.domain_of_output(query, at, &c).unwrap_or(c.ty),
             source: (c.origin.1 > 0).then(|| ColumnId(u32::from(c.origin.1.unsigned_abs()))),
             default: None,
         };
-        Ok((bound.columns.into_iter().zip(names).map(column).collect(), sql))
+        Ok((bound.columns.into_iter().zip(names).enumerate().map(column).collect(), sql))
+    }
+
+    /// The domain of a query's column that is a stored column or a cast; expressions have only the type beneath. A dump
+    /// may declare a view's types before its query, and PostgreSQL then compares them.
+    fn domain_of_output(
+        &self,
+        query: &ast::Query,
+        at: usize,
+        column: &super::query::OutCol,
+    ) -> Option<DataType> {
+        let stored = || {
+            let (snapshot, (relation, number)) = (self.ctx.snapshot, column.origin);
+            let name = snapshot
+                .column_name(meridian_catalog::ObjectId(relation), ColumnId(number.try_into().ok()?))?;
+            Some(snapshot.user_type(relation)?.fields().iter().find(|f| f.name == name)?.ty.clone())
+        };
+        let cast = || {
+            // Behind a star, the places of items and of columns differ.
+            let mut items = query.body.as_select()?.projection.iter().map_while(|item| match item {
+                ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
+                    Some(expr).filter(|e| !super::row::is_expanded(e))
+                }
+                _ => None,
+            });
+            let ast::Expr::Cast { data_type, .. } = super::expr::strip_nested(items.nth(at)?) else {
+                return None;
+            };
+            self.data_type(data_type).ok()
+        };
+        let declared = cast().or_else(|| (column.origin.1 > 0).then(stored)?);
+        declared.filter(|ty| ty.is_domain() && ty.of_values() == column.ty)
     }
 
     /// The view that a statement is about. `None`: there is none, and IF EXISTS was said.
@@ -187,11 +220,10 @@ impl Binder<'_> {
 
 impl Binder<'_> {
     /// The text of a column's default, which is of the column's type.
-    fn view_default(&mut self, e: &sqlparser::ast::Expr, column: &ViewColumn) -> Result<String> {
-        let scope = Scope::default();
-        let bound = self.expr(e, &mut Cx::new(&scope, Clause::Default))?;
-        self.assign(bound, &column.name, &column.ty, position(e))?;
-        Ok(e.to_string())
+    fn view_default(&mut self, e: &ast::Expr, column: &ViewColumn) -> Result<String> {
+        let text = self.default_text(e, &NewColumn::plain(column.name.clone(), column.ty.clone()))?;
+        // NULL overrides the default of the table below.
+        Ok(text.unwrap_or_else(|| "NULL".to_owned()))
     }
 }
 
@@ -230,7 +262,9 @@ fn check_columns(known: &[ViewColumn], next: &[ViewColumn]) -> Result<()> {
             return Err(invalid(message)
                 .with_hint("Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead."));
         }
-        if (old.ty.oid(), old.ty.type_modifier()) != (new.ty.oid(), new.ty.type_modifier()) {
+        // Views of earlier releases have the type beneath a domain.
+        let shape = |ty: &DataType| (ty.oid(), ty.type_modifier());
+        if shape(&old.ty.of_values()) != shape(&new.ty.of_values()) {
             return Err(invalid(format!(
                 "cannot change data type of view column \"{}\" from {} to {}",
                 old.name, old.ty, new.ty

@@ -133,6 +133,7 @@ impl Binder<'_> {
         let ctx = PlanContext { search_path: &[], param_types: &[], ..self.ctx.clone() };
         let mut inner = Binder::new(&ctx, &parsed.source);
         inner.stored = Some(sql.refs.as_slice().into());
+        inner.only_defines = self.only_defines;
         inner.next_col = self.next_col;
         inner.recursions = self.recursions;
         inner.views = std::mem::take(&mut self.views);

@@ -82,7 +82,7 @@ impl Setting {
     pub(crate) fn function(&self, source: &str) -> Result<String> {
         match self.tokens.as_slice() {
             [TokenWithSpan { token: Token::SingleQuotedString(name), .. }] => Ok(name.clone()),
-            _ => Ok(self.read(source, routine_name)?.name.parts.join(".")),
+            _ => Ok(super::dotted::join(&self.read(source, routine_name)?.name.parts)),
         }
     }
 

@@ -296,6 +296,17 @@ impl Dialect for Postgres {
             parser.advance_token();
             return Some(Ok(Expr::IsNull(Box::new(left.clone()))));
         }
+        // sqlparser takes no `OPERATOR(schema.=)` before ANY and ALL, as dumps have it for the types of extensions.
+        if is_keyword(a, Keyword::OPERATOR)
+            && let [_, _, schema, _, symbol, _, quantifier] = parser.peek_tokens_ref()
+            && d.token == Token::Period
+            && (is_keyword(quantifier, Keyword::ANY) || is_keyword(quantifier, Keyword::ALL))
+        {
+            let op = BinaryOperator::PGCustomBinaryOperator(vec![schema.to_string(), symbol.to_string()]);
+            let quantifier = if is_keyword(quantifier, Keyword::ALL) { Keyword::ALL } else { Keyword::ANY };
+            skip(parser, 7);
+            return Some(quantified(parser, left, op, quantifier));
+        }
         let (negated, operator, next, behind) =
             if is_keyword(a, Keyword::NOT) { (true, b, c, d) } else { (false, a, b, c) };
         if is_keyword(operator, Keyword::BETWEEN) {
@@ -335,16 +346,23 @@ impl Dialect for Postgres {
             _ => return None,
         };
         skip(parser, if negated { 3 } else { 2 });
-        let left = Box::new(left.clone());
-        // The parentheses are read as an expression's: what is a query in them is one here.
-        Some(parser.parse_prefix().map(|right| {
-            let right = Box::new(right);
-            match quantifier {
-                Keyword::ALL => Expr::AllOp { left, compare_op, right },
-                k => Expr::AnyOp { left, compare_op, right, is_some: k == Keyword::SOME },
-            }
-        }))
+        Some(quantified(parser, left, compare_op, quantifier))
     }
+}
+
+/// Reads the operand behind ANY, SOME or ALL.
+fn quantified(
+    parser: &mut Parser,
+    left: &Expr,
+    compare_op: BinaryOperator,
+    quantifier: Keyword,
+) -> Result<Expr, ParserError> {
+    // The parentheses are read as an expression's: what is a query in them is one here.
+    let (left, right) = (Box::new(left.clone()), Box::new(parser.parse_prefix()?));
+    Ok(match quantifier {
+        Keyword::ALL => Expr::AllOp { left, compare_op, right },
+        k => Expr::AnyOp { left, compare_op, right, is_some: k == Keyword::SOME },
+    })
 }
 
 /// What a word begins that sqlparser would take for something else.

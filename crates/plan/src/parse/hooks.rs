@@ -253,11 +253,17 @@ fn begin_options_of_extension(tokens: &mut Vec<TokenWithSpan>) {
 
 /// `TABLE t` is `SELECT * FROM t`.
 fn expand_table(tokens: &mut Vec<TokenWithSpan>) {
-    if tokens.len() > 1 && is_word(&tokens[0].token, "TABLE") {
-        let span = tokens[0].span;
-        let token = |token| TokenWithSpan { token, span };
-        let select = [Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")].map(token);
-        tokens.splice(0..1, select);
+    for at in (0..tokens.len().saturating_sub(1)).rev() {
+        let begins_query = || {
+            let Some(before) = at.checked_sub(1).map(|at| &tokens[at].token) else { return true };
+            let is_label = *before == Token::Period || is_word(before, "AS");
+            *before == Token::LParen || words(tokens, 0, &["INSERT"]) && !is_label
+        };
+        if is_word(&tokens[at].token, "TABLE") && begins_query() {
+            let span = tokens[at].span;
+            let select = [Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")];
+            tokens.splice(at..=at, select.map(|token| TokenWithSpan { token, span }));
+        }
     }
 }
 

@@ -25,6 +25,7 @@ mod cursors;
 mod defined;
 mod dialect;
 mod domains;
+pub(crate) mod dotted;
 mod error;
 mod exclusion;
 mod grants;

@@ -46,6 +46,7 @@ impl Binder<'_> {
     ) -> Result<FromItem> {
         let (rel, cols) = self.spread_rows(table, Locking::PLAIN, false)?;
         self.reach_table(table, &cols);
+        self.partitioned.push((table.clone(), cols.clone()));
         let mut columns = table_columns(table, &cols);
         columns.push(tableoid_column(Expr::column(cols[table.columns.len()], DataType::Oid)));
         let rel = self.guarded(table, rel, &cols)?;

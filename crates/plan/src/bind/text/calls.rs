@@ -6,7 +6,7 @@ use sqlparser::ast;
 use super::Writer;
 use super::expr::{argument_types, operand_types};
 use super::node::{Key, Node, Over, Piece, Window};
-use crate::bind::func::{CallSyntax, call_syntax, is_row_constructor};
+use crate::bind::func::{CallSyntax, is_row_constructor};
 use crate::bind::name_of;
 use crate::bind::order::direction;
 use crate::parse::exclusion;
@@ -17,7 +17,7 @@ impl<'q> Writer<'_, 'q> {
         if let ast::FunctionArguments::Subquery(query) = &f.args {
             return Ok(Node::Subquery { left: Vec::new(), words: "ARRAY".to_owned(), query });
         }
-        let call = call_syntax(f)?;
+        let call = self.b.call_of(f)?;
         if is_row_constructor(f) {
             return Ok(Node::Row(call.args.iter().map(|a| self.settled(a)).collect::<Result<_>>()?));
         }

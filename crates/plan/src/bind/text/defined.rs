@@ -5,7 +5,7 @@ use meridian_datum::{DataType, Result};
 use sqlparser::ast;
 
 use super::Writer;
-use super::node::{Node, Piece};
+use super::node::{By, Node, Piece};
 
 impl<'q> Writer<'_, 'q> {
     /// The name and the arguments of a call as they are stored, if it is one of a user's function.
@@ -53,10 +53,43 @@ impl<'q> Writer<'_, 'q> {
         self.reference(operator.head.id, Part::Whole);
         let typed = operands.iter().zip(&operator.operands).map(|(e, ty)| self.argument(e, Some(ty.clone())));
         let args = typed.collect::<Result<Vec<_>>>()?;
-        let schema = self.b.ctx.snapshot.schema_by_id(operator.head.schema).filter(|_| args.len() == 2);
+        // A default has no references by which to find the operator again, and a prefix operator takes no schema.
+        if !self.keeps_references || args.len() == 1 {
+            return Ok(Some(Node::Call { name: operator.function.name(), args, variadic: false }));
+        }
+        let schema = self.b.ctx.snapshot.schema_by_id(operator.head.schema);
         let symbol = schema
             .map_or_else(|| symbol.to_owned(), |s| format!("OPERATOR({}.{symbol})", quote_ident(&s.name)));
         Ok(Some(Node::Operator { symbol, args }))
+    }
+
+    /// `ROW(...)` whose items are cast to the fields of a composite type; `None` for other expressions and types.
+    pub(super) fn typed_row(&mut self, e: &'q ast::Expr, ty: &DataType) -> Result<Option<Node<'q>>> {
+        let is_named_row = ty.is_composite() && !ty.is_domain() && !crate::bind::row::is_record(ty);
+        let Some(items) =
+            super::expr::row_items(e).filter(|items| is_named_row && items.len() == ty.fields().len())
+        else {
+            return Ok(None);
+        };
+        let mut fields = Vec::with_capacity(items.len());
+        for (item, field) in items.into_iter().zip(ty.fields()) {
+            let node = self.coerced(item, &field.ty.of_values())?;
+            let node = match node {
+                Node::Cast { input, implicit: true, .. } if field.ty.is_domain() => *input,
+                other => other,
+            };
+            let is_cast = matches!(&node, Node::Cast { to, .. } if *to == field.ty);
+            fields.push(match field.ty.is_domain() && !is_cast {
+                true => Node::Cast {
+                    input: Box::new(node),
+                    to: field.ty.clone(),
+                    implicit: true,
+                    by: By::Function,
+                },
+                false => node,
+            });
+        }
+        Ok(Some(Node::Row(fields)))
     }
 
     fn argument(&mut self, e: &'q ast::Expr, ty: Option<DataType>) -> Result<Node<'q>> {

@@ -5,9 +5,11 @@ use meridian_datum::{DataType, Datum, Result, SqlError, Ty, lookup_function, loo
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::Writer;
-use super::node::{By, Node};
+use super::node::{By, Node, Piece};
 use crate::bind::expr::strip_nested;
+use crate::bind::extension::stored_operator;
 use crate::bind::func::{call_syntax, is_row_constructor};
+use crate::bind::operator::operator_schema;
 use crate::bind::ops::operator_symbol;
 use crate::bind::types::common_type;
 use crate::bind::{name_of, names_of};
@@ -66,6 +68,8 @@ impl<'q> Writer<'_, 'q> {
                 Datum::Text(text) => parse_text(self.b.ctx.eval, text, &ty)?,
                 _ => value,
             };
+            // The fields of an interval decide how its literal is read, so PostgreSQL always prints them.
+            let ty = if ty == DataType::Interval { to.clone() } else { ty };
             let constant = Node::Const { value, ty: ty.clone() };
             if *to == ty || *to == DataType::Unknown || implicit {
                 return Ok(constant);
@@ -73,7 +77,9 @@ impl<'q> Writer<'_, 'q> {
             return Ok(Node::Cast { input: Box::new(constant), to: to.clone(), implicit, by: By::Function });
         }
         // A cast that was written stays where it leads into a domain, or drops a modifier.
+        let leaves_domain = !to.is_domain() && matches!(&node, Node::Cast { to, .. } if to.is_domain());
         let is_same = from.same_type(to)
+            && !leaves_domain
             && (implicit
                 || from == to
                 || !to.is_domain() && to.type_modifier() < 0 && from.type_modifier() < 0);
@@ -120,7 +126,8 @@ impl<'q> Writer<'_, 'q> {
             return Ok(binary(symbol, self.coerced(left, &own(&l, &r))?, self.coerced(right, &own(&r, &l))?));
         }
         let types = operand_types(symbol, &l, &r)?;
-        Ok(binary(symbol, self.coerced(left, &types[0])?, self.coerced(right, &types[1])?))
+        let symbol = stored_operator(symbol, &types[0], &types[1]);
+        Ok(binary(&symbol, self.coerced(left, &types[0])?, self.coerced(right, &types[1])?))
     }
 
     fn compare_rows(&mut self, symbol: &str, a: &[&'q ast::Expr], b: &[&'q ast::Expr]) -> Result<Node<'q>> {
@@ -182,8 +189,7 @@ impl<'q> Writer<'_, 'q> {
                     let left = items.iter().map(|i| self.settled(i)).collect::<Result<_>>()?;
                     return Ok(Node::Subquery { left, words: format!(" {symbol} "), query });
                 }
-                if let BinaryOperator::PGCustomBinaryOperator(parts) = op
-                    && let [schema, _] = parts.as_slice()
+                if let Some(schema) = &operator_schema(op)
                     && let Some(node) = self.user_operator(Some(schema), &symbol, &[left, right])?
                 {
                     return Ok(node);
@@ -335,7 +341,7 @@ impl<'q> Writer<'_, 'q> {
             let array = self.cast(array, &ty, &DataType::array(operands[1].without_modifier()), true)?;
             parts.push(Node::Quantified {
                 left: Box::new(self.coerced(e, &operands[0])?),
-                symbol: symbol.to_owned(),
+                symbol: stored_operator(symbol, &operands[0], &operands[1]),
                 all: negated,
                 array: Box::new(array),
             });
@@ -435,11 +441,18 @@ impl<'q> Writer<'_, 'q> {
         let node = self.coerced(right, &array)?;
         let node = self.cast(node, &array, &DataType::array(types[1].without_modifier()), true)?;
         let left = Box::new(self.coerced(left, &types[0])?);
+        let symbol = stored_operator(&symbol, &types[0], &types[1]);
         Ok(Node::Quantified { left, symbol, all, array: Box::new(node) })
     }
 
     fn explicit_cast(&mut self, e: &'q ast::Expr, ty: &ast::DataType) -> Result<Node<'q>> {
         let to = self.b.data_type(ty)?;
+        if let Some(row) = self.typed_row(e, &to)? {
+            return Ok(Node::Syntax(vec![
+                Piece::Node(row),
+                Piece::Text(format!("::{}", self.type_name(&to))),
+            ]));
+        }
         if let ast::Expr::Array(a) = strip_nested(e)
             && to.is_array()
         {
@@ -573,7 +586,7 @@ fn binary<'q>(symbol: &str, left: Node<'q>, right: Node<'q>) -> Node<'q> {
 }
 
 /// The items of `(a, b)` and of `ROW(a, b)`.
-fn row_items(e: &ast::Expr) -> Option<Vec<&ast::Expr>> {
+pub(super) fn row_items(e: &ast::Expr) -> Option<Vec<&ast::Expr>> {
     match strip_nested(e) {
         ast::Expr::Tuple(items) => Some(items.iter().collect()),
         ast::Expr::Function(f) if is_row_constructor(f) => call_syntax(f).ok().map(|c| c.args),
@@ -627,6 +640,16 @@ pub(super) fn argument_types(name: &str, types: &[DataType]) -> Vec<DataType> {
         };
         let ty = if *first == DataType::Timestamp { DataType::Timestamp } else { DataType::TimestampTz };
         return vec![ty.clone(), ty, DataType::Interval];
+    }
+    // Functions that take a document apart into rows.
+    match (name.split_once('_'), types) {
+        (Some(("json", _)), [DataType::Unknown]) if lookup_function(name, types).is_err() => {
+            return vec![DataType::Json];
+        }
+        (Some(("jsonb", _)), [DataType::Unknown]) if lookup_function(name, types).is_err() => {
+            return vec![DataType::Jsonb];
+        }
+        _ => {}
     }
     let scalar = match name {
         "regexp_split_to_table" => "regexp_split_to_array",

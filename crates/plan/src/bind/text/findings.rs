@@ -2,9 +2,9 @@
 //!
 //! The parts are known by their addresses: a tree stays where it is from when it is bound until its text is written.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
-use meridian_catalog::Relation;
+use meridian_catalog::{Relation, TableId};
 use meridian_datum::{DataType, Datum};
 use sqlparser::ast;
 
@@ -28,6 +28,8 @@ pub(in crate::bind) struct Findings {
     items: HashMap<usize, FromScope>,
     froms: HashMap<usize, FromScope>,
     types: HashMap<usize, Vec<DataType>>,
+    /// The tables whose primary keys a GROUP BY relies on.
+    pub(in crate::bind) keys: BTreeSet<TableId>,
 }
 
 fn address<T>(part: &T) -> usize {

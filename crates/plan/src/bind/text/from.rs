@@ -7,7 +7,7 @@ use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 use super::Writer;
 use super::names::{alias_of, factors, fixed_name};
 use super::node::{JOIN, STEP};
-use crate::bind::names_of;
+use crate::bind::{name_of, names_of};
 
 impl<'q> Writer<'_, 'q> {
     /// An item of FROM with its joins.
@@ -171,7 +171,19 @@ impl<'q> Writer<'_, 'q> {
         }
         if let Some(name) = shown.filter(|_| has_alias) {
             self.texts(&[" ", &quote_ident(&name)]);
-            if has_columns {
+            if let Some(alias) = alias.filter(|a| a.columns.iter().any(|c| c.data_type.is_some())) {
+                let mut columns = Vec::new();
+                for (name, ty) in
+                    alias.columns.iter().filter_map(|c| Some((name_of(&c.name), c.data_type.as_ref()?)))
+                {
+                    columns.push(format!(
+                        "{} {}",
+                        quote_ident(&name),
+                        self.type_name(&self.b.data_type(ty)?)
+                    ));
+                }
+                self.texts(&["(", &columns.join(", "), ")"]);
+            } else if has_columns {
                 let names = self.column_names(factor);
                 self.text(&names);
             }
@@ -204,7 +216,7 @@ impl<'q> Writer<'_, 'q> {
     ) -> Result<()> {
         self.text(if args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
         let mut parts = names_of(name)?;
-        let mut function = parts.join(".");
+        let mut function = crate::parse::dotted::join(&parts);
         if self.b.routines_named(&function).is_empty() {
             function = parts.pop().unwrap_or_default();
         }

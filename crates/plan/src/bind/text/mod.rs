@@ -34,6 +34,8 @@ pub(super) struct Writer<'b, 'q> {
     b: &'b Binder<'b>,
     findings: &'q Findings,
     refs: Vec<(ObjectId, Part)>,
+    /// `false` where only the text is stored.
+    keeps_references: bool,
     out: String,
     indent: i32,
     levels: Vec<Level<'q>>,
@@ -97,7 +99,9 @@ impl Binder<'_> {
         let mut writer = Writer::new(self, findings);
         writer.levels.push(Level::of_view());
         writer.query(query, Names::OfView, names)?;
-        Ok(Sql { text: writer.out, refs: writer.refs, ..Sql::default() })
+        let mut sql = Sql { text: writer.out, refs: writer.refs, ..Sql::default() };
+        sql.state_keys(findings.keys.iter().copied());
+        Ok(sql)
     }
 
     /// The text of a condition over a row of a table, which was bound with these findings.
@@ -119,10 +123,11 @@ impl Binder<'_> {
     /// The text of an expression over nothing that gives a column of a type its value.
     pub(super) fn default_sql(&self, e: &ast::Expr, findings: &Findings, ty: &DataType) -> Result<String> {
         let mut writer = Writer::new(self, findings);
+        writer.keeps_references = false;
         writer.levels.push(Level::default());
         let node = match writer.ty(e) {
             DataType::Unknown => writer.coerced(e, &ty.of_values())?,
-            _ => writer.settled(e)?,
+            _ => writer.typed_row(e, ty)?.map_or_else(|| writer.settled(e), Ok)?,
         };
         writer.node(&node, false)?;
         let sql = Sql { text: writer.out, refs: writer.refs, ..Sql::default() };
@@ -163,7 +168,15 @@ fn parts_of(query: &ast::Query) -> Result<Parts<'_>> {
 
 impl<'b, 'q> Writer<'b, 'q> {
     fn new(b: &'b Binder<'b>, findings: &'q Findings) -> Self {
-        Writer { b, findings, refs: Vec::new(), out: String::new(), indent: 0, levels: Vec::new() }
+        Writer {
+            b,
+            findings,
+            refs: Vec::new(),
+            keeps_references: true,
+            out: String::new(),
+            indent: 0,
+            levels: Vec::new(),
+        }
     }
 }
 
@@ -210,6 +223,8 @@ impl<'q> Writer<'_, 'q> {
             // SQL's `character` has a length of 1.
             DataType::Char(None) => "bpchar".to_owned(),
             DataType::Array(element) if **element == DataType::Char(None) => "bpchar[]".to_owned(),
+            // So has `bit`, unless it is quoted.
+            _ if ty.to_string() == "bit" => "\"bit\"".to_owned(),
             _ => ty.to_string(),
         }
     }

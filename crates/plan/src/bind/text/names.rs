@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use meridian_catalog::{ColumnId, ObjectId, Part, Relation, TableId, quote_ident};
+use meridian_catalog::{ColumnId, Object, ObjectId, Part, Relation, TableId, quote_ident};
 use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, TableFactor};
 
@@ -249,8 +249,10 @@ impl<'q> Writer<'_, 'q> {
     fn beneath_domain(&self, (relation, number): (u32, i16)) -> Option<DataType> {
         let snapshot = self.b.ctx.snapshot;
         let column = ColumnId(u32::from(number.unsigned_abs()));
-        let table = snapshot.table(TableId(relation))?;
-        let ty = &table.columns.iter().find(|c| c.id == column)?.ty;
+        let ty = match snapshot.object(ObjectId(relation)) {
+            Some(Object::View(view)) => &view.columns.get((column.0 as usize).checked_sub(1)?)?.ty,
+            _ => &snapshot.table(TableId(relation))?.columns.iter().find(|c| c.id == column)?.ty,
+        };
         ty.is_domain().then(|| ty.of_values())
     }
 

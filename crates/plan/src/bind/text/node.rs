@@ -314,7 +314,9 @@ impl<'q> Writer<'_, 'q> {
             N::Cast { input, to, .. } => {
                 match &**input {
                     // The type is said once.
-                    N::Const { value, ty } if ty.same_type(to) => self.constant_value(value, ty),
+                    N::Const { value, ty } if ty.same_type(to) && ty.is_domain() == to.is_domain() => {
+                        self.constant_value(value, ty)
+                    }
                     _ => {
                         self.open();
                         self.operand(input, false, node)?;
@@ -522,6 +524,9 @@ impl<'q> Writer<'_, 'q> {
 
     /// A constant that reads back as one of the same type. With `labels` the type is always said.
     fn constant(&mut self, value: &Datum, ty: &DataType, labels: bool) {
+        if let Some(array) = meridian_catalog::stored_labels(value, ty) {
+            return self.text(&array);
+        }
         let label = match ty {
             _ if value.is_null() => true,
             DataType::Bool | DataType::Unknown => labels,

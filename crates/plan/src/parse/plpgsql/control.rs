@@ -169,7 +169,7 @@ impl Parser<'_> {
         // A name, with or without arguments, is a cursor's.
         let is_name = |t: &Token| {
             matches!(t, Token::Word(w) if w.quote_style.is_some()
-                || !["SELECT", "VALUES", "TABLE", "WITH"].iter().any(|q| w.value.eq_ignore_ascii_case(q)))
+                || !["SELECT", "VALUES", "TABLE", "WITH", "EXPLAIN"].iter().any(|q| w.value.eq_ignore_ascii_case(q)))
         };
         if is_name(&tokens[0].token) && (tokens.len() == 1 || tokens[1].token == Token::LParen) {
             let variable = one("cursor FOR loop")?;

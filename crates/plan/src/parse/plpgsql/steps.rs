@@ -18,6 +18,7 @@ const SQL_WORDS: &[&str] = &[
     "COMMENT",
     "COPY",
     "CREATE",
+    "DEALLOCATE",
     "DELETE",
     "DISCARD",
     "DO",
