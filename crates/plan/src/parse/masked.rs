@@ -9,6 +9,10 @@ use super::lexer;
 /// Bytes of a text that is read for this.
 const READ_BYTES_MAX: usize = 1 << 20;
 
+/// Parts of the words that stand beside passwords and keys. `crypt` is also in `encrypt` and `pgp_sym_decrypt`, and the
+/// connection string of a subscription can spell its password in many ways.
+const NEAR_PASSWORDS: [&str; 7] = ["passw", "passphrase", "crypt", "hmac", "armor", "pgp_", "connection"];
+
 /// A text with `_` for each string and number, and without comments. `None` if it is not SQL, or very long.
 pub fn masked(sql: &str) -> Option<String> {
     if sql.len() > READ_BYTES_MAX {
@@ -47,8 +51,9 @@ pub fn masked(sql: &str) -> Option<String> {
 /// The text decides, not the parsed statement, because passwords also stand in statements that do not parse, in bodies
 /// of DO blocks and in connection strings.
 pub fn without_passwords(sql: &str) -> Cow<'_, str> {
-    const WORD: &[u8] = b"password";
-    let has_word = sql.as_bytes().windows(WORD.len()).any(|bytes| bytes.eq_ignore_ascii_case(WORD));
+    let contains =
+        |word: &&str| sql.as_bytes().windows(word.len()).any(|w| w.eq_ignore_ascii_case(word.as_bytes()));
+    let has_word = NEAR_PASSWORDS.iter().any(contains);
     // A URL has credentials before an `@`, or among its parameters.
     let has_credentials = |after_scheme: &str| {
         after_scheme.chars().take_while(|c| !c.is_whitespace()).any(|c| matches!(c, '@' | '?'))
@@ -70,6 +75,11 @@ mod tests {
             ("create user ann PassWord 'x'", "create user ann PassWord _"),
             ("do $$ begin alter role ann password 'x'; end $$", "do _"),
             ("alter subscription s connection 'postgresql://ann:x@b/c'", "alter subscription s connection _"),
+            ("select hash = CRYPT('x', hash) from login", "select hash = CRYPT(_, hash) from login"),
+            ("select pgp_sym_decrypt(card, 'x')", "select pgp_sym_decrypt(card, _)"),
+            ("select hmac(a, 'x', b)", "select hmac(a, _, b)"),
+            ("insert into ring values (dearmor('x'))", "insert into ring values (dearmor(_))"),
+            ("alter subscription s connection 'postgres://ann:x y@b'", "alter subscription s connection _"),
             ("backup into 's3://b/c?key=x'", "backup into _"),
             ("alter role ann password 'x", "<a statement that may hold a password>"),
         ];
