@@ -82,6 +82,14 @@ pub enum Expr {
         /// What is asked.
         rules: Arc<DomainRules>,
     },
+    /// A volatile operand that the binder has copied, as that of `CASE random() WHEN`. Its copies within one expression
+    /// are evaluated once for a row.
+    Shared {
+        /// The operand.
+        input: Box<Expr>,
+        /// The same in all copies.
+        id: usize,
+    },
     /// Conjunction in Kleene logic; evaluation may stop at the first false.
     And(Vec<Expr>),
     /// Disjunction in Kleene logic; evaluation may stop at the first true.
@@ -217,6 +225,8 @@ pub struct Subquery {
     pub plan: Arc<Plan>,
     /// Values from the enclosing row, which the plan reads as [`Expr::Outer`].
     pub args: Vec<Expr>,
+    /// The plan calls a volatile function, so equal `args` may give different answers.
+    pub is_volatile: bool,
     /// The type of the value.
     pub ty: DataType,
 }
@@ -261,7 +271,7 @@ impl Expr {
             | Expr::Array { ty, .. }
             | Expr::Subscript { ty, .. } => ty.clone(),
             Expr::Cast { to, .. } => to.of_values(),
-            Expr::Domain { input, .. } => input.ty(),
+            Expr::Domain { input, .. } | Expr::Shared { input, .. } => input.ty(),
             Expr::Call { function, .. } => function.result_type.clone(),
             Expr::Session { function, .. } => function.result_type(),
             Expr::Routine { routine, .. } => routine.result.clone(),
@@ -318,6 +328,7 @@ impl Expr {
             | Expr::Row(args) => args.iter().for_each(f),
             Expr::Cast { input, .. }
             | Expr::Domain { input, .. }
+            | Expr::Shared { input, .. }
             | Expr::Not(input)
             | Expr::IsNull { input, .. }
             | Expr::IsBool { input, .. }
@@ -371,6 +382,7 @@ impl Expr {
             | Expr::Row(args) => args.iter_mut().for_each(f),
             Expr::Cast { input, .. }
             | Expr::Domain { input, .. }
+            | Expr::Shared { input, .. }
             | Expr::Not(input)
             | Expr::IsNull { input, .. }
             | Expr::IsBool { input, .. }
@@ -426,6 +438,7 @@ impl Expr {
             Expr::Call { function, .. } => function.def.volatility == Volatility::Volatile,
             Expr::Session { function, .. } => function.is_volatile(),
             Expr::Routine { routine, .. } => routine.desc.volatility == RoutineVolatility::Volatile,
+            Expr::Subquery(s) => s.is_volatile && !s.args.is_empty(),
             _ => false,
         })
     }
@@ -433,6 +446,11 @@ impl Expr {
     /// Whether it calls a function whose result may be many times larger than its arguments.
     pub fn expands(&self) -> bool {
         self.any(&mut |e| matches!(e, Expr::Call { function, .. } if function.def.expands()))
+    }
+
+    /// `true` for a NULL on its way into a NOT NULL domain: an error for each row, and none without rows.
+    pub fn is_refused_null(&self) -> bool {
+        matches!(self, Expr::Domain { input, rules } if rules.not_null && input.as_const().is_some_and(Datum::is_null))
     }
 
     /// Whether a subquery is in it.

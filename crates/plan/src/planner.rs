@@ -265,6 +265,7 @@ fn query_statement(
         single_operation,
         writes_apart,
         locks_for_session: false,
+        has_effects: false,
         writes_by_calls: false,
         is_costly: false,
         cacheable: true,
@@ -298,6 +299,7 @@ fn finish(
     planned.is_read_only &= !binder.calls_volatile;
     planned.is_costly = binder.is_costly;
     planned.cacheable &= !binder.time_dependent;
+    planned.has_effects = binder.has_effects;
     planned.locks_for_session = binder.locks_for_session;
     Ok(planned)
 }
@@ -325,6 +327,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         single_operation: false,
         writes_apart: false,
         locks_for_session: false,
+        has_effects: false,
         writes_by_calls: false,
         is_costly: false,
         cacheable: false,

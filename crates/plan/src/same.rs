@@ -80,7 +80,7 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
             r.ty == s.ty && same_expr(x, y)
         }
         (E::And(x), E::And(y)) | (E::Or(x), E::Or(y)) | (E::Row(x), E::Row(y)) => list(x, y),
-        (E::Not(x), E::Not(y)) => same_expr(x, y),
+        (E::Not(x), E::Not(y)) | (E::Shared { input: x, .. }, E::Shared { input: y, .. }) => same_expr(x, y),
         (E::IsNull { input: x, negated: n }, E::IsNull { input: y, negated: m }) => n == m && same_expr(x, y),
         (E::IsBool { input: x, value: v, negated: n }, E::IsBool { input: y, value: w, negated: m }) => {
             v == w && n == m && same_expr(x, y)

@@ -127,6 +127,8 @@ pub enum SessionStatement {
         routine: Arc<Routine>,
         /// One argument for each parameter that goes in, without input row.
         args: Vec<Expr>,
+        /// For each parameter that comes back, the name of the variable that is its argument, if it is one.
+        targets: Vec<Option<Vec<String>>>,
     },
     /// `CREATE`, `ALTER` and `DROP SUBSCRIPTION`
     Subscription(Box<SubscriptionStatement>),

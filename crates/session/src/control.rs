@@ -94,7 +94,7 @@ impl Session {
                 self.send_warnings(sink);
                 "DO"
             }
-            SessionStatement::Call { routine, args } => {
+            SessionStatement::Call { routine, args, .. } => {
                 let row = Box::pin(self.run_procedure(routine, args, params, sink)).await?;
                 self.send_warnings(sink);
                 if let Some(rows) = rows {

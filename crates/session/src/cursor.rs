@@ -442,7 +442,7 @@ impl Session {
             let numbers = stored.go(direction);
             let mut fetched = stored.all.gather(&numbers);
             if let Some(keys) = &running.keys {
-                let row = (1..=stored.count()).contains(&stored.at).then_some(stored.at as usize - 1);
+                let row = (1..=stored.count()).contains(&stored.at).then(|| stored.at as usize - 1);
                 running.current = row.map(|row| keys.at(&stored.all, row, &running.statement));
                 fetched = keys.shown(&fetched);
             }

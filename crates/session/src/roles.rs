@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use meridian_catalog::{
-    Authority, CatalogSnapshot, DatabaseDesc, ObjectId, Part, Privileges, ROOT, RoleDesc, permission_denied,
-    settings_in,
+    Authority, CatalogSnapshot, DatabaseDesc, Object, ObjectId, Part, Privileges, ROOT, RoleDesc,
+    permission_denied, settings_in,
 };
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::sql_error;
@@ -175,7 +175,7 @@ impl Session {
     }
 
     /// Refuses settings of a role or a database that are unknown, invalid, or for superusers to change. A stored `role`
-    /// is checked at each login instead.
+    /// is checked at each login instead. The SET clauses of a routine are checked here and at each call.
     pub(crate) fn check_settings_of_roles(&self, ddl: &Ddl) -> Result<(), SqlError> {
         let catalog = self.snapshot();
         match ddl {
@@ -183,6 +183,11 @@ impl Session {
                 let database = catalog.databases().find(|database| ObjectId::from(database.id) == *id);
                 let before = database.map(|database| settings_in(&database.notes.hints)).unwrap_or_default();
                 self.check_stored_settings(&before, &settings_in(hints), |(name, value)| (name, value))
+            }
+            Ddl::CreateObject(Object::Routine(new)) | Ddl::ReplaceObject(Object::Routine(new)) => {
+                let is_kept = |setting| matches!(catalog.object(new.head.id), Some(Object::Routine(old)) if old.settings.contains(setting));
+                let mut added = new.settings.iter().filter(|s| !is_kept(*s));
+                self.as_setter(|setter| added.try_for_each(|(name, value)| setter.check(name, Some(value))))
             }
             Ddl::Roles(changes) => changes.iter().try_for_each(|change| {
                 let (RoleChange::Create { role, .. } | RoleChange::Replace { role, .. }) = change else {

@@ -60,6 +60,7 @@ fn format_type(args: &[Datum], scope: Scope<'_>) -> Datum {
     let text = match DataType::from_oid(oid, modifier.map_or(-1, |m| m as i32)) {
         // With an explicit -1, which columns have, the bare name is not SQL's `character`, whose length is 1.
         Some(DataType::Char(None)) if modifier.is_some() => "bpchar".to_owned(),
+        Some(DataType::Array(e)) if *e == DataType::Char(None) && modifier.is_some() => "bpchar[]".to_owned(),
         Some(t) => builtin_type_text(&t, scope),
         None if oid == 0 => "-".to_owned(),
         None => type_text_in(oid, scope).unwrap_or_else(|| "???".to_owned()),

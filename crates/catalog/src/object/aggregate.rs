@@ -45,7 +45,7 @@ impl AggregateDesc {
     }
 
     /// All functions that it names.
-    pub(crate) fn callees(&self) -> impl Iterator<Item = &Callee> {
+    pub fn callees(&self) -> impl Iterator<Item = &Callee> {
         let of_folds = self.folds().flat_map(|fold| std::iter::once(&fold.step).chain(&fold.finish));
         of_folds.chain(&self.combine).chain(self.moving.iter().map(|(_, inverse)| inverse))
     }

@@ -19,7 +19,7 @@ pub(super) fn pg_stats(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for (t, schema) in ctx.tables() {
         let Some(known) = snapshot.statistics(t.id) else { continue };
         // Common values would tell of rows that policies hide.
-        if t.notes.security.enabled && !who.is(&t.owner) {
+        if who.is_policed_in(t) {
             continue;
         }
         let reads_all = who.may(snapshot, t.id.into(), Part::Whole).has(Privileges::SELECT);

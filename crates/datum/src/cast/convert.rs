@@ -83,11 +83,10 @@ pub(super) fn convert(
         }
         (Datum::Record(r), D::Record) => Datum::Record(r),
         (Datum::Record(r), D::User(_)) if r.len() == to.fields().len() => {
-            let (old, new) = (from.fields(), to.fields());
-            let cast_field = |(i, value): (usize, &Datum)| match old.get(i) {
-                Some(f) => cast(ctx, value.clone(), &f.ty, &new[i].ty, context),
-                // The planner has cast each field of a row that was written out.
-                None => Ok(value.clone()),
+            let cast_field = |(at, value): (usize, &Datum)| {
+                let to = to.fields()[at].ty.base();
+                let from = from.fields().get(at).map_or_else(|| field_type(value, &to), |own| own.ty.base());
+                cast(ctx, value.clone(), &from, &to, context)
             };
             Datum::Record(r.iter().enumerate().map(cast_field).collect::<Result<Vec<_>>>()?.into())
         }
@@ -330,4 +329,16 @@ fn pad(text: Arc<str>, n: usize) -> Arc<str> {
     padded.push_str(&text);
     crate::compare::pad(&mut padded, n - have);
     padded.into()
+}
+
+/// The type of a field of an anonymous record, which only its value tells. Several types share a representation.
+fn field_type(value: &Datum, wanted: &DataType) -> DataType {
+    let natural = crate::natural_type(value);
+    let is_wanted = match value {
+        Datum::Int(_) => wanted.is_oid_like() || *wanted == DataType::InternalChar,
+        Datum::Text(_) => matches!(wanted, DataType::Json | DataType::InternalChar | DataType::Void),
+        Datum::Array(_) => matches!(wanted, DataType::Int2Vector | DataType::OidVector),
+        _ => false,
+    };
+    if is_wanted { wanted.clone() } else { natural }
 }

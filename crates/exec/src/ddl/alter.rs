@@ -73,7 +73,7 @@ impl Slot {
                 Source::Using(column.and_then(|c| c.default.clone()).unwrap_or_default())
             }
             (.., Some(value)) => Source::Value(value.clone()),
-            (_, Some(e), _) if e.is_volatile() => Source::Default,
+            (_, Some(e), _) if e.is_volatile() || e.is_refused_null() => Source::Default,
             _ => Source::Value(Datum::Null),
         }
     }

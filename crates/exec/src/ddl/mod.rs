@@ -207,7 +207,9 @@ fn check_changes(changes: &[CatalogChange]) -> Result<()> {
             refuse_temporary(&table.references())?;
             refuse_fault(table, table.fault())
         }
-        CatalogChange::CreateObject(object) => refuse_temporary(&object.references()),
+        CatalogChange::CreateObject(object) | CatalogChange::ReplaceObject(object) => {
+            refuse_temporary(&object.references())
+        }
         _ => Ok(()),
     })
 }
@@ -463,6 +465,7 @@ fn placeholder() -> PlannedStatement {
         single_operation: false,
         writes_apart: false,
         locks_for_session: false,
+        has_effects: false,
         writes_by_calls: false,
         is_costly: false,
         cacheable: false,

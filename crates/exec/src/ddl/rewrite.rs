@@ -19,6 +19,7 @@ use super::rows::RowPages;
 use super::{ATTEMPTS_MAX, DdlServices, LOCKED, backfill};
 use crate::context::Statement;
 use crate::dml::key_text;
+use crate::exclusion::Exclusion;
 use crate::kv_error::is_retry;
 use crate::table::{IndexWriter, TableWriter};
 
@@ -199,6 +200,10 @@ async fn rows(
         stopped => return Ok(stopped),
     }
     let table = &alteration.table;
+    if alteration.rewrites {
+        let statement = services.reading(planned).await?;
+        check_exclusions(&statement, &statement.catalog, table).await?;
+    }
     if alteration.new_indexes.is_empty() {
         return Ok(Directive::Go);
     }
@@ -249,6 +254,18 @@ pub(super) async fn in_transaction(
         let rows: Vec<Vec<Datum>> = (0..rows.len()).map(|r| rows.row(r)).collect();
         let writes = copy.writes(statement, &*statement.txn, &rows).await?;
         statement.wait(statement.txn.write(writes)).await?;
+    }
+    if alteration.rewrites {
+        check_exclusions(statement, catalog, &alteration.table).await?;
+    }
+    Ok(())
+}
+
+/// Checks the exclusion constraints and deferrable keys of rewritten rows. Their entries do not collide in [`Copier`].
+async fn check_exclusions(statement: &Statement, catalog: &CatalogSnapshot, table: &TableDesc) -> Result<()> {
+    let ids: Vec<IndexId> = table.indexes.iter().filter(|i| i.excluded.is_some()).map(|i| i.id).collect();
+    for exclusion in Exclusion::of(catalog, &backfill::entries(catalog, table, &ids)?)? {
+        exclusion.check_all(statement, &*statement.txn, table, &mut |_| Ok(())).await?;
     }
     Ok(())
 }

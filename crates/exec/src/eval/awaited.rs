@@ -29,7 +29,8 @@ const SLEEP_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 pub(super) fn is_call(e: &Expr) -> bool {
     match e {
         Expr::Session { function, .. } => function.is_awaited(),
-        Expr::Routine { .. } => true,
+        Expr::Routine { .. } | Expr::Shared { .. } => true,
+        Expr::Subquery(s) => s.is_volatile,
         Expr::Domain { rules, .. } => domain::any_check(rules, calls),
         _ => false,
     }
@@ -42,11 +43,14 @@ pub(super) fn calls(e: &Expr) -> bool {
 
 /// Whether a value may be another one when it is asked for again. Answers of these functions are kept.
 fn changes(e: &Expr) -> bool {
-    e.any(&mut |e| match e {
+    let mut found = match e {
+        Expr::Shared { .. } => return false,
         Expr::Call { function, .. } => function.def.volatility == Volatility::Volatile,
         Expr::Session { function, .. } => function.is_volatile() && !function.is_awaited(),
         _ => false,
-    })
+    };
+    e.for_each_child(&mut |child| found = found || changes(child));
+    found
 }
 
 /// Makes the calls of some expressions over the rows of a batch, or over the one row, and adds their answers to those of
@@ -62,6 +66,7 @@ pub(super) async fn call_all(
             for at in 0..batch.len() {
                 ctx.stmt.expect_rows((batch.len() - at - 1) as u64);
                 for e in exprs {
+                    answers.shared.clear();
                     walk(ctx, e, Row::Batch(batch, at), batch.len(), answers).await?;
                 }
                 // Many values take a while.
@@ -72,6 +77,7 @@ pub(super) async fn call_all(
         }
         Rows::One(row) => {
             for e in exprs {
+                answers.shared.clear();
                 walk(ctx, e, row, 0, answers).await?;
             }
         }
@@ -98,6 +104,26 @@ fn walk<'f>(
             return Ok(());
         }
         match e {
+            Expr::Subquery(s) if s.is_volatile => {
+                let value = ctx.answer(s, row).await?;
+                answers.add(&**s, row, rows, value);
+                Ok(())
+            }
+            // Its left side was evaluated with it.
+            Expr::Subquery(_) => Ok(()),
+            Expr::Shared { input, id } => {
+                let value = match answers.shared.iter().find(|(known, _)| known == id) {
+                    Some((_, value)) => value.clone(),
+                    None => {
+                        walk(ctx, input, row, rows, answers).await?;
+                        let value = ctx.scope_with(answers).datum(input, row)?;
+                        answers.shared.push((*id, value.clone()));
+                        value
+                    }
+                };
+                answers.add(e, row, rows, value);
+                Ok(())
+            }
             Expr::Case { branches, otherwise, .. } if !branches.iter().any(|(when, _)| changes(when)) => {
                 for (when, value) in branches {
                     walk(ctx, when, row, rows, answers).await?;

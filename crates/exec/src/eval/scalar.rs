@@ -65,6 +65,9 @@ impl Scope<'_> {
                 self.check_domain(&value, rules)?;
                 Ok(value)
             }
+            Expr::Shared { input, .. } => {
+                self.answer(super::subquery::address(e), row).unwrap_or_else(|| self.datum(input, row))
+            }
             Expr::And(args) => self.kleene(args, row, false),
             Expr::Or(args) => self.kleene(args, row, true),
             Expr::Not(input) => {

@@ -14,7 +14,7 @@ use meridian_plan::{Expr, same_value};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-use super::awaited::{Rows, call_all, is_call};
+use super::awaited::{Rows, call_all, calls, is_call};
 use super::{Row, Scope};
 use crate::context::Ctx;
 use crate::ops;
@@ -23,6 +23,8 @@ use crate::ops;
 #[derive(Debug, Default)]
 pub struct Resolved {
     answers: Vec<(usize, Answer)>,
+    /// The values of [`Expr::Shared`] by id, in the expression and the row whose calls are being made.
+    pub(super) shared: Vec<(usize, Datum)>,
 }
 
 #[derive(Debug)]
@@ -36,11 +38,11 @@ enum Answer {
 impl Resolved {
     /// No subqueries.
     pub const fn none() -> Self {
-        Resolved { answers: Vec::new() }
+        Resolved { answers: Vec::new(), shared: Vec::new() }
     }
 
     /// Adds the answer of a call for a row of a batch of `rows` rows, or for the only one, where these are 0.
-    pub(super) fn add(&mut self, call: &Expr, row: Row<'_>, rows: usize, answer: Datum) {
+    pub(super) fn add<T>(&mut self, call: &T, row: Row<'_>, rows: usize, answer: Datum) {
         let (Row::Batch(_, at), 1..) = (row, rows) else {
             return self.answers.push((address(call), Answer::Constant(Ok(answer))));
         };
@@ -129,6 +131,7 @@ impl<'e> Asked<'e> {
     fn look(&mut self, e: &'e Expr) -> bool {
         let mut calls = false;
         match e {
+            Expr::Subquery(s) if s.is_volatile => calls = true,
             Expr::Subquery(s) => self.subqueries.push(s),
             Expr::Const(..) | Expr::Column { .. } | Expr::Param { .. } | Expr::Outer { .. } => {}
             other => {
@@ -187,12 +190,12 @@ impl<'a> Ctx<'a> {
     }
 
     /// The value of a subquery for one row.
-    async fn answer(&self, s: &Subquery, row: Row<'_>) -> Result<Datum> {
+    pub(super) async fn answer(&self, s: &Subquery, row: Row<'_>) -> Result<Datum> {
         let mut inputs: SmallVec<[&Expr; 4]> = s.args.iter().collect();
         if let SubqueryKind::Any(c) | SubqueryKind::All(c) = &s.kind {
             inputs.extend(&c.left);
         }
-        let resolved = if inputs.iter().any(|e| e.has_subquery()) {
+        let resolved = if inputs.iter().any(|e| e.has_subquery() || calls(e)) {
             Box::pin(self.resolve_row(inputs.iter().copied(), row)).await?
         } else {
             Resolved::none()
@@ -203,6 +206,9 @@ impl<'a> Ctx<'a> {
         if s.args.is_empty() {
             let rows = self.constant_rows(s).await?;
             return self.value_of(s, &rows, left);
+        }
+        if s.is_volatile {
+            return self.value_of(s, &self.run_subquery(s, args).await?, left);
         }
         let cached = self.stmt.subqueries.values.lock().get(&(address(s), Arguments(key.clone()))).cloned();
         if let Some(value) = cached {
@@ -239,6 +245,7 @@ impl<'a> Ctx<'a> {
         let mut memory = self.stmt.memory.reservation();
         let mut rows = Vec::new();
         let mut op = ops::build(ctx, &s.plan)?;
+        op.limit(enough);
         while rows.len() < enough
             && let Some(batch) = op.next().await?
         {
@@ -321,7 +328,9 @@ impl<'a> Ctx<'a> {
 
 fn has_left(s: &Subquery) -> bool {
     match &s.kind {
-        SubqueryKind::Any(c) | SubqueryKind::All(c) => c.left.iter().any(|e| !e.is_row_independent()),
+        SubqueryKind::Any(c) | SubqueryKind::All(c) => {
+            c.left.iter().any(|e| !e.is_row_independent() || e.is_volatile())
+        }
         _ => false,
     }
 }

@@ -238,7 +238,7 @@ impl<'a> Ahead<'a> {
         ctx: Ctx<'_>,
         other: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        if !ctx.stmt.planned.is_read_only {
+        if !ctx.stmt.planned.is_read_only || ctx.stmt.planned.has_effects {
             return other.await;
         }
         let read = async {

@@ -68,6 +68,13 @@ impl Operator for UnionOp<'_> {
         })
     }
 
+    fn limit(&mut self, rows: usize) {
+        if self.distinct.is_none() {
+            self.left.input.limit(rows);
+            self.right.input.limit(rows);
+        }
+    }
+
     fn spent(&self) -> Spent {
         self.distinct.as_ref().map(Distinct::spent).unwrap_or_default()
     }

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use meridian_datum::func::parts;
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
-use meridian_plan::VariableType;
 use meridian_plan::routine::syntax::{Kept, Sql, Target};
+use meridian_plan::session::SessionStatement;
+use meridian_plan::{StatementPlan, VariableType};
 
+use super::sql::Rows;
 use super::steps::Run;
 use super::variables::{Place, RowValue};
 
@@ -29,6 +31,22 @@ impl Run<'_, '_> {
             self.give(target, Assigned::Value(value, ty)).await?;
         }
         Ok(())
+    }
+
+    /// Gives the output parameters of a CALL to the variables that were its arguments. `false` for other statements.
+    pub(super) async fn put_outputs(&mut self, rows: &Rows) -> Result<bool> {
+        let StatementPlan::Session(statement) = &rows.query.1.plan else { return Ok(false) };
+        let SessionStatement::Call { targets, .. } = &**statement else { return Ok(false) };
+        for ((path, (name, ty)), value) in targets.iter().zip(&*rows.fields).zip(rows.rows.concat()) {
+            let path = path.clone().ok_or_else(|| {
+                let message = format!(
+                    "procedure parameter \"{name}\" is an output parameter but corresponding argument is not writable"
+                );
+                SqlError::new(SqlState::SYNTAX_ERROR, message)
+            })?;
+            self.give(&Target { path, subscripts: Vec::new() }, Assigned::Value(value, ty.clone())).await?;
+        }
+        Ok(true)
     }
 
     fn check_width(&mut self, targets: usize, row: &RowValue) -> Result<()> {

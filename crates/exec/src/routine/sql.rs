@@ -317,21 +317,19 @@ impl<'h, 'b> Run<'h, 'b> {
 
     /// A value as one of another type, as by an assignment. What no cast takes there goes by its text, as in PostgreSQL.
     pub(super) async fn convert(&mut self, value: Datum, from: &DataType, to: &DataType) -> Result<Datum> {
-        let is_domain = to.user_type().is_some_and(|t| t.base().is_some());
+        let is_domain = to.is_domain() || from != to && !value.is_null() && has_domain(to);
         if !is_domain && (value.is_null() || from == to) {
             return Ok(value);
         }
         let is_name = |ty: &DataType| ty.is_oid_like() && *ty != DataType::Oid;
         if is_domain || is_name(to) && from.is_string() || is_name(from) && to.is_string() {
             // These need the catalog.
-            let text = format!("$1::{to}");
-            let own = Sql { text: text.into(), line: 0, kept: Kept::default() };
-            let statement = parse_one(&format!("SELECT {}", own.text))?;
+            let statement = parse_one(&format!("SELECT $1::{}", to.stored_name()))?;
             let path = self.path();
             let types = [from.clone()];
             let planned =
                 self.with_context(&path, &NO_VARIABLES, &types, |ctx| plan_statement(ctx, &statement))?;
-            let mut rows = self.run(&own.text, Arc::new(planned), vec![value]).await?.rows;
+            let mut rows = self.run(&format!("$1::{to}").into(), Arc::new(planned), vec![value]).await?.rows;
             return Ok(rows.pop().and_then(|mut row| row.pop()).unwrap_or_default());
         }
         let eval = &self.host.statement().eval;
@@ -370,6 +368,11 @@ impl<'h, 'b> Run<'h, 'b> {
         kept.put(Arc::new(PlannedType { catalog, path, ty: ty.clone() }));
         Ok(ty)
     }
+}
+
+/// `true` if a type is a domain, or has one among its fields at any depth.
+fn has_domain(ty: &DataType) -> bool {
+    ty.is_domain() || ty.element().as_ref().unwrap_or(ty).fields().iter().any(|field| has_domain(&field.ty))
 }
 
 /// The keys of the rows of a cursor.

@@ -460,6 +460,9 @@ impl<'h, 'b> Run<'h, 'b> {
         let is_dynamic = matches!(source, Source::Computed { .. });
         self.row_count = rows.affected.max(rows.rows.len() as u64);
         let Some(into) = into else {
+            if !is_dynamic && self.put_outputs(&rows).await? {
+                return Ok(());
+            }
             if rows.has_rows && !is_perform && !is_dynamic {
                 return Err(SqlError::new(
                     SqlState::SYNTAX_ERROR,

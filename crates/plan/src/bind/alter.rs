@@ -1,20 +1,19 @@
 //! ALTER TABLE.
 
 use meridian_catalog::{CheckDesc, Identity, IndexId, TableDesc, TableRef, quote_ident};
-use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState};
+use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation};
 
-use super::access_method::check_retyped;
 use super::alter_rename::{generated_over, renamed_checks, renamed_generated, renamed_texts};
 use super::ddl::{definition_of, hidden_key};
 use super::definition::Definition;
 use super::expr::Clause;
 use super::parameters::check_parameter;
 use super::schema::undefined_schema;
-use super::stored::{plain_ident, reads_column, unqualified};
+use super::stored::{plain_ident, reads_column};
 use super::target::no_column;
 use super::{At, Binder, name_of, names_of, position_of, undefined_table};
-use crate::ddl::{AlterAction, Ddl, NewColumn, RenamedText};
+use crate::ddl::{AlterAction, Ddl, RenamedText};
 use crate::expr::Expr;
 use crate::parse::{AlterSyntax, Category, TableName, identity_change, new_collation};
 
@@ -63,7 +62,9 @@ impl Binder<'_> {
                 Ok(None)
             }
             None => Err(undefined_table(parts).at(at)),
-            Some(_) => self.stored_table(parts, at).map(Some),
+            Some(_) => {
+                self.stored_table(parts, at).and_then(|t| self.owner_of(t.id.into()).map(|()| Some(t)))
+            }
         }
     }
 
@@ -281,7 +282,7 @@ impl Binder<'_> {
                 let ast = crate::parse::parse_expression(text)?;
                 Some(self.default_value(&ast, &column)?)
             }
-            None => None,
+            None => self.value_of_domain(&column)?,
         };
         out.push(AlterAction::AddColumn { column, default });
         add_constraints(table, d, out)
@@ -334,6 +335,14 @@ impl Binder<'_> {
             Err(missing) => return Err(missing),
         };
         let column = &table.columns[ordinal];
+        // Drops count before changes of type, which are bound first.
+        if out
+            .iter()
+            .any(|action| matches!(action, AlterAction::SetType { column, .. } if *column == ordinal))
+        {
+            let message = format!("column \"{}\" of relation \"{}\" does not exist", column.name, table.name);
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+        }
         self.drop_keys_of_column(table, column, cascade, d, out)?;
         // The key goes with any of its columns.
         let mut of_key = table.primary.columns.iter().map(|c| &c.column).chain(&table.primary.storing);
@@ -507,121 +516,6 @@ impl Binder<'_> {
             }
         }
         Ok(())
-    }
-
-    fn set_type(
-        &mut self,
-        table: &TableRef,
-        column: usize,
-        data_type: &ast::DataType,
-        using: Option<&ast::Expr>,
-        d: &mut Definition,
-    ) -> Result<AlterAction> {
-        let ty = self.data_type(data_type)?;
-        self.check_storable(&ty.to_string(), &ty)?;
-        let desc = &table.columns[column];
-        self.keep_keys(table, desc, &ty, using.is_some())?;
-        self.refuse_new_type(table, desc)?;
-        if let Some((_, reader)) = generated_over(self.ctx.snapshot, table, &desc.name)?.first() {
-            let message = "cannot alter type of a column used by a generated column";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .with_detail(format!("Column \"{}\" is used by generated column \"{reader}\".", desc.name)));
-        }
-        if desc.generated && using.is_some() {
-            let message = "cannot specify USING when altering type of generated column";
-            return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
-                .with_detail(format!("Column \"{}\" is a generated column.", desc.name)));
-        }
-        let own = ast::Expr::Identifier(plain_ident(&desc.name));
-        let value = using.unwrap_or(&own);
-        let bound = self.transformed(table, value, &ty).map_err(|e| {
-            if e.state != SqlState::CANNOT_COERCE {
-                return e;
-            }
-            let what = if using.is_some() { "result of USING clause for column" } else { "column" };
-            let message = format!("{what} \"{}\" cannot be cast automatically to type {ty}", desc.name);
-            SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-                .with_hint(format!("You might need to specify \"USING {}::{ty}\".", desc.name))
-        })?;
-        self.check_default_as(&d.columns[column], &ty)?;
-        d.columns[column].ty = ty.clone();
-        let text = unqualified(value).to_string();
-        Ok(AlterAction::SetType { column, ty, using: bound, text })
-    }
-
-    /// What is kept as text and stays is read again where it mentions a column that has another type now: checks have to hold
-    /// for the new values, and keys of indexes may have other types.
-    fn read_again(&mut self, table: &TableRef, d: &Definition, out: &mut Vec<AlterAction>) -> Result<()> {
-        let retyped: Vec<usize> = out
-            .iter()
-            .filter_map(|a| if let AlterAction::SetType { column, .. } = a { Some(*column) } else { None })
-            .collect();
-        if retyped.is_empty() {
-            return Ok(());
-        }
-        let before = definition_of(self.ctx.snapshot, table);
-        for check in &table.checks {
-            if out.iter().any(|a| a.drops_check(&check.name)) {
-                continue;
-            }
-            let ast = crate::parse::parse_expression(&check.expr)?;
-            let (_, used) = self.row_condition(&ast, &before)?;
-            if !used.iter().any(|o| retyped.contains(o)) {
-                continue;
-            }
-            let (condition, _) = self.row_condition(&ast, d)?;
-            if check.validated {
-                out.push(AlterAction::ValidateCheck { name: check.name.clone(), condition });
-            }
-        }
-        for index in table.all_indexes() {
-            if out.iter().any(|a| a.drops_index(index.id)) {
-                continue;
-            }
-            for (at, key) in index.columns.iter().enumerate() {
-                let column = table.columns.iter().position(|c| c.id == key.column);
-                if let Some(column) = column.filter(|o| retyped.contains(o)) {
-                    check_retyped(index, at, &d.columns[column].ty)?;
-                }
-            }
-            let mut is_read = false;
-            for &column in &retyped {
-                is_read |= reads_column(self.ctx.snapshot, table, index, column)?;
-            }
-            if !is_read {
-                continue;
-            }
-            if let Some(text) = &index.predicate {
-                self.stored_text(&crate::parse::parse_expression(text)?, d, Clause::IndexPredicate)?;
-            }
-            for e in &index.expressions {
-                let ast = crate::parse::parse_expression(&e.text)?;
-                let (_, ty) = self.stored_text(&ast, d, Clause::IndexExpression)?;
-                let at = index.columns.iter().position(|c| c.column == e.id);
-                check_retyped(index, at.expect("expressions are of the key"), &ty)?;
-                out.push(AlterAction::SetExpressionType { expression: e.id, ty });
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether a column's default can be one of another type.
-    fn check_default_as(&mut self, column: &NewColumn, ty: &DataType) -> Result<()> {
-        let is_plain = column.identity.is_none() && !column.generated;
-        let Some(text) = column.default.as_deref().filter(|_| is_plain) else {
-            return Ok(());
-        };
-        let ast = crate::parse::parse_expression(text)?;
-        // As it is stored: of the column's type so far.
-        let bound = self.default_bound(&ast, column)?;
-        self.coerce(bound, ty, CastContext::Assignment, 0).map(drop).map_err(|e| {
-            if e.state != SqlState::CANNOT_COERCE {
-                return e;
-            }
-            let name = &column.name;
-            let message = format!("default for column \"{name}\" cannot be cast automatically to type {ty}");
-            SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-        })
     }
 }
 

@@ -45,15 +45,17 @@ impl Binder<'_> {
                 SessionStatement::Maintenance { command, analyze, tables: own, columns }
             }
             Command::Rebuild { what, .. } => self.rebuild(what)?,
-            Command::Lock { tables, exclusive, nowait } => {
+            Command::Lock { tables, exclusive, nowait, enough } => {
                 let tables = tables.iter().map(|t| self.command_table(t)).collect::<Result<Vec<_>>>()?;
-                tables.iter().try_for_each(|t| self.may_lock(t, *exclusive))?;
+                tables.iter().try_for_each(|t| self.may_lock(t, *enough))?;
                 let tables = self.with_partitions(tables);
                 SessionStatement::LockTable { tables, exclusive: *exclusive, nowait: *nowait }
             }
             Command::Prepare { name, types, statement } => {
-                let types =
-                    types.iter().map(|t| Ok(self.data_type(t)?.base())).collect::<Result<Vec<DataType>>>()?;
+                let types = types
+                    .iter()
+                    .map(|t| Ok(self.data_type(t)?.without_modifier().base()))
+                    .collect::<Result<Vec<DataType>>>()?;
                 SessionStatement::Prepare { name: name.clone(), types, statement: statement.clone() }
             }
             Command::Declare { .. } => panic!("a cursor is planned with its query"),

@@ -68,6 +68,9 @@ impl Binder<'_> {
         };
         let found = match schema {
             Some(s) if s == "pg_temp" => return Ok((SchemaId::TEMPORARY, relation.clone())),
+            None if ctx.search_path.first().is_some_and(|s| s == "pg_temp") => {
+                return Ok((SchemaId::TEMPORARY, relation.clone()));
+            }
             None => ctx.snapshot.creation_schema(ctx.database, ctx.search_path, ctx.user),
             Some(s) => ctx.snapshot.database(ctx.database).and_then(|d| ctx.snapshot.schema(d.id, s)),
         };

@@ -234,6 +234,7 @@ impl Writer<'_> {
             | Expr::InSet { .. }
             | Expr::Row(_)
             | Expr::Subquery(_)
+            | Expr::Shared { .. }
             | Expr::Unplanned(_) => return None,
         }
         Some(())

@@ -132,6 +132,16 @@ impl Binder<'_> {
         domain.default.clone().or_else(|| self.domain_default(&domain.base))
     }
 
+    /// The value for existing rows of a new column without a default: that of its domain, or a NULL that the domain
+    /// refuses. `None` where they simply get NULL.
+    pub(super) fn value_of_domain(&mut self, column: &crate::ddl::NewColumn) -> Result<Option<Expr>> {
+        if let Some(text) = self.domain_default(&column.ty) {
+            return self.default_value(&crate::parse::parse_expression(&text)?, column).map(Some);
+        }
+        let null = self.coerce(Expr::null(DataType::Unknown), &column.ty, CastContext::Assignment, 0)?;
+        Ok(null.is_refused_null().then_some(null))
+    }
+
     pub(super) fn domain_statement(&mut self, s: &DomainSyntax) -> Result<(Ddl, &'static str)> {
         Ok(match s {
             DomainSyntax::Create { name, base, rules } => {
@@ -291,8 +301,29 @@ impl Binder<'_> {
         let after = Object::Type(Arc::new(desc));
         let Some(condition) = proven else { return Ok(Ddl::ReplaceObject(after)) };
         let before = Object::Type(found);
+        self.refuse_use_in_fields(&before)?;
         let columns = self.columns_of(before.id());
         Ok(Ddl::AlterDomain(Box::new(AlteredDomain { before, after, condition, columns })))
+    }
+
+    /// Stored fields of composite values are not checked against a new rule, so the rule is refused, as in PostgreSQL.
+    fn refuse_use_in_fields(&self, domain: &Object) -> Result<()> {
+        fn is_within(ty: &DataType, oid: u32, is_field: bool) -> bool {
+            let ty = ty.element().unwrap_or_else(|| ty.clone());
+            let Some(own) = ty.user_type() else { return false };
+            is_field && own.oid == oid
+                || own.base().is_some_and(|base| is_within(base, oid, is_field))
+                || ty.fields().iter().any(|field| is_within(&field.ty, oid, true))
+        }
+        for table in self.ctx.snapshot.tables() {
+            if let Some(column) = table.columns.iter().find(|c| is_within(&c.ty, domain.id().oid(), false)) {
+                let (domain, table, column) = (&domain.head().name, &table.name, &column.name);
+                let message =
+                    format!("cannot alter type \"{domain}\" because column \"{table}.{column}\" uses it");
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+        }
+        Ok(())
     }
 
     /// The columns whose values are of a domain, or of one that lies on it.

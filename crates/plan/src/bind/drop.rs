@@ -233,9 +233,16 @@ impl Binder<'_> {
                         format!("DROP ... CASCADE of what composite type {} needs", other.head.name);
                     return Err(SqlError::unsupported(message));
                 }
+                // A generated column goes with its expression.
+                let is_generated = |column| {
+                    snapshot
+                        .table(TableId(id.0))
+                        .is_some_and(|t| t.columns.iter().any(|c| c.id == column && c.generated))
+                };
                 match part {
                     Part::Whole => gone.push(id),
-                    Part::Column(column) if cascade => {
+                    Part::Default(column) if !is_generated(column) => drop(parts.insert(user.from)),
+                    Part::Column(column) | Part::Default(column) if cascade => {
                         let with = self.with_column(id, column)?;
                         for user in snapshot.users(id) {
                             let is_user = user.from.1 == Part::Whole && with.contains(&(id, user.to.1));

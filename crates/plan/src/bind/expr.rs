@@ -363,6 +363,13 @@ impl Binder<'_> {
         };
         let [left, right]: [Expr; 2] =
             args.try_into().map_err(|_| SqlError::internal("a comparison has two arguments"))?;
+        // `=` takes floats of both widths, and dates beside timestamps, as they are.
+        let is_converted = |ty| matches!(ty, DataType::Float4 | DataType::Date | DataType::Timestamp);
+        let mut both = [(left, position), (right, position)];
+        if both.iter().any(|(e, _)| is_converted(e.ty())) {
+            self.unify("IS DISTINCT FROM", &mut both)?;
+        }
+        let [(left, _), (right, _)] = both;
         Ok(Expr::IsDistinct { left: Box::new(left), right: Box::new(right), negated })
     }
 

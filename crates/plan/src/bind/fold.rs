@@ -14,6 +14,7 @@ use super::{At, Binder};
 use crate::ddl::Ddl;
 use crate::expr::Expr;
 use crate::lower::Lowerer;
+use crate::needs::Need;
 use crate::parse::{ParameterSyntax, Setting, TableName};
 use crate::physical::Folding;
 use crate::routine::Routine;
@@ -55,9 +56,17 @@ impl Binder<'_> {
         let Some(aggregate) = &routine.desc.aggregate else { return Ok(None) };
         let given = args.iter().map(|(a, _)| (None, a.clone())).collect();
         let args = self.routine_arguments(&routine, given, call.variadic, at)?;
+        let first_need = self.needs.len();
         let mut folding = self.folding_of(&routine, (&aggregate.forward, None), &args, at)?;
         if let Some((fold, inverse)) = &aggregate.moving {
             folding.moving = Some(Box::new(self.folding_of(&routine, (fold, Some(inverse)), &args, at)?));
+        }
+        // The aggregate's owner needs EXECUTE on its functions, not the caller.
+        let callees: Vec<_> = aggregate.callees().filter_map(Callee::routine).collect();
+        for need in &mut self.needs[first_need..] {
+            if matches!(need, Need::On(id, _) if callees.contains(id)) {
+                *need = Need::Of(routine.desc.head.owner.clone(), Box::new(need.clone()));
+            }
         }
         Ok(Some((Arc::new(folding), args)))
     }

@@ -247,6 +247,7 @@ impl Binder<'_> {
                     self.coerce(a, t, CastContext::Assignment, at)?
                 });
             }
+            self.has_effects |= function.is_volatile();
             self.locks_for_session |= AdvisoryCall::of(function).is_some_and(AdvisoryCall::is_of_session);
             if function.is_about_sequences()
                 && let Some(Expr::Const(Datum::Int(oid), _)) = cast.first()

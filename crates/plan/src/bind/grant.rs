@@ -95,12 +95,18 @@ impl Binder<'_> {
             "SEQUENCE" => Securable::Sequence,
             "TYPE" => Securable::Type,
             "TABLE" => Securable::Table,
-            "FUNCTION" => Securable::Function,
+            "FUNCTION" | "PROCEDURE" | "ROUTINE" => Securable::Function,
             _ => return Vec::new(),
         };
         let tables = snapshot.tables().filter(|t| t.schema == schema && wanted == Securable::Table);
         let tables = tables.map(|t| Secured { id: t.id.into(), kind: wanted, name: t.name.clone() });
         let objects = snapshot.objects().filter(|o| o.head().schema == schema && o.securable() == wanted);
+        let objects = objects.filter(|o| match o {
+            meridian_catalog::Object::Routine(r) => {
+                kind == "ROUTINE" || r.is_procedure == (kind == "PROCEDURE")
+            }
+            _ => true,
+        });
         let objects = objects.map(|o| Secured { id: o.id(), kind: wanted, name: o.head().name.clone() });
         tables.chain(objects).collect()
     }
@@ -205,7 +211,7 @@ impl Binder<'_> {
             "SEQUENCE" => (Securable::Sequence, "sequence"),
             "TYPE" => (Securable::Type, "type"),
             "SCHEMA" => (Securable::Schema, "schema"),
-            "FUNCTION" => (Securable::Function, "function"),
+            "FUNCTION" | "PROCEDURE" | "ROUTINE" => (Securable::Function, "function"),
             _ => (Securable::Table, "relation"),
         };
         let mut privileges = Privileges::NONE;

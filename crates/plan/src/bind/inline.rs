@@ -38,7 +38,7 @@ fn query_of(desc: &RoutineDesc) -> Option<String> {
 }
 
 /// The parameters that go in, as a body names them.
-fn variables_of(desc: &RoutineDesc) -> Variables {
+pub(super) fn variables_of(desc: &RoutineDesc) -> Variables {
     let values =
         desc.inputs().map(|p| Variable { name: p.name.as_str().into(), ty: p.ty.of_values(), is_bare: true });
     Variables(
@@ -49,6 +49,12 @@ fn variables_of(desc: &RoutineDesc) -> Variables {
         }],
         crate::routine::Conflict::Column,
     )
+}
+
+/// The schemas of a routine's `SET search_path`.
+pub(super) fn own_path(desc: &RoutineDesc) -> Option<Vec<String>> {
+    let (_, path) = desc.settings.iter().rfind(|(name, _)| name == "search_path")?;
+    Some(path.split(',').map(|name| name.trim().trim_matches('"').to_owned()).collect())
 }
 
 fn put_arguments(e: &mut Expr, args: &[Expr]) {
@@ -102,8 +108,8 @@ impl Binder<'_> {
         let [statement] = statements.as_slice() else { return None };
         let schema = snapshot.schema_by_id(desc.head.schema)?;
         // Stored SQL has no search path.
-        let path: Vec<String> = match desc.settings.last() {
-            Some((_, path)) => path.split(',').map(|name| name.trim().trim_matches('"').to_owned()).collect(),
+        let path = match own_path(desc) {
+            Some(path) => path,
             None if self.ctx.search_path.is_empty() => vec![schema.name.clone(), "public".to_owned()],
             None => self.ctx.search_path.to_vec(),
         };
@@ -163,88 +169,5 @@ impl Binder<'_> {
             }
             _ => Ok(()),
         }
-    }
-
-    /// Refuses a body in SQL that no call could run, as PostgreSQL does under `check_function_bodies`. What depends on
-    /// the call is left to it: polymorphic types, a search path of its own, recursion, and what its commands make.
-    pub(super) fn check_sql_body(&self, desc: &RoutineDesc) -> Result<()> {
-        if super::polymorphic::is_polymorphic(desc)
-            || desc.settings.iter().any(|(name, _)| name == "search_path")
-        {
-            return Ok(());
-        }
-        let variables = variables_of(desc);
-        let types = variables.types();
-        let ctx = PlanContext { param_types: &types, variables: &variables, ..self.ctx.clone() };
-        let is_certain = |e: &SqlError| {
-            e.state == SqlState::UNDEFINED_TABLE && !desc.inputs().any(|p| p.ty.is_composite())
-        };
-        let Ok(statements) = crate::parse::parse(&desc.body) else { return Ok(()) };
-        let mut last = None;
-        for statement in statements {
-            match crate::plan_statement(&ctx, &statement) {
-                Ok(planned)
-                    if matches!(
-                        planned.plan,
-                        crate::StatementPlan::Ddl(_) | crate::StatementPlan::Session(_)
-                    ) =>
-                {
-                    return Ok(());
-                }
-                Ok(planned) => last = planned.columns,
-                Err(e) if is_certain(&e) => return Err(e.without_position()),
-                Err(_) => return Ok(()),
-            }
-        }
-        let meridian_catalog::Returns::Value(wanted) = &desc.returns else { return Ok(()) };
-        if desc.is_procedure || *wanted == DataType::Void {
-            return Ok(());
-        }
-        let is_scalar = !wanted.is_composite() && *wanted != DataType::Record;
-        // An untyped literal has become text by now, and takes the function's type in a call. A cast names its column.
-        let is_typed =
-            |c: &crate::OutputColumn| c.ty != DataType::Text || c.origin.0 != 0 || c.name == "text";
-        let detail = match last.as_deref() {
-            None => "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.".to_owned(),
-
-            Some([only]) if is_scalar && is_typed(only) && !self.is_assignable(&only.ty, wanted) => {
-                format!("Actual return type is {}.", only.ty)
-            }
-            Some([_, _, ..]) if is_scalar => "Final statement must return exactly one column.".to_owned(),
-            Some(_) => return Ok(()),
-        };
-        let message = format!("return type mismatch in function declared to return {wanted}");
-        Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message).with_detail(detail))
-    }
-
-    fn is_assignable(&self, from: &DataType, to: &DataType) -> bool {
-        let (to, context) = (to.base(), CastContext::Assignment);
-        // Names of objects leave a query as text.
-        to.is_oid_like()
-            || from.same_type(&to)
-            || meridian_datum::can_cast(from, &to, context)
-            || self.user_cast(from, &to, context).is_some()
-    }
-
-    /// Binds a body that was written without quotes; returns the objects that it names.
-    pub(super) fn named_by_body(&self, desc: &RoutineDesc) -> Result<Vec<ObjectId>> {
-        let invalid = |message| Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
-        if desc.language != Language::Sql {
-            return invalid("inline SQL function body only valid for language SQL");
-        }
-        if super::polymorphic::is_polymorphic(desc) {
-            return invalid("SQL function with unquoted function body cannot have polymorphic arguments");
-        }
-        let variables = variables_of(desc);
-        let types = variables.types();
-        let ctx = PlanContext { param_types: &types, variables: &variables, ..self.ctx.clone() };
-        let mut named = Vec::new();
-        for statement in crate::parse::parse(&desc.body).map_err(SqlError::without_position)? {
-            let planned = crate::plan_statement(&ctx, &statement).map_err(SqlError::without_position)?;
-            named.extend(planned.uses.iter().copied());
-        }
-        let snapshot = self.ctx.snapshot;
-        named.retain(|id| snapshot.object(*id).is_some() || snapshot.table(TableId(id.0)).is_some());
-        Ok(named)
     }
 }

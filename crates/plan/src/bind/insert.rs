@@ -50,9 +50,6 @@ impl Binder<'_> {
         let row = self.insert_row(&table, given)?;
         let new_cols = self.row_cols(&table);
         let mut checks = self.checks(&table, &new_cols)?;
-        let reads = i.returning.is_some();
-        let written = |b: &mut Self| b.policy_checks(&table, &new_cols, PolicyCommand::Insert, reads);
-        checks.extend(self.behind_view(written)?);
         let mut on_conflict = match &i.on {
             None => None,
             Some(OnInsert::OnConflict(c)) => {
@@ -63,7 +60,7 @@ impl Binder<'_> {
         self.target_known_as(target, &new_cols);
         let (mut scope, _) = self.written_scope(&table, alias, &new_cols)?;
         if let Some(update) = on_conflict.as_mut().and_then(|c| c.update.as_mut())
-            && reads
+            && i.returning.is_some()
             && !self.spreads(&table)
         {
             let met = self.new_col();
@@ -71,6 +68,9 @@ impl Binder<'_> {
             scope.tell_met(met);
         }
         let (returning, out) = self.returning(i.returning.as_deref(), scope, parent)?;
+        let reads = self.reads_target(target);
+        let written = |b: &mut Self| b.policy_checks(&table, &new_cols, PolicyCommand::Insert, reads);
+        checks.extend(self.behind_view(written)?);
         let view_checks = self.view_checks(&table, &new_cols)?;
         let updates = on_conflict.as_ref().is_some_and(|c| c.update.is_some());
         let routing = self.routing(&table, updates)?;

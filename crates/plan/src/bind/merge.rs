@@ -48,8 +48,8 @@ impl Binder<'_> {
         self.writes_only = self.is_only(position_of(name));
         let table = self.merge_target(name)?;
         let alias = alias.as_ref().map(|a| name_of(&a.name));
-        let shown = [PolicyCommand::Select];
-        let (target, old_cols) = self.locked_target(&table, &shown)?;
+        let (target, old_cols) = self.locked_target(&table)?;
+        let target = self.guarded(&table, target, &old_cols)?;
         let reached = self.reach_target(&table);
         self.target_known_as(reached, &old_cols);
         let names = self.target_scope(&table, alias, &old_cols);

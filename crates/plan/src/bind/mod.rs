@@ -33,6 +33,7 @@ mod agg;
 mod alter;
 mod alter_other;
 mod alter_rename;
+mod alter_type;
 mod arbiter;
 mod arguments;
 mod builtin;
@@ -101,6 +102,7 @@ mod sequence;
 mod set_functions;
 mod size;
 mod special;
+mod sql_body;
 mod statistics;
 mod stored;
 mod subject;
@@ -121,6 +123,7 @@ mod view_write;
 mod window;
 
 use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_catalog::{Mark, ObjectId, Part, Relation, Side, TableId, TableRef};
@@ -171,6 +174,10 @@ pub(crate) struct Binder<'a> {
     reached: Vec<permission::Reached>,
     /// The columns that the text mentions.
     read: ColSet,
+    /// The same by relation and number: the columns of a view that is written through have no identities of their own.
+    read_origins: BTreeSet<(u32, i16)>,
+    /// For each view that is written through, the columns that its query reads of the relation below.
+    read_by_views: BTreeMap<ObjectId, Vec<meridian_catalog::ColumnId>>,
     /// What else it needs to be allowed.
     needs: Vec<Need>,
     /// The owner of the view whose query is being bound.
@@ -191,6 +198,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) time_dependent: bool,
     /// A function was called on advisory locks that belong to the session.
     pub(crate) locks_for_session: bool,
+    /// It calls built-in functions whose effects have an order, such as `nextval`.
+    pub(crate) has_effects: bool,
     /// A user's function is called.
     pub(crate) calls_routine: bool,
     /// One that may write.
@@ -278,6 +287,8 @@ impl<'a> Binder<'a> {
             types_used: RefCell::default(),
             reached: Vec::new(),
             read: ColSet::new(),
+            read_origins: BTreeSet::new(),
+            read_by_views: BTreeMap::new(),
             needs: Vec::new(),
             acting_as: None,
             invoker: None,
@@ -288,6 +299,7 @@ impl<'a> Binder<'a> {
             in_aggregate: 0,
             time_dependent: false,
             locks_for_session: false,
+            has_effects: false,
             calls_routine: false,
             calls_volatile: false,
             notices: Vec::new(),

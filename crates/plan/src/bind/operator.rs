@@ -74,6 +74,7 @@ impl Binder<'_> {
         symbol: &str,
         operands: &[DataType],
     ) -> Result<Option<Arc<OperatorDesc>>> {
+        schema.filter(|_| self.stored.is_none()).map_or(Ok(()), |schema| self.check_schema(schema))?;
         let named = self.operators_named(schema, symbol).into_iter();
         let mut fits: Vec<_> = named.filter_map(|o| Some((fit(&o, operands)?, o))).collect();
         let Some(best) = fits.iter().map(|(exact, _)| *exact).max() else { return Ok(None) };

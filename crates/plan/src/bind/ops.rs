@@ -135,6 +135,7 @@ impl Binder<'_> {
                     a.is_number() && b.is_number() && !a.same_type(&b) && !(a.is_integer() && b.is_integer())
                 });
                 if is_mixed
+                    && symbol != "||"
                     && self.user_operator(None, symbol, &[left.clone(), right.clone()]).at(at)?.is_none()
                 {
                     let message = format!("operator does not exist: {left} {symbol} {right}");
@@ -170,8 +171,9 @@ impl Binder<'_> {
                 let n = a.len();
                 let mut result = self.compare(symbol, a[n - 1].clone(), b[n - 1].clone(), at)?;
                 for i in (0..n - 1).rev() {
-                    let less = self.compare(strict, a[i].clone(), b[i].clone(), at)?;
-                    let same = self.compare("=", a[i].clone(), b[i].clone(), at)?;
+                    let (x, y) = (self.shared(a[i].clone()), self.shared(b[i].clone()));
+                    let less = self.compare(strict, x.clone(), y.clone(), at)?;
+                    let same = self.compare("=", x, y, at)?;
                     result = disjunction(vec![less, conjunction(vec![same, result])]);
                 }
                 Ok(result)
@@ -270,6 +272,7 @@ impl Binder<'_> {
         {
             return Ok(set);
         }
+        let left = if items.len() > 1 && items.iter().all(is_constant) { self.shared(left) } else { left };
         // The last comparison takes `left` itself, so that a chain of lists with one item copies nothing.
         let parts = std::iter::repeat_n(left, items.len())
             .zip(items)

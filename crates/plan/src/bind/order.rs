@@ -229,7 +229,7 @@ impl Binder<'_> {
                     Some(cols)
                 }
             };
-            self.reach_locked(rel, of.as_ref());
+            self.reach_locked(rel, of.as_ref())?;
             lock_gets(rel, Locking { lock, wait, newer: Newer::Counts }, of.as_ref());
         }
         Ok(())

@@ -54,8 +54,11 @@ impl Binder<'_> {
         // A column's sequence belongs to the table's owner.
         let parts = snapshot.users(id).iter().filter(|user| user.bond != Bond::Normal);
         let parts = parts.filter(|user| user.from.1 == Part::Whole).map(|user| user.from.0);
-        // Statistics keep their own owner.
+        // Partitions and statistics keep their own owners.
         let parts = parts
+            .filter(|part| {
+                snapshot.table(meridian_catalog::TableId(part.0)).is_none_or(|t| t.partition.is_none())
+            })
             .filter(|part| !matches!(snapshot.object(*part), Some(meridian_catalog::Object::Statistics(_))));
         Ok(changed(std::iter::once(id).chain(parts).collect(), &to.name))
     }

@@ -2,12 +2,13 @@
 //! when they run.
 
 use meridian_catalog::{
-    ColumnId, IndexId, ObjectId, Part, Privileges, SchemaId, Securable, TableRef, must_be_owner,
+    ColumnId, IndexId, ObjectId, Part, Privileges, SchemaId, Securable, TableId, TableRef, must_be_owner,
     permission_denied,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::Binder;
+use super::scope::ScopeColumn;
 use crate::ddl::{AlterAction, Ddl, NewForeignKey};
 use crate::logical::{ColId, ColSet, Rel};
 use crate::needs::{Access, Need};
@@ -37,20 +38,18 @@ pub(super) struct ThroughView {
 }
 
 impl ThroughView {
-    /// What is asked of the view, where this is asked of its table.
+    /// The access to the view for a write to its table. `table.select` has columns of the view already.
     fn access(&self, table: &Access, columns: &[ColumnId]) -> Access {
-        let shown = |of_table: &Option<Vec<ColumnId>>| {
-            let name = |id: &ColumnId| {
-                let at = columns.iter().position(|c| c == id);
-                let own = self.ordinals.iter().position(|ordinal| ordinal.is_some() && *ordinal == at);
-                // A column that is read within an expression of the view needs the right to the whole view.
-                own.map_or(ColumnId(u32::MAX), |own| ColumnId(own as u32 + 1))
-            };
-            of_table.as_ref().map(|ids| ids.iter().map(name).collect())
+        let own = |id: &ColumnId| {
+            let at = columns.iter().position(|c| c == id);
+            let own = self.ordinals.iter().position(|ordinal| ordinal.is_some() && *ordinal == at);
+            // A column that the view does not show takes the privilege on the whole view.
+            own.map_or(ColumnId(u32::MAX), |own| ColumnId(own as u32 + 1))
         };
+        let shown = |ids: &Option<Vec<ColumnId>>| ids.as_ref().map(|ids| ids.iter().map(own).collect());
         Access {
             object: self.view,
-            select: shown(&table.select),
+            select: table.select.clone(),
             insert: shown(&table.insert),
             update: shown(&table.update),
             whole: table.whole,
@@ -117,15 +116,25 @@ impl Binder<'_> {
         self.reached[target].access.whole = Privileges::DELETE;
     }
 
-    /// Locked rows need the right to change some column of them.
-    pub(super) fn reach_locked(&mut self, rel: &Rel, of: Option<&ColSet>) {
+    /// Locked rows need the right to change some column of them, and pass the policies for UPDATE.
+    pub(super) fn reach_locked(&mut self, rel: &mut Rel, of: Option<&ColSet>) -> Result<()> {
+        let mut locked = Vec::new();
         let cols = rel.all_cols();
         let is_locked = |c: &ColId| cols.contains(*c) && of.is_none_or(|of| of.contains(*c));
         for reached in self.reached.iter_mut().filter(|r| r.is_read) {
             if reached.ranges.iter().flatten().any(is_locked) {
                 reached.access.update.get_or_insert_with(Vec::new);
+                locked.push((reached.access.object, reached.access.owner.clone(), reached.ranges[0].clone()));
             }
         }
+        for (id, role, cols) in locked {
+            let Some(table) = self.ctx.snapshot.table(TableId(id.0)) else { continue };
+            let outer = std::mem::replace(&mut self.acting_as, role);
+            let guarded = self.guard_locked(table, rel, &cols);
+            self.acting_as = outer;
+            guarded?;
+        }
+        Ok(())
     }
 
     /// Binds what a view's query names: its owner must be allowed to, and not who reads the view.
@@ -145,12 +154,41 @@ impl Binder<'_> {
         bound
     }
 
-    /// Binds what is no wish of the statement's author, such as the checks of a table: it needs no privileges.
+    /// Binds a stored expression, such as a check or a policy. It reads the statement's rows without privileges, but its
+    /// subqueries need them.
     pub(super) fn unasked<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
-        let read = self.read.clone();
+        let (mut read, first_own) = (self.read.clone(), self.next_col);
         let bound = bind(self);
+        read.extend(self.read.iter().filter(|col| *col >= first_own));
         self.read = read;
         bound
+    }
+
+    /// Notes that the statement names a column.
+    pub(super) fn note_read(&mut self, column: &ScopeColumn) {
+        column.expr.collect_cols(&mut self.read);
+        self.read_origins.insert(column.origin);
+    }
+
+    /// The columns of a relation that have been named so far.
+    pub(super) fn named_columns(&self, relation: ObjectId) -> Vec<ColumnId> {
+        let own = self.read_origins.range((relation.0, 0)..=(relation.0, i16::MAX));
+        own.map(|(_, number)| ColumnId(*number as u32)).collect()
+    }
+
+    /// The columns that the statement reads of the table or view that it names.
+    fn columns_read(&self, reached: &Reached) -> Vec<ColumnId> {
+        if let Some(named) = reached.views.first() {
+            return self.named_columns(named.view);
+        }
+        let is_read =
+            |at: &usize| reached.ranges.iter().any(|r| r.get(*at).is_some_and(|c| self.read.contains(*c)));
+        (0..reached.columns.len()).filter(is_read).map(|at| reached.columns[at]).collect()
+    }
+
+    /// `true` if a write reads a column of its target, so that the policies for SELECT apply.
+    pub(super) fn reads_target(&self, target: usize) -> bool {
+        !self.columns_read(&self.reached[target]).is_empty()
     }
 
     /// Refuses a schema that a name mentions, unless the role may look into it. Every look-up of a qualified name comes
@@ -219,13 +257,15 @@ impl Binder<'_> {
     pub(crate) fn finish_needs(&mut self) -> Vec<Need> {
         let mut needs = std::mem::take(&mut self.needs);
         for reached in std::mem::take(&mut self.reached) {
-            let Reached { mut access, columns, ranges, is_read, views } = reached;
-            let is_mentioned =
-                |at: usize| ranges.iter().any(|r| r.get(at).is_some_and(|c| self.read.contains(*c)));
-            let read = (0..columns.len()).filter(|at| is_mentioned(*at)).map(|at| columns[at]);
-            let read: Vec<ColumnId> = read.collect();
+            let read = self.columns_read(&reached);
+            let Reached { mut access, columns, is_read, views, .. } = reached;
             access.select = (is_read || !read.is_empty()).then_some(read);
-            let accesses: Vec<Access> = views.iter().map(|view| view.access(&access, &columns)).collect();
+            let mut accesses = Vec::with_capacity(views.len());
+            for view in views {
+                accesses.push(view.access(&access, &columns));
+                // To read any column of a view, its owner must be allowed all that its query reads.
+                access.select = access.select.and(self.read_by_views.get(&view.view).cloned());
+            }
             for need in accesses.into_iter().chain([access]).map(Need::Rows) {
                 if !needs.contains(&need) {
                     needs.push(need);
@@ -244,7 +284,7 @@ impl Binder<'_> {
         }
     }
 
-    fn may_create(&self, id: ObjectId) -> Result<()> {
+    pub(super) fn may_create(&self, id: ObjectId) -> Result<()> {
         match self.ctx.snapshot.database(self.ctx.database).filter(|_| id == SchemaId::TEMPORARY.into()) {
             Some(database) => self.may_use(database.id.into(), Privileges::TEMPORARY).map_err(|_| {
                 let message =
@@ -332,7 +372,10 @@ impl Binder<'_> {
             }
             Ddl::Truncate { tables, .. } => tables.iter().try_for_each(|t| {
                 let may = who.may(self.ctx.snapshot, t.id.into(), Part::Whole);
-                let is_allowed = may.has(Privileges::TRUNCATE);
+                // The privilege on a partitioned table covers its partitions.
+                let is_covered =
+                    t.partition.as_ref().is_some_and(|p| tables.iter().any(|other| other.id == p.parent));
+                let is_allowed = is_covered || may.has(Privileges::TRUNCATE);
                 if is_allowed { Ok(()) } else { Err(permission_denied(Securable::Table.word(), &t.name)) }
             }),
             Ddl::CreateIndex { table, .. } | Ddl::Refresh { table, .. } => self.owner_of(table.id.into()),
@@ -343,6 +386,9 @@ impl Binder<'_> {
                 actions.iter().try_for_each(|action| match action {
                     AlterAction::SetSchema { schema } => self.may_create((*schema).into()),
                     AlterAction::AddForeignKey(key) => self.may_refer(key),
+                    AlterAction::Attach { parent, .. } | AlterAction::Detach { parent } => {
+                        self.owner_of(parent.id.into())
+                    }
                     _ => Ok(()),
                 })
             }
@@ -360,11 +406,9 @@ impl Binder<'_> {
         }
     }
 
-    /// Refuses LOCK TABLE of what the role can't change.
-    pub(super) fn may_lock(&self, table: &TableRef, exclusive: bool) -> Result<()> {
+    /// Refuses LOCK TABLE unless the role has one of the privileges that are `enough`.
+    pub(super) fn may_lock(&self, table: &TableRef, enough: Privileges) -> Result<()> {
         let may = self.authority().may(self.ctx.snapshot, table.id.into(), Part::Whole);
-        let writes = Privileges::UPDATE.and(Privileges::DELETE).and(Privileges::TRUNCATE);
-        let enough = if exclusive { writes } else { writes.and(Privileges::SELECT).and(Privileges::INSERT) };
         if may.common(enough).is_empty() { Err(permission_denied("table", &table.name)) } else { Ok(()) }
     }
 

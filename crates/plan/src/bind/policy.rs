@@ -211,9 +211,9 @@ impl Binder<'_> {
                 true => policy.check.as_ref().or(policy.using.as_ref()),
                 false => policy.using.as_ref(),
             };
-            // A policy without a condition allows every row.
+            // A policy without a condition neither allows a row nor refuses one.
             let condition = match condition {
-                None => Expr::Const(Datum::Bool(true), meridian_datum::DataType::Bool),
+                None => continue,
                 Some(sql) => {
                     let snapshot = self.ctx.snapshot;
                     let is_missing = |(id, part): &(meridian_catalog::ObjectId, Part)| match part {
@@ -271,6 +271,15 @@ impl Binder<'_> {
         Ok(Rel::Guard { input: Box::new(rel.filter(conds)) })
     }
 
+    /// Hides the rows of a table within `rel` that the role may not update, and therefore not lock.
+    pub(super) fn guard_locked(&mut self, table: &TableRef, rel: &mut Rel, cols: &[ColId]) -> Result<()> {
+        if let (Some(who), Some(col)) = (self.policed(table)?, cols.first()) {
+            let mut conds = conjuncts(self.policies(table, &who, PolicyCommand::Update, false, cols)?);
+            add_to_guard(rel, *col, &mut conds);
+        }
+        Ok(())
+    }
+
     /// What the policies for a command ask of a row that MERGE is about to change or remove.
     pub(super) fn merged_rows(
         &mut self,
@@ -308,6 +317,16 @@ impl Binder<'_> {
             None => Ok(()),
             Some(_) => Err(SqlError::unsupported(format!("{what} with row-level security")).at(0)),
         }
+    }
+}
+
+/// Moves conditions into the innermost guard whose rows have a column.
+fn add_to_guard(rel: &mut Rel, col: ColId, conds: &mut Vec<Expr>) {
+    rel.for_each_input_mut(&mut |input| add_to_guard(input, col, conds));
+    if let Rel::Guard { input } = rel
+        && input.col_set().contains(col)
+    {
+        **input = std::mem::replace(&mut **input, Rel::single_row()).filter(std::mem::take(conds));
     }
 }
 

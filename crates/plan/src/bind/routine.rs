@@ -163,7 +163,9 @@ impl Binder<'_> {
             // One that takes any types gives way to a user's with the same name, whose types are declared.
             let takes_any = lookup_function(name, &types)
                 .is_ok_and(|f| f.def.variadic && f.def.args.last() == Some(&meridian_datum::Ty::Any));
-            fits.retain(|f| f.is_exact || takes_any && f.is_uncast);
+            // A variadic function must not stand in for a built-in one that takes the same arguments.
+            let is_fixed = |f: &Fit| f.desc.inputs().all(|p| p.mode != Mode::Variadic);
+            fits.retain(|f| f.is_exact && is_fixed(f) || takes_any && f.is_uncast);
         }
         if fits.len() > 1 {
             let message = format!("function {} is not unique", shown_call(name, given));
@@ -357,6 +359,7 @@ impl Binder<'_> {
             [.., schema, name] => (Some(schema.as_str()), name),
             [] => return Ok(None),
         };
+        schema.map_or(Ok(()), |schema| self.check_schema(schema))?;
         let PlanContext { snapshot, database, search_path, user, .. } = *self.ctx;
         Ok(match snapshot.resolve(database, search_path, user, schema, name) {
             Some(Relation::Table(table)) => Some(table.id.into()),

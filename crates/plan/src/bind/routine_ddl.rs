@@ -102,7 +102,18 @@ impl Binder<'_> {
         let args = self.routine_arguments(&routine, args, call.variadic, call.position)?;
         let lowerer = crate::lower::Lowerer::new;
         let args = args.iter().map(|a| lowerer(self.ctx.snapshot).expr_alone(a)).collect::<Result<_>>()?;
-        Ok(BoundCommand::Session(SessionStatement::Call { routine: Arc::new(routine), args }))
+        let target = |(place, parameter): (usize, &Parameter)| {
+            let is_its =
+                |at: &usize| call.name_of_argument(*at).map_or(*at == place, |name| name == parameter.name);
+            match call.args[(0..call.args.len()).find(is_its)?] {
+                ast::Expr::Identifier(name) => Some(vec![super::name_of(name)]),
+                ast::Expr::CompoundIdentifier(path) => Some(path.iter().map(super::name_of).collect()),
+                _ => None,
+            }
+        };
+        let outputs = routine.desc.parameters.iter().enumerate().filter(|(_, p)| p.mode.is_output());
+        let targets = outputs.map(target).collect();
+        Ok(BoundCommand::Session(SessionStatement::Call { routine: Arc::new(routine), args, targets }))
     }
 
     /// The one routine that DROP and ALTER name.
@@ -170,7 +181,7 @@ impl Binder<'_> {
                 routine.planning.is_leakproof =
                     self.is_leakproof(options.is_leakproof)?.unwrap_or(routine.planning.is_leakproof);
                 routine.planning.parallel =
-                    if parallel == 'u' { routine.planning.parallel } else { parallel };
+                    if options.has_parallel { parallel } else { routine.planning.parallel };
                 routine.planning.cost = cost.or(routine.planning.cost.take());
                 routine.planning.rows = rows.or(routine.planning.rows.take());
             }
@@ -260,6 +271,7 @@ impl Binder<'_> {
 
     /// Makes a routine, or puts it in the place of the one with its signature.
     pub(super) fn put_routine(&mut self, mut desc: RoutineDesc, or_replace: bool) -> Result<Ddl> {
+        self.may_create(desc.head.schema.into())?;
         let same = self.ctx.snapshot.routines_in(desc.head.schema, &desc.head.name);
         let Some(old) = same.into_iter().find(|r| r.signature() == desc.signature()).cloned() else {
             return Ok(Ddl::CreateObject(Object::Routine(Arc::new(desc))));

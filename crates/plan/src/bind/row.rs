@@ -81,7 +81,7 @@ impl Binder<'_> {
     pub(super) fn row_value(&mut self, table: &ScopeTable) -> Expr {
         let visible = || table.columns.iter().filter(|c| !c.hidden);
         let items: Vec<Expr> = visible().map(|c| c.expr.clone()).collect();
-        items.iter().for_each(|column| column.collect_cols(&mut self.read));
+        visible().for_each(|column| self.note_read(column));
         // Only tables have `tableoid`, which is NULL where an outer join has found no row.
         let table_oid = table.columns.iter().find(|c| c.hidden && &*c.name == "tableoid");
         let own =

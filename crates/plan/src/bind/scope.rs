@@ -181,13 +181,11 @@ impl Binder<'_> {
     }
 
     fn note_ref(&mut self, column: &ScopeColumn, table: &Arc<str>, position: u32) {
+        self.note_read(column);
         if let Expr::Column { index, .. } = column.expr {
-            self.read.insert(index);
             let in_aggregate = self.in_aggregate > 0;
             let name = column.name.clone();
             self.col_refs.push(ColRef { col: index, position, table: table.clone(), name, in_aggregate });
-        } else {
-            self.read.union(&column.expr.cols());
         }
     }
 

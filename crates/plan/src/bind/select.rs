@@ -238,7 +238,7 @@ impl Binder<'_> {
     }
 
     fn note_star(&mut self, c: &super::scope::ScopeColumn, table: &std::sync::Arc<str>, position: u32) {
-        c.expr.collect_cols(&mut self.read);
+        self.note_read(c);
         if let Expr::Column { index, .. } = c.expr {
             self.col_refs.push(super::ColRef {
                 col: index,

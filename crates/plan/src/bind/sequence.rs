@@ -193,6 +193,10 @@ impl Binder<'_> {
             [table @ .., column] => (column, table),
         };
         let table = self.stored_table(table, at)?;
+        if !self.authority().is(&table.owner) {
+            let message = "sequence must have same owner as table it is linked to";
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
         if table.schema != schema {
             let message = "sequence must be in same schema as table it is linked to";
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));

@@ -23,7 +23,7 @@ impl Binder<'_> {
         cx: &mut Cx<'_, '_>,
     ) -> Result<Expr> {
         let operand = match operand {
-            Some(o) => Some((self.typed_expr(o, cx)?, position(o))),
+            Some(o) => Some((self.typed_expr(o, cx).map(|o| self.shared(o))?, position(o))),
             None => None,
         };
         let mut tests = Vec::with_capacity(conditions.len());
@@ -50,6 +50,15 @@ impl Binder<'_> {
             return Ok(otherwise);
         }
         Ok(Expr::Case { branches, otherwise: Box::new(otherwise), ty })
+    }
+
+    /// An operand that may be copied without being evaluated again.
+    pub(super) fn shared(&mut self, operand: Expr) -> Expr {
+        match operand {
+            _ if self.verbatim || !operand.is_volatile() => operand,
+            Expr::Row(items) => Expr::Row(items.into_iter().map(|item| self.shared(item)).collect()),
+            _ => Expr::Shared { input: Box::new(operand), id: self.new_col() },
+        }
     }
 
     pub(super) fn array(&mut self, a: &ast::Array, cx: &mut Cx<'_, '_>) -> Result<Expr> {
@@ -317,7 +326,7 @@ impl Binder<'_> {
                 needs(args.len(), args.len() == 2)?;
                 let (right, _) = args.pop().expect("two");
                 let (left, _) = args.pop().expect("two");
-                let right_type = right.ty();
+                let (left, right_type) = (self.shared(left), right.ty());
                 let equal = self.compare("=", left.clone(), right, at)?;
                 // The result has the left side's type as the comparison sees it: that of a varchar is text.
                 let value = match lookup_operator("=", Some(&left.ty()), &right_type) {

@@ -8,7 +8,7 @@ use super::expr::{Cx, conjunction, negate, position};
 use super::ops::operator_symbol;
 use super::{At, Binder, BoundQuery};
 use crate::expr::Expr;
-use crate::logical::{Unplanned, UnplannedKind};
+use crate::logical::{Rel, Unplanned, UnplannedKind};
 
 impl Binder<'_> {
     fn nested_query(&mut self, q: &ast::Query, cx: &mut Cx<'_, '_>) -> Result<BoundQuery> {
@@ -80,7 +80,13 @@ impl Binder<'_> {
     }
 
     pub(super) fn exists(&mut self, q: &ast::Query, negated: bool, cx: &mut Cx<'_, '_>) -> Result<Expr> {
-        let bound = self.nested_query(q, cx)?;
+        let mut bound = self.nested_query(q, cx)?;
+        // As in PostgreSQL, the select list of a simple query is not evaluated.
+        if let Rel::Project { input, exprs } = &mut bound.rel
+            && !matches!(**input, Rel::Aggregate(_) | Rel::Window { .. })
+        {
+            exprs.iter_mut().filter(|(_, e)| e.is_volatile()).for_each(|(_, e)| *e = Expr::null(e.ty()));
+        }
         let e = unplanned(UnplannedKind::Exists, bound, DataType::Bool, self.written("", q, cx));
         Ok(if negated { negate(e) } else { e })
     }

@@ -49,7 +49,7 @@ pub fn plan_successor(
             }
             Source::Default => match &new.default {
                 Some(text) => binder.default_value(&crate::parse::parse_expression(text)?, new)?,
-                None => Expr::null(column.ty.clone()),
+                None => binder.value_of_domain(new)?.unwrap_or_else(|| Expr::null(column.ty.clone())),
             },
             Source::Value(value) => Expr::Const(value.clone(), column.ty.clone()),
         });

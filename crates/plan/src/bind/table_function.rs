@@ -168,7 +168,24 @@ impl Binder<'_> {
                 origin: (0, 0),
             })
             .collect();
-        let rel = Rel::Function { function, args, ordinality, cols };
+        let rel = match function {
+            SetFunction::JsonRecords { .. } if outputs.iter().any(|(_, ty)| ty.user_type().is_some()) => {
+                // Values from JSON have met no check of a domain yet.
+                let read = self.new_cols(cols.len());
+                let mut exprs = Vec::with_capacity(cols.len());
+                for ((col, read), (_, ty)) in cols.into_iter().zip(&read).zip(&outputs) {
+                    exprs.push((
+                        col,
+                        self.coerce(Expr::column(*read, ty.of_values()), ty, CastContext::Assignment, 0)?,
+                    ));
+                }
+                Rel::Project {
+                    input: Box::new(Rel::Function { function, args, ordinality, cols: read }),
+                    exprs,
+                }
+            }
+            _ => Rel::Function { function, args, ordinality, cols },
+        };
         // Where its rows are mere values, the table's name alone is the value, whatever the column is called.
         let value = (is_named && outputs.len() == 1).then(|| columns[0].clone());
         let mut item = match alias {
@@ -512,22 +529,15 @@ impl Binder<'_> {
             let outputs = v.columns.iter().map(|c| (Arc::<str>::from(c.name), c.ty.clone())).collect();
             return Ok((SetFunction::Virtual(v), Vec::new(), outputs));
         }
-        let (function, count) = match name {
-            "split_at" => (ClusterFunction::SplitAt, None),
-            "check_table" => (ClusterFunction::CheckTable, None),
-            "merge_at" => (ClusterFunction::MergeAt, None),
-            "scrub" => (ClusterFunction::Scrub, Some(args.len().min(1))),
-            "move_replica" => (ClusterFunction::MoveReplica, Some(3)),
-            "add_replica" => (ClusterFunction::ChangeReplica(ReplicaChange::Add), Some(2)),
-            "add_witness" => (ClusterFunction::ChangeReplica(ReplicaChange::AddWitness), Some(2)),
-            "promote_replica" => (ClusterFunction::ChangeReplica(ReplicaChange::Promote), Some(2)),
-            "demote_replica" => (ClusterFunction::ChangeReplica(ReplicaChange::Demote), Some(2)),
-            "remove_replica" => (ClusterFunction::ChangeReplica(ReplicaChange::Remove), Some(2)),
-            "transfer_leader" => (ClusterFunction::TransferLeader, Some(2)),
-            _ => {
-                let message = format!("function meridian.{name}() does not exist");
-                return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(at));
-            }
+        let Some(&(_, function)) = ClusterFunction::ALL.iter().find(|(known, _)| *known == name) else {
+            let message = format!("function meridian.{name}() does not exist");
+            return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(at));
+        };
+        let count = match function {
+            ClusterFunction::SplitAt | ClusterFunction::CheckTable | ClusterFunction::MergeAt => None,
+            ClusterFunction::Scrub => Some(args.len().min(1)),
+            ClusterFunction::MoveReplica => Some(3),
+            ClusterFunction::ChangeReplica(_) | ClusterFunction::TransferLeader => Some(2),
         };
         match function {
             // The executor asks for SELECT on the table, which it learns from the argument.
@@ -560,4 +570,21 @@ impl Binder<'_> {
         }
         Ok((SetFunction::Cluster(function), out, vec![(name.into(), DataType::Bool)]))
     }
+}
+
+impl ClusterFunction {
+    /// Every function by its name in the schema `meridian`.
+    pub const ALL: [(&str, Self); 11] = [
+        ("split_at", Self::SplitAt),
+        ("check_table", Self::CheckTable),
+        ("merge_at", Self::MergeAt),
+        ("scrub", Self::Scrub),
+        ("move_replica", Self::MoveReplica),
+        ("add_replica", Self::ChangeReplica(ReplicaChange::Add)),
+        ("add_witness", Self::ChangeReplica(ReplicaChange::AddWitness)),
+        ("promote_replica", Self::ChangeReplica(ReplicaChange::Promote)),
+        ("demote_replica", Self::ChangeReplica(ReplicaChange::Demote)),
+        ("remove_replica", Self::ChangeReplica(ReplicaChange::Remove)),
+        ("transfer_leader", Self::TransferLeader),
+    ];
 }

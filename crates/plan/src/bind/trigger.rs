@@ -69,10 +69,15 @@ impl Binder<'_> {
         let who = self.authority();
         if let TriggerAction::Create(new) = &s.action {
             refuse_kind(new, &table, kind)?;
-            let is_allowed = who.is_superuser()
-                || who.may(self.ctx.snapshot, table.id.into(), Part::Whole).has(Privileges::TRIGGER);
-            if !is_allowed {
-                return Err(permission_denied(kind, &table.name));
+            // A row trigger is also one of each partition.
+            let snapshot = self.ctx.snapshot;
+            let partitions = snapshot.partition_tree(table.id).into_iter().filter(|_| new.is_of_rows);
+            for table in std::iter::once(&table).chain(partitions) {
+                if !who.is_superuser()
+                    && !who.may(snapshot, table.id.into(), Part::Whole).has(Privileges::TRIGGER)
+                {
+                    return Err(permission_denied(kind, &table.name));
+                }
             }
             refuse_form(new, &table, kind)?;
             return self.create_trigger(new, &table);

@@ -87,7 +87,7 @@ impl Binder<'_> {
         if from.same_type(to) && (context == CastContext::Implicit || to.type_modifier() < 0) {
             // Only the modifier differs, and a type without one takes any value of the type.
             let expr = retyped(expr, &to.of_values());
-            if context == CastContext::Explicit && expr.ty().type_modifier() >= 0 && !self.verbatim {
+            if context == CastContext::Explicit && expr.ty().type_modifier() >= 0 {
                 // The result has lost the modifier, which a table that is made of it must not get.
                 return Ok(Expr::Cast { input: Box::new(expr), from, to: to.clone(), context });
             }

@@ -28,36 +28,30 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error: UPDATE of a join"));
         }
         let (table, alias) = self.write_target(&u.table.relation, Write::Update)?;
-        let commands = [PolicyCommand::Update, PolicyCommand::Select];
-        let (mut rel, old_cols) = self.behind_view(|b| b.locked_target(&table, &commands))?;
+        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table))?;
         let reached = self.reach_target(&table);
         self.target_known_as(reached, &old_cols);
         let (target, shown) = self.written_scope(&table, alias.clone(), &old_cols)?;
-        rel = behind_barrier(rel.filter(shown), self.is_behind_barrier());
         let from = match &u.from {
             None => &[][..],
             Some(UpdateTableFromKind::BeforeSet(f) | UpdateTableFromKind::AfterSet(f)) => f,
         };
-        let (joined, others) = self.join_others(rel, &target, from, parent)?;
-        rel = joined;
+        let (joined, others) = self.other_tables(from, parent)?;
         let mut scope = Scope::child(parent);
         scope.from = target.join(others.clone())?;
         let assignments = self.assignments(&table, &u.assignments, &scope, &old_cols)?;
         self.target_updates(reached, assignments.iter().map(|(o, _)| *o));
-        if let Some(w) = &u.selection {
-            let condition = match cursor_of(w) {
-                Some(cursor) => self.current_of(cursor, &table, &old_cols)?,
-                None => self.condition(w, &mut Cx::new(&scope, Clause::Where))?,
-            };
-            rel = rel.filter(conjuncts(condition));
-        }
+        let selected = self.selection(u.selection.as_ref(), &table, &old_cols, &scope)?;
         let new_cols = self.row_cols(&table);
         self.target_known_as(reached, &new_cols);
         let mut checks = self.checks(&table, &new_cols)?;
-        let written = |b: &mut Self| b.policy_checks(&table, &new_cols, PolicyCommand::Update, true);
-        checks.extend(self.behind_view(written)?);
         let visible = self.written_scope(&table, alias, &new_cols)?.0.join(others)?;
         let (returning, out) = self.returning(u.returning.as_deref(), visible, parent)?;
+        let reads = self.reads_target(reached);
+        let written = |b: &mut Self| b.policy_checks(&table, &new_cols, PolicyCommand::Update, reads);
+        checks.extend(self.behind_view(written)?);
+        let rel = self.writable_rows(&table, (rel, &old_cols), PolicyCommand::Update, reads, shown)?;
+        let rel = cross(rel, joined).filter(selected);
         let view_checks = self.view_checks(&table, &new_cols)?;
         let routing = self.routing(&table, false)?;
         let action = LogicalAction::Update { input: rel, old_cols, assignments };
@@ -77,26 +71,21 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error: DELETE from a join"));
         }
         let (table, alias) = self.write_target(&only.relation, Write::Delete)?;
-        let commands = [PolicyCommand::Delete, PolicyCommand::Select];
-        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table, &commands))?;
+        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table))?;
         let reached = self.reach_target(&table);
         self.target_known_as(reached, &old_cols);
         self.target_deletes(reached);
         let (target, shown) = self.written_scope(&table, alias, &old_cols)?;
-        let rel = behind_barrier(rel.filter(shown), self.is_behind_barrier());
         let using = d.using.as_deref().unwrap_or(&[]);
-        let (mut rel, others) = self.join_others(rel, &target, using, parent)?;
+        let (joined, others) = self.other_tables(using, parent)?;
         let mut scope = Scope::child(parent);
         scope.from = target.join(others)?;
-        if let Some(w) = &d.selection {
-            let condition = match cursor_of(w) {
-                Some(cursor) => self.current_of(cursor, &table, &old_cols)?,
-                None => self.condition(w, &mut Cx::new(&scope, Clause::Where))?,
-            };
-            rel = rel.filter(conjuncts(condition));
-        }
+        let selected = self.selection(d.selection.as_ref(), &table, &old_cols, &scope)?;
         let visible = std::mem::take(&mut scope.from);
         let (returning, out) = self.returning(d.returning.as_deref(), visible, parent)?;
+        let reads = self.reads_target(reached);
+        let rel = self.writable_rows(&table, (rel, &old_cols), PolicyCommand::Delete, reads, shown)?;
+        let rel = cross(rel, joined).filter(selected);
         let new_cols = old_cols.clone();
         let action = LogicalAction::Delete { input: rel, old_cols };
         let (checks, view_checks) = (Vec::new(), Vec::new());
@@ -113,15 +102,10 @@ impl Binder<'_> {
         Ok((self.target(name, write)?, alias.as_ref().map(|a| name_of(&a.name))))
     }
 
-    /// The target's rows, locked for the write that follows.
-    pub(super) fn locked_target(
-        &mut self,
-        table: &TableRef,
-        shown: &[PolicyCommand],
-    ) -> Result<(Rel, Vec<ColId>)> {
+    /// The target's rows, locked for the write that follows. The caller applies the policies.
+    pub(super) fn locked_target(&mut self, table: &TableRef) -> Result<(Rel, Vec<ColId>)> {
         if self.spreads(table) {
-            let (rel, cols) = self.spread_rows(table, Locking::ROW, true)?;
-            return Ok((self.guarded_for(table, rel, &cols, shown)?, cols));
+            return self.spread_rows(table, Locking::ROW, true);
         }
         if let Some(Object::View(view)) = self.ctx.snapshot.object(table.id.into()).cloned() {
             // Triggers get its rows; what these do to tables is theirs to lock.
@@ -135,30 +119,49 @@ impl Binder<'_> {
         let mut get = self.get(table, Locking::ROW);
         get.for_update = true;
         let cols = get.cols.clone();
-        Ok((self.guarded_for(table, Rel::Get(Box::new(get)), &cols, shown)?, cols))
+        Ok((Rel::Get(Box::new(get)), cols))
+    }
+
+    /// The rows that policies and the conditions of views leave to a write. `reads`: it reads a column of them.
+    fn writable_rows(
+        &mut self,
+        table: &TableRef,
+        (rel, cols): (Rel, &[ColId]),
+        command: PolicyCommand,
+        reads: bool,
+        of_views: Vec<Expr>,
+    ) -> Result<Rel> {
+        let commands: &[_] = if reads { &[command, PolicyCommand::Select] } else { &[command] };
+        let rel = self.behind_view(|b| b.guarded_for(table, rel, cols, commands))?;
+        Ok(behind_barrier(rel.filter(of_views), self.is_behind_barrier()))
+    }
+
+    /// The conjuncts of WHERE.
+    fn selection(
+        &mut self,
+        clause: Option<&ast::Expr>,
+        table: &TableRef,
+        cols: &[ColId],
+        scope: &Scope<'_>,
+    ) -> Result<Vec<Expr>> {
+        let Some(clause) = clause else { return Ok(Vec::new()) };
+        Ok(conjuncts(match cursor_of(clause) {
+            Some(cursor) => self.current_of(cursor, table, cols)?,
+            None => self.condition(clause, &mut Cx::new(scope, Clause::Where))?,
+        }))
     }
 
     /// The tables of FROM or USING beside the target.
-    fn join_others(
+    fn other_tables(
         &mut self,
-        target: Rel,
-        names: &FromScope,
         items: &[ast::TableWithJoins],
         parent: &Scope<'_>,
-    ) -> Result<(Rel, FromScope)> {
+    ) -> Result<(Option<Rel>, FromScope)> {
         if items.is_empty() {
-            return Ok((target, FromScope::default()));
+            return Ok((None, FromScope::default()));
         }
         let others = self.bind_from_clause(items, parent)?;
-        names.clone().join(others.scope.clone())?;
-        let rel = Rel::Join {
-            kind: JoinKind::Inner,
-            left: Box::new(target),
-            right: Box::new(others.rel),
-            on: Vec::new(),
-            lateral: false,
-        };
-        Ok((rel, others.scope))
+        Ok((Some(others.rel), others.scope))
     }
 
     /// `SET a = 1, (b, c) = (2, 3)`: ordinals with their values. Parts of columns are put into the old ones.
@@ -240,6 +243,12 @@ impl Binder<'_> {
         let value = self.assign_to(&place, table, bound, position(value))?;
         Ok((place, value))
     }
+}
+
+fn cross(target: Rel, others: Option<Rel>) -> Rel {
+    let Some(others) = others else { return target };
+    let (left, right) = (Box::new(target), Box::new(others));
+    Rel::Join { kind: JoinKind::Inner, left, right, on: Vec::new(), lateral: false }
 }
 
 /// A column whose values are always generated takes no other.

@@ -52,7 +52,11 @@ impl Binder<'_> {
             return Ok(self.ctx.snapshot.user_type(oid));
         }
         // The name of a table or a view is a type, too: that of its rows.
+        let is_temporary_first = !self.ctx.search_path.iter().skip(1).any(|schema| schema == "pg_temp");
         let id = match (self.find_type(parts)?, self.find_relation(parts).ok().flatten()) {
+            (_, Some(Relation::Table(table))) if table.id.is_temporary() && is_temporary_first => {
+                table.id.into()
+            }
             (Some(object), _) | (None, Some(Relation::Object(object @ Object::View(_)))) => object.id(),
             (None, Some(Relation::Table(table))) => table.id.into(),
             _ => return Ok(None),

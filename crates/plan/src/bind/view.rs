@@ -57,6 +57,7 @@ impl Binder<'_> {
         for (column, known) in view.columns.iter_mut().zip(&known.columns) {
             column.default.clone_from(&known.default);
         }
+        self.may_create(view.head.schema.into())?;
         Ok(Ddl::ReplaceObject(Object::View(Arc::new(view))))
     }
 

@@ -147,6 +147,7 @@ impl Binder<'_> {
         self.next_col = inner.next_col;
         self.recursions = inner.recursions;
         self.time_dependent |= inner.time_dependent;
+        self.has_effects |= inner.has_effects;
         self.locks_for_session |= inner.locks_for_session;
         self.calls_routine |= inner.calls_routine;
         self.is_costly |= inner.is_costly;

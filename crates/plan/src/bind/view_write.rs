@@ -239,9 +239,10 @@ impl Binder<'_> {
             let condition = select.selection.as_ref();
             let condition =
                 condition.map(|e| b.condition(e, &mut Cx::new(&scope, Clause::Where))).transpose()?;
-            Ok((exprs, condition))
+            Ok((exprs, condition, b.named_columns(view.base.ok_or_else(unwritable)?)))
         };
-        let (exprs, condition) = self.as_view(view, |b| b.within(&view.query, bind))?;
+        let (exprs, condition, read) = self.as_view(view, |b| b.within(&view.query, bind))?;
+        self.read_by_views.insert(view.head.id, read);
         let always = Expr::Const(meridian_datum::Datum::Bool(true), DataType::Bool);
         conditions.push((view.clone(), condition.unwrap_or(always)));
         let column = |(i, (c, expr)): (usize, (&meridian_catalog::ViewColumn, Expr))| ScopeColumn {

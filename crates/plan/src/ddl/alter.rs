@@ -244,7 +244,7 @@ impl AlterAction {
     pub fn rewrites(&self) -> bool {
         match self {
             AlterAction::AddColumn { column, default } => {
-                column.generated || default.as_ref().is_some_and(Expr::is_volatile)
+                column.generated || default.as_ref().is_some_and(|e| e.is_volatile() || e.is_refused_null())
             }
             AlterAction::AddPrimaryKey { .. }
             | AlterAction::DropPrimaryKey { .. }

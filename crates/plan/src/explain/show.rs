@@ -47,6 +47,7 @@ pub(super) fn show(x: &Explainer<'_>, e: &Expr, names: &[String]) -> String {
             format!("CASE {} ELSE {} END", arms.join(" "), sub(otherwise))
         }
         Expr::Coalesce { args, .. } => format!("COALESCE({})", list(x, args, names)),
+        Expr::Shared { input, .. } => sub(input),
         Expr::NullIf { value, equal } => format!("NULLIF({}, {})", sub(value), sub(equal)),
         Expr::Extremum { greatest, args, .. } => {
             format!("{}({})", if *greatest { "GREATEST" } else { "LEAST" }, list(x, args, names))

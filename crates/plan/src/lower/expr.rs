@@ -8,6 +8,16 @@ use super::{Ask, Lowerer, arrange, lost_column, position};
 use crate::expr::{Expr, Subquery, SubqueryComparison, SubqueryKind};
 use crate::logical::{ColId, ColSet, Unplanned, UnplannedKind};
 
+fn calls_volatile(subquery: &Unplanned) -> bool {
+    let mut found = false;
+    subquery.rel.for_each_expr(&mut |e| {
+        found = found
+            || e.is_volatile()
+            || e.any(&mut |e| matches!(e, Expr::Unplanned(inner) if calls_volatile(inner)));
+    });
+    found
+}
+
 impl Lowerer<'_> {
     /// The expression over rows of these columns. What is not among them comes from an enclosing row.
     pub(super) fn expr(&mut self, e: &Expr, cols: &[ColId]) -> Result<Expr> {
@@ -88,7 +98,8 @@ impl Lowerer<'_> {
             UnplannedKind::Any => SubqueryKind::Any(self.comparison(u, cols)?),
             UnplannedKind::All => SubqueryKind::All(self.comparison(u, cols)?),
         };
-        Ok(Expr::Subquery(Box::new(Subquery { kind, plan, args, ty: u.ty.clone() })))
+        let is_volatile = calls_volatile(u);
+        Ok(Expr::Subquery(Box::new(Subquery { kind, plan, args, is_volatile, ty: u.ty.clone() })))
     }
 
     fn comparison(&mut self, u: &Unplanned, cols: &[ColId]) -> Result<SubqueryComparison> {

@@ -69,7 +69,17 @@ impl Lowerer<'_> {
 
     fn filter(&mut self, input: &Rel, conds: &[Expr], ask: Ask) -> Result<Lowered> {
         if let Rel::Get(g) = input {
-            return self.table(g, conds, ask);
+            // A scan filters whole pages, so calls would have effects for rows beyond the LIMIT.
+            let is_call =
+                |e: &Expr| matches!(e, Expr::Session { .. } | Expr::Routine { .. }) && e.is_volatile();
+            let has_effects = |cond: &Expr| cond.any(&mut |e| is_call(e));
+            if ask.limit.is_none() || g.for_update || !conds.iter().any(has_effects) {
+                return self.table(g, conds, ask);
+            }
+            let (calls, plain): (Vec<_>, Vec<_>) = conds.iter().cloned().partition(has_effects);
+            if !plain.is_empty() {
+                return self.filter(&input.clone().filter(plain), &calls, ask);
+            }
         }
         let mut needed = ask.needed.clone();
         conds.iter().for_each(|c| c.collect_cols(&mut needed));
@@ -102,7 +112,8 @@ impl Lowerer<'_> {
     }
 
     fn values(&mut self, cols: &[ColId], rows: &[Vec<Expr>], needed: &ColSet) -> Result<Lowered> {
-        let keep: Vec<usize> = (0..cols.len()).filter(|i| needed.contains(cols[*i])).collect();
+        let is_kept = |i: &usize| needed.contains(cols[*i]) || rows.iter().any(|row| row[*i].is_volatile());
+        let keep: Vec<usize> = (0..cols.len()).filter(is_kept).collect();
         let mut out = Vec::with_capacity(rows.len());
         for r in rows {
             out.push(keep.iter().map(|i| self.expr(&r[*i], &[])).collect::<Result<Vec<_>>>()?);

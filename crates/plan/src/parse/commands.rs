@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use meridian_catalog::Privileges;
 use meridian_catalog::quote_ident;
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::cursor::Cursor;
+use super::lock::lock;
 use super::sequences::{SequenceChange, SequenceOptions};
 use super::{
     DomainSyntax, GrantSyntax, HintSyntax, NewRegions, OwnerSyntax, ParsedStatement, PartitionAction,
@@ -30,7 +32,7 @@ pub(crate) enum Command {
     /// `REINDEX`, `CLUSTER`; `alone`: not in a transaction block.
     Rebuild { what: Rebuilt, alone: bool },
     /// `LOCK TABLE`
-    Lock { tables: Vec<TableName>, exclusive: bool, nowait: bool },
+    Lock { tables: Vec<TableName>, exclusive: bool, nowait: bool, enough: Privileges },
     /// `ATTACH PARTITION`, `DETACH PARTITION`
     Partition { table: TableName, if_exists: bool, action: Box<PartitionAction> },
     /// `ALTER INDEX ... ATTACH PARTITION`
@@ -507,38 +509,6 @@ fn show(c: &mut Cursor<'_>) -> Result<SessionStatement> {
 pub(super) fn table_name(c: &mut Cursor<'_>) -> Result<TableName> {
     let position = c.position();
     Ok(TableName { parts: c.dotted()?, position })
-}
-
-fn lock(c: &mut Cursor<'_>) -> Result<Command> {
-    let _ = c.word("TABLE");
-    let mut tables = Vec::new();
-    loop {
-        let _ = c.word("ONLY");
-        tables.push(table_name(c)?);
-        if !c.token(&Token::Comma) {
-            break;
-        }
-    }
-    let mut exclusive = true;
-    if c.word("IN") {
-        let shared = [
-            &["ACCESS", "SHARE"][..],
-            &["ROW", "SHARE"],
-            &["ROW", "EXCLUSIVE"],
-            &["SHARE", "UPDATE", "EXCLUSIVE"],
-            &["SHARE", "ROW", "EXCLUSIVE"],
-            &["SHARE"],
-        ];
-        if let Some(words) = shared.iter().find(|w| c.words(w)) {
-            exclusive = words.len() == 3;
-        } else if !(c.words(&["ACCESS", "EXCLUSIVE"]) || c.word("EXCLUSIVE")) {
-            return Err(c.error());
-        }
-        c.expect_word("MODE")?;
-    }
-    let nowait = c.word("NOWAIT");
-    c.expect_end()?;
-    Ok(Command::Lock { tables, exclusive, nowait })
 }
 
 fn prepare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) -> Result<Command> {

@@ -67,8 +67,8 @@ const PLURALS: &[(&str, &str)] = &[
     ("TABLES", "TABLE"),
     ("SEQUENCES", "SEQUENCE"),
     ("FUNCTIONS", "FUNCTION"),
-    ("PROCEDURES", "FUNCTION"),
-    ("ROUTINES", "FUNCTION"),
+    ("PROCEDURES", "PROCEDURE"),
+    ("ROUTINES", "ROUTINE"),
     ("TYPES", "TYPE"),
     ("SCHEMAS", "SCHEMA"),
 ];

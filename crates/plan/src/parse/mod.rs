@@ -35,6 +35,7 @@ mod keywords;
 mod lexer;
 mod like;
 mod limits;
+mod lock;
 mod maintenance;
 mod masked;
 mod merge;

@@ -82,6 +82,8 @@ pub(crate) struct RoutineOptions {
     pub(crate) is_leakproof: Option<bool>,
     pub(crate) settings: Vec<(String, Option<String>)>,
     pub(crate) planning: Planning,
+    /// PARALLEL was written, so that UNSAFE is more than the default.
+    pub(crate) has_parallel: bool,
 }
 
 const KINDS: [&str; 4] = ["FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE"];
@@ -319,6 +321,7 @@ fn option(c: &mut Cursor<'_>, options: &mut RoutineOptions) -> Result<bool> {
     } else if c.words(&["SECURITY", "DEFINER"]) {
         options.is_definer = Some(true);
     } else if c.word("PARALLEL") {
+        options.has_parallel = true;
         options.planning.parallel = match c.ident()?.as_str() {
             "safe" => 's',
             "restricted" => 'r',

@@ -11,7 +11,7 @@ pub(crate) mod list;
 pub(crate) mod network;
 mod rights;
 pub(crate) mod staleness;
-mod table;
+pub(crate) mod table;
 pub(crate) mod value;
 
 use std::collections::BTreeMap;
@@ -148,7 +148,7 @@ fn is_custom(name: &str) -> bool {
 /// Checks a value and answers its normal form.
 fn normalise(setting: &Setting, value: &str, current: &str) -> Result<String, SqlError> {
     let normal = setting.kind.normalise(setting.name, value, current)?;
-    if setting.access == Access::Fixed && normal != setting.default {
+    if matches!(setting.access, Access::Fixed | Access::Guarded) && normal != setting.default {
         return Err(SqlError::unsupported(format_args!("{} = {value}", setting.name)));
     }
     Ok(normal)

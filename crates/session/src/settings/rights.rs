@@ -6,7 +6,7 @@
 use meridian_catalog::{Authority, CatalogSnapshot};
 use meridian_datum::{SqlError, SqlState};
 
-use super::table::{self, Access};
+use super::table;
 
 /// The roles of a session that changes a setting.
 #[derive(Clone, Copy)]
@@ -45,7 +45,7 @@ impl<'a> Setter<'a> {
     /// Refuses a setting that only superusers change. Roles and databases are asked when they get such a setting, and
     /// not at login, so that a superuser can set it for others.
     pub(crate) fn check_superuser_setting(&self, name: &str) -> Result<(), SqlError> {
-        let Some(setting) = table::find(name).filter(|s| s.access == Access::Superuser) else {
+        let Some(setting) = table::find(name).filter(|s| s.is_for_superusers()) else {
             return Ok(());
         };
         if self.authority(self.definer.unwrap_or(self.role)).is_superuser() {

@@ -15,6 +15,8 @@ pub(crate) enum Access {
     Superuser,
     /// `SET` to the default alone (0A000): what other values do in PostgreSQL does not exist here.
     Fixed,
+    /// `SET` by superusers, and to the default alone.
+    Guarded,
     /// Never (55P02): a property of the server.
     Internal,
     /// Not after the server has started (55P02).
@@ -39,7 +41,11 @@ pub(crate) struct Setting {
 impl Setting {
     /// Whether `SET` may name it.
     pub(crate) fn can_be_set(&self) -> bool {
-        matches!(self.access, Access::User | Access::Superuser | Access::Fixed)
+        matches!(self.access, Access::User | Access::Superuser | Access::Fixed | Access::Guarded)
+    }
+
+    pub(crate) fn is_for_superusers(&self) -> bool {
+        matches!(self.access, Access::Superuser | Access::Guarded)
     }
 }
 
@@ -69,6 +75,10 @@ const fn server(name: &'static str, default: &'static str) -> Setting {
 
 const fn fixed(name: &'static str, default: &'static str, kind: Kind) -> Setting {
     Setting { name, default, kind, access: Access::Fixed, reported: false }
+}
+
+const fn guarded(name: &'static str, default: &'static str, kind: Kind) -> Setting {
+    Setting { name, default, kind, access: Access::Guarded, reported: false }
 }
 
 const B: Kind = Kind::Bool;
@@ -114,8 +124,8 @@ pub const SERVER_VERSION: &str = "15.0";
 
 /// All settings, sorted by name without regard to case.
 pub(crate) static SETTINGS: &[Setting] = &[
-    fixed("allow_in_place_tablespaces", "off", B),
-    fixed("allow_system_table_mods", "off", B),
+    guarded("allow_in_place_tablespaces", "off", B),
+    guarded("allow_system_table_mods", "off", B),
     reported("application_name", "", T),
     server("archive_mode", "off"),
     user("array_nulls", "on", B),
@@ -128,9 +138,9 @@ pub(crate) static SETTINGS: &[Setting] = &[
     reported("client_encoding", "UTF8", Kind::Encoding),
     user("client_min_messages", "notice", CLIENT_LEVELS),
     server("cluster_name", ""),
-    user("commit_delay", "0", number(0, 100_000)),
+    superuser("commit_delay", "0", number(0, 100_000)),
     user("commit_siblings", "5", number(0, 1_000)),
-    user("compute_query_id", "auto", Kind::Enum(&["auto", "on", "off", "regress"])),
+    superuser("compute_query_id", "auto", Kind::Enum(&["auto", "on", "off", "regress"])),
     user("constraint_exclusion", "partition", Kind::Enum(&["partition", "on", "off"])),
     user("copy_retry_limit", "64MB", kilobytes(0)),
     user("cpu_index_tuple_cost", "0.005", COST),
@@ -140,7 +150,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     internal("data_checksums", "on"),
     internal("data_directory_mode", "0700"),
     reported("DateStyle", "ISO, MDY", Kind::DateStyle),
-    user("deadlock_timeout", "1s", milliseconds(1)),
+    superuser("deadlock_timeout", "1s", milliseconds(1)),
     internal("debug_assertions", "off"),
     user("debug_pretty_print", "on", B),
     fixed("debug_print_parse", "off", B),
@@ -206,7 +216,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("hnsw.ef_search", "40", number(1, 1_000)),
     user("idle_in_transaction_session_timeout", "0", milliseconds(0)),
     user("idle_session_timeout", "0", milliseconds(0)),
-    fixed("ignore_checksum_failure", "off", B),
+    guarded("ignore_checksum_failure", "off", B),
     internal_reported("in_hot_standby", "off"),
     internal_reported("integer_datetimes", "on"),
     reported(
@@ -219,7 +229,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("ivfflat.probes", "0", number(0, 32_768)),
     user("jit", "off", B),
     user("jit_above_cost", "100000", JIT_COST),
-    fixed("jit_dump_bitcode", "off", B),
+    guarded("jit_dump_bitcode", "off", B),
     user("jit_expressions", "on", B),
     user("jit_inline_above_cost", "500000", JIT_COST),
     user("jit_optimize_above_cost", "500000", JIT_COST),
@@ -227,32 +237,32 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("join_collapse_limit", "8", number(1, MAX)),
     internal("lc_collate", "C"),
     internal("lc_ctype", "C.UTF-8"),
-    user("lc_messages", "C", Kind::Locale { english: true }),
+    superuser("lc_messages", "C", Kind::Locale { english: true }),
     user("lc_monetary", "C", LOCALE),
     user("lc_numeric", "C", LOCALE),
     user("lc_time", "C", LOCALE),
     server("listen_addresses", "*"),
-    fixed("lo_compat_privileges", "off", B),
+    guarded("lo_compat_privileges", "off", B),
     fixed("local_preload_libraries", "", T),
     user("lock_timeout", "0", milliseconds(0)),
-    fixed("log_duration", "off", B),
-    fixed("log_error_verbosity", "default", Kind::Enum(&["terse", "default", "verbose"])),
-    fixed("log_executor_stats", "off", B),
-    fixed("log_lock_waits", "off", B),
-    fixed("log_min_duration_sample", "-1", milliseconds(-1)),
+    guarded("log_duration", "off", B),
+    guarded("log_error_verbosity", "default", Kind::Enum(&["terse", "default", "verbose"])),
+    guarded("log_executor_stats", "off", B),
+    guarded("log_lock_waits", "off", B),
+    guarded("log_min_duration_sample", "-1", milliseconds(-1)),
     superuser("log_min_duration_statement", "-1", milliseconds(-1)),
-    fixed("log_min_error_statement", "error", LEVELS),
-    fixed("log_min_messages", "warning", LEVELS),
-    fixed("log_parameter_max_length", "-1", number(-1, 1_073_741_823)),
+    guarded("log_min_error_statement", "error", LEVELS),
+    guarded("log_min_messages", "warning", LEVELS),
+    guarded("log_parameter_max_length", "-1", number(-1, 1_073_741_823)),
     fixed("log_parameter_max_length_on_error", "0", number(-1, 1_073_741_823)),
-    fixed("log_parser_stats", "off", B),
-    fixed("log_planner_stats", "off", B),
-    fixed("log_replication_commands", "off", B),
-    fixed("log_statement", "none", Kind::Enum(&["none", "ddl", "mod", "all"])),
-    fixed("log_statement_sample_rate", "1", SHARE),
-    fixed("log_statement_stats", "off", B),
-    fixed("log_temp_files", "-1", kilobytes(-1)),
-    fixed("log_transaction_sample_rate", "0", SHARE),
+    guarded("log_parser_stats", "off", B),
+    guarded("log_planner_stats", "off", B),
+    guarded("log_replication_commands", "off", B),
+    guarded("log_statement", "none", Kind::Enum(&["none", "ddl", "mod", "all"])),
+    guarded("log_statement_sample_rate", "1", SHARE),
+    guarded("log_statement_stats", "off", B),
+    guarded("log_temp_files", "-1", kilobytes(-1)),
+    guarded("log_transaction_sample_rate", "0", SHARE),
     user("logical_decoding_work_mem", "64MB", kilobytes(64)),
     user("maintenance_io_concurrency", "10", number(0, 1_000)),
     user("maintenance_work_mem", "64MB", kilobytes(1_024)),
@@ -264,7 +274,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("max_parallel_workers", "8", number(0, 1_024)),
     user("max_parallel_workers_per_gather", "2", number(0, 1_024)),
     server("max_prepared_transactions", "0"),
-    user("max_stack_depth", "2MB", kilobytes(100)),
+    superuser("max_stack_depth", "2MB", kilobytes(100)),
     user("min_parallel_index_scan_size", "512kB", pages(0, 715_827_882)),
     user("min_parallel_table_scan_size", "8MB", pages(0, 715_827_882)),
     user("parallel_leader_participation", "on", B),
@@ -291,7 +301,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     internal_reported("server_version", SERVER_VERSION),
     internal("server_version_num", "150000"),
     reported("session_authorization", "root", T),
-    fixed("session_preload_libraries", "", T),
+    guarded("session_preload_libraries", "", T),
     superuser("session_replication_role", "origin", Kind::Enum(&["origin", "replica", "local"])),
     user("shards_per_table", "0", Kind::Int { min: 0, max: 1024, unit: Unit::None }),
     server("shared_preload_libraries", ""),
@@ -315,12 +325,12 @@ pub(crate) static SETTINGS: &[Setting] = &[
     internal("timezone_release", ""),
     fixed("trace_notify", "off", B),
     fixed("trace_sort", "off", B),
-    user("track_activities", "on", B),
+    superuser("track_activities", "on", B),
     server("track_commit_timestamp", "off"),
-    user("track_counts", "on", B),
-    user("track_functions", "none", Kind::Enum(&["none", "pl", "all"])),
-    user("track_io_timing", "off", B),
-    user("track_wal_io_timing", "off", B),
+    superuser("track_counts", "on", B),
+    superuser("track_functions", "none", Kind::Enum(&["none", "pl", "all"])),
+    superuser("track_io_timing", "off", B),
+    superuser("track_wal_io_timing", "off", B),
     user("transaction_deferrable", "off", B),
     user("transaction_isolation", "serializable", ISOLATION),
     user("transaction_read_only", "off", B),
@@ -328,7 +338,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     fixed("transform_null_equals", "off", B),
     user("transparent_retries", "on", B),
     user("transparent_retry_limit", "1MB", kilobytes(0)),
-    user("update_process_title", "on", B),
+    superuser("update_process_title", "on", B),
     user("vacuum_cost_delay", "0", Kind::Real { min: 0.0, max: 100.0 }),
     user("vacuum_cost_limit", "200", number(1, 10_000)),
     user("vacuum_cost_page_dirty", "20", number(0, 10_000)),
@@ -340,16 +350,16 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("vacuum_multixact_failsafe_age", "1600000000", number(0, 2_100_000_000)),
     user("vacuum_multixact_freeze_min_age", "5000000", number(0, 1_000_000_000)),
     user("vacuum_multixact_freeze_table_age", "150000000", number(0, 2_000_000_000)),
-    user("wal_compression", "off", Kind::Enum(&["pglz", "lz4", "zstd", "on", "off"])),
-    user("wal_init_zero", "on", B),
+    superuser("wal_compression", "off", Kind::Enum(&["pglz", "lz4", "zstd", "on", "off"])),
+    superuser("wal_init_zero", "on", B),
     server("wal_level", "logical"),
-    user("wal_recycle", "on", B),
+    superuser("wal_recycle", "on", B),
     user("wal_sender_timeout", "1min", milliseconds(0)),
     user("wal_skip_threshold", "2MB", kilobytes(0)),
     user("work_mem", "4MB", kilobytes(64)),
     user("xmlbinary", "base64", Kind::Enum(&["base64", "hex"])),
     user("xmloption", "content", Kind::Enum(&["content", "document"])),
-    fixed("zero_damaged_pages", "off", B),
+    guarded("zero_damaged_pages", "off", B),
 ];
 
 /// The setting of this name, without regard to case.

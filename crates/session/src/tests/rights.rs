@@ -1,6 +1,7 @@
 //! What an ordinary role may read and do, where PostgreSQL has nothing to compare with.
 
 use meridian_catalog::{Readers, virtual_tables};
+use meridian_plan::physical::ClusterFunction;
 
 use super::{World, run_block};
 use crate::{Session, SessionParams};
@@ -28,7 +29,7 @@ async fn world() -> (World, Session, Session) {
 }
 
 /// The statements that reach something in FROM.
-fn routes(from: &str) -> [String; 7] {
+fn routes(from: &str) -> [String; 14] {
     [
         format!("select * from {from}"),
         format!("select (select count(*) from {from})"),
@@ -37,29 +38,39 @@ fn routes(from: &str) -> [String; 7] {
         format!("copy (select 1 from {from}) to stdout"),
         format!("explain analyze select 1 from {from}"),
         format!("do $$ begin perform 1 from {from}; end $$"),
+        format!("do $$ begin execute $q$ select 1 from {from} $q$; end $$"),
+        format!("insert into own select 1 from {from}"),
+        format!("update own set id = 1 returning (select count(*) from {from})"),
+        format!("deallocate all; prepare q as select 1 from {from}; execute q"),
+        format!("create or replace view v as select 1 as one from {from}; select * from v"),
+        format!("create materialized view m as select 1 as one from {from}"),
+        format!(
+            "create or replace function f() returns int language sql as $$ select 1 from {from} $$; select f()"
+        ),
     ]
 }
 
 #[tokio::test]
 async fn closed_tables_and_functions_are_closed_on_every_route() {
-    let (_world, _, mut eve) = world().await;
+    let (_world, mut root, mut eve) = world().await;
+    run(&mut root, "create table t (id int primary key)").await;
+    run(&mut eve, "create table own as select 1 as id").await;
     let mut closed = Vec::new();
     for table in virtual_tables().filter(|table| table.readers != Readers::All) {
         closed.push(format!("{}.{}", table.schema, table.name));
         closed.extend((table.schema == "meridian").then(|| format!("meridian.{}()", table.name)));
     }
     assert!(closed.iter().any(|name| name == "meridian.statements()"));
-    let of_shards = [
-        "add_replica",
-        "add_witness",
-        "promote_replica",
-        "demote_replica",
-        "remove_replica",
-        "transfer_leader",
-    ];
-    closed.extend(of_shards.map(|name| format!("meridian.{name}(1, 1)")));
-    let others = ["split_at('t', 1)", "merge_at('t', 1)", "scrub()", "move_replica(1, 1, 2)"];
-    closed.extend(others.map(|call| format!("meridian.{call}")));
+    for (name, function) in ClusterFunction::ALL {
+        let arguments = match function {
+            ClusterFunction::SplitAt | ClusterFunction::MergeAt => "'t', 1",
+            ClusterFunction::CheckTable => "'t'",
+            ClusterFunction::Scrub => "",
+            ClusterFunction::MoveReplica => "1, 1, 2",
+            ClusterFunction::ChangeReplica(_) | ClusterFunction::TransferLeader => "1, 1",
+        };
+        closed.push(format!("meridian.{name}({arguments})"));
+    }
     for sql in closed.iter().flat_map(|from| routes(from)) {
         refused(&mut eve, &sql).await;
     }

@@ -1,16 +1,21 @@
 //! Settings that take rights, through every route by which a setting gets a value.
 
 use super::{World, error_text, run_block};
+use crate::settings::table::SETTINGS;
 use crate::{Session, SessionParams};
 
-/// Names in any case, with a value that `eve` may not give them.
-const GUARDED: [(&str, &str); 5] = [
-    ("role", "root"),
-    ("RoLe", "root"),
-    ("session_authorization", "root"),
-    ("session_replication_role", "replica"),
-    ("log_min_duration_statement", "5"),
-];
+/// Every setting that takes rights, with a value that `eve` may not give it. Names may have any case.
+fn guarded() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let with_effect = [
+        ("role", "root"),
+        ("RoLe", "root"),
+        ("session_authorization", "root"),
+        ("session_replication_role", "replica"),
+        ("log_min_duration_statement", "5"),
+    ];
+    let of_superusers = SETTINGS.iter().filter(|setting| setting.is_for_superusers());
+    with_effect.into_iter().chain(of_superusers.map(|setting| (setting.name, setting.default)))
+}
 
 const STATE: &str = "select current_user::text || session_user || current_setting('session_replication_role')
                             || current_setting('log_min_duration_statement') as state";
@@ -51,7 +56,7 @@ async fn world() -> (World, Session) {
 async fn no_statement_gives_a_guarded_setting_its_value() {
     let (world, _root) = world().await;
     let mut eve = open(&world, "eve", &[]).await.unwrap();
-    for (name, value) in GUARDED {
+    for (name, value) in guarded() {
         let function = "create or replace function f() returns text language sql";
         for sql in [
             format!("set \"{name}\" = '{value}'"),
@@ -73,7 +78,7 @@ async fn no_statement_gives_a_guarded_setting_its_value() {
 #[tokio::test]
 async fn no_connection_gives_a_guarded_setting_its_value() {
     let (world, _root) = world().await;
-    for (name, value) in GUARDED {
+    for (name, value) in guarded() {
         let (short, long) = (format!("-c {name}={value}"), format!("--{name}={value}"));
         for startup in [(name, value), ("options", &short), ("options", &long)] {
             let told = open(&world, "eve", &[startup]).await.err();
@@ -93,7 +98,7 @@ async fn no_stored_setting_gives_a_guarded_setting_its_value() {
     let (world, _root) = world().await;
     let mut eve = open(&world, "eve", &[]).await.unwrap();
     for holder in ["role eve", "role eve in database defaultdb", "database defaultdb"] {
-        for (name, wanted) in GUARDED {
+        for (name, wanted) in guarded() {
             let sql = format!("alter {holder} set \"{name}\" = '{wanted}'");
             let told = run_block(&mut eve, &sql).await;
             // A role's name is checked at login, since memberships change.
@@ -140,7 +145,7 @@ async fn a_definer_function_does_not_get_the_rights_of_its_caller() {
     let function = "create function f(text, text) returns text language sql security definer
                     as $$ select set_config($1, $2, false) $$";
     run(&mut eve, function).await;
-    for (name, value) in GUARDED {
+    for (name, value) in guarded() {
         let told = run_block(&mut root, &format!("select f('{name}', '{value}')")).await;
         assert!(told.contains("ERROR 42501"), "{name}: {told}");
     }

@@ -77,6 +77,14 @@ impl Binder<'_> {
             Op::DropColumn { column_names, .. } => {
                 column_names.iter().try_for_each(|name| inherited("drop", name))
             }
+            Op::AlterColumn { column_name, op: AlterColumnOperation::SetDefault { value } } => {
+                match crate::parse::identity_change(value).and_then(|n| self.identity_changes.get(n)) {
+                    Some(crate::parse::IdentityChange::DropExpression { .. }) => {
+                        inherited("drop generation expression from", column_name)
+                    }
+                    _ => Ok(()),
+                }
+            }
             Op::RenameColumn { old_column_name, .. } => inherited("rename", old_column_name),
             Op::AlterColumn { column_name, op: AlterColumnOperation::SetDataType { .. } } => {
                 inherited("alter", column_name)

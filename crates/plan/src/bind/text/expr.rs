@@ -456,7 +456,12 @@ impl<'q> Writer<'_, 'q> {
         if let ast::Expr::Array(a) = strip_nested(e)
             && to.is_array()
         {
-            return self.array(a, &to);
+            let array = self.array(a, &to)?;
+            // The elements alone do not tell a domain or a modifier.
+            if a.elem.is_empty() || !to.is_domain() && to.type_modifier() < 0 {
+                return Ok(array);
+            }
+            return Ok(Node::Cast { input: Box::new(array), to, implicit: false, by: By::Text });
         }
         let from = self.ty(e);
         let node = self.expr(e)?;

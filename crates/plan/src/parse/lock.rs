@@ -1,0 +1,46 @@
+//! `LOCK TABLE`.
+
+use meridian_catalog::Privileges;
+use meridian_datum::Result;
+use sqlparser::tokenizer::Token;
+
+use super::commands::{Command, table_name};
+use super::cursor::Cursor;
+
+pub(super) fn lock(c: &mut Cursor<'_>) -> Result<Command> {
+    let _ = c.word("TABLE");
+    let mut tables = Vec::new();
+    loop {
+        let _ = c.word("ONLY");
+        tables.push(table_name(c)?);
+        if !c.token(&Token::Comma) {
+            break;
+        }
+    }
+    let mut exclusive = true;
+    let mut enough = Privileges::UPDATE.and(Privileges::DELETE).and(Privileges::TRUNCATE);
+    if c.word("IN") {
+        let shared = [
+            &["ACCESS", "SHARE"][..],
+            &["ROW", "SHARE"],
+            &["ROW", "EXCLUSIVE"],
+            &["SHARE", "UPDATE", "EXCLUSIVE"],
+            &["SHARE", "ROW", "EXCLUSIVE"],
+            &["SHARE"],
+        ];
+        if let Some(words) = shared.iter().find(|w| c.words(w)) {
+            exclusive = words.len() == 3;
+            match words {
+                ["ACCESS", "SHARE"] => enough = Privileges::SELECT,
+                ["ROW", "EXCLUSIVE"] => enough = enough.and(Privileges::INSERT),
+                _ => {}
+            }
+        } else if !(c.words(&["ACCESS", "EXCLUSIVE"]) || c.word("EXCLUSIVE")) {
+            return Err(c.error());
+        }
+        c.expect_word("MODE")?;
+    }
+    let nowait = c.word("NOWAIT");
+    c.expect_end()?;
+    Ok(Command::Lock { tables, exclusive, nowait, enough })
+}
