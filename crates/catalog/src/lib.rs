@@ -126,7 +126,7 @@ pub use temporary::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, OnCommit, Temporary
 pub use transfer::{Carried, Landed, Landing, Wanted};
 pub use trigger::{Enabled, TriggerDesc, TriggerEvent, TriggerTime};
 pub use trigger_function::{trigger_arguments_min, trigger_function, trigger_function_named};
-pub use types::{readable, stored_labels};
+pub use types::{readable, stored_constant};
 pub use virtual_table::Readers;
 pub use virtual_table::{
     ClusterTable, SessionTable, VirtualColumn, VirtualSource, VirtualTable, virtual_table, virtual_tables,

@@ -4,6 +4,7 @@
 //! descriptor names it. When a type changes, what names it is made anew, so that a snapshot never holds two versions of one.
 
 use crate::row_type;
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -191,8 +192,28 @@ pub(crate) fn types_in(text: &str) -> impl Iterator<Item = ObjectId> + '_ {
 /// Begins a constant array of enum labels. The blank tells it from an array that was written with ARRAY.
 const LABELS: &str = "ARRAY ['\0";
 
+/// The stored form of a constant for which PostgreSQL's own would not do; `None` for all others.
+pub fn stored_constant(value: &Datum, ty: &DataType) -> Option<String> {
+    // Earlier releases cut `'101'::"bit"` to one bit.
+    if matches!(ty, DataType::Plain(_)) && ty.to_string() == "bit" && !value.is_null() {
+        return Some(format!("B'{}'", to_text(&EvalContext::default(), value, ty)));
+    }
+    stored_labels(value, ty)
+}
+
+/// The text with each `B'101'` as PostgreSQL prints it.
+pub(crate) fn with_bit_strings(mut text: Cow<'_, str>) -> Cow<'_, str> {
+    for range in crate::stored_oids::quoted(&text).into_iter().rev() {
+        if text[..=range.start].ends_with("B'") {
+            text.to_mut().insert_str(range.end, "::\"bit\"");
+            text.to_mut().remove(range.start - 1);
+        }
+    }
+    text
+}
+
 /// A constant array of enum labels in stored SQL, in a form that outlasts RENAME VALUE. `None` for other values.
-pub fn stored_labels(value: &Datum, ty: &DataType) -> Option<String> {
+fn stored_labels(value: &Datum, ty: &DataType) -> Option<String> {
     let (Datum::Array(array), DataType::Array(element)) = (value, ty) else { return None };
     let stored = |label: &Datum| match label {
         Datum::Enum(label) => Some(format!("'{}'::{}", label.stored_text(), element.stored_name())),

@@ -610,7 +610,8 @@ pub(crate) fn shown_text<'t>(
     snapshot: &CatalogSnapshot,
     session: &dyn SessionInfo,
 ) -> Cow<'t, str> {
-    crate::stored_oids::with_names(text, &|oid, ty| reg_text(oid, ty, snapshot, session))
+    let named = crate::stored_oids::with_names(text, &|oid, ty| reg_text(oid, ty, snapshot, session));
+    crate::types::with_bit_strings(named)
 }
 
 /// Calls a function. The arguments are of the types that [`lookup_catalog_function`] gave.

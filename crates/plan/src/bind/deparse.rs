@@ -5,7 +5,7 @@
 //! folded, AND is not flattened.
 
 use meridian_catalog::{Callee, Mode};
-use meridian_catalog::{CatalogFunction, FUNCTION_MARK, extension_of, quote_ident, stored_labels};
+use meridian_catalog::{CatalogFunction, FUNCTION_MARK, extension_of, quote_ident, stored_constant};
 use meridian_datum::{DataType, Datum, EvalContext, TimeZone, to_text};
 
 use super::extension::{extension_of_rows, stored_operator};
@@ -279,8 +279,8 @@ impl Writer<'_> {
             self.out.extend(["NULL::", &ty.stored_name()]);
             return;
         }
-        if let Some(labels) = stored_labels(value, ty) {
-            return self.text(&labels);
+        if let Some(text) = stored_constant(value, ty) {
+            return self.text(&text);
         }
         let text = match value {
             Datum::Enum(label) => label.stored_text(),

@@ -223,8 +223,6 @@ impl<'q> Writer<'_, 'q> {
             // SQL's `character` has a length of 1.
             DataType::Char(None) => "bpchar".to_owned(),
             DataType::Array(element) if **element == DataType::Char(None) => "bpchar[]".to_owned(),
-            // So has `bit`, unless it is quoted.
-            _ if ty.to_string() == "bit" => "\"bit\"".to_owned(),
             _ => ty.to_string(),
         }
     }

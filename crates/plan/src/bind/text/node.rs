@@ -524,8 +524,8 @@ impl<'q> Writer<'_, 'q> {
 
     /// A constant that reads back as one of the same type. With `labels` the type is always said.
     fn constant(&mut self, value: &Datum, ty: &DataType, labels: bool) {
-        if let Some(array) = meridian_catalog::stored_labels(value, ty) {
-            return self.text(&array);
+        if let Some(text) = meridian_catalog::stored_constant(value, ty) {
+            return self.text(&text);
         }
         let label = match ty {
             _ if value.is_null() => true,
