@@ -364,6 +364,15 @@ impl Cluster {
         self.children.kill(i);
     }
 
+    /// The highest resident memory of process `i` since the last call, in megabytes.
+    pub fn take_peak_memory(&self, i: usize) -> usize {
+        let pid = self.children.lock()[i].as_ref().unwrap().id();
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+        std::fs::write(format!("/proc/{pid}/clear_refs"), "5").unwrap();
+        let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);
+        peak.unwrap().parse::<usize>().unwrap() >> 10
+    }
+
     /// A signal, by its name without SIG, to process `i`, which runs.
     pub fn signal(&self, i: usize, name: &str) {
         let pid = self.children.lock()[i].as_ref().unwrap().id().to_string();

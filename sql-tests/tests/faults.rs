@@ -20,6 +20,8 @@ mod growth;
 mod input;
 #[path = "faults/members.rs"]
 mod members;
+#[path = "faults/memory.rs"]
+mod memory;
 #[path = "faults/mending.rs"]
 mod mending;
 #[path = "faults/operators.rs"]

@@ -27,6 +27,10 @@ pub(crate) struct Cli {
     #[arg(long, env = "MERIDIAN_LOG_FORMAT", default_value = "text", global = true, value_parser = ["text", "json"])]
     pub(crate) log_format: String,
 
+    /// Megabytes of memory that the process keeps within. The default is that of its machine or control group.
+    #[arg(long, env = "MERIDIAN_MEMORY_MB", global = true, value_parser = clap::value_parser!(u32).range(256..))]
+    pub(crate) memory_mb: Option<u32>,
+
     #[command(subcommand)]
     pub(crate) command: Command,
 }

@@ -19,9 +19,8 @@ use tokio::runtime::Builder;
 
 use crate::args::{Cli, Command, NodeCommand, UpgradeCommand};
 
-/// Small allocations dominate a database's request path; mimalloc makes them cheaper than the system allocator does.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: meridian_kernel::CountingAllocator = meridian_kernel::CountingAllocator;
 
 /// Stack of a thread that serves SQL. Plans are run and dropped by recursion, and the planner's limits of nesting and of
 /// chains are set so that the deepest plan it lets through needs less than half of this. Memory is taken when it is used.
@@ -40,6 +39,9 @@ fn main() -> ExitCode {
     };
     let cli = Cli::parse_from(args);
     logging::start(&cli);
+    if let Some(megabytes) = cli.memory_mb {
+        meridian_server::limit_memory((megabytes as usize) << 20);
+    }
     let prints = matches!(
         cli.command,
         Command::Status(_)

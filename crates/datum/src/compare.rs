@@ -42,6 +42,7 @@ pub(crate) fn unpadded(mut bytes: &[u8]) -> &[u8] {
 /// Appends so many blanks.
 #[inline]
 pub(crate) fn pad(s: &mut String, mut blanks: usize) {
+    meridian_budget::reserve(blanks);
     const BLANKS: &str = "                                                                ";
     while blanks > 0 {
         let some = blanks.min(BLANKS.len());

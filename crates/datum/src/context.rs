@@ -32,10 +32,16 @@ pub trait Budget: std::fmt::Debug + Send + Sync {
     /// # Errors
     /// 53200 and 57014.
     fn allow(&self, bytes: usize) -> crate::Result<()>;
+
+    /// The bytes that the statement may hold.
+    fn limit(&self) -> usize;
 }
 
 /// The largest value that is made outside of a statement: for a constant, an index or a generated column.
 const UNBUDGETED_BYTES_MAX: usize = 64 << 20;
+
+/// Room for the intermediate columns of a batch, under any limit.
+const WORKING_BYTES: usize = 32 << 20;
 
 /// The environment of one statement. Shared by all threads that evaluate it.
 #[derive(Debug)]
@@ -220,12 +226,26 @@ impl EvalContext {
     /// 53200 and 57014.
     pub fn allow(&self, bytes: usize) -> crate::Result<()> {
         match &self.budget {
-            _ if bytes < 16 << 10 => Ok(()),
-            Some(budget) => budget.allow(bytes),
-            None if bytes <= UNBUDGETED_BYTES_MAX => Ok(()),
-            None => Err(crate::SqlError::new(crate::SqlState::OUT_OF_MEMORY, "out of memory")
-                .with_detail("An index or a generated column computes a value of more than 64 MB.")),
+            _ if bytes < 16 << 10 => return Ok(()),
+            Some(budget) => budget.allow(bytes)?,
+            None if bytes <= UNBUDGETED_BYTES_MAX => {}
+            None => {
+                return Err(crate::SqlError::new(crate::SqlState::OUT_OF_MEMORY, "out of memory")
+                    .with_detail("An index or a generated column computes a value of more than 64 MB."));
+            }
         }
+        meridian_budget::reserve(bytes);
+        Ok(())
+    }
+
+    /// Runs an evaluation that may be stopped at any tick. It may hold twice the statement's limit, since a value is copied once
+    /// when it is complete.
+    ///
+    /// # Errors
+    /// The errors of the work, 53200 and 57014.
+    pub fn interruptible<T>(&self, work: impl FnOnce() -> crate::Result<T>) -> crate::Result<T> {
+        let limit = self.budget.as_ref().map_or(UNBUDGETED_BYTES_MAX, |budget| budget.limit());
+        crate::interruptible(limit.saturating_mul(2).saturating_add(WORKING_BYTES), work)
     }
 
     /// `clock_timestamp()`.

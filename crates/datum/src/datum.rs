@@ -138,6 +138,15 @@ impl Datum {
             _ => 0,
         }
     }
+
+    /// Like [`Datum::heap_size`] without the contents of elements and fields, in constant time.
+    pub(crate) fn shallow_size(&self) -> usize {
+        match self {
+            Datum::Array(a) => size_of_val(a.elements()),
+            Datum::Record(fields) => size_of_val(&**fields),
+            other => other.heap_size(),
+        }
+    }
 }
 
 impl From<bool> for Datum {
@@ -166,12 +175,14 @@ impl From<f64> for Datum {
 
 impl From<&str> for Datum {
     fn from(v: &str) -> Self {
+        meridian_budget::reserve(v.len());
         Datum::Text(v.into())
     }
 }
 
 impl From<String> for Datum {
     fn from(v: String) -> Self {
+        meridian_budget::reserve(v.len());
         Datum::Text(v.into())
     }
 }

@@ -16,6 +16,7 @@ mod error;
 pub mod format;
 mod formats;
 pub mod func;
+mod interrupt;
 pub mod interval;
 pub mod inverted;
 mod jsonb;
@@ -47,9 +48,11 @@ pub use func::{
     FunctionDef, Operand, ResolvedFunction, ScalarFn, SetDef, Ty, Volatility, is_function, is_set_function,
     json_records, lookup_function, lookup_operator, lookup_set_function, resolve_common_type,
 };
+pub use interrupt::{attempt, fold, interruptible};
 pub use interval::Interval;
 pub use jsonb::{JSONB_DEPTH_MAX, Jsonb};
 pub use key::{is_key_type, key_is_exact, push_key, read_key};
+pub use meridian_budget::{reserve, tick};
 pub use partition_hash::{has_partition_hash, partition_hash};
 pub use plain::{Plain, PlainValue};
 pub use row::{RowDecoder, decode_values, encode_row, encode_row_with_nulls, encode_values};

@@ -226,6 +226,7 @@ impl Statement {
     /// thread run.
     pub(crate) async fn checkpoint(&self) -> Result<()> {
         self.cancel.check()?;
+        crate::supervisor::check_memory()?;
         // Tokio's own budget counts steps, and a step over a page of rows takes a hundred times as long as it thinks.
         let turn = Duration::from_nanos(self.turn.load(Ordering::Relaxed));
         if self.begun.elapsed().saturating_sub(turn) > TURN {

@@ -28,6 +28,7 @@
 //! - A statement sees the database as it was before the statement: writes never feed its own reads.
 //! - Every loop over rows passes a cancellation check at least once per batch.
 //! - Memory that grows with the input is reserved from the statement's account.
+//! - Expressions run in a scope of `meridian_budget`, where the [`Supervisor`] can stop them.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -59,6 +60,7 @@ mod session_view;
 mod slots;
 mod spill;
 mod subscriptions;
+mod supervisor;
 mod table;
 mod usage;
 
@@ -71,7 +73,7 @@ pub use kv_error::{is_ambiguous, is_retry, sql_error};
 pub use locking::lock_table;
 pub use memory::{MemoryAccount, MemoryLimits, Reservation};
 pub use news::{News, Note, queue_is_full};
-pub use node_memory::NodeMemory;
+pub use node_memory::{Holding, NodeMemory, ProcessMemory};
 pub use ops::sessions::check_may_signal;
 pub use panics::contained;
 pub use point::CompiledPoint;
@@ -80,3 +82,4 @@ pub use session_view::{Rows, SequenceCall, SessionView};
 pub use slots::{Slots, lsn_text};
 pub use spill::TemporaryFiles;
 pub use subscriptions::Subscriptions;
+pub use supervisor::Supervisor;

@@ -90,13 +90,18 @@ impl MemoryAccount {
     }
 
     /// The account of the node.
-    pub(crate) fn node(&self) -> &NodeMemory {
+    pub(crate) fn node(&self) -> &Arc<NodeMemory> {
         &self.0.node
     }
 
     /// Refuses a statement that holds `used` bytes, beyond its own limit or the node's.
     fn check_held(&self, used: usize) -> Result<()> {
         if used > self.0.limit { Err(out_of_memory(self.0.limit)) } else { self.0.node.check(used, 0) }
+    }
+
+    /// The bytes that the statement holds.
+    pub fn used(&self) -> usize {
+        self.0.used.load(Ordering::Relaxed)
     }
 
     /// An empty reservation.
@@ -136,6 +141,12 @@ impl MemoryAccount {
 }
 
 impl Reservation {
+    /// Holds `bytes` instead of those before.
+    pub(crate) fn resize(&mut self, bytes: usize) -> Result<()> {
+        self.account.give_back(std::mem::take(&mut self.bytes));
+        if bytes == 0 { Ok(()) } else { self.grow(bytes) }
+    }
+
     /// Takes more.
     ///
     /// # Errors
@@ -214,12 +225,11 @@ pub(crate) struct Limits {
 impl meridian_datum::Budget for Limits {
     fn allow(&self, bytes: usize) -> Result<()> {
         self.cancel.check()?;
-        // A value is copied once or twice on its way into a column.
-        if bytes > SMALL {
-            self.memory.check(bytes)?;
-            self.memory.node().check(0, bytes.saturating_mul(3))?;
-        }
-        Ok(())
+        if bytes > SMALL { self.memory.check(bytes) } else { Ok(()) }
+    }
+
+    fn limit(&self) -> usize {
+        self.memory.0.limit
     }
 }
 

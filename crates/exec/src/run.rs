@@ -23,8 +23,10 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
 
 use crate::context::Statement;
+use crate::node_memory::SMALL;
 use crate::ops;
 use crate::spill::RowStore;
+use crate::supervisor::inherit;
 
 pub(crate) type Slot = Arc<Mutex<Option<Batch>>>;
 
@@ -58,6 +60,12 @@ impl<'a> Producer<'a> {
 /// A statement that has computed for so long leaves the thread of its session, where others are waiting.
 const LONG: Duration = Duration::from_millis(2);
 
+/// The same while heavy statements fill the other threads, where each turn would wait for one of each of them.
+const LONG_IN_A_CROWD: Duration = Duration::from_millis(20);
+
+/// A statement that has computed for so long, or holds much memory, waits for admission. Lighter ones never queue behind it.
+const HEAVY: Duration = Duration::from_millis(250);
+
 /// A statement that is being executed.
 pub struct Execution {
     statement: Arc<Statement>,
@@ -77,7 +85,7 @@ struct Steps {
 /// What came of a turn.
 enum Turn {
     Rows(Result<Option<Batch>>),
-    /// The rest takes a thread of its own.
+    /// The rest takes a thread of its own, or a place among the long statements.
     IsLong,
 }
 
@@ -92,7 +100,7 @@ impl Execution {
     pub fn start(statement: Arc<Statement>) -> Self {
         statement.share(&statement);
         let rows = Producer::new(|slot| Box::pin(crate::contained(drive(statement.clone(), slot))));
-        let computed = if statement.planned.is_costly { LONG } else { Duration::ZERO };
+        let computed = if statement.planned.is_costly { LONG_IN_A_CROWD } else { Duration::ZERO };
         Execution { statement, steps: Some(Steps { rows, computed }), place: None }
     }
 
@@ -100,22 +108,33 @@ impl Execution {
     pub async fn next(&mut self) -> Result<Option<Batch>> {
         let Some(steps) = &mut self.steps else { return Ok(None) };
         let threads = self.statement.session.long_statements();
-        let rows = match steps.turn(threads.is_some()).await {
-            Turn::Rows(rows) => rows,
-            Turn::IsLong => {
-                let threads = threads.expect("a statement leaves only where there are threads for it");
-                // A statement within another one runs in that one's place. One with locks does not make others wait while it waits.
-                if self.place.is_none() && self.statement.depth == 0 && self.statement.planned.is_read_only {
-                    self.place = Some(self.statement.memory.node().admit(&self.statement.cancel).await?);
-                }
-                let mut steps = self.steps.take().expect("it has just run");
-                let step = threads.spawn(meridian_trace::scope(meridian_trace::current(), async move {
-                    let Turn::Rows(rows) = steps.turn(false).await else { unreachable!("it may not leave") };
-                    (steps, rows)
-                }));
-                let (steps, rows) = Away(step).await;
-                self.steps = Some(steps);
-                rows
+        let node = self.statement.memory.node();
+        let leaves = |computed| {
+            computed >= LONG
+                && threads.as_ref().is_some_and(|threads| {
+                    computed >= LONG_IN_A_CROWD || node.long_statements() < threads.metrics().num_workers()
+                })
+        };
+        let mut turn = steps.turn(leaves).await;
+        let rows = loop {
+            if let Turn::Rows(rows) = turn {
+                break rows;
+            }
+            let threads = threads.as_ref().expect("a statement leaves only where there are threads for it");
+            // A statement within another one runs in that one's place. One with locks does not make others wait while it waits.
+            let may_queue =
+                self.place.is_none() && self.statement.depth == 0 && self.statement.planned.is_read_only;
+            let (mut steps, memory) =
+                (self.steps.take().expect("it has just run"), self.statement.memory.clone());
+            let step = meridian_trace::scope(meridian_trace::current(), async move {
+                let turn =
+                    steps.turn(|computed| may_queue && (computed >= HEAVY || memory.used() > SMALL)).await;
+                (steps, turn)
+            });
+            (steps, turn) = Away(threads.spawn(inherit(step))).await;
+            self.steps = Some(steps);
+            if matches!(turn, Turn::IsLong) {
+                self.place = Some(self.statement.memory.node().admit(&self.statement.cancel).await?);
             }
         };
         if !matches!(rows, Ok(Some(_))) {
@@ -125,6 +144,13 @@ impl Execution {
         rows
     }
 
+    /// Gives up its place among the long statements: the client of a cursor may never ask for the next rows.
+    pub fn leave_place(&mut self) {
+        if let Some(place) = &mut self.place {
+            *place = None;
+        }
+    }
+
     /// Rows written so far.
     pub fn affected(&self) -> u64 {
         self.statement.affected()
@@ -132,18 +158,18 @@ impl Execution {
 }
 
 impl Steps {
-    /// Runs until there are rows. Where it `may_leave`, it stops between two polls when it has computed for long.
-    async fn turn(&mut self, may_leave: bool) -> Turn {
+    /// Runs until there are rows. It stops between two polls when `is_long` holds for the time that it has computed.
+    async fn turn(&mut self, is_long: impl Fn(Duration) -> bool) -> Turn {
         std::future::poll_fn(|cx| {
-            if may_leave && self.computed >= LONG {
+            if is_long(self.computed) {
                 return Poll::Ready(Turn::IsLong);
             }
-            let begun = may_leave.then(Instant::now);
+            let begun = Instant::now();
             let state = self.rows.poll_next(cx);
-            self.computed += begun.map_or(Duration::ZERO, |begun| begun.elapsed());
+            self.computed += begun.elapsed();
             match state {
                 Poll::Ready(rows) => Poll::Ready(Turn::Rows(rows)),
-                Poll::Pending if may_leave && self.computed >= LONG => Poll::Ready(Turn::IsLong),
+                Poll::Pending if is_long(self.computed) => Poll::Ready(Turn::IsLong),
                 Poll::Pending => Poll::Pending,
             }
         })

@@ -1,13 +1,15 @@
-//! System calls that the workspace's libraries do not wrap.
+//! System calls that the workspace's libraries do not wrap, and the allocator.
 //!
-//! This crate is the named exception to the workspace's ban on unsafe code: each call is given a structure of the kernel's.
+//! This crate is the named exception to the workspace's ban on unsafe code.
 
 pub mod clock;
 mod counters;
+mod heap;
 mod pipes;
 pub mod tcp;
 mod threads;
 
 pub use counters::{Counter, DisruptionMarker};
+pub use heap::{CountingAllocator, release_freed_memory};
 pub use pipes::end_with_the_reader;
 pub use threads::{give_way, give_way_to_jobs};

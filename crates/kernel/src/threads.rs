@@ -19,7 +19,7 @@ use std::io;
 /// How a thread gives way.
 #[derive(Clone, Copy, Debug)]
 struct Manner {
-    /// How much nicer it is than the thread that started it.
+    /// How much nicer it is than the main thread. Threads that give way start others, which must not get nicer each time.
     nicer: i32,
     /// Its time slice in nanoseconds.
     slice: u64,
@@ -52,10 +52,10 @@ fn ask_for(manner: Manner) -> io::Result<()> {
     // SAFETY: `sched_attr` is a C structure of integers, for which all zeroes is a value.
     let mut attributes: libc::sched_attr = unsafe { std::mem::zeroed() };
     let size = u32::try_from(size_of::<libc::sched_attr>()).expect("it is a small structure");
-    let (this_thread, no_flags) = (0, 0);
+    let (this_thread, main_thread, no_flags) = (0, std::process::id(), 0);
     // SAFETY: the kernel writes no more than `size` bytes to the structure, which is as large and outlives the call.
     let code =
-        unsafe { libc::syscall(libc::SYS_sched_getattr, this_thread, &raw mut attributes, size, no_flags) };
+        unsafe { libc::syscall(libc::SYS_sched_getattr, main_thread, &raw mut attributes, size, no_flags) };
     if code < 0 {
         return Err(io::Error::last_os_error());
     }

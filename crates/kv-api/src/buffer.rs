@@ -33,6 +33,8 @@ pub struct WriteBuffer {
     map: BTreeMap<Key, Option<Bytes>>,
     /// What each write replaced: `None` where the key was not in the buffer.
     undo: Vec<(Key, Option<Option<Bytes>>)>,
+    /// The size of `undo`.
+    undo_bytes: usize,
     has_marks: bool,
     bytes: usize,
     /// What was written and is elsewhere now.
@@ -45,6 +47,7 @@ impl Default for WriteBuffer {
         WriteBuffer {
             map: BTreeMap::new(),
             undo: Vec::new(),
+            undo_bytes: 0,
             has_marks: false,
             bytes: 0,
             sent: 0,
@@ -79,6 +82,11 @@ impl WriteBuffer {
         self.bytes
     }
 
+    /// The size of the writes, and of the values that savepoints keep.
+    pub fn held_bytes(&self) -> usize {
+        self.bytes + self.undo_bytes
+    }
+
     /// Adds writes; the last one of a key counts. All or none of them are taken.
     pub fn write(&mut self, writes: Vec<KvWrite>) -> Result<(), KvError> {
         let mut added = 0;
@@ -108,6 +116,7 @@ impl WriteBuffer {
             }
         };
         if let Some(key) = undo_key {
+            self.undo_bytes += write_bytes(&key, old.as_ref().and_then(Option::as_ref));
             self.undo.push((key, old));
         }
     }
@@ -131,6 +140,7 @@ impl WriteBuffer {
         );
         while self.undo.len() > mark.0 {
             let (key, old) = self.undo.pop().expect("the log is longer than the mark");
+            self.undo_bytes -= write_bytes(&key, old.as_ref().and_then(Option::as_ref));
             let size = |v: &Option<Bytes>| write_bytes(&key, v.as_ref());
             let written = self.map.get(&key).expect("an undo record names a buffered key");
             self.bytes -= size(written);
@@ -182,6 +192,7 @@ impl WriteBuffer {
         self.sent += std::mem::take(&mut self.bytes);
         self.map.clear();
         self.undo = Vec::new();
+        self.undo_bytes = 0;
         self.has_marks = false;
     }
 

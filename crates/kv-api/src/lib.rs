@@ -437,6 +437,16 @@ pub trait KvTxn: Send + Sync {
         0
     }
 
+    /// Takes back the promise of [`ReadOnlyOptions::single_operation`], before the first read.
+    fn expect_several_reads(&self) -> Result<(), KvError> {
+        Ok(())
+    }
+
+    /// The memory that its writes take on this node, with the values that savepoints keep.
+    fn held_bytes(&self) -> usize {
+        self.written_bytes()
+    }
+
     /// Sends to the shards ahead of a commit what is too big to travel with it. A bound on the commit timestamp that is
     /// set afterwards need not outlast the sending, which takes as long as it takes to replicate the writes. The
     /// transaction reads and writes nothing more.

@@ -382,6 +382,13 @@ impl KvTxn for Snapshot {
         Ok(())
     }
 
+    fn expect_several_reads(&self) -> Result<(), KvError> {
+        if self.may_be_strong() {
+            self.choose()?;
+        }
+        Ok(())
+    }
+
     fn set_hedging(&self, on: bool) {
         self.hedges.store(on, Ordering::Relaxed);
     }

@@ -636,6 +636,10 @@ impl KvTxn for Txn {
         self.live.stop.say();
     }
 
+    fn held_bytes(&self) -> usize {
+        self.live.state.lock().buffer.held_bytes()
+    }
+
     fn written_bytes(&self) -> usize {
         self.live.state.lock().buffer.bytes()
     }

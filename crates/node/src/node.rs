@@ -230,7 +230,14 @@ impl Node {
         }
     }
 
-    /// The bytes that these take.
+    /// Drops pages of so many bytes, for a process that is short of memory. The limit holds until the next [`Node::keep_pages`].
+    pub fn shed_pages(&self, bytes: usize) {
+        if let Some(pages) = self.inner.data.pages() {
+            pages.resize(pages.bytes().saturating_sub(bytes));
+        }
+    }
+
+    /// The bytes that pages take.
     pub fn page_bytes(&self) -> usize {
         self.inner.data.pages().map_or(0, meridian_storage::PageCache::bytes)
     }

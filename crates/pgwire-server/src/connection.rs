@@ -62,6 +62,7 @@ where
     W: AsyncWrite + Unpin + Send,
 {
     let cancel = exchange.cancel.clone();
+    let supervisor = exchange.session.supervisor();
     let mut shutdown = pin!(shutdown.fuse());
     let mut terminated = pin!(cancel.terminated().fuse());
     let mut closes = false;
@@ -115,7 +116,8 @@ where
         exchange.idle = None;
         let patience = exchange.network.check_interval;
         exchange.sync_follows = input.has_next(b'S');
-        let mut step = pin!(exchange.handle(message));
+        let request = pin!(exchange.handle(message));
+        let mut step = pin!(supervisor.request(request));
         // Most statements end at the first poll.
         let next = match futures::poll!(&mut step) {
             Poll::Ready(next) => next,

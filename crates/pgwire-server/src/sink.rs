@@ -79,7 +79,15 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
     }
 
     fn batch(&mut self, rows: &RowDescription, batch: &Batch, context: &EvalContext) -> Result<(), SqlError> {
-        encode::data_rows(&mut self.buffer, rows, batch, context)
+        let start = self.buffer.len();
+        match context.interruptible(|| Ok(encode::data_rows(&mut self.buffer, rows, batch, context))) {
+            Ok(encoded) => encoded,
+            Err(stopped) => {
+                // The last message is incomplete.
+                self.buffer.truncate(start);
+                Err(stopped)
+            }
+        }
     }
 
     fn complete(&mut self, tag: CommandTag) {

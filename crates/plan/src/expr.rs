@@ -315,6 +315,7 @@ impl Expr {
 
     /// Calls `f` with every direct child, subqueries' plans not included (but for their arguments and left sides).
     pub fn for_each_child<'a>(&'a self, f: &mut dyn FnMut(&'a Expr)) {
+        meridian_datum::tick(16);
         match self {
             Expr::Const(..) | Expr::Column { .. } | Expr::Outer { .. } | Expr::Param { .. } => {}
             Expr::Call { args, .. }
@@ -369,6 +370,7 @@ impl Expr {
 
     /// Calls `f` with every direct child, mutably.
     pub fn for_each_child_mut(&mut self, f: &mut dyn FnMut(&mut Expr)) {
+        meridian_datum::tick(16);
         match self {
             Expr::Const(..) | Expr::Column { .. } | Expr::Outer { .. } | Expr::Param { .. } => {}
             Expr::Call { args, .. }

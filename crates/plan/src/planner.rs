@@ -47,8 +47,9 @@ pub fn plan_statement(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Res
 
 /// Turns a panic into an error of this statement. Planning changes nothing but what it returns, so nothing is left in
 /// between, and a bug in one rule need not cost the client its connection. The panic hook has reported the place.
+/// A timeout or a lack of memory on the node ends planning at any tick.
 fn contain<T>(f: impl FnOnce() -> Result<T>) -> Result<T> {
-    std::panic::catch_unwind(std::panic::AssertUnwindSafe(f))
+    std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| meridian_datum::interruptible(usize::MAX, f)))
         .unwrap_or_else(|_| Err(SqlError::internal("this statement could not be planned")))
 }
 

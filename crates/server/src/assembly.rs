@@ -151,7 +151,11 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         known: peers.addresses(),
         seed: rand::random(),
         disk: None,
-        options: NodeOptions { memory_bytes: crate::memory::of_process(), ..NodeOptions::default() },
+        options: NodeOptions {
+            memory_bytes: crate::memory::of_process(),
+            row_cache_bytes: crate::memory::share(NodeOptions::default().row_cache_bytes, 32),
+            ..NodeOptions::default()
+        },
         shards_per_table,
         sql: pg.local_addr().ok(),
         jobs: Some(runtimes.jobs),
@@ -178,6 +182,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     admin.set_running(Arc::new(running));
     let first = folder.plan()?.map(|plan| plan.nodes.iter().map(|n| n.node).collect());
     let sessions = store.serve(first, &shutdown).await?;
+    sessions.memory().measure_by(Box::new(crate::memory::Gauge::new(Arc::downgrade(&store.node))));
     assert!(served.set(sessions.clone()).is_ok(), "a member serves SQL once");
     tokio::spawn(sessions.clone().keep_statistics(shutdown.clone().cancelled_owned()));
     // Ends with the shutdown.

@@ -179,7 +179,7 @@ async fn prepare(
     let peers = Peers::new(Security::none());
     let admin = Admin::new(me, Vec::new(), folder.clone(), peers.clone());
     let ready = Arc::new(AtomicBool::new(false));
-    let pages = Pages::new(peers.clone(), ready.clone(), Logins::new(None, false));
+    let pages = Pages::new(peers.clone(), &folder, ready.clone(), Logins::new(None, false));
     let sessions = pages.sessions.clone();
     let http_server = tokio::spawn(http::serve(http_listener, pages, shutdown.clone()));
     Ok(Prepared {

@@ -29,7 +29,7 @@ use crate::ServerError;
 use crate::open_files::OpenFiles;
 use crate::private::make_private;
 
-/// Bytes of uncompressed blocks that a node caches. Grows with nothing; a node on a small machine must fit.
+/// Bytes of uncompressed blocks that a node caches. A small machine gives a sixteenth of its memory.
 const BLOCK_CACHE_BYTES: usize = 256 << 20;
 
 /// A member of a cluster.
@@ -236,7 +236,8 @@ impl Folder {
                     aside = %aside.display(),
                     "the data of this node is damaged: it is set aside, and rebuilt from the other replicas"
                 );
-                let log = Folder::open_log(path, &SharedCache::new(BLOCK_CACHE_BYTES))?;
+                let log =
+                    Folder::open_log(path, &SharedCache::new(crate::memory::share(BLOCK_CACHE_BYTES, 16)))?;
                 meridian_node::forget_damage(&*log)
                     .map_err(|error| ServerError::Storage { path: path.to_path_buf(), error })?;
                 drop(log);
@@ -280,12 +281,14 @@ impl Folder {
     }
 
     fn try_open(path: &Path, lock: &Arc<File>) -> Result<Folder, Unfit> {
-        let cache = SharedCache::new(BLOCK_CACHE_BYTES);
+        let cache = SharedCache::new(crate::memory::share(BLOCK_CACHE_BYTES, 16));
         let log = Folder::open_log(path, &cache)?;
         let horizons = Arc::new(Horizons::default());
         let garbage: Arc<dyn GarbagePolicy> = Arc::new(Collecting(horizons.clone()));
         let open_files = OpenFiles::of_node().data;
-        let options = Options { garbage: Some(garbage), open_files, ..Options::data(cache) };
+        let usual = Options::data(cache);
+        let data_memtable_bytes = crate::memory::share(usual.data_memtable_bytes, 64);
+        let options = Options { garbage: Some(garbage), open_files, data_memtable_bytes, ..usual };
         let data = match RocksEngine::open(&path.join("data"), &options) {
             Ok(data) => Arc::new(data),
             Err(error) => return Err(Unfit::of_data(path, error)),

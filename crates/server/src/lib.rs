@@ -41,6 +41,7 @@ pub use commands::{Target, init, node_decommission, node_drain, node_list, statu
 pub use demo::demo;
 pub use error::ServerError;
 pub use latency::Latency;
+pub use memory::limit_memory;
 pub use meridian_node::DEFAULT_CHRONYD;
 pub use meridian_node::give_way;
 pub use meridian_session::AUDIT;

@@ -1,33 +1,118 @@
-//! How much memory this process may use.
+//! How much memory this process may use, and how much it does.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicIsize, Ordering};
+use std::sync::{OnceLock, Weak};
+use std::time::{Duration, Instant};
 
+use meridian_node::Node;
+use meridian_session::ProcessMemory;
+use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 
 /// Where the system does not tell.
 const ASSUMED: u64 = 2 << 30;
 
-/// The least of the machine's memory and the limits of the process and its control groups, in bytes.
-pub(crate) fn of_process() -> usize {
-    let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
-    let machine = total_of(&read(Path::new("/proc/meminfo"))).unwrap_or(ASSUMED);
-    let groups = read(Path::new("/proc/self/cgroup"));
-    let own = groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
-    let root = Path::new("/sys/fs/cgroup");
-    let files = Path::new(own)
-        .ancestors()
-        .flat_map(|group| ["memory.max", "memory.high"].map(|file| root.join(group).join(file)));
-    let files = files.chain([root.join("memory/memory.limit_in_bytes")]);
-    // Without a limit it says "max".
-    let of_groups = files.filter_map(|file| read(&file).trim().parse().ok());
-    let limits =
-        [Resource::As, Resource::Data].into_iter().filter_map(|resource| getrlimit(resource).current);
-    usize::try_from(of_groups.chain(limits).fold(machine, u64::min)).unwrap_or(usize::MAX)
+/// The kernel is asked at most this often. In between, the allocator's count tells the change.
+const MEASURE_EVERY: Duration = Duration::from_millis(20);
+
+static LIMIT: OnceLock<usize> = OnceLock::new();
+
+/// Lets the process use no more than `bytes`. It has an effect only before the first node starts.
+pub fn limit_memory(bytes: usize) {
+    LIMIT.get_or_init(|| of_system().min(bytes));
 }
 
-fn total_of(meminfo: &str) -> Option<u64> {
-    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    Some(total.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10)
+/// The bytes that the process may use.
+pub(crate) fn of_process() -> usize {
+    *LIMIT.get_or_init(of_system)
+}
+
+/// The size of a cache or a buffer: `usual`, or one part in `parts` of a small memory.
+pub(crate) fn share(usual: usize, parts: usize) -> usize {
+    usual.min(of_process() / parts)
+}
+
+/// The resident bytes of the process, without the pages of files, which the kernel can take back.
+pub(crate) fn resident() -> Option<usize> {
+    usize::try_from(kilobytes(&std::fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")?).ok()
+}
+
+/// Measures the process when a large statement asks, and makes room where it is short.
+#[derive(Debug)]
+pub(crate) struct Gauge {
+    node: Weak<Node>,
+    measured: Mutex<Option<Instant>>,
+    /// The resident bytes less the allocator's count, at the last measurement.
+    offset: AtomicIsize,
+}
+
+impl Gauge {
+    pub(crate) fn new(node: Weak<Node>) -> Self {
+        Gauge { node, measured: Mutex::new(None), offset: AtomicIsize::new(0) }
+    }
+
+    fn measure(&self) -> Option<()> {
+        let mut bytes = resident()?;
+        if bytes > of_process() / 2 {
+            meridian_kernel::release_freed_memory();
+            bytes = resident()?;
+        }
+        if let (Some(excess), Some(node)) = (bytes.checked_sub(of_process() / 16 * 11), self.node.upgrade()) {
+            node.shed_pages(excess);
+        }
+        self.offset.store(bytes.cast_signed() - meridian_budget::process_bytes(), Ordering::Relaxed);
+        Some(())
+    }
+}
+
+impl ProcessMemory for Gauge {
+    fn limit(&self) -> usize {
+        of_process()
+    }
+
+    fn used(&self) -> usize {
+        if let Some(mut measured) = self.measured.try_lock()
+            && measured.is_none_or(|at| at.elapsed() >= MEASURE_EVERY)
+        {
+            self.measure();
+            *measured = Some(Instant::now());
+        }
+        (meridian_budget::process_bytes() + self.offset.load(Ordering::Relaxed)).max(0).unsigned_abs()
+    }
+}
+
+/// The least of the machine's memory and the limits of the process and its control groups, in bytes.
+fn of_system() -> usize {
+    let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
+    let machine = kilobytes(&read(Path::new("/proc/meminfo")), "MemTotal:").unwrap_or(ASSUMED);
+    let limits =
+        [Resource::As, Resource::Data].into_iter().filter_map(|resource| getrlimit(resource).current);
+    usize::try_from(limits.chain(of_groups(read)).fold(machine, u64::min)).unwrap_or(usize::MAX)
+}
+
+/// The lowest limit of the process's control group and of those above it, in either version of the interface.
+fn of_groups(read: impl Fn(&Path) -> String) -> Option<u64> {
+    let groups = read(Path::new("/proc/self/cgroup"));
+    let places = [
+        ("0::/", "", "memory.max"),
+        ("0::/", "", "memory.high"),
+        (":memory:/", "memory", "memory.limit_in_bytes"),
+    ];
+    let files = places.into_iter().flat_map(|(mark, mount, file)| {
+        let own = groups.lines().find_map(|line| Some(line.split_once(mark)?.1)).unwrap_or_default();
+        Path::new(own)
+            .ancestors()
+            .map(move |group| Path::new("/sys/fs/cgroup").join(mount).join(group).join(file))
+    });
+    // Without a limit a file says "max".
+    files.filter_map(|file| read(&file).trim().parse().ok()).min()
+}
+
+/// A field of a file in /proc, in bytes.
+fn kilobytes(text: &str, field: &str) -> Option<u64> {
+    let value = text.lines().find_map(|line| line.strip_prefix(field))?;
+    Some(value.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10)
 }
 
 #[cfg(test)]
@@ -36,7 +121,18 @@ mod tests {
 
     #[test]
     fn the_total_is_in_kilobytes() {
-        assert_eq!(total_of("MemTotal:        2048 kB\nMemFree:  12 kB\n"), Some(2 << 20));
-        assert_eq!(total_of(""), None);
+        assert_eq!(kilobytes("MemTotal:        2048 kB\nMemFree:  12 kB\n", "MemTotal:"), Some(2 << 20));
+        assert_eq!(kilobytes("", "MemTotal:"), None);
+    }
+
+    #[test]
+    fn each_limit_of_a_control_group_counts() {
+        for file in ["slice/unit/memory.high", "slice/memory.max", "memory/old/memory.limit_in_bytes"] {
+            let read = |path: &Path| match path.strip_prefix("/sys/fs/cgroup") {
+                Ok(path) => if path == Path::new(file) { "4096\n" } else { "max\n" }.to_owned(),
+                Err(_) => "4:memory:/old\n0::/slice/unit\n".to_owned(),
+            };
+            assert_eq!(of_groups(read), Some(4096), "{file}");
+        }
     }
 }

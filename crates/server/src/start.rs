@@ -126,7 +126,7 @@ async fn run(
     let services = NodeServices { peers: endpoint.clone(), admin: admin.clone(), time: None };
     let (serving, end) = (security.clone(), shutdown.clone().cancelled_owned());
     let rpc_server = replication.spawn(async move { serve_node(rpc, services, &serving, end).await });
-    let pages = Pages::new(peers.clone(), ready.clone(), logins);
+    let pages = Pages::new(peers.clone(), &folder, ready.clone(), logins);
     let sessions = pages.sessions.clone();
     let http_server = tokio::spawn(http::serve(http, pages, shutdown.clone()));
     let (clock, _discipline) = {

@@ -31,11 +31,21 @@ use crate::session::Session;
 /// A cursor without SCROLL can go back until it has passed so many bytes of rows.
 const BEHIND_BYTES_MAX: usize = 1 << 20;
 
-/// `34000`
+/// Stored rows are copied for the client in pieces of this size.
+const PIECE_BYTES: usize = 1 << 20;
+const PIECE_ROWS: usize = 4096;
+
+fn reserved(statement: &Statement, rows: &Batch) -> Result<Reservation, SqlError> {
+    let mut memory = statement.memory.reservation();
+    memory.grow(rows.heap_size())?;
+    Ok(memory)
+}
+
 fn plan_of_cursor(query: &PlannedStatement) -> Arc<CachedPlan> {
     Arc::new(CachedPlan::new(query.clone(), None, None, &CatalogSnapshot::default(), None))
 }
 
+/// `34000`
 fn unknown_cursor(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
 }
@@ -84,6 +94,7 @@ pub(crate) struct Rows {
     all: Batch,
     /// The number of the row that was fetched last; 0 is before the first, and one more than there are is behind the last.
     at: i64,
+    _memory: Reservation,
 }
 
 impl Rows {
@@ -167,7 +178,7 @@ impl Running {
             memory.grow(batch.heap_size())?;
             all.append(&batch);
         }
-        self.source = Source::Rows(Rows { all, at: self.passed as i64 });
+        self.source = Source::Rows(Rows { all, at: self.passed as i64, _memory: memory });
         Ok(())
     }
 
@@ -249,7 +260,8 @@ pub(crate) async fn source_of(
     let point = CompiledPoint::new(&query.plan, &statement.catalog)?;
     let point = point.expect("a query is either run by operators or a point statement");
     let all = point.run(statement).await?.0.unwrap_or_default();
-    Ok(Source::Rows(Rows { all, at: 0 }))
+    let memory = reserved(statement, &all)?;
+    Ok(Source::Rows(Rows { all, at: 0, _memory: memory }))
 }
 
 impl Session {
@@ -341,7 +353,7 @@ impl Session {
             memory.grow(batch.heap_size())?;
             all.append(&batch);
         }
-        Ok(Source::Rows(Rows { all, at: 0 }))
+        Ok(Source::Rows(Rows { all, at: 0, _memory: memory }))
     }
 
     /// A transaction ends: portals do, but for those that outlive it.
@@ -382,8 +394,12 @@ impl Session {
             })?;
         }
         let (plan, statement) = (plan_of_cursor(&query), Arc::new(self.statement(&query, Vec::new())?));
-        let running =
-            Running::new(Source::Rows(Rows { all, at: cursor.at as i64 }), statement, KeyColumns::of(&query));
+        let memory = reserved(&statement, &all)?;
+        let running = Running::new(
+            Source::Rows(Rows { all, at: cursor.at as i64, _memory: memory }),
+            statement,
+            KeyColumns::of(&query),
+        );
         let prepared = Arc::new(Prepared::new(text, None, Vec::new(), plan.clone(), true, self.now()));
         self.portals.insert(name, Portal::running(prepared, plan, running, Hold::Transaction));
         Ok(())
@@ -440,16 +456,23 @@ impl Session {
         }
         if let Source::Rows(stored) = &mut running.source {
             let numbers = stored.go(direction);
-            let mut fetched = stored.all.gather(&numbers);
             if let Some(keys) = &running.keys {
                 let row = (1..=stored.count()).contains(&stored.at).then(|| stored.at as usize - 1);
                 running.current = row.map(|row| keys.at(&stored.all, row, &running.statement));
-                fetched = keys.shown(&fetched);
             }
-            if let Some(rows) = rows
-                && !numbers.is_empty()
+            let mut rest = numbers.as_slice();
+            while let Some(rows) = rows
+                && !rest.is_empty()
             {
+                let count =
+                    stored.all.rows_within(rest.iter().take(PIECE_ROWS).copied().map(Some), PIECE_BYTES);
+                let mut fetched = stored.all.gather(&rest[..count]);
+                rest = &rest[count..];
+                if let Some(keys) = &running.keys {
+                    fetched = keys.shown(&fetched);
+                }
                 sink.batch(rows, &fetched, &running.statement.eval)?;
+                drain(sink).await?;
             }
             return Ok(numbers.len() as u64);
         }

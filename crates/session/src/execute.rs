@@ -187,6 +187,7 @@ impl Session {
     ) -> Result<Flow, SqlError> {
         let planned = plan.planned.clone();
         self.check_failed(&planned)?;
+        self.check_room(&planned)?;
         for text in &planned.notices {
             let notice = SqlError::new(meridian_datum::SqlState::SUCCESSFUL_COMPLETION, text.clone());
             self.notice(sink, Severity::Notice, &notice);
@@ -453,7 +454,7 @@ impl Session {
                 self.check_read()?;
             }
             for row in 0..batch.len() {
-                writer.row(&statement.eval, &batch, row, &mut lines)?;
+                statement.eval.interruptible(|| writer.row(&statement.eval, &batch, row, &mut lines))?;
                 sink.copy_data(&lines);
                 lines.clear();
             }

@@ -96,6 +96,8 @@ impl Session {
             self.statements.remove("");
         } else if self.statements.contains_key(name) {
             return Err(duplicate_statement(name));
+        } else {
+            self.check_held()?;
         }
         let declared =
             param_oids.iter().map(|&oid| self.declared_type(oid)).collect::<Result<Vec<_>, _>>()?;
@@ -175,6 +177,8 @@ impl Session {
         statement: &str,
         params: BindParams<'_>,
     ) -> Result<(), SqlError> {
+        // A cancellation that came while the session was idle must not stop planning.
+        self.cancel.reset();
         self.start_timeout();
         let result = self.bind_inner(portal, statement, params).await;
         self.end_message(result).await
@@ -207,6 +211,8 @@ impl Session {
             self.portals.remove("");
         } else if self.portals.get(portal).is_some() {
             return Err(duplicate_portal(portal));
+        } else if !Session::ends_failure(&prepared.plan.lock().planned) {
+            self.check_held()?;
         }
         if self.transaction.as_ref().is_some_and(|t| t.is_failed)
             && !Session::ends_failure(&prepared.plan.lock().planned)
@@ -238,7 +244,11 @@ impl Session {
             );
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
         }
-        let params = if types.is_empty() { Vec::new() } else { self.decode_params(types, bind)? };
+        let params = if types.is_empty() {
+            Vec::new()
+        } else {
+            meridian_datum::interruptible(usize::MAX, || self.decode_params(types, bind))?
+        };
         let rows = plan.rows_as(bind.result_formats);
         self.portals.insert(portal, Portal::new(prepared, plan, params, rows));
         Ok(())

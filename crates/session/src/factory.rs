@@ -221,6 +221,11 @@ pub(crate) struct CursorInfo {
 }
 
 impl SessionFactory {
+    /// The account of the node's memory.
+    pub fn memory(&self) -> &meridian_exec::NodeMemory {
+        &self.shared.server.memory
+    }
+
     /// A factory of sessions on a store.
     pub fn new(
         kv: Arc<dyn Kv>,

@@ -12,7 +12,12 @@ impl SessionFactory {
     /// Whatever keeps it from being run. The node that asks does the work itself then.
     pub async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage> {
         let shared = &self.shared;
-        meridian_exec::serve_fragment(shared.kv.clone(), shared.server.long_statements.as_ref(), request)
-            .await
+        meridian_exec::serve_fragment(
+            shared.kv.clone(),
+            shared.server.long_statements.as_ref(),
+            &shared.server.memory,
+            request,
+        )
+        .await
     }
 }

@@ -208,7 +208,7 @@ impl SessionFactory {
             database,
             Arc::new(Mutex::new(settings)),
             Arc::new(Mutex::new(info)),
-            SessionLocks::new(shared.locks.clone(), 0, 0),
+            SessionLocks::new(shared.locks.clone(), 0, 0, shared.server.memory.holding()),
             SessionSequences::new(shared.sequences.clone()),
         );
         Ok(DdlServices {

@@ -25,7 +25,7 @@ use crate::sequences::Drawn;
 /// What a step costs beside its texts and parameters.
 const STEP_BYTES: usize = 256;
 /// A parsed and planned statement that nobody else keeps, as a multiple of its text.
-const PLAN_BYTES_PER_TEXT_BYTE: usize = 16;
+pub(crate) const PLAN_BYTES_PER_TEXT_BYTE: usize = 16;
 
 /// What volatile functions of a statement start from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -172,13 +172,15 @@ impl Lost {
 pub(crate) struct Journal {
     steps: Vec<Step>,
     bytes: usize,
+    /// Data of COPY, which has a limit of its own.
+    copied: usize,
     lost: Option<Lost>,
 }
 
 impl Journal {
     /// A journal that is none.
     pub(crate) fn none(why: Lost) -> Journal {
-        Journal { steps: Vec::new(), bytes: 0, lost: Some(why) }
+        Journal { steps: Vec::new(), bytes: 0, copied: 0, lost: Some(why) }
     }
 
     /// Adds a step, unless the journal is lost or would be greater than `limit` bytes.
@@ -189,6 +191,9 @@ impl Journal {
         self.bytes += step.bytes();
         if self.bytes > limit {
             return self.lose(Lost::TooLong);
+        }
+        if let Action::Copy { data, .. } = &step.action {
+            self.copied += data.bytes();
         }
         self.steps.push(step);
     }
@@ -210,11 +215,12 @@ impl Journal {
 
     /// Bytes of COPY data that are kept.
     pub(crate) fn copied_bytes(&self) -> usize {
-        let of = |step: &Step| match &step.action {
-            Action::Copy { data, .. } => data.bytes(),
-            Action::Run(_) | Action::Fetch { .. } => 0,
-        };
-        self.steps.iter().map(of).sum()
+        self.copied
+    }
+
+    /// The size of the steps with their data.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.bytes + self.copied
     }
 
     /// Whether the last thing that happened is an error that is written down.

@@ -57,6 +57,7 @@ mod execute;
 mod extended;
 mod factory;
 mod fragment;
+mod held;
 mod jobs;
 mod journal;
 mod measure;
@@ -102,4 +103,4 @@ pub use statistics::{Distribution, Part};
 
 #[cfg(test)]
 mod tests;
-pub use meridian_exec::NodeMemory;
+pub use meridian_exec::{NodeMemory, ProcessMemory};

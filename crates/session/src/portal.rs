@@ -13,6 +13,9 @@ use crate::cursor::KeyColumns;
 use crate::extended::Prepared;
 use crate::journal::Kind;
 
+/// Batches that a suspended statement is assumed to hold: the one being fetched, and those that its scan has read ahead.
+const BATCHES_HELD: usize = 4;
+
 /// A statement with its parameters.
 pub(crate) struct Portal {
     pub(crate) prepared: Arc<Prepared>,
@@ -59,6 +62,8 @@ pub(crate) struct Running {
     pub(crate) current: Option<Vec<Option<String>>>,
     /// The rows that FETCH has passed, while they are few enough to be kept for a FETCH BACKWARD.
     pub(crate) behind: Option<Vec<Batch>>,
+    /// An estimate for the batches that suspended operators hold.
+    pub(crate) batch_bytes: usize,
 }
 
 /// Where the rows of a portal come from.
@@ -73,7 +78,16 @@ pub(crate) enum Source {
 
 impl Running {
     pub(crate) fn new(source: Source, statement: Arc<Statement>, keys: Option<KeyColumns>) -> Self {
-        Running { source, statement, pending: None, passed: 0, keys, current: None, behind: None }
+        Running {
+            source,
+            statement,
+            pending: None,
+            passed: 0,
+            keys,
+            current: None,
+            behind: None,
+            batch_bytes: 0,
+        }
     }
 
     /// What the client sees of rows that it is given. The cursor stands on the last of them then.
@@ -91,7 +105,12 @@ impl Running {
             return Ok(Some(batch));
         }
         match &mut self.source {
-            Source::Execution(execution) => execution.next().await,
+            Source::Execution(execution) => {
+                let rows = execution.next().await;
+                execution.leave_place();
+                self.batch_bytes = rows.iter().flatten().map(|batch| BATCHES_HELD * batch.heap_size()).sum();
+                rows
+            }
             Source::Rows(rows) => Ok(rows.rest()),
             Source::Kept(kept) => kept.next(),
         }
@@ -124,6 +143,20 @@ impl Portal {
     /// Whether it outlives its transaction, once that has committed.
     pub(crate) fn is_holdable(&self) -> bool {
         self.hold != Hold::Transaction
+    }
+
+    /// An estimate of its memory, without [`Portal::statement_bytes`].
+    pub(crate) fn held_bytes(&self) -> usize {
+        let PortalState::Running(running) = &self.state else {
+            return self.params.iter().map(Datum::heap_size).sum();
+        };
+        running.batch_bytes
+    }
+
+    /// The bytes on the account of its statement.
+    pub(crate) fn statement_bytes(&self) -> usize {
+        let PortalState::Running(running) = &self.state else { return 0 };
+        running.statement.memory.used()
     }
 
     /// Where it stands.

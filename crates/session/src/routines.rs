@@ -138,6 +138,7 @@ impl TopLevel<'_> {
                 if !planned.is_read_only && session.portals.any(Portal::reads_on) {
                     Box::pin(session.settle_cursors()).await?;
                 }
+                session.check_room(&planned)?;
                 loop {
                     session.keep_cursors().await?;
                     // It is asked whether the role may, and whether the transaction may write.

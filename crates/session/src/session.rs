@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use meridian_catalog::{CatalogSnapshot, Job};
 use meridian_datum::{Clock, DataType, EvalContext, SqlError, SqlState};
 use meridian_exec::copy::CopyIn;
-use meridian_exec::{CancelHandle, CompiledPoint};
+use meridian_exec::{CancelHandle, CompiledPoint, Holding, Supervisor};
 use meridian_kv_api::Awaited;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlanContext, PlannedStatement, StatementPlan};
@@ -25,7 +25,7 @@ use crate::catalog_access::{Lease, Past};
 use crate::copy::KeptCopy;
 use crate::extended::Prepared;
 use crate::factory::{PreparedInfo, SessionInfo, Shared};
-use crate::journal::Seed;
+use crate::journal::{PLAN_BYTES_PER_TEXT_BYTE, Seed};
 use crate::notify::Listening;
 use crate::pipeline::Replay;
 use crate::portals::Portals;
@@ -95,6 +95,11 @@ pub struct Session {
     /// The only statement of the implicit transaction that Sync will commit.
     pub(crate) replay: Option<Replay>,
     pub(crate) cancel: CancelHandle,
+    pub(crate) supervisor: Arc<Supervisor>,
+    /// See [`Session::note_held`].
+    pub(crate) held: Holding,
+    /// An estimate for the named prepared statements.
+    pub(crate) prepared_bytes: AtomicUsize,
     pub(crate) copy: Option<CopyState>,
     /// The client has sent Sync behind the Execute at hand.
     pub(crate) sync_follows: bool,
@@ -166,7 +171,8 @@ impl Session {
         let settings = Arc::new(Mutex::new(settings));
         let user: Arc<str> = params.user.into();
         let database: Arc<str> = params.database.into();
-        let locks = SessionLocks::new(shared.locks.clone(), id, params.backend_pid);
+        let locks =
+            SessionLocks::new(shared.locks.clone(), id, params.backend_pid, shared.server.memory.holding());
         let sequences = SessionSequences::new(shared.sequences.clone());
         let view = Arc::new(View::new(
             shared.clone(),
@@ -181,6 +187,9 @@ impl Session {
         Session {
             roles: shared.catalog.latest().shared_roles().clone(),
             lost_roles: Vec::new(),
+            supervisor: Supervisor::new(cancel.clone(), shared.server.memory.clone()),
+            held: shared.server.memory.holding(),
+            prepared_bytes: AtomicUsize::new(0),
             shared,
             id,
             user,
@@ -241,6 +250,11 @@ impl Session {
     /// Cancels what this session runs.
     pub fn cancel_handle(&self) -> CancelHandle {
         self.cancel.clone()
+    }
+
+    /// The edge runs each request under it.
+    pub fn supervisor(&self) -> Arc<Supervisor> {
+        self.supervisor.clone()
     }
 
     /// The byte of ReadyForQuery.
@@ -540,6 +554,8 @@ impl Session {
     /// Shows the prepared statements in `pg_prepared_statements`.
     pub(crate) fn note_prepared(&self) {
         let named = self.statements.iter().filter(|(name, _)| !name.is_empty());
+        let text_bytes: usize = named.clone().map(|(_, p)| p.text().len()).sum();
+        self.prepared_bytes.store(text_bytes * PLAN_BYTES_PER_TEXT_BYTE, Ordering::Relaxed);
         let shown = named.map(|(name, p)| PreparedInfo {
             name: name.clone(),
             statement: p.text().clone(),
@@ -551,6 +567,7 @@ impl Session {
     }
 
     pub(crate) fn note_idle(&self) {
+        self.note_held();
         if self.copy.is_none() {
             self.end_watch();
         }

@@ -159,6 +159,7 @@ impl Config {
 
     /// What the dictionary of this configuration makes of a word.
     pub fn lexize(&self, word: &str) -> Lexized {
+        meridian_budget::tick(64);
         let word = to_lower(word);
         let Some(stemmer) = &self.stemmer else { return Lexized::Lexeme(word) };
         if word.is_empty() || self.stop_words().binary_search(&word.as_str()).is_ok() {

@@ -68,6 +68,7 @@ struct Wanted {
 }
 
 fn merged(left: &Matches, right: &Matches, shifts: (usize, usize), wanted: Wanted) -> Vec<usize> {
+    meridian_budget::tick(64);
     let mut out = Vec::new();
     let mut left = left.places.iter().map(|p| p + shifts.0).peekable();
     let mut right = right.places.iter().map(|p| p + shifts.1).peekable();
@@ -167,6 +168,7 @@ impl Matches {
 impl Query {
     /// Which parts are operands of a phrase, directly or not.
     fn within_phrases(&self) -> Vec<bool> {
+        meridian_budget::tick(16 * self.items.len());
         let mut within = vec![false; self.items.len()];
         if !self.items.iter().any(|item| matches!(item, Item::Phrase(_))) {
             return within;
@@ -245,6 +247,7 @@ impl Query {
 impl Document<'_> {
     /// The lexemes that a word of a query means.
     pub(crate) fn meant_by(&self, word: &Word) -> &[Entry<'_>] {
+        meridian_budget::tick(256);
         if word.is_prefix {
             return self.with_prefix(&word.text);
         }
@@ -252,6 +255,7 @@ impl Document<'_> {
     }
 
     fn look(&self, word: &Word, wants_places: bool) -> Found {
+        meridian_budget::tick(64);
         let has_weight = |entry: &Entry<'_>| {
             word.weights == 0
                 || entry.positions.is_empty()

@@ -162,10 +162,12 @@ struct Entry<'t> {
 
 impl Entry<'_> {
     fn is_word(&self) -> bool {
+        meridian_budget::tick(4);
         !matches!(self.kind, Kind::Blank | Kind::Tag) && !self.kind.comes_in_parts()
     }
 
     fn is_wanted(&self) -> bool {
+        meridian_budget::tick(4);
         self.word.is_some() && !self.is_repeated
     }
 }
@@ -192,6 +194,7 @@ fn entries<'t>(config: &'static Config, text: &'t str, query: &Query) -> Vec<Ent
     let mut entries: Vec<Entry<'t>> = Vec::new();
     let mut place = 0;
     for token in tokens(text) {
+        meridian_budget::tick(16 * query.items.len());
         let mut entry = Entry {
             kind: token.kind,
             text: token.text,
@@ -466,6 +469,7 @@ pub fn headline(config: &'static Config, text: &str, query: &Query, options: &He
     let mut out = String::new();
     let mut was_shown = false;
     for entry in text.entries.iter().filter(|e| !e.is_repeated) {
+        meridian_budget::tick(16);
         if entry.is_shown && !was_shown && !out.is_empty() {
             out.push_str(&options.delimiter);
         }

@@ -32,6 +32,7 @@ pub(crate) struct Postfix {
 
 impl Postfix {
     pub(crate) fn operator(&mut self, operator: Item) {
+        meridian_budget::tick(64);
         let own = priority(&operator);
         while let Some(Some(before)) = self.waiting.last() {
             // `!` binds to the right, so one of them does not end another.
@@ -233,6 +234,7 @@ pub(crate) fn push_word(
     weights: u8,
     is_prefix: bool,
 ) -> Result<()> {
+    meridian_budget::tick(64);
     if text.len() > WORD_BYTES_MAX {
         return Err(too_large(format!("word is too long in tsquery: \"{query}\"")));
     }

@@ -35,6 +35,7 @@ impl Weights {
     }
 
     fn of(&self, position: Position) -> f32 {
+        meridian_budget::tick(16);
         self.0[position.weight as usize]
     }
 }
@@ -56,6 +57,7 @@ pub(crate) fn length(document: &Document<'_>) -> usize {
 
 /// How much two words at a distance belong together.
 fn nearness(distance: u16) -> f32 {
+    meridian_budget::tick(16);
     if distance > 100 {
         return 1e-30;
     }

@@ -60,6 +60,7 @@ impl Node {
 
     /// Operators come before words, and words go by a checksum. Weights and prefixes do not count.
     fn compare(&self, other: &Node) -> std::cmp::Ordering {
+        meridian_budget::tick(64);
         let head = |node: &Node| {
             let (kind, detail) = match &node.item {
                 Item::Phrase(distance) => (0, i32::from(*distance)),
@@ -100,6 +101,7 @@ impl Node {
 
     /// `None` where nothing is left of the node.
     fn rewritten(mut self, target: &Node, substitute: Option<&Node>) -> Option<Node> {
+        meridian_budget::tick(64);
         if self.is_substitute {
             return Some(self);
         }
@@ -125,6 +127,7 @@ impl Node {
 
     /// Writes the parts in postfix order. Of a chain the first two operands are joined first, then the others from the end.
     fn write(&self, items: &mut Vec<Item>) {
+        meridian_budget::tick(64);
         let (pair, others) = self.operands.split_at(self.operands.len().min(2));
         others.iter().chain(pair.iter().rev()).for_each(|operand| operand.write(items));
         items.extend(std::iter::repeat_n(self.item.clone(), 1 + others.len()));

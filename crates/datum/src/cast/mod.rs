@@ -38,6 +38,7 @@ pub fn cast(
     if value.is_null() {
         return Ok(Datum::Null);
     }
+    meridian_budget::reserve(value.shallow_size());
     let converted = if from.same_type(to) {
         value
     } else {

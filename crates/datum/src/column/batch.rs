@@ -143,6 +143,32 @@ impl Batch {
         self.len = self.len.min(len);
     }
 
+    /// How many of these rows, from the first on, it takes to reach `bytes_max` in values of variable size; all if they stay below.
+    pub fn rows_within(&self, rows: impl ExactSizeIterator<Item = Option<u32>>, bytes_max: usize) -> usize {
+        let varies =
+            |column: &&Column| matches!(column, Column::Text(_) | Column::Char(_) | Column::Datum(_));
+        let (columns, all): (Vec<&Column>, usize) =
+            (self.columns.iter().filter(varies).collect(), rows.len());
+        if columns.is_empty() {
+            return all;
+        }
+        let mut bytes = 0;
+        for (at, row) in rows.enumerate() {
+            let Some(row) = row else { continue };
+            for column in &columns {
+                bytes += match column {
+                    Column::Text(texts) | Column::Char(texts) => texts.bytes_at(row as usize).len(),
+                    Column::Datum(values) => values[row as usize].heap_size(),
+                    _ => 0,
+                };
+            }
+            if bytes >= bytes_max {
+                return at + 1;
+            }
+        }
+        all
+    }
+
     /// Bytes on the heap, approximately.
     pub fn heap_size(&self) -> usize {
         self.columns.iter().map(Column::heap_size).sum()

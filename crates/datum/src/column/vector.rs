@@ -2,6 +2,9 @@
 
 use crate::column::Nulls;
 
+/// A batch of shorter texts is small, so scans need not announce them.
+const LONG_TEXT_BYTES: usize = 256;
+
 /// Values of one machine type. The value of a NULL row is the type's default.
 #[derive(Clone, Debug, Default)]
 pub struct Vector<T> {
@@ -139,6 +142,9 @@ impl TextVector {
     #[inline]
     pub fn push(&mut self, value: Option<&str>) {
         if let Some(s) = value {
+            if s.len() >= LONG_TEXT_BYTES {
+                meridian_budget::reserve(s.len());
+            }
             self.text.push_str(s);
         }
         self.ends.push(u32::try_from(self.text.len()).expect("a text column stays below 4 GiB"));

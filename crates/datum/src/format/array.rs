@@ -54,6 +54,7 @@ fn write_element<B: BufMut>(ctx: &EvalContext, value: &Datum, element_type: &Dat
         _ => {}
     }
     let text = to_text(ctx, value, element_type);
+    meridian_budget::reserve(2 * text.len());
     let delimiter = element_type.delimiter() as u8;
     let special = |b: u8| {
         matches!(b, b'"' | b'\\' | b'{' | b'}') || b == delimiter || b.is_ascii_whitespace() || b == 0x0b
@@ -243,6 +244,7 @@ impl Parser<'_> {
     }
 
     fn element(&mut self) -> Result<Datum> {
+        meridian_budget::tick(64);
         let mut value = String::new();
         let mut chars = self.rest.char_indices();
         if self.rest.starts_with('"') {

@@ -25,6 +25,7 @@ const JSONB_VERSION: u8 = 1;
 /// # Panics
 /// When the value is not of the type's representation.
 pub fn write_binary<B: BufMut>(value: &Datum, data_type: &DataType, out: &mut B) {
+    meridian_budget::tick(16);
     match value {
         Datum::Null => {}
         Datum::Int(v) => match data_type {

@@ -122,6 +122,7 @@ impl<'a> Lexer<'a> {
     }
 
     pub(crate) fn token(&mut self) -> Result<Token> {
+        meridian_budget::tick(16);
         self.skip(|b| matches!(b, b' ' | b'\t' | b'\n' | b'\r'));
         self.start = self.at;
         let Some(byte) = self.peek() else { return Ok(Token::End) };
@@ -257,6 +258,7 @@ pub(crate) fn json_error(detail: impl Into<std::borrow::Cow<'static, str>>) -> S
 
 /// Writes a value as JSON.
 pub(crate) fn write_json(ctx: &EvalContext, value: &Datum, data_type: &DataType, out: &mut String) {
+    meridian_budget::tick(16);
     let iso = DateStyle::default();
     match value {
         Datum::Null => out.push_str("null"),
@@ -360,6 +362,7 @@ fn write_array(ctx: &EvalContext, array: &ArrayValue, out: &mut String) {
 
 /// A JSON string.
 pub(crate) fn quote_json(text: &str, out: &mut String) {
+    meridian_budget::reserve(text.len());
     out.push('"');
     for c in text.chars() {
         match c {

@@ -13,6 +13,7 @@ use crate::types::DataType;
 
 /// Writes the text form. NULL writes nothing: the wire has a length of -1 for it.
 pub fn write_text<B: BufMut>(ctx: &EvalContext, value: &Datum, data_type: &DataType, out: &mut B) {
+    meridian_budget::reserve(value.shallow_size());
     match value {
         Datum::Null => {}
         Datum::Int(v) => match data_type {

@@ -32,6 +32,8 @@ pub(super) fn write_record<B: BufMut>(ctx: &EvalContext, fields: &[Datum], of: &
             continue;
         }
         let text = to_text(ctx, f, &type_of(f, of, i));
+        // Quoting may double the text, at each level of nesting.
+        meridian_budget::reserve(2 * text.len());
         if !text.is_empty() && !text.bytes().any(is_special) {
             out.put_slice(text.as_bytes());
             continue;

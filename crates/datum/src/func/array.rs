@@ -10,6 +10,7 @@ use crate::func::access::{array, int, text};
 use crate::func::registry::Ty::{AnyArray, AnyElement, Bool, Int4, Text};
 use crate::func::registry::{FunctionDef, Ty, def};
 use crate::func::string::output;
+use crate::interrupt::is_among;
 use crate::state::SqlState;
 use crate::types::DataType;
 
@@ -117,7 +118,7 @@ fn dimension(a: &[Datum]) -> Option<&Dimension> {
 }
 
 fn contains(x: &ArrayValue, y: &ArrayValue) -> bool {
-    y.elements().iter().all(|e| !e.is_null() && x.elements().contains(e))
+    y.elements().iter().all(|e| !e.is_null() && is_among(e, x.elements()))
 }
 
 fn to_string(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
@@ -125,8 +126,11 @@ fn to_string(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
         return Ok(Datum::Null);
     }
     let null_text = a.get(2).filter(|d| !d.is_null()).map(text);
-    let parts: Vec<String> = array(&a[0])
-        .elements()
+    let elements = array(&a[0]).elements();
+    let nulls = elements.iter().filter(|e| e.is_null()).count();
+    let shown = if null_text.is_some() { elements.len() } else { elements.len() - nulls };
+    ctx.allow(shown.saturating_sub(1) * text(&a[1]).len() + nulls * null_text.map_or(0, str::len))?;
+    let parts: Vec<String> = elements
         .iter()
         .filter_map(|e| if e.is_null() { null_text.map(str::to_owned) } else { Some(output(ctx, e)) })
         .collect();
@@ -275,7 +279,7 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
     def("<@", &[AnyArray, AnyArray], Bool, |_, a| Ok(Datum::Bool(contains(array(&a[1]), array(&a[0]))))),
     def("&&", &[AnyArray, AnyArray], Bool, |_, a| {
         let (x, y) = (array(&a[0]), array(&a[1]));
-        Ok(Datum::Bool(x.elements().iter().any(|e| !e.is_null() && y.elements().contains(e))))
+        Ok(Datum::Bool(x.elements().iter().any(|e| !e.is_null() && is_among(e, y.elements()))))
     }),
 ];
 

@@ -7,6 +7,7 @@ use super::registry::{FunctionDef, def};
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
+use crate::interrupt::is_among;
 use crate::state::SqlState;
 
 /// The place of an index in something of so many parts.
@@ -48,7 +49,7 @@ fn position(a: &[Datum]) -> i64 {
     if wanted.is_empty() {
         return 1;
     }
-    value.windows(wanted.len()).position(|part| part == wanted).map_or(0, |at| at as i64 + 1)
+    memchr::memmem::find(value, wanted).map_or(0, |at| at as i64 + 1)
 }
 
 /// A value without the bytes of a set at its ends.
@@ -56,13 +57,13 @@ fn trimmed(a: &[Datum], front: bool, back: bool) -> Datum {
     let (mut value, set) = (bytes(&a[0]), bytes(&a[1]));
     while let [first, rest @ ..] = value
         && front
-        && set.contains(first)
+        && is_among(first, set)
     {
         value = rest;
     }
     while let [rest @ .., last] = value
         && back
-        && set.contains(last)
+        && is_among(last, set)
     {
         value = rest;
     }

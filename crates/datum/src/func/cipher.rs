@@ -5,6 +5,7 @@ use aes::{Aes128, Aes192, Aes256};
 use base64::Engine;
 use base64::alphabet::BCRYPT;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
+use blowfish::Blowfish;
 
 use crate::context::EvalContext;
 use crate::datum::Datum;
@@ -28,6 +29,22 @@ const BCRYPT_TEXT: GeneralPurpose = GeneralPurpose::new(
         .with_decode_padding_mode(base64::engine::DecodePaddingMode::RequireNone),
 );
 
+/// The hash of Provos and Mazieres: 2^cost key schedules, then a fixed text is encrypted 64 times. Libraries offer it as one call,
+/// which could not be cancelled.
+fn bcrypt_hash(cost: u32, salt: &[u8], password: &[u8]) -> Vec<u8> {
+    let mut cipher = Blowfish::bc_init_state();
+    cipher.salted_expand_key(salt, password);
+    for key in [password, salt].iter().cycle().take(2 << cost) {
+        meridian_budget::tick(32 << 10);
+        cipher.bc_expand_key(key);
+    }
+    let encrypted = |block: &[u8; 8]| {
+        let plain = u64::from_be_bytes(*block);
+        (0..64).fold([(plain >> 32) as u32, plain as u32], |halves, _| cipher.bc_encrypt(halves))
+    };
+    b"OrpheanBeholderScryDoubt".as_chunks().0.iter().flat_map(encrypted).flat_map(u32::to_be_bytes).collect()
+}
+
 /// `$2a$06$` and 22 digits of salt.
 fn bcrypt(password: &str, salt: &str) -> Option<String> {
     let (kind, rest) = salt.split_at_checked(4)?;
@@ -39,7 +56,7 @@ fn bcrypt(password: &str, salt: &str) -> Option<String> {
     let mut password = password.as_bytes().to_vec();
     password.push(0);
     password.truncate(72);
-    let hash = bcrypt::bcrypt(cost, bytes, &password);
+    let hash = bcrypt_hash(cost, &bytes, &password);
     Some(format!("{kind}{cost:02}${}{}", BCRYPT_TEXT.encode(bytes), BCRYPT_TEXT.encode(&hash[..23])))
 }
 

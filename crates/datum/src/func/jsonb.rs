@@ -8,6 +8,7 @@ use crate::error::{Result, SqlError};
 use crate::func::json_access::Document;
 use crate::func::registry::Ty::{Bool, Int4, Json, JsonPath, Jsonb, Text, TextArray};
 use crate::func::registry::{FunctionDef, def};
+use crate::interrupt::is_among;
 use crate::jsonb::path::{Path, Run, is_about_document};
 use crate::jsonb::{Jsonb as Doc, Kind, Node, Value};
 use crate::state::SqlState;
@@ -73,11 +74,11 @@ fn concatenated(a: &[Datum]) -> Result<Datum> {
 fn without(document: Node<'_>, keys: &[&str]) -> Result<Datum> {
     match Value::open(document) {
         Value::Object(mut members) => {
-            members.retain(|(key, _)| !keys.contains(&&**key));
+            members.retain(|(key, _)| !is_among(&&**key, keys));
             finished(Value::Object(members))
         }
         Value::Array(_) => {
-            let kept = document.items().filter(|item| item.string().is_none_or(|s| !keys.contains(&s)));
+            let kept = document.items().filter(|item| item.string().is_none_or(|s| !is_among(&s, keys)));
             finished(Value::Array(kept.map(Value::Node).collect()))
         }
         _ => Err(SqlError::invalid_parameter("cannot delete from scalar")),

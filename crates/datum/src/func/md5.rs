@@ -8,6 +8,7 @@ pub(super) fn md5(message: &[u8]) -> [u8; 16] {
     let mut state: [u32; 4] = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476];
     let mut chunks = message.chunks_exact(64);
     for block in &mut chunks {
+        meridian_budget::tick(256);
         round(&mut state, block);
     }
     let mut tail = chunks.remainder().to_vec();

@@ -58,6 +58,7 @@ fn gcd(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     }
     let scale = x.scale().max(y.scale()) as i32;
     while !y.is_zero() {
+        meridian_budget::tick(64);
         let r = x.rem(&y)?;
         (x, y) = (y, r);
     }
@@ -77,7 +78,10 @@ fn factorial(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
         let message = "value overflows numeric format";
         return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
     }
-    let product = (2..=n).try_fold(Decimal::from(1), |product, n| product.mul(&Decimal::from(n)))?;
+    let product = (2..=n).try_fold(Decimal::from(1), |product, n| {
+        meridian_budget::tick(64);
+        product.mul(&Decimal::from(n))
+    })?;
     Ok(Datum::Numeric(product))
 }
 

@@ -158,6 +158,7 @@ fn stretched(array: &ArrayValue, dimension: &Dimension, wanted: (i64, i64)) -> R
     if to.saturating_sub(from) >= ELEMENTS_MAX {
         return Err(too_large());
     }
+    meridian_budget::reserve((to - from) as usize * size_of::<Datum>());
     let mut elements = vec![Datum::Null; (first - from) as usize];
     elements.extend_from_slice(array.elements());
     elements.resize((to - from + 1) as usize, Datum::Null);
@@ -302,6 +303,7 @@ fn behind_gap<'a>(mut items: Vec<Value<'a>>, at: i64, new: Value<'a>) -> Result<
         let message = "total size of jsonb array elements exceeds the maximum of 268435455 bytes";
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
+    meridian_budget::reserve(at * size_of::<Value<'_>>());
     while items.len() < at {
         items.push(Value::Null);
     }

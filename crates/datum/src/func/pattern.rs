@@ -162,6 +162,7 @@ fn matches_general(parts: &[Part], s: &str) -> bool {
             continue;
         }
         let Some((after, from)) = retry else { return false };
+        meridian_budget::tick(at + 1 - after);
         let Some(skipped) = from.chars().next() else { return false };
         rest = &from[skipped.len_utf8()..];
         retry = Some((after, rest));

@@ -166,6 +166,7 @@ fn expand(replacement: &str, s: &str, spans: &Spans, out: &mut String) {
     let group = |n: usize| spans.get(n).copied().flatten().map_or("", |(begin, end)| &s[begin..end]);
     let mut rest = replacement;
     while let Some(at) = rest.find('\\') {
+        meridian_budget::tick(16);
         out.push_str(&rest[..at]);
         rest = &rest[at + 1..];
         match rest.bytes().next() {

@@ -252,7 +252,14 @@ impl ResolvedFunction {
         if self.def.strict && args.iter().any(Datum::is_null) {
             return Ok(Datum::Null);
         }
-        (self.def.eval)(ctx, args)
+        // Most functions take time and memory in proportion to their arguments. The others ask for the rest themselves.
+        meridian_budget::reserve(CALL_UNITS + args.iter().map(Datum::shallow_size).sum::<usize>());
+        let value = (self.def.eval)(ctx, args)?;
+        if matches!(value, Datum::Array(_) | Datum::Record(_)) {
+            // Elements may share one allocation until the value is printed or stored.
+            meridian_budget::reserve(value.heap_size());
+        }
+        Ok(value)
     }
 
     /// Calls the function for `rows` rows.
@@ -264,24 +271,17 @@ impl ResolvedFunction {
         }
         let mut out = Column::with_capacity(&self.result_type, rows);
         let mut values = Vec::with_capacity(args.len());
-        let mut bytes = 0;
         for row in 0..rows {
             values.clear();
             values.extend(args.iter().map(|a| a.get(row)));
-            let value = self.call(ctx, &values)?;
-            let size = value.heap_size();
-            bytes += size;
-            if size >= LARGE_VALUE_BYTES {
-                ctx.allow(bytes)?;
-            }
-            out.push(value);
+            out.push(self.call(ctx, &values)?);
         }
         Ok(out)
     }
 }
 
-/// A column that gets a value of this size asks whether its statement may go on.
-const LARGE_VALUE_BYTES: usize = 4 << 10;
+/// The work of a call with small arguments, in the units of a tick.
+const CALL_UNITS: usize = 32;
 
 impl FunctionDef {
     /// Whether its result may be many times larger than its arguments.

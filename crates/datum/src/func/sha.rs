@@ -141,6 +141,7 @@ fn padded(message: &[u8], block: usize) -> Vec<u8> {
 pub(super) fn sha1(message: &[u8]) -> Vec<u8> {
     let mut state: [u32; 5] = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476, 0xc3d2_e1f0];
     for block in padded(message, 64).chunks_exact(64) {
+        meridian_budget::tick(256);
         let mut w = words32(block, 80);
         for i in 16..80 {
             w[i] = (w[i - 3] ^ w[i - 8] ^ w[i - 14] ^ w[i - 16]).rotate_left(1);
@@ -180,6 +181,7 @@ pub(super) fn sha224(message: &[u8]) -> Vec<u8> {
 
 fn short(mut state: [u32; 8], message: &[u8], len: usize) -> Vec<u8> {
     for block in padded(message, 64).chunks_exact(64) {
+        meridian_budget::tick(256);
         let mut w = words32(block, 64);
         for i in 16..64 {
             let (x, y) = (w[i - 15], w[i - 2]);
@@ -214,6 +216,7 @@ pub(super) fn sha384(message: &[u8]) -> Vec<u8> {
 
 fn long(mut state: [u64; 8], message: &[u8], len: usize) -> Vec<u8> {
     for block in padded(message, 128).chunks_exact(128) {
+        meridian_budget::tick(256);
         let word = |b: &[u8]| b.iter().fold(0u64, |word, byte| word << 8 | u64::from(*byte));
         let mut w: Vec<u64> = block.chunks_exact(8).map(word).collect();
         for i in 16..80 {

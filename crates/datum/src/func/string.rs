@@ -134,12 +134,16 @@ fn position(haystack: &str, needle: &str) -> i64 {
 }
 
 fn trimmed<'a>(s: &'a str, set: &str, front: bool, back: bool) -> &'a str {
+    let is_in_set = |c: char| {
+        meridian_budget::tick(set.len());
+        set.contains(c)
+    };
     let mut s = s;
     if front {
-        s = s.trim_start_matches(|c| set.contains(c));
+        s = s.trim_start_matches(is_in_set);
     }
     if back {
-        s = s.trim_end_matches(|c| set.contains(c));
+        s = s.trim_end_matches(is_in_set);
     }
     s
 }
@@ -204,6 +208,7 @@ fn translate(a: &[Datum]) -> Result<Datum> {
     let to: Vec<char> = to.chars().collect();
     let mapped: String = s
         .chars()
+        .inspect(|_| meridian_budget::tick(from.len()))
         .filter_map(|c| match from.chars().position(|f| f == c) {
             None => Some(c),
             Some(i) => to.get(i).copied(),
@@ -453,23 +458,19 @@ fn overlay(a: &[Datum]) -> Result<Datum> {
     string(format!("{head}{new}{tail}"))
 }
 
-fn string_to_array(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    let _ = ctx;
+fn string_to_array(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     if a[0].is_null() {
         return Ok(Datum::Null);
     }
     let s = text(&a[0]);
     let null_text = a.get(2).filter(|d| !d.is_null()).map(text);
-    let parts: Vec<String> = match &a[1] {
+    let element = |part: &str| if null_text == Some(part) { Datum::Null } else { Datum::from(part) };
+    let elements = match &a[1] {
         _ if s.is_empty() => Vec::new(),
-        Datum::Null => s.chars().map(String::from).collect(),
-        d if text(d).is_empty() => vec![s.to_owned()],
-        d => s.split(text(d)).map(str::to_owned).collect(),
+        Datum::Null => s.split_inclusive(|_| true).map(element).collect(),
+        d if text(d).is_empty() => vec![element(s)],
+        d => s.split(text(d)).map(element).collect(),
     };
-    let elements = parts
-        .into_iter()
-        .map(|p| if null_text == Some(p.as_str()) { Datum::Null } else { Datum::from(p) })
-        .collect();
     Ok(Datum::Array(std::sync::Arc::new(crate::array::ArrayValue::new(DataType::Text, elements))))
 }
 

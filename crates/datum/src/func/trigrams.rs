@@ -22,6 +22,7 @@ pub type Trigram = [u8; 3];
 
 /// Of three letters in lower case.
 pub(crate) fn trigram(letters: &[char]) -> Trigram {
+    meridian_budget::tick(16);
     if letters.iter().all(char::is_ascii) {
         return [letters[0] as u8, letters[1] as u8, letters[2] as u8];
     }
@@ -35,6 +36,7 @@ fn in_order(text: &str) -> Vec<(Trigram, bool, bool)> {
     let lower = to_lower(text);
     let mut found = Vec::new();
     for word in lower.split(|c: char| !is_alphanumeric(c)).filter(|w| !w.is_empty()) {
+        meridian_budget::tick(16);
         let letters: Vec<char> = "  ".chars().chain(word.chars()).chain([' ']).collect();
         let count = letters.len() - 2;
         found.extend(letters.windows(3).enumerate().map(|(i, w)| (trigram(w), i == 0, i + 1 == count)));
@@ -108,6 +110,7 @@ impl Window<'_> {
         let (mut different, mut common) = (self.different, self.common);
         let (mut from, mut kept) = (self.from, (self.different, self.common));
         for at in self.from..=to {
+            meridian_budget::tick(16);
             let similarity = self.similarity(different, common);
             if may_begin(at) && similarity > best {
                 best = similarity;
@@ -158,6 +161,7 @@ fn word_similarity(word: &str, text: &str, is_strict: bool) -> f32 {
     let mut best: f32 = 0.0;
     let mut is_open = is_strict;
     for (at, (_, _, ends)) in found.iter().enumerate() {
+        meridian_budget::tick(16);
         let is_wanted = wanted[all[at]];
         if !is_open && is_wanted {
             is_open = true;

@@ -46,6 +46,7 @@ impl<'a> Value<'a> {
     }
 
     fn encode(self, out: &mut Vec<u8>, depth: usize) -> Result<()> {
+        meridian_budget::tick(16);
         if depth > JSONB_DEPTH_MAX {
             return Err(too_deep());
         }

@@ -151,6 +151,7 @@ impl<'a> Node<'a> {
 
     /// The value as a document of its own.
     pub(crate) fn to_jsonb(self) -> Jsonb {
+        meridian_budget::tick(16);
         Jsonb(self.0.into())
     }
 
@@ -197,6 +198,7 @@ impl<'a> Node<'a> {
 
     /// An element of an array, or the value of a member.
     pub(crate) fn item(self, i: usize) -> Node<'a> {
+        meridian_budget::tick(16);
         Node(self.part(usize::from(self.0[0] == OBJECT), i))
     }
 

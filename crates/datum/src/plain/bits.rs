@@ -123,6 +123,7 @@ fn receive(bytes: &[u8]) -> Result<Vec<u8>> {
 fn of_int(value: &Datum, width: u32, length: i32) -> Datum {
     let value = value.as_int().unwrap_or_default();
     let length = length.max(1) as u32;
+    meridian_budget::reserve(length as usize);
     let bit = |at: u32| if at < width { value >> at & 1 } else { i64::from(value < 0) };
     BIT.value((0..length).rev().map(|at| b'0' + bit(at) as u8).collect::<Vec<u8>>())
 }
@@ -218,7 +219,7 @@ fn position(a: &[Datum]) -> Datum {
     if part.is_empty() {
         return Datum::Int(i64::from(!all.is_empty()));
     }
-    let found = all.windows(part.len()).position(|window| window == part);
+    let found = memchr::memmem::find(all, part);
     Datum::Int(found.map_or(0, |at| at as i64 + 1))
 }
 

@@ -50,6 +50,7 @@ fn bytes(text: &str) -> Vec<u8> {
 }
 
 fn written(bytes: &[u8]) -> &str {
+    meridian_budget::tick(bytes.len());
     let (lower, hidden) = split_hidden(bytes);
     std::str::from_utf8(if hidden.is_empty() { lower } else { hidden }).expect("it was made of a text")
 }
@@ -124,6 +125,7 @@ fn places<'t>(text: &'t str, part: &str) -> impl Iterator<Item = (usize, usize, 
     let wanted: Vec<char> = part.chars().map(lower).collect();
     let starts = text.char_indices().map(|(at, _)| at).enumerate();
     starts.filter_map(move |(count, at)| {
+        meridian_budget::tick(4 * wanted.len());
         let mut rest = text[at..].char_indices();
         if wanted.is_empty() || !wanted.iter().all(|w| rest.next().is_some_and(|(_, c)| lower(c) == *w)) {
             return None;
@@ -204,10 +206,13 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
             None => Some(c),
             Some(at) => to.get(at).copied(),
         };
-        Ok(Datum::from(text(&a[0]).chars().filter_map(changed).collect::<String>()))
+        let letters = text(&a[0]).chars().inspect(|_| meridian_budget::tick(4 * from.len()));
+        Ok(Datum::from(letters.filter_map(changed).collect::<String>()))
     }),
-    own("replace", &[C, C, C], Ty::Text, |_, a| {
-        Ok(Datum::from(parts(text(&a[0]), text(&a[1])).join(text(&a[2]))))
+    own("replace", &[C, C, C], Ty::Text, |ctx, a| {
+        let (parts, new) = (parts(text(&a[0]), text(&a[1])), text(&a[2]));
+        ctx.allow((parts.len() - 1) * new.len())?;
+        Ok(Datum::from(parts.join(new)))
     }),
     own("split_part", &[C, C, Ty::Int4], Ty::Text, |_, a| part(a)),
     own("strpos", &[C, C], Ty::Int4, |_, a| {

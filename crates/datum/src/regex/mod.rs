@@ -23,6 +23,14 @@ use crate::error::{Result, SqlError};
 use crate::state::SqlState;
 use tree::Program;
 
+/// The `regex` crate cannot be interrupted, and at worst visits each state for each byte. It gets no more visits than this,
+/// unless the automaton has only [`QUICK_STATES`].
+const QUICK_WORK_MAX: usize = 1 << 27;
+const QUICK_STATES: usize = 32;
+
+/// Nor can its compiler be interrupted.
+const QUICK_PATTERN_BYTES: usize = 8 << 10;
+
 /// What the characters of a pattern mean.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) enum Flavour {
@@ -105,7 +113,8 @@ impl Regex {
     /// 2201B for a pattern that PostgreSQL refuses, and for one that would need too much memory.
     pub(crate) fn new(pattern: &str, syntax: Syntax) -> Result<Regex> {
         let (alternatives, groups) = parse::parse(pattern, syntax)?;
-        let quick = tree::for_regex_crate(&alternatives).and_then(|(text, exact)| {
+        let translated = (pattern.len() <= QUICK_PATTERN_BYTES).then(|| tree::for_regex_crate(&alternatives));
+        let quick = translated.flatten().and_then(|(text, exact)| {
             let regex = regex::RegexBuilder::new(&text).size_limit(1 << 20).build().ok()?;
             Some(Quick { regex, ascii_only: !exact })
         });
@@ -118,7 +127,11 @@ impl Regex {
     }
 
     fn quick(&self, text: &str) -> Option<&regex::Regex> {
-        self.quick.as_ref().filter(|q| !q.ascii_only || text.is_ascii()).map(|q| &q.regex)
+        let states = self.program.steps.len();
+        let work = text.len().saturating_mul(states);
+        meridian_budget::tick(work);
+        let is_brief = work <= QUICK_WORK_MAX || states <= QUICK_STATES;
+        self.quick.as_ref().filter(|q| is_brief && (!q.ascii_only || text.is_ascii())).map(|q| &q.regex)
     }
 
     /// Whether a text has a match.
@@ -145,6 +158,7 @@ pub(crate) struct Matches<'a> {
 impl Matches<'_> {
     /// The first match that begins at a place or after it.
     pub(crate) fn next(&mut self, from: usize) -> Result<Option<Spans>> {
+        meridian_budget::tick(self.text.len().min(4096));
         if from > self.text.len() {
             return Ok(None);
         }

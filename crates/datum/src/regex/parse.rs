@@ -144,6 +144,7 @@ impl Parser<'_> {
     }
 
     fn quantified(&mut self, atom: Atom) -> Result<Piece> {
+        meridian_budget::tick(64);
         let basic = self.is(Flavour::Basic);
         let (min, max, chooses) = if self.eat("*") {
             (0, None, true)

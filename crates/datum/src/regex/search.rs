@@ -110,6 +110,7 @@ impl<'a> Search<'a> {
         let program = self.program;
         let look = &program.looks[index];
         if self.looked[index].is_empty() {
+            meridian_budget::reserve(self.text.len());
             self.looked[index] = vec![None; self.text.len() + 1];
             if !look.ahead {
                 // One run from everywhere finds all places that a match ends at.
@@ -153,6 +154,9 @@ impl<'a> Search<'a> {
                 continue;
             }
             self.visits += 1;
+            if self.visits.is_multiple_of(1024) {
+                meridian_budget::tick(8 * 1024);
+            }
             if state == last {
                 ends = true;
                 continue;

@@ -89,6 +89,7 @@ impl Traits {
     }
 
     fn of_piece(piece: &Piece) -> Traits {
+        meridian_budget::tick(16);
         if piece.max == Some(0) {
             return Traits::default();
         }
@@ -177,6 +178,7 @@ struct Builder<'a> {
 
 impl Builder<'_> {
     fn state(&mut self, step: Step) -> Result<State> {
+        meridian_budget::tick(16);
         if self.steps.len() >= MAX_STATES {
             return Err(too_complex());
         }

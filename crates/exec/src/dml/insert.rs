@@ -58,6 +58,8 @@ pub(crate) struct Inserter<'t, 'a> {
     target: &'t Target<'a>,
     on_conflict: Option<&'t OnConflict>,
     rows: Vec<TableRow>,
+    /// The size of `rows`.
+    bytes: usize,
     upsert: upsert::Touched,
     affected: u64,
     /// Rows that were written or are being written.
@@ -85,6 +87,7 @@ impl<'t, 'a> Inserter<'t, 'a> {
             upsert: upsert::Touched::default(),
             affected: 0,
             taken: 0,
+            bytes: 0,
             failed: None,
             is_looked_at: target.is_looked_at(TriggerEvent::Insert),
         }
@@ -98,10 +101,15 @@ impl<'t, 'a> Inserter<'t, 'a> {
     /// Adds a row; writes when a batch is full.
     pub(crate) async fn push(&mut self, mut row: TableRow, out: &mut Vec<Batch>) -> Result<()> {
         self.target.writer.complete(&mut row)?;
+        self.bytes += row.iter().map(meridian_datum::Datum::heap_size).sum::<usize>();
         self.rows.push(row);
         // A trigger may look at the rows before this one.
         let rows_max = if self.is_looked_at { 1 } else { WRITE_ROWS };
-        if self.rows.len() >= rows_max { self.flush(out).await } else { Ok(()) }
+        if self.rows.len() >= rows_max || self.bytes >= crate::ops::BATCH_BYTES {
+            self.flush(out).await
+        } else {
+            Ok(())
+        }
     }
 
     /// Adds all rows of an operator, and finishes.
@@ -153,6 +161,7 @@ impl<'t, 'a> Inserter<'t, 'a> {
 
     async fn flush(&mut self, out: &mut Vec<Batch>) -> Result<()> {
         let rows = std::mem::take(&mut self.rows);
+        self.bytes = 0;
         if rows.is_empty() {
             return Ok(());
         }

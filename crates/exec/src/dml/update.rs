@@ -184,13 +184,16 @@ impl<'a, 't> Reader<'a, 't> {
         })
     }
 
-    /// The next rows, until there are `rows_max` or somewhat more.
+    /// The next rows, until there are `rows_max` or somewhat more; fewer if they are wide, unless all are wanted.
     async fn read(&mut self, rows_max: usize, memory: &mut Reservation) -> Result<Changes> {
         let target = self.target;
         let mut changes = Changes::default();
+        let mut bytes = 0;
         while changes.new.len() < rows_max
+            && (bytes < ops::BATCH_BYTES || rows_max == usize::MAX)
             && let Some(batch) = self.next().await?
         {
+            bytes += batch.heap_size();
             memory.grow(2 * batch.heap_size() + batch.len() * target.plan.width() * 48)?;
             self.add(&batch, &mut changes)?;
         }

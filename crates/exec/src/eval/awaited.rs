@@ -69,6 +69,7 @@ pub(super) async fn call_all(
                     answers.shared.clear();
                     walk(ctx, e, Row::Batch(batch, at), batch.len(), answers).await?;
                 }
+                answers.check(ctx.stmt)?;
                 // Many values take a while.
                 if at % 256 == 255 {
                     ctx.stmt.checkpoint().await?;

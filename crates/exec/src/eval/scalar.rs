@@ -40,6 +40,10 @@ impl Row<'_> {
 impl Scope<'_> {
     /// The value of an expression for a row.
     pub fn datum(&self, e: &Expr, row: Row<'_>) -> Result<Datum> {
+        self.eval.interruptible(|| self.scalar(e, row))
+    }
+
+    pub(super) fn scalar(&self, e: &Expr, row: Row<'_>) -> Result<Datum> {
         match e {
             Expr::Const(d, _) => Ok(d.clone()),
             Expr::Column { index, .. } => Ok(row.get(*index)),
@@ -54,14 +58,14 @@ impl Scope<'_> {
                 .answer(super::subquery::address(e), row)
                 .unwrap_or_else(|| Err(SqlError::unsupported("a call of a user's function in this place"))),
             Expr::Cast { input, from, to, context } => {
-                cast(self.eval, self.datum(input, row)?, from, to, *context)
+                cast(self.eval, self.scalar(input, row)?, from, to, *context)
             }
             Expr::Domain { input, rules } => {
                 // Where its checks call functions, they were looked at before.
                 if let Some(value) = self.answer(super::subquery::address(e), row) {
                     return value;
                 }
-                let value = self.datum(input, row)?;
+                let value = self.scalar(input, row)?;
                 self.check_domain(&value, rules)?;
                 Ok(value)
             }
@@ -71,41 +75,41 @@ impl Scope<'_> {
             Expr::And(args) => self.kleene(args, row, false),
             Expr::Or(args) => self.kleene(args, row, true),
             Expr::Not(input) => {
-                Ok(self.datum(input, row)?.as_bool().map_or(Datum::Null, |b| Datum::Bool(!b)))
+                Ok(self.scalar(input, row)?.as_bool().map_or(Datum::Null, |b| Datum::Bool(!b)))
             }
-            Expr::IsNull { input, negated } => Ok(Datum::Bool(is_null(&self.datum(input, row)?, *negated))),
+            Expr::IsNull { input, negated } => Ok(Datum::Bool(is_null(&self.scalar(input, row)?, *negated))),
             Expr::IsBool { input, value, negated } => {
-                let is = self.datum(input, row)?.as_bool() == Some(*value);
+                let is = self.scalar(input, row)?.as_bool() == Some(*value);
                 Ok(Datum::Bool(is != *negated))
             }
             Expr::IsDistinct { left, right, negated } => {
-                let distinct = self.datum(left, row)? != self.datum(right, row)?;
+                let distinct = self.scalar(left, row)? != self.scalar(right, row)?;
                 Ok(Datum::Bool(distinct != *negated))
             }
             Expr::Case { branches, otherwise, .. } => {
                 for (condition, value) in branches {
-                    if self.datum(condition, row)?.as_bool() == Some(true) {
-                        return self.datum(value, row);
+                    if self.scalar(condition, row)?.as_bool() == Some(true) {
+                        return self.scalar(value, row);
                     }
                 }
-                self.datum(otherwise, row)
+                self.scalar(otherwise, row)
             }
             Expr::Coalesce { args, .. } => {
                 for a in args {
-                    let d = self.datum(a, row)?;
+                    let d = self.scalar(a, row)?;
                     if !d.is_null() {
                         return Ok(d);
                     }
                 }
                 Ok(Datum::Null)
             }
-            Expr::NullIf { value, equal } => match self.datum(equal, row)?.as_bool() {
+            Expr::NullIf { value, equal } => match self.scalar(equal, row)?.as_bool() {
                 Some(true) => Ok(Datum::Null),
-                _ => self.datum(value, row),
+                _ => self.scalar(value, row),
             },
             Expr::Extremum { greatest, args, .. } => self.extremum(*greatest, args, row),
             Expr::InSet { input, set, has_null, negated } => {
-                Ok(in_set(&self.datum(input, row)?, set, *has_null, *negated))
+                Ok(in_set(&self.scalar(input, row)?, set, *has_null, *negated))
             }
             Expr::AnyAll { .. } | Expr::Array { .. } | Expr::Subscript { .. } | Expr::Row(_) => {
                 self.container(e, row)
@@ -116,14 +120,14 @@ impl Scope<'_> {
     }
 
     fn datums(&self, args: &[Expr], row: Row<'_>) -> Result<SmallVec<[Datum; 4]>> {
-        args.iter().map(|a| self.datum(a, row)).collect()
+        args.iter().map(|a| self.scalar(a, row)).collect()
     }
 
     /// AND (`decisive` is false) and OR (`decisive` is true).
     fn kleene(&self, args: &[Expr], row: Row<'_>, decisive: bool) -> Result<Datum> {
         let mut unknown = false;
         for a in args {
-            match self.datum(a, row)?.as_bool() {
+            match self.scalar(a, row)?.as_bool() {
                 Some(b) if b == decisive => return Ok(Datum::Bool(decisive)),
                 Some(_) => {}
                 None => unknown = true,
@@ -136,7 +140,7 @@ impl Scope<'_> {
         let wanted = if greatest { Ordering::Greater } else { Ordering::Less };
         let mut best = Datum::Null;
         for a in args {
-            let d = self.datum(a, row)?;
+            let d = self.scalar(a, row)?;
             if !d.is_null() && (best.is_null() || d.cmp(&best) == wanted) {
                 best = d;
             }
@@ -147,8 +151,8 @@ impl Scope<'_> {
     fn container(&self, e: &Expr, row: Row<'_>) -> Result<Datum> {
         match e {
             Expr::AnyAll { all, function, left, array } => {
-                let left = self.datum(left, row)?;
-                let array = self.datum(array, row)?;
+                let left = self.scalar(left, row)?;
+                let array = self.scalar(array, row)?;
                 let Some(array) = array.as_array() else { return Ok(Datum::Null) };
                 let mut unknown = false;
                 for element in array.elements() {
@@ -161,14 +165,15 @@ impl Scope<'_> {
                 Ok(if unknown { Datum::Null } else { Datum::Bool(*all) })
             }
             Expr::Array { elements, ty } => {
-                let values = elements.iter().map(|x| self.datum(x, row)).collect::<Result<Vec<_>>>()?;
+                let values = elements.iter().map(|x| self.scalar(x, row)).collect::<Result<Vec<_>>>()?;
+                reserve_all(&values);
                 array_of(values, ty)
             }
             Expr::Subscript { array, subscripts, .. } => {
-                let array = self.datum(array, row)?;
+                let array = self.scalar(array, row)?;
                 let mut at: SmallVec<[i64; 2]> = SmallVec::new();
                 for s in subscripts {
-                    match self.datum(s, row)?.as_int() {
+                    match self.scalar(s, row)?.as_int() {
                         Some(i) => at.push(i),
                         None => return Ok(Datum::Null),
                     }
@@ -176,12 +181,18 @@ impl Scope<'_> {
                 Ok(array.as_array().and_then(|a| a.get(&at)).cloned().unwrap_or(Datum::Null))
             }
             Expr::Row(fields) => {
-                let values = fields.iter().map(|x| self.datum(x, row)).collect::<Result<Vec<_>>>()?;
+                let values = fields.iter().map(|x| self.scalar(x, row)).collect::<Result<Vec<_>>>()?;
+                reserve_all(&values);
                 Ok(Datum::Record(values.into()))
             }
             _ => panic!("only containers are evaluated here"),
         }
     }
+}
+
+/// Announces the parts of a container. They may share one allocation until the container is printed or stored.
+fn reserve_all(values: &[Datum]) {
+    meridian_budget::reserve(values.iter().map(Datum::heap_size).sum());
 }
 
 /// `IS [NOT] NULL`; of a row: whether all fields are (not) NULL.
@@ -242,6 +253,10 @@ impl Scope<'_> {
             return answer;
         }
         let args = self.datums(args, row)?;
-        meridian_catalog::evaluate(*function, &args, &self.stmt().catalog, &*self.stmt().session)
+        meridian_budget::tick(256);
+        // Some of these functions change the session.
+        meridian_budget::shielded(|| {
+            meridian_catalog::evaluate(*function, &args, &self.stmt().catalog, &*self.stmt().session)
+        })
     }
 }

@@ -7,6 +7,7 @@
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use meridian_datum::{ArrayValue, Batch, Column, Datum, Result, SqlError, SqlState, lookup_aggregate};
 use meridian_plan::expr::{Subquery, SubqueryComparison, SubqueryKind};
@@ -16,7 +17,7 @@ use smallvec::SmallVec;
 
 use super::awaited::{Rows, call_all, calls, is_call};
 use super::{Row, Scope};
-use crate::context::Ctx;
+use crate::context::{Ctx, Statement};
 use crate::ops;
 
 /// Answers of the subqueries of some expressions.
@@ -25,6 +26,8 @@ pub struct Resolved {
     answers: Vec<(usize, Answer)>,
     /// The values of [`Expr::Shared`] by id, in the expression and the row whose calls are being made.
     pub(super) shared: Vec<(usize, Datum)>,
+    /// The size of the answers that are kept for each row.
+    bytes: usize,
 }
 
 #[derive(Debug)]
@@ -38,7 +41,15 @@ enum Answer {
 impl Resolved {
     /// No subqueries.
     pub const fn none() -> Self {
-        Resolved { answers: Vec::new(), shared: Vec::new() }
+        Resolved { answers: Vec::new(), shared: Vec::new(), bytes: 0 }
+    }
+
+    /// Refuses answers that outgrow the statement's memory, and more of them once it is cancelled.
+    pub(super) fn check(&self, stmt: &Statement) -> Result<()> {
+        if self.bytes > 4 * ops::BATCH_BYTES {
+            stmt.memory.check(self.bytes)?;
+        }
+        stmt.cancel.check()
     }
 
     /// Adds the answer of a call for a row of a batch of `rows` rows, or for the only one, where these are 0.
@@ -46,6 +57,7 @@ impl Resolved {
         let (Row::Batch(_, at), 1..) = (row, rows) else {
             return self.answers.push((address(call), Answer::Constant(Ok(answer))));
         };
+        self.bytes += answer.heap_size();
         let known = self.answers.iter().position(|(of, _)| *of == address(call));
         let place = known.unwrap_or_else(|| {
             // Rows that never ask have no answer.
@@ -61,6 +73,9 @@ impl Resolved {
 
 /// Most answers of correlated subqueries that one statement keeps.
 const CACHE_ENTRIES_MAX: usize = 65_536;
+
+/// Their size, with their arguments.
+const CACHE_BYTES_MAX: usize = 16 << 20;
 
 /// A subquery by address, and its arguments.
 type ValueKey = (usize, Arguments);
@@ -91,6 +106,7 @@ pub(crate) struct SubqueryCache {
     rows: Mutex<HashMap<usize, Arc<SubqueryRows>>>,
     /// Values of subqueries with arguments.
     values: Mutex<HashMap<ValueKey, Result<Datum>>>,
+    value_bytes: AtomicUsize,
 }
 
 /// What a subquery yielded.
@@ -158,7 +174,10 @@ impl<'a> Ctx<'a> {
             } else {
                 let mut rows = Vec::with_capacity(batch.len());
                 for row in 0..batch.len() {
-                    rows.push(self.answer(s, Row::Batch(batch, row)).await);
+                    let answer = self.answer(s, Row::Batch(batch, row)).await;
+                    out.bytes += answer.as_ref().map_or(0, Datum::heap_size);
+                    out.check(self.stmt)?;
+                    rows.push(answer);
                 }
                 Answer::Rows(rows)
             };
@@ -217,7 +236,10 @@ impl<'a> Ctx<'a> {
         let rows = self.run_subquery(s, args).await?;
         let value = self.value_of(s, &rows, left);
         let mut cache = self.stmt.subqueries.values.lock();
-        if cache.len() >= CACHE_ENTRIES_MAX {
+        let (bytes, all) =
+            (key.iter().chain(&value).map(Datum::heap_size).sum(), &self.stmt.subqueries.value_bytes);
+        if all.fetch_add(bytes, Ordering::Relaxed) >= CACHE_BYTES_MAX || cache.len() >= CACHE_ENTRIES_MAX {
+            all.store(bytes, Ordering::Relaxed);
             cache.clear();
         }
         cache.insert((address(s), Arguments(key)), value.clone());

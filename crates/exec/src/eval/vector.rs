@@ -14,28 +14,32 @@ use smallvec::SmallVec;
 use super::Scope;
 use super::scalar::{Row, in_set, is_null};
 
+/// The columns on the way to a result may take this much, or [`VECTORISED_ROW_BYTES`] for each row of a very long batch.
+const VECTORISED_BYTES: usize = 4 * crate::ops::BATCH_BYTES;
+const VECTORISED_ROW_BYTES: usize = 128;
+
 /// Some rows of a batch.
 #[derive(Clone, Copy, Debug)]
-pub struct View<'a> {
+struct View<'a> {
     /// The rows' home.
-    pub batch: &'a Batch,
+    batch: &'a Batch,
     /// Which; `None` is all.
-    pub rows: Option<&'a [u32]>,
+    rows: Option<&'a [u32]>,
 }
 
 impl<'a> View<'a> {
     /// All rows of a batch.
-    pub fn all(batch: &'a Batch) -> Self {
+    fn all(batch: &'a Batch) -> Self {
         View { batch, rows: None }
     }
 
     /// How many rows.
-    pub fn len(&self) -> usize {
+    fn len(&self) -> usize {
         self.rows.map_or(self.batch.len(), <[u32]>::len)
     }
 
     /// Whether there are none.
-    pub fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
@@ -54,7 +58,7 @@ impl<'a> View<'a> {
 
 /// The value of an expression for the rows of a view.
 #[derive(Debug)]
-pub enum Values<'a> {
+enum Values<'a> {
     /// One per row.
     Column(Cow<'a, Column>),
     /// The same in every row.
@@ -63,7 +67,7 @@ pub enum Values<'a> {
 
 impl Values<'_> {
     /// As an argument of a function.
-    pub fn operand(&self) -> Operand<'_> {
+    fn operand(&self) -> Operand<'_> {
         match self {
             Values::Column(c) => Operand::Column(c),
             Values::Constant(d) => Operand::Constant(d),
@@ -71,7 +75,7 @@ impl Values<'_> {
     }
 
     /// As a column of `rows` rows.
-    pub fn into_column(self, ty: &DataType, rows: usize) -> Column {
+    fn into_column(self, ty: &DataType, rows: usize) -> Column {
         match self {
             Values::Column(c) => c.into_owned(),
             Values::Constant(d) => Column::constant(ty, &d, rows),
@@ -79,7 +83,7 @@ impl Values<'_> {
     }
 
     /// The value of a row.
-    pub fn get(&self, row: usize) -> Datum {
+    fn get(&self, row: usize) -> Datum {
         match self {
             Values::Column(c) => c.get(row),
             Values::Constant(d) => d.clone(),
@@ -104,11 +108,41 @@ fn owned<'a>(column: Column) -> Values<'a> {
 impl Scope<'_> {
     /// The column of an expression over a batch.
     pub fn column(&self, e: &Expr, batch: &Batch) -> Result<Column> {
-        Ok(self.values(e, View::all(batch))?.into_column(&e.ty(), batch.len()))
+        match self.vectorised(batch, || self.whole_column(e, batch))? {
+            Some(column) => Ok(column),
+            None => self.eval.interruptible(|| self.row_by_row(e, View::all(batch))),
+        }
+    }
+
+    /// The columns of expressions over a batch; `None` if they are too large to be computed for all rows at once.
+    pub(crate) fn narrow_columns(&self, exprs: &[Expr], batch: &Batch) -> Result<Option<Vec<Column>>> {
+        self.vectorised(batch, || exprs.iter().map(|e| self.whole_column(e, batch)).collect())
+    }
+
+    fn whole_column(&self, e: &Expr, batch: &Batch) -> Result<Column> {
+        let column = self.values(e, View::all(batch))?.into_column(&e.ty(), batch.len());
+        meridian_budget::tick(batch.len());
+        Ok(column)
+    }
+
+    /// Evaluates for all rows at once, and gives up when the columns on the way become large. The caller then goes row by row.
+    /// Calls of routines and sequences were made before, and are not repeated by that.
+    fn vectorised<T>(&self, batch: &Batch, work: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
+        match batch.len() {
+            0 | 1 => self.eval.interruptible(work).map(Some),
+            rows => meridian_datum::attempt(VECTORISED_BYTES.max(rows * VECTORISED_ROW_BYTES), work),
+        }
     }
 
     /// The rows of a batch for which a condition is true.
     pub fn filter(&self, condition: &Expr, batch: &Batch) -> Result<Vec<u32>> {
+        match self.vectorised(batch, || self.filter_parts(condition, batch))? {
+            Some(rows) => Ok(rows),
+            None => self.eval.interruptible(|| Ok(self.row_by_row(condition, View::all(batch))?.true_rows())),
+        }
+    }
+
+    fn filter_parts(&self, condition: &Expr, batch: &Batch) -> Result<Vec<u32>> {
         let Expr::And(parts) = condition else {
             return self.true_rows(condition, View::all(batch));
         };
@@ -134,8 +168,9 @@ impl Scope<'_> {
     }
 
     /// The value of an expression for the rows of a view.
-    pub fn values<'b>(&self, e: &Expr, view: View<'b>) -> Result<Values<'b>> {
+    fn values<'b>(&self, e: &Expr, view: View<'b>) -> Result<Values<'b>> {
         let len = view.len();
+        meridian_budget::tick(len);
         match e {
             Expr::Const(d, _) => Ok(Values::Constant(d.clone())),
             Expr::Param { index, .. } => Ok(Values::Constant(self.param(*index))),
@@ -202,13 +237,10 @@ impl Scope<'_> {
 
     fn row_by_row(&self, e: &Expr, view: View<'_>) -> Result<Column> {
         let mut out = Column::with_capacity(&e.ty(), view.len());
-        let mut bytes = 0;
+
         for row in 0..view.len() {
-            let value = self.datum(e, Row::Batch(view.batch, view.home(row)))?;
-            bytes += value.heap_size();
-            if bytes > crate::ops::BATCH_BYTES {
-                self.eval.allow(bytes)?;
-            }
+            let value = self.scalar(e, Row::Batch(view.batch, view.home(row)))?;
+            meridian_budget::tick(32);
             out.push(value);
         }
         Ok(out)

@@ -16,6 +16,7 @@ use crate::kv_error::sql_error;
 use crate::ops::JoinFilter;
 use crate::ops::partial::Groups;
 use crate::run::Away;
+use crate::{CancelHandle, NodeMemory, Supervisor};
 
 /// An answer ends with the page during which this time has passed. It is long against a round trip between continents, and is
 /// all that is lost on a statement that was cancelled.
@@ -24,18 +25,31 @@ const TURN: Duration = Duration::from_millis(250);
 /// Or with the page that makes it so large.
 const OUTPUT_BYTES: usize = 1 << 20;
 
+/// A page as it is stored and as it is decoded, and the answer.
+const WORKING_BYTES: usize = 2 * limits::SCAN_PAGE_BYTES + OUTPUT_BYTES;
+
+/// The cancellation of a statement does not reach its fragments, so a costly expression is left to the statement's own node.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Runs a fragment on the first rows of its span, on `threads` if there are any.
 ///
 /// # Errors
-/// Those of reading and of evaluating, and XX000 for a fragment of another version.
+/// Those of reading and of evaluating, 53200 when this node has no memory, and XX000 for a fragment of another version.
 pub async fn serve_fragment(
     kv: Arc<dyn Kv>,
     threads: Option<&Handle>,
+    memory: &Arc<NodeMemory>,
     request: FragmentRequest,
 ) -> Result<FragmentPage> {
-    let work = async move { serve(&*kv, request).await };
+    let room = memory.holding();
+    room.resize(WORKING_BYTES)?;
+    let work = crate::contained(async move { serve(&*kv, request).await });
     match threads {
-        Some(threads) => Away(threads.spawn(work)).await,
+        Some(threads) => {
+            let cancel = CancelHandle::default();
+            cancel.set_timeout(Some(TIMEOUT));
+            Away(threads.spawn(Supervisor::new(cancel, memory.clone()).task(work))).await
+        }
         None => work.await,
     }
 }
@@ -50,7 +64,8 @@ async fn serve(kv: &dyn Kv, request: FragmentRequest) -> Result<FragmentPage> {
     let (mut rows, mut resume) = (fragment.reader.batch(0), Some(span));
     let (mut rows_read, mut passed) = (0, 0);
     while let Some(span) = resume.take() {
-        let request = ScanRequest { span, reverse, limit: limits::SCAN_PAGE_ROWS, locking: Locking::PLAIN };
+        let request =
+            ScanRequest { span, reverse, limit: fragment.reader.page_rows(), locking: Locking::PLAIN };
         let page = txn.scan(request).await.map_err(sql_error)?;
         let batch = JoinFilter::thin(&fragment.joins, fragment.reader.read_page(&page.rows)?);
         let kept = Scope::of_row().filter(&fragment.filter, &batch)?;

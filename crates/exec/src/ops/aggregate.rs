@@ -33,6 +33,9 @@ pub(super) struct AggregateOp<'a> {
     /// What is still to be answered, the next one last.
     rest: Vec<Rest<'a>>,
     pieces: Pieces,
+    /// Input rows that are not taken in yet, and how many are taken at a time.
+    unread: Pieces,
+    rows_max: usize,
     spent: Spent,
 }
 
@@ -61,8 +64,21 @@ impl<'a> AggregateOp<'a> {
             carried: None,
             rest: Vec::new(),
             pieces: Pieces::default(),
+            unread: Pieces::default(),
+            rows_max: first_rows(plan),
             spent: Spent::default(),
         })
+    }
+
+    async fn read(&mut self, input: &mut BoxOperator<'a>) -> Result<Option<Batch>> {
+        if self.rows_max == usize::MAX || self.partial.is_some() {
+            return input.next().await;
+        }
+        if let Some(piece) = self.unread.take(self.rows_max) {
+            return Ok(Some(piece));
+        }
+        self.unread = Pieces::of(input.next().await?.unwrap_or_default());
+        Ok(self.unread.take(self.rows_max))
     }
 
     async fn run(&mut self, mut input: BoxOperator<'a>) -> Result<()> {
@@ -72,7 +88,8 @@ impl<'a> AggregateOp<'a> {
         let mut sets: Vec<GroupingSet<'_>> = sets.into_iter().map(new).collect();
         let mut first = self.carried.take();
         while self.carried.is_none()
-            && let Some(mut batch) = if first.is_some() { first.take() } else { input.next().await? }
+            && let Some(mut batch) =
+                if first.is_some() { first.take() } else { self.read(&mut input).await? }
         {
             self.ctx.stmt.checkpoint().await?;
             let mut keys = match self.partial {
@@ -105,7 +122,14 @@ impl<'a> AggregateOp<'a> {
                     inputs.push(CallInput::evaluate(self.ctx, call, &batch).await?);
                 }
             }
+            if self.rows_max != usize::MAX {
+                let bytes: usize =
+                    keys.iter().map(Column::heap_size).chain(inputs.iter().map(CallInput::heap_size)).sum();
+                self.rows_max =
+                    (super::BATCH_BYTES * len / bytes.max(1)).clamp(1, 8 * self.rows_max.min(BATCH_ROWS));
+            }
             for set in &mut sets {
+                self.ctx.stmt.checkpoint().await?;
                 let columns: Vec<&Column> = set.columns.iter().map(|&c| &keys[c]).collect();
                 let own = self.with_keys_left_out(&set.columns, &inputs, len);
                 set.feed(self.ctx, &columns, own.as_deref().unwrap_or(&inputs), len).await?;
@@ -218,6 +242,12 @@ impl Operator for AggregateOp<'_> {
     fn spent(&self) -> Spent {
         self.spent
     }
+}
+
+/// The rows that an aggregate takes in at first. Where keys or arguments may be wide, it begins with one and follows their size.
+fn first_rows(plan: &Aggregate) -> usize {
+    let args = plan.aggregates.iter().flat_map(|call| call.args.iter().chain(&call.order_args));
+    if args.chain(&plan.group_by).any(super::filter::may_be_wide) { 1 } else { usize::MAX }
 }
 
 /// The groups of one grouping set.

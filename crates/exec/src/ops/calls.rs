@@ -39,6 +39,10 @@ impl CallInput {
         Ok(CallInput { args: args.into_columns(), order_args: order_args.into_columns(), rows })
     }
 
+    pub(super) fn heap_size(&self) -> usize {
+        self.args.iter().chain(&self.order_args).map(Column::heap_size).sum()
+    }
+
     /// Makes an argument NULL in all rows.
     pub(super) fn set_null(&mut self, at: usize, ty: &DataType) {
         self.args[at] = Column::constant(ty, &Datum::Null, self.args[at].len());
@@ -129,9 +133,10 @@ struct Held {
 impl States<'_> {
     async fn update(&mut self, ctx: Ctx<'_>, groups: &[u32], args: &[Column]) -> Result<()> {
         match self {
-            States::BuiltIn(function, states) => {
-                function.update_groups(states, groups, &args.iter().collect::<Vec<_>>())
-            }
+            States::BuiltIn(function, states) => ctx
+                .stmt
+                .eval
+                .interruptible(|| function.update_groups(states, groups, &args.iter().collect::<Vec<_>>())),
             States::Defined(folding, states, held) => {
                 for (row, group) in groups.iter().enumerate() {
                     let state = &mut states[*group as usize];
@@ -357,7 +362,7 @@ impl<'a> CallState<'a> {
         match &self.states {
             States::BuiltIn(function, states) => {
                 for state in states {
-                    out.push(function.finish(&ctx.stmt.eval, state)?);
+                    out.push(ctx.stmt.eval.interruptible(|| function.finish(&ctx.stmt.eval, state))?);
                 }
             }
             States::Defined(folding, states, _) => {

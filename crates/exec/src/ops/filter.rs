@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{Batch, Result, SqlError, SqlState};
+use meridian_datum::{Batch, Column, Datum, Result, SqlError, SqlState};
 use meridian_plan::Expr;
 
 use super::partial::Partial;
 use super::{BoxOperator, JoinFilter, Next, Operator};
 use super::{Pieces, rows_like};
 use crate::context::Ctx;
+use crate::eval::{Resolved, Row};
 
 /// An input whose batches are cut to the number of rows that are wanted at a time.
 struct Paced<'a> {
@@ -109,6 +110,13 @@ impl Operator for FilterOp<'_> {
     }
 }
 
+/// `true` if a value may be far larger than its row. The answers of routines and subqueries are kept for a whole batch.
+pub(super) fn may_be_wide(e: &Expr) -> bool {
+    let varies =
+        |e: &Expr| matches!(Column::new(&e.ty()), Column::Text(_) | Column::Char(_) | Column::Datum(_));
+    e.expands() || e.any(&mut |e| matches!(e, Expr::Routine { .. } | Expr::Subquery(_)) && varies(e))
+}
+
 /// Computes columns.
 pub(super) struct ProjectOp<'a> {
     input: Paced<'a>,
@@ -118,18 +126,57 @@ pub(super) struct ProjectOp<'a> {
     exprs: &'a [Expr],
     /// A partial aggregate below has taken the expressions over.
     is_idle: bool,
+    out: Pieces,
+    /// A batch whose results are large, the answers of its subqueries, and its next row.
+    wide: Option<(Batch, Resolved, usize)>,
 }
 
 impl<'a> ProjectOp<'a> {
     pub(super) fn new(input: BoxOperator<'a>, ctx: Ctx<'a>, exprs: &'a [Expr]) -> Self {
-        let rows_max = if exprs.iter().any(Expr::expands) { 1 } else { usize::MAX };
+        let rows_max = if exprs.iter().any(may_be_wide) { 1 } else { usize::MAX };
         ProjectOp {
             input: Paced::new(input, exprs.iter().any(Expr::is_volatile)),
             rows_max,
             ctx,
             exprs,
             is_idle: false,
+            out: Pieces::default(),
+            wide: None,
         }
+    }
+
+    /// The results for the next rows of the input.
+    async fn compute(&mut self) -> Result<Option<Batch>> {
+        let (batch, resolved, mut row) = match self.wide.take() {
+            Some(wide) => wide,
+            None => {
+                let Some(batch) = self.input.next(self.rows_max).await? else { return Ok(None) };
+                let resolved = self.ctx.resolve(self.exprs, &batch).await?;
+                if let Some(columns) = self.ctx.scope_with(&resolved).narrow_columns(self.exprs, &batch)? {
+                    return Ok(Some(Batch::new(columns, batch.len())));
+                }
+                self.rows_max = self.rows_max.min(batch.len());
+                (batch, resolved, 0)
+            }
+        };
+        let scope = self.ctx.scope_with(&resolved);
+        let types: Vec<_> = self.exprs.iter().map(Expr::ty).collect();
+        let (mut out, mut bytes) = (Batch::with_capacity(&types, 0), 0);
+        while row < batch.len() && bytes < super::BATCH_BYTES {
+            scope.eval.interruptible(|| {
+                let values = self
+                    .exprs
+                    .iter()
+                    .map(|e| scope.datum(e, Row::Batch(&batch, row)))
+                    .collect::<Result<Vec<_>>>()?;
+                bytes += values.iter().map(Datum::heap_size).sum::<usize>();
+                out.push_row(&values);
+                Ok(())
+            })?;
+            row += 1;
+        }
+        self.wide = (row < batch.len()).then_some((batch, resolved, row));
+        Ok(Some(out))
     }
 }
 
@@ -138,6 +185,7 @@ pub(crate) async fn project(ctx: Ctx<'_>, exprs: &[Expr], batch: &Batch) -> Resu
     let resolved = ctx.resolve(exprs, batch).await?;
     let scope = ctx.scope_with(&resolved);
     let columns = exprs.iter().map(|e| scope.column(e, batch)).collect::<Result<Vec<_>>>()?;
+
     Ok(Batch::new(columns, batch.len()))
 }
 
@@ -147,13 +195,16 @@ impl Operator for ProjectOp<'_> {
             if self.is_idle {
                 return self.input.next(usize::MAX).await;
             }
-            let Some(batch) = self.input.next(self.rows_max).await? else { return Ok(None) };
-            let out = project(self.ctx, self.exprs, &batch).await?;
+            if let Some(piece) = self.out.take(usize::MAX) {
+                return Ok(Some(piece));
+            }
+            let Some(out) = self.compute().await? else { return Ok(None) };
             if self.rows_max != usize::MAX {
                 self.rows_max = rows_like(&out).min(self.rows_max.saturating_mul(8)).min(super::BATCH_ROWS);
                 self.ctx.stmt.checkpoint().await?;
             }
-            Ok(Some(out))
+            self.out = Pieces::of(out);
+            Ok(self.out.take(usize::MAX))
         })
     }
 

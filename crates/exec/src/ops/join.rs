@@ -15,13 +15,11 @@ use meridian_plan::Expr;
 use meridian_plan::physical::{JoinKind, NestedLoopJoin};
 
 use super::hash_join::HashKeys;
+use super::pairs::{Joined, PAIRS_MAX, Pairs, filter_pairs};
 use super::{Ahead, BoxOperator, JoinFilter, Next, Nothing, Operator, Pieces, build, concat};
 use crate::context::Ctx;
 use crate::memory::Share;
 use crate::spill::{LEVELS, Part, Partitions, RowStore, Spent, StoredRows};
-
-/// Pairs that are looked at together.
-pub(super) const PAIRS_MAX: usize = 4096;
 
 /// What the hash table needs for a row besides the row, in bytes.
 const ROW_BYTES: usize = 24;
@@ -83,83 +81,7 @@ struct Probe {
     keys: Vec<Column>,
     hashes: Vec<u64>,
     row: usize,
-}
-
-/// Pairs of a left and a right row.
-#[derive(Debug, Default)]
-pub(super) struct Pairs {
-    pub(super) left: Vec<u32>,
-    pub(super) right: Vec<u32>,
-}
-
-/// The columns of the pairs side by side.
-pub(super) fn pair_batch(left: &Batch, right: &Batch, pairs: &Pairs) -> Batch {
-    let mut columns: Vec<Column> = left.columns().iter().map(|c| c.gather(&pairs.left)).collect();
-    columns.extend(right.columns().iter().map(|c| c.gather(&pairs.right)));
-    Batch::new(columns, pairs.left.len())
-}
-
-/// The pairs for which the condition holds.
-pub(super) async fn filter_pairs(
-    ctx: Ctx<'_>,
-    on: Option<&Expr>,
-    left: &Batch,
-    right: &Batch,
-    pairs: Pairs,
-) -> Result<Pairs> {
-    let Some(on) = on else { return Ok(pairs) };
-    if pairs.left.is_empty() {
-        return Ok(pairs);
-    }
-    let batch = pair_batch(left, right, &pairs);
-    let resolved = ctx.resolve([on], &batch).await?;
-    let kept = ctx.scope_with(&resolved).filter(on, &batch)?;
-    let pick = |v: &[u32]| kept.iter().map(|&k| v[k as usize]).collect();
-    Ok(Pairs { left: pick(&pairs.left), right: pick(&pairs.right) })
-}
-
-/// What some left rows yield, given their pairs that hold, in the order of these rows.
-pub(super) fn of_left_rows(
-    kind: JoinKind,
-    left: &Batch,
-    rows: std::ops::Range<usize>,
-    right: &Batch,
-    pairs: &Pairs,
-) -> Batch {
-    let (from, to) = (rows.start, rows.end);
-    match kind {
-        JoinKind::Inner | JoinKind::Right => pair_batch(left, right, pairs),
-        JoinKind::Left | JoinKind::Full => {
-            let mut lefts = Vec::with_capacity(pairs.left.len() + to - from);
-            let mut rights = Vec::with_capacity(lefts.capacity());
-            let mut at = 0;
-            for row in from as u32..to as u32 {
-                let first = at;
-                while at < pairs.left.len() && pairs.left[at] == row {
-                    lefts.push(row);
-                    rights.push(Some(pairs.right[at]));
-                    at += 1;
-                }
-                if at == first {
-                    lefts.push(row);
-                    rights.push(None);
-                }
-            }
-            let mut columns: Vec<Column> = left.columns().iter().map(|c| c.gather(&lefts)).collect();
-            columns.extend(right.columns().iter().map(|c| c.gather_optional(&rights)));
-            Batch::new(columns, lefts.len())
-        }
-        JoinKind::Semi | JoinKind::Anti | JoinKind::NullAwareAnti => {
-            let mut matched = vec![false; to - from];
-            for &l in &pairs.left {
-                matched[l as usize - from] = true;
-            }
-            let wanted = kind == JoinKind::Semi;
-            let rows: Vec<u32> =
-                (from..to).filter(|r| matched[r - from] == wanted).map(|r| r as u32).collect();
-            left.gather(&rows)
-        }
-    }
+    joined: Joined,
 }
 
 /// Rows with NULLs in the place of another input's columns.
@@ -351,12 +273,15 @@ impl<'a> JoinOp<'a> {
     /// The candidate pairs of left rows from `probe.row` on, until there are enough; moves `probe.row`.
     fn candidates(&self, probe: &mut Probe) -> Pairs {
         let mut pairs = Pairs::default();
-        let pairs_max = PAIRS_MAX.min(super::rows_like(&probe.batch));
-        while probe.row < probe.batch.len() && pairs.left.len() < pairs_max {
+        while probe.row < probe.batch.len() && pairs.left.len() < PAIRS_MAX {
             let row = probe.row;
             match &self.keys {
                 Some(keys) => keys.candidates(&probe.keys, row, probe.hashes[row], &mut pairs.right),
                 None => pairs.right.extend(0..self.right.len() as u32),
+            }
+            // For NOT IN, a comparison that is NULL keeps a left row out as a match would.
+            if let (JoinKind::NullAwareAnti, Some(keys)) = (self.kind, &self.keys) {
+                keys.unknown(&probe.keys, row, self.right.len(), &mut pairs.right);
             }
             pairs.left.resize(pairs.right.len(), row as u32);
             probe.row += 1;
@@ -365,25 +290,16 @@ impl<'a> JoinOp<'a> {
     }
 
     /// What the left rows `from..to` yield, given the pairs that hold.
-    fn emit(&mut self, left: &Batch, from: usize, to: usize, pairs: Pairs) -> Batch {
+    fn emit(&mut self, from: usize, to: usize, pairs: Pairs) -> Joined {
         if !self.right_matched.is_empty() {
             for &r in &pairs.right {
                 self.right_matched[r as usize] = true;
             }
         }
         if let Some(chunks) = &mut self.chunks {
-            return chunks.emit(self.kind, left, &self.right, &pairs);
+            return chunks.emit(self.kind, pairs);
         }
-        of_left_rows(self.kind, left, from..to, &self.right, &pairs)
-    }
-
-    /// For `NOT IN`: adds the pairs whose comparison is NULL, since they keep a left row out as a match would.
-    fn add_unknown(&self, probe: &Probe, from: usize, pairs: &mut Pairs) {
-        let Some(keys) = &self.keys else { return };
-        for row in from..probe.row {
-            keys.unknown(&probe.keys, row, self.right.len(), &mut pairs.right);
-            pairs.left.resize(pairs.right.len(), row as u32);
-        }
+        Joined::of(self.kind, from..to, pairs)
     }
 
     fn unmatched_right(&mut self) -> Option<Batch> {
@@ -410,7 +326,7 @@ impl<'a> JoinOp<'a> {
             Some(keys) => keys.left_columns(self.ctx, &batch).await?,
             None => Default::default(),
         };
-        self.probe = Some(Probe { batch, keys, hashes, row: 0 });
+        self.probe = Some(Probe { batch, keys, hashes, row: 0, joined: Joined::default() });
         Ok(true)
     }
 }
@@ -423,7 +339,7 @@ impl Chunks {
     }
 
     /// What pairs with the right rows of one chunk yield at once. Left rows without a match come when all chunks are joined.
-    fn emit(&mut self, kind: JoinKind, left: &Batch, right: &Batch, pairs: &Pairs) -> Batch {
+    fn emit(&mut self, kind: JoinKind, pairs: Pairs) -> Joined {
         let mut fresh = Vec::new();
         for &l in &pairs.left {
             if !std::mem::replace(&mut self.matched[self.at + l as usize], true) {
@@ -431,11 +347,9 @@ impl Chunks {
             }
         }
         match kind {
-            JoinKind::Semi => left.gather(&fresh),
-            JoinKind::Anti | JoinKind::NullAwareAnti => Batch::default(),
-            JoinKind::Inner | JoinKind::Right | JoinKind::Left | JoinKind::Full => {
-                pair_batch(left, right, pairs)
-            }
+            JoinKind::Semi => Joined::of_left(fresh),
+            JoinKind::Anti | JoinKind::NullAwareAnti => Joined::default(),
+            JoinKind::Inner | JoinKind::Right | JoinKind::Left | JoinKind::Full => Joined::of_pairs(pairs),
         }
     }
 
@@ -476,6 +390,10 @@ impl Operator for JoinOp<'_> {
                     }
                     continue;
                 };
+                if let Some(rows) = probe.joined.next(&probe.batch, &self.right) {
+                    self.probe = Some(probe);
+                    return Ok(Some(rows));
+                }
                 if probe.row == probe.batch.len() {
                     if let Some(chunks) = &mut self.chunks {
                         chunks.at += probe.batch.len();
@@ -483,13 +401,9 @@ impl Operator for JoinOp<'_> {
                     continue;
                 }
                 let from = probe.row;
-                let mut pairs = self.candidates(&mut probe);
-                if self.kind == JoinKind::NullAwareAnti {
-                    self.add_unknown(&probe, from, &mut pairs);
-                }
+                let pairs = self.candidates(&mut probe);
                 let pairs = filter_pairs(self.ctx, self.on, &probe.batch, &self.right, pairs).await?;
-                let out = self.emit(&probe.batch, from, probe.row, pairs);
-                self.out = Pieces::of(out);
+                probe.joined = self.emit(from, probe.row, pairs);
                 self.probe = Some(probe);
             }
         })

@@ -9,7 +9,7 @@ use meridian_datum::Result;
 use meridian_kv_api::{LockWait, Locking, ScanRequest};
 use meridian_types::{Key, Span, limits};
 
-use super::scan::POINTS_MAX;
+use super::points::POINTS_MAX;
 use crate::context::Statement;
 
 /// From so many rows on, a scan locks those of a page together with all that lies between them: a lock of each row takes memory

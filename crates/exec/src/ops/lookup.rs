@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use bytes::Bytes;
 use meridian_catalog::{CatalogSnapshot, IndexId, TableDesc};
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_kv_api::{Locking, ReadLock, ScanRequest};
@@ -13,23 +12,28 @@ use meridian_types::{Key, Span, limits};
 use super::filter::{passing, project};
 use super::groups::{GroupTable, columns_of};
 use super::inverted::InvertedScanOp;
-use super::join::{Pairs, filter_pairs, of_left_rows};
 use super::locks::lock_found;
-use super::scan::{POINTS_MAX, ScanOp, index_of, only};
+use super::pairs::{Joined, PAIRS_MAX, Pairs, filter_pairs};
+use super::points::{POINTS_MAX, PointReader};
+use super::scan::{ScanOp, index_of, only};
 use super::{BoxOperator, JoinFilter, Next, Operator, Pieces, build};
 use crate::context::{Ctx, Statement};
+use crate::node_memory::Holding;
 use crate::table::{Decoded, IndexReader, IndexWriter};
 
-/// Reads keys, `None` where there is no row; in the order of `keys`.
-async fn read_keys(stmt: &Statement, keys: Vec<Key>, locking: Locking) -> Result<Vec<Option<Bytes>>> {
-    if keys.len() <= POINTS_MAX {
-        return stmt.wait(stmt.txn.multi_get(keys, locking)).await;
+/// The next rows of an input: a whole batch, unless the rows that they lead to may be wide.
+async fn next_piece(
+    input: &mut BoxOperator<'_>,
+    rest: &mut Pieces,
+    (pace, reader): (&PointReader, &IndexReader),
+) -> Result<Option<Batch>> {
+    let rows = if pace.at_once() == POINTS_MAX { usize::MAX } else { pace.at_once() };
+    let rows = rows.min(reader.page_rows());
+    if let Some(piece) = rest.take(rows) {
+        return Ok(Some(piece));
     }
-    let mut out = Vec::with_capacity(keys.len());
-    for chunk in keys.chunks(POINTS_MAX) {
-        out.extend(stmt.wait(stmt.txn.multi_get(chunk.to_vec(), locking)).await?);
-    }
-    Ok(out)
+    *rest = Pieces::of(input.next().await?.unwrap_or_default());
+    Ok(rest.take(rows))
 }
 
 /// Reads primary rows of entries.
@@ -41,6 +45,9 @@ pub(super) struct IndexJoinOp<'a> {
     finds: bool,
     /// How many rows are still to be put out before there are enough, if there can be.
     left: Option<u64>,
+    /// Entries whose rows are not read yet.
+    entries: Pieces,
+    points: PointReader,
     writer: IndexWriter,
     reader: IndexReader,
 }
@@ -61,6 +68,8 @@ impl<'a> IndexJoinOp<'a> {
             input,
             finds,
             left: None,
+            entries: Pieces::default(),
+            points: PointReader::new(),
             writer: IndexWriter::new(catalog, &plan.table, &plan.table.primary)?,
             reader: IndexReader::new(catalog, &plan.table, &plan.table.primary, &plan.columns)?,
         })
@@ -76,13 +85,15 @@ impl IndexJoinOp<'_> {
     /// The next rows that match, with their keys.
     pub(super) async fn find(&mut self) -> Result<Option<(Batch, Vec<Key>)>> {
         let locking = if self.finds { self.plan.locking.to_find() } else { self.plan.locking };
-        while let Some(batch) = self.input.next().await? {
+        while let Some(batch) =
+            next_piece(&mut self.input, &mut self.entries, (&self.points, &self.reader)).await?
+        {
             self.ctx.stmt.checkpoint().await?;
             let columns: Vec<&Column> = self.plan.key.iter().map(|&c| batch.column(c)).collect();
             let keys = (0..batch.len()).map(|row| self.writer.key_of_row(&columns, row));
             let keys: Vec<Key> = keys.collect::<Result<_>>()?;
             self.ctx.stmt.read_nearby(&self.plan.table, IndexId::PRIMARY);
-            let values = read_keys(self.ctx.stmt, keys.clone(), locking).await?;
+            let values = self.points.read(self.ctx.stmt, &keys, locking).await?;
             let mut out = self.reader.batch(keys.len());
             let mut found = Vec::with_capacity(keys.len());
             for (key, value) in keys.into_iter().zip(values) {
@@ -138,6 +149,7 @@ impl Operator for IndexJoinOp<'_> {
 /// The inner side of a lookup join.
 struct Inner {
     keys: IndexWriter,
+    points: PointReader,
     /// Reads the output columns from the index, where it has them all.
     reader: IndexReader,
     /// Otherwise: reads the primary key from the entry, and the columns from the primary row.
@@ -167,12 +179,12 @@ impl Inner {
             let reader = IndexReader::new(catalog, table, &table.primary, columns)?;
             (IndexReader::new(catalog, table, index, &table.key_ordinals())?, Some((writer, reader)))
         };
-        Ok(Inner { keys, reader, primary })
+        Ok(Inner { keys, points: PointReader::new(), reader, primary })
     }
 
     /// The rows of whole keys or of key prefixes: a batch, and for every key the rows in it.
     async fn fetch(
-        &self,
+        &mut self,
         stmt: &Statement,
         keys: Vec<Key>,
         is_point: bool,
@@ -181,7 +193,7 @@ impl Inner {
         let mut entries = self.reader.batch(keys.len());
         let mut ends = Vec::with_capacity(keys.len());
         if is_point {
-            let values = read_keys(stmt, keys.clone(), locking).await?;
+            let values = self.points.read(stmt, &keys, locking).await?;
             for (key, value) in keys.iter().zip(values) {
                 self.reader.read_all(value.iter().map(|value| (key.as_bytes(), &value[..])), &mut entries)?;
                 ends.push(entries.len());
@@ -192,6 +204,7 @@ impl Inner {
                 for mut page in stmt.wait(stmt.txn.scan_many(spans, locking)).await? {
                     self.reader.read_all(page.rows.iter(), &mut entries)?;
                     while let Some(span) = page.resume {
+                        stmt.checkpoint().await?;
                         let request =
                             ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking };
                         page = stmt.wait(stmt.txn.scan(request)).await?;
@@ -205,7 +218,7 @@ impl Inner {
         let columns = columns_of(&entries);
         let keys = (0..entries.len()).map(|row| writer.key_of_row(&columns, row));
         let keys: Vec<Key> = keys.collect::<Result<_>>()?;
-        let values = read_keys(stmt, keys.clone(), locking).await?;
+        let values = self.points.read(stmt, &keys, locking).await?;
         let (mut rows, mut from) = (reader.batch(keys.len()), 0);
         for end in &mut ends {
             let found = keys[from..*end].iter().zip(&values[from..*end]);
@@ -231,16 +244,40 @@ pub(super) struct LookupJoinOp<'a> {
     plan: &'a LookupJoin,
     input: BoxOperator<'a>,
     inner: Inner,
-    out: Pieces,
+    /// Left rows that are not looked up yet.
+    rest: Pieces,
+    found: Found,
+    out: Joined,
+    memory: Holding,
+}
+
+/// Left rows with the inner rows of their keys.
+#[derive(Default)]
+struct Found {
+    left: Batch,
+    right: Batch,
+    /// The rows of `right` for each left row.
+    matches: Vec<Range<u32>>,
+    /// The first left row that is not paired.
+    next: usize,
 }
 
 impl<'a> LookupJoinOp<'a> {
     pub(super) fn new(ctx: Ctx<'a>, plan: &'a LookupJoin) -> Result<Self> {
         let inner = Inner::new(&ctx.stmt.catalog, &plan.table, plan.index, &plan.columns, plan.for_update)?;
-        Ok(LookupJoinOp { ctx, plan, input: build(ctx, &plan.input)?, inner, out: Pieces::default() })
+        Ok(LookupJoinOp {
+            ctx,
+            plan,
+            input: build(ctx, &plan.input)?,
+            inner,
+            rest: Pieces::default(),
+            found: Found::default(),
+            out: Joined::default(),
+            memory: ctx.stmt.memory.node().holding(),
+        })
     }
 
-    async fn join(&self, left: Batch) -> Result<Batch> {
+    async fn look_up(&mut self, left: Batch) -> Result<Found> {
         let key_values = project(self.ctx, &self.plan.key, &left).await?;
         let columns = columns_of(&key_values);
         let types: Vec<_> = self.plan.key.iter().map(meridian_plan::Expr::ty).collect();
@@ -258,15 +295,27 @@ impl<'a> LookupJoinOp<'a> {
         let (right, rows) =
             self.inner.fetch(self.ctx.stmt, keys, self.plan.is_point, self.plan.locking).await?;
         self.ctx.stmt.note_lookups(&self.plan.table, self.plan.index, rows.len(), right.len());
-        let mut pairs = Pairs::default();
-        for (row, number) in of_row.iter().enumerate() {
-            if let Some(key) = distinct[*number as usize] {
-                pairs.right.extend(rows[key].clone());
-                pairs.left.resize(pairs.right.len(), row as u32);
-            }
+        let bytes = right.heap_size();
+        self.memory.resize(bytes)?;
+        self.inner.points.learn(left.len(), bytes);
+        let matches = of_row
+            .iter()
+            .map(|number| distinct[*number as usize].map_or(0..0, |key| rows[key].clone()))
+            .collect();
+        Ok(Found { left, right, matches, next: 0 })
+    }
+
+    /// Pairs the next left rows.
+    async fn join(&mut self) -> Result<Joined> {
+        let Found { left, right, matches, next } = &mut self.found;
+        let (mut pairs, from) = (Pairs::default(), *next);
+        while *next < left.len() && pairs.left.len() < PAIRS_MAX {
+            pairs.right.extend(matches[*next].clone());
+            pairs.left.resize(pairs.right.len(), *next as u32);
+            *next += 1;
         }
-        let pairs = filter_pairs(self.ctx, self.plan.on.as_ref(), &left, &right, pairs).await?;
-        Ok(of_left_rows(self.plan.kind, &left, 0..left.len(), &right, &pairs))
+        let pairs = filter_pairs(self.ctx, self.plan.on.as_ref(), left, right, pairs).await?;
+        Ok(Joined::of(self.plan.kind, from..*next, pairs))
     }
 }
 
@@ -274,12 +323,21 @@ impl Operator for LookupJoinOp<'_> {
     fn next(&mut self) -> Next<'_> {
         Box::pin(async move {
             loop {
-                if let Some(piece) = self.out.next() {
+                self.ctx.stmt.checkpoint().await?;
+                if let Some(piece) = self.out.next(&self.found.left, &self.found.right) {
                     return Ok(Some(piece));
                 }
-                self.ctx.stmt.checkpoint().await?;
-                let Some(batch) = self.input.next().await? else { return Ok(None) };
-                self.out = Pieces::of(self.join(batch).await?);
+                if self.found.next == self.found.left.len() {
+                    self.found = Found::default();
+                    let reader = self.inner.primary.as_ref().map_or(&self.inner.reader, |(_, reader)| reader);
+                    let Some(batch) =
+                        next_piece(&mut self.input, &mut self.rest, (&self.inner.points, reader)).await?
+                    else {
+                        return Ok(None);
+                    };
+                    self.found = self.look_up(batch).await?;
+                }
+                self.out = self.join().await?;
             }
         })
     }

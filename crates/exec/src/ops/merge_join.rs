@@ -10,8 +10,8 @@ use std::cmp::Ordering;
 use meridian_datum::{Batch, Result};
 use meridian_plan::physical::{JoinKind, MergeJoin};
 
-use super::join::{PAIRS_MAX, Pairs, filter_pairs, of_left_rows};
-use super::{Ahead, BoxOperator, JoinFilter, Next, Operator, Pieces, build};
+use super::pairs::{Joined, PAIRS_MAX, Pairs, filter_pairs};
+use super::{Ahead, BoxOperator, JoinFilter, Next, Operator, build};
 use crate::context::Ctx;
 use crate::memory::Reservation;
 
@@ -27,7 +27,7 @@ pub(super) struct MergeJoinOp<'a> {
     /// Right rows in sight, and the first that a left row may still match.
     right: (Batch, usize),
     has_begun: bool,
-    out: Pieces,
+    out: Joined,
     memory: Reservation,
     reserved: usize,
 }
@@ -42,14 +42,13 @@ impl<'a> MergeJoinOp<'a> {
             right_input: Some(build(ctx, &plan.right)?),
             right: (Batch::with_capacity(plan.right.types.iter(), 0), 0),
             has_begun: false,
-            out: Pieces::default(),
+            out: Joined::default(),
             memory: ctx.stmt.memory.reservation(),
             reserved: 0,
         })
     }
 
-    /// Pairs left rows as far as their matches are in sight. Returns the pairs, and how many rows these are; the rows are
-    /// counted from the first that was not joined.
+    /// Pairs left rows as far as their matches are in sight. Returns the pairs, and how many rows these are.
     fn pairs(&mut self) -> (Pairs, usize) {
         let ((left, from), (right, at)) = (&self.left, &mut self.right);
         let keys: Vec<_> = self.plan.keys.iter().map(|(l, r)| (left.column(*l), right.column(*r))).collect();
@@ -71,7 +70,7 @@ impl<'a> MergeJoinOp<'a> {
                     break;
                 }
                 pairs.right.extend(*at as u32..end as u32);
-                pairs.left.resize(pairs.right.len(), (row - from) as u32);
+                pairs.left.resize(pairs.right.len(), row as u32);
             }
             row += 1;
         }
@@ -108,10 +107,10 @@ impl Operator for MergeJoinOp<'_> {
                 self.read_right().await?;
             }
             loop {
-                if let Some(piece) = self.out.next() {
+                self.ctx.stmt.checkpoint().await?;
+                if let Some(piece) = self.out.next(&self.left.0, &self.right.0) {
                     return Ok(Some(piece));
                 }
-                self.ctx.stmt.checkpoint().await?;
                 let is_passed = self.right_input.is_none() && self.right.1 == self.right.0.len();
                 if is_passed && matches!(self.plan.kind, JoinKind::Inner | JoinKind::Semi) {
                     return Ok(None);
@@ -126,10 +125,9 @@ impl Operator for MergeJoinOp<'_> {
                     continue;
                 }
                 let ((left, from), (right, _)) = (&mut self.left, &self.right);
-                let left = left.slice(*from..*from + rows);
                 *from += rows;
-                let pairs = filter_pairs(self.ctx, self.plan.on.as_ref(), &left, right, pairs).await?;
-                self.out = Pieces::of(of_left_rows(self.plan.kind, &left, 0..rows, right, &pairs));
+                let pairs = filter_pairs(self.ctx, self.plan.on.as_ref(), left, right, pairs).await?;
+                self.out = Joined::of(self.plan.kind, *from - rows..*from, pairs);
             }
         })
     }

@@ -24,7 +24,9 @@ mod locks;
 mod lookup;
 mod measured;
 mod merge_join;
+mod pairs;
 pub(crate) mod partial;
+mod points;
 mod read_ahead;
 mod recursive;
 mod regions;
@@ -278,13 +280,20 @@ impl Pieces {
         self.take(BATCH_ROWS)
     }
 
-    /// The next piece, of so many rows at most.
+    /// The next piece, of so many rows at most, and of about [`BATCH_BYTES`].
     pub(crate) fn take(&mut self, rows: usize) -> Option<Batch> {
         let from = self.next;
         let to = from.saturating_add(rows).min(self.batch.len());
         if from == to {
             return None;
         }
+        // A page of a scan stays whole.
+        let is_page = to - from == self.batch.len() && self.batch.heap_size() <= 2 * BATCH_BYTES;
+        let to = if is_page {
+            to
+        } else {
+            from + self.batch.rows_within((from as u32..to as u32).map(Some), BATCH_BYTES)
+        };
         self.next = to;
         if from == 0 && to == self.batch.len() {
             self.next = 0;

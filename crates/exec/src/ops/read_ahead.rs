@@ -18,7 +18,7 @@ use meridian_datum::{Batch, Result};
 use meridian_kv_api::{FragmentPage, Locking, ReadLock, ScanRequest, Stretch};
 use meridian_plan::Expr;
 use meridian_plan::physical::Scan;
-use meridian_types::{KeyValues, Span, limits};
+use meridian_types::{KeyValues, Span};
 use tokio::sync::mpsc;
 
 use super::JoinFilter;
@@ -27,6 +27,7 @@ use super::partial::Partial;
 use crate::context::{Ctx, Statement};
 use crate::fragment::Shipped;
 use crate::run::Away;
+use crate::supervisor::inherit;
 use crate::table::IndexReader;
 
 /// Pages that a scan reads by itself.
@@ -124,7 +125,7 @@ impl ReadAhead {
         let (sender, batches) = mpsc::channel(workers);
         let pages = read(rows.clone(), std::mem::take(spans), sender);
         let pages = meridian_trace::scope(meridian_trace::current(), pages);
-        Some(ReadAhead { rows, batches, reader: Away(threads.spawn(pages)) })
+        Some(ReadAhead { rows, batches, reader: Away(threads.spawn(inherit(pages))) })
     }
 
     /// How many rows were read since the last call, before the filter.
@@ -169,13 +170,13 @@ async fn read(rows: Arc<Rows>, spans: Vec<Span>, sender: mpsc::Sender<Away<Resul
                 let rest = if matches!(part, Part::Rows(_)) { Part::Unknown } else { Part::Refused };
                 page.resume.into_iter().for_each(|span| parts.push_front(rest(span)));
                 rows.read.fetch_add(page.rows.len(), Ordering::Relaxed);
-                place.send(Away(tokio::spawn(async move { rows.of(&page.rows).await })));
+                place.send(Away(tokio::spawn(inherit(async move { rows.of(&page.rows).await }))));
             }
             Part::Asked(mut pages, asker) => match pages.recv().await {
                 Some(page) => {
                     parts.push_front(Part::Asked(pages, asker));
                     rows.read.fetch_add(page.rows_read as usize, Ordering::Relaxed);
-                    place.send(Away(tokio::spawn(async move { rows.of_fragment(&page).await })));
+                    place.send(Away(tokio::spawn(inherit(async move { rows.of_fragment(&page).await }))));
                 }
                 None => asker.await?.into_iter().for_each(|rest| parts.push_front(Part::Refused(rest))),
             },
@@ -200,7 +201,7 @@ async fn ask(rows: Arc<Rows>, mut span: Span, pages: mpsc::Sender<FragmentPage>)
 
 impl Rows {
     fn request(&self, span: Span) -> ScanRequest {
-        ScanRequest { span, reverse: self.reverse, limit: limits::SCAN_PAGE_ROWS, locking: self.locking }
+        ScanRequest { span, reverse: self.reverse, limit: self.columns.page_rows(), locking: self.locking }
     }
 
     fn shipped(&self) -> Option<&Shipped> {

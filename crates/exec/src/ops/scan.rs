@@ -13,13 +13,11 @@ use super::buckets::Merged;
 use super::filter::{keep, limit_value, passing};
 use super::locks::{ROWS_MAX, lock_between, lock_found};
 use super::partial::Partial;
+use super::points::PointReader;
 use super::read_ahead::{self, BytesRead, ReadAhead, Work};
 use super::{BATCH_ROWS, JoinFilter, Next, Operator};
 use crate::context::Ctx;
 use crate::table::{Decoded, IndexReader, IndexWriter, KeySpans, Prefix, evaluate_spans, push_datum};
-
-/// Keys read by one message.
-pub(super) const POINTS_MAX: usize = 1024;
 
 /// Reads spans of an index.
 pub(super) struct ScanOp<'a> {
@@ -35,6 +33,7 @@ pub(super) struct ScanOp<'a> {
     /// Locks primary rows of a covering secondary scan.
     primary: Option<RowLocker>,
     state: State,
+    points: PointReader,
     /// Rows still wanted.
     wanted: u64,
     /// What joins above have told, and how many of them have cut the spans.
@@ -95,6 +94,7 @@ impl<'a> ScanOp<'a> {
         let (joins, bytes) = (Vec::new(), ctx.stmt.met.as_ref().map(|_| Arc::default()));
         Ok(ScanOp {
             ctx,
+            points: PointReader::new(),
             scan,
             reader,
             locking,
@@ -172,17 +172,22 @@ impl<'a> ScanOp<'a> {
         match &mut self.state {
             State::New | State::Ahead(_) | State::Done => Ok(None),
             State::Points(keys) => {
-                let chunk: Vec<Key> = keys.by_ref().take(POINTS_MAX).collect();
+                let chunk: Vec<Key> =
+                    keys.by_ref().take(self.points.at_once().min(self.reader.page_rows())).collect();
                 if chunk.is_empty() {
                     return Ok(None);
                 }
-                let values = stmt.wait(stmt.txn.multi_get(chunk.clone(), self.locking)).await?;
+                if keys.len() > 0 {
+                    stmt.txn.expect_several_reads().map_err(crate::sql_error)?;
+                }
+                let values = self.points.read(stmt, &chunk, self.locking).await?;
                 let found = chunk.into_iter().zip(values).filter_map(|(k, v)| Some((k, v?)));
                 Ok(Some(Stored::Found(found.collect())))
             }
             State::Merged(merged) => {
                 let skips = self.locking.wait == LockWait::SkipLocked;
-                let limit = page_limit(self.wanted, skips || self.scan.filter.is_some());
+                let limit =
+                    page_limit(self.wanted, skips || self.scan.filter.is_some()).min(self.reader.page_rows());
                 let locking = if self.finds { self.locking.to_find() } else { self.locking };
                 Ok(merged.page(stmt, limit, locking).await?.map(Stored::Page))
             }
@@ -190,7 +195,8 @@ impl<'a> ScanOp<'a> {
                 *pages += 1;
                 let Some(span) = spans.pop() else { return Ok(None) };
                 let skips = self.locking.wait == LockWait::SkipLocked;
-                let limit = page_limit(self.wanted, skips || self.scan.filter.is_some());
+                let limit =
+                    page_limit(self.wanted, skips || self.scan.filter.is_some()).min(self.reader.page_rows());
                 let locking = if self.finds { self.locking.to_find() } else { self.locking };
                 let likely = |rows: usize| rows.saturating_mul(1 << (3 * (*pages - 1)).min(12)).max(16);
                 let limit = self.scan.likely.map_or(limit, likely).min(limit);

@@ -26,24 +26,32 @@ impl<'a> ValuesOp<'a> {
 impl Operator for ValuesOp<'_> {
     fn next(&mut self) -> Next<'_> {
         Box::pin(async move {
-            let (chunk, rest) = self.rows.split_at(self.rows.len().min(BATCH_ROWS));
-            self.rows = rest;
+            let chunk = &self.rows[..self.rows.len().min(BATCH_ROWS)];
             if chunk.is_empty() {
                 return Ok(None);
             }
             let mut out = Batch::with_capacity(self.types, chunk.len());
+            let mut bytes = 0;
             for row in chunk {
+                if bytes >= super::BATCH_BYTES {
+                    break;
+                }
+                self.rows = &self.rows[1..];
                 if row.is_empty() {
                     out.push_empty_row();
                     continue;
                 }
                 let resolved = self.ctx.resolve_row(row, Row::None).await?;
                 let scope = self.ctx.scope_with(&resolved);
-                out.push_with(|columns: &mut [Column]| {
-                    for (e, c) in row.iter().zip(columns) {
-                        c.push(scope.datum(e, Row::None)?);
-                    }
-                    Ok::<(), meridian_datum::SqlError>(())
+                scope.eval.interruptible(|| {
+                    out.push_with(|columns: &mut [Column]| {
+                        for (e, c) in row.iter().zip(columns) {
+                            let value = scope.datum(e, Row::None)?;
+                            bytes += value.heap_size();
+                            c.push(value);
+                        }
+                        Ok(())
+                    })
                 })?;
             }
             Ok(Some(out))

@@ -27,6 +27,8 @@ pub(super) struct TableFunctionOp<'a> {
 enum Rows {
     Series(Series),
     List(std::vec::IntoIter<Vec<Datum>>),
+    /// Arrays side by side, padded with NULL, and the places that are left.
+    Elements(Vec<Datum>, std::ops::Range<usize>),
 }
 
 impl Rows {
@@ -34,6 +36,9 @@ impl Rows {
         match self {
             Rows::Series(series) => Ok(series.take(ctx)?.map(|d| vec![d])),
             Rows::List(rows) => Ok(rows.next()),
+            Rows::Elements(arrays, places) => Ok(places
+                .next()
+                .map(|at| arrays.iter().map(|a| elements(a).get(at).cloned().unwrap_or_default()).collect())),
         }
     }
 }
@@ -103,12 +108,12 @@ impl Series {
     }
 }
 
-/// Arrays side by side, padded with NULL.
-fn unnest(arrays: &[Datum]) -> Vec<Vec<Datum>> {
-    let elements: Vec<&[Datum]> =
-        arrays.iter().map(|a| a.as_array().map_or(&[][..], |a| a.elements())).collect();
-    let len = elements.iter().map(|e| e.len()).max().unwrap_or(0);
-    (0..len).map(|i| elements.iter().map(|e| e.get(i).cloned().unwrap_or(Datum::Null)).collect()).collect()
+fn elements(array: &Datum) -> &[Datum] {
+    array.as_array().map_or(&[], |a| a.elements())
+}
+
+fn unnest(arrays: &[Datum]) -> Rows {
+    Rows::Elements(arrays.to_vec(), 0..arrays.iter().map(|a| elements(a).len()).max().unwrap_or(0))
 }
 
 fn subscripts(array: &Datum, dimension: Option<i64>) -> Vec<Vec<Datum>> {
@@ -148,6 +153,7 @@ impl<'a> TableFunctionOp<'a> {
     }
 
     async fn call(&self, function: &SetFunction, args: &[Datum], types: &[DataType]) -> Result<Rows> {
+        let eval = &self.ctx.stmt.eval;
         let rows = match function {
             SetFunction::GenerateSeries(ty) => {
                 return Ok(match Series::new(ty, args)? {
@@ -156,14 +162,14 @@ impl<'a> TableFunctionOp<'a> {
                 });
             }
             SetFunction::GenerateSubscripts => subscripts(&args[0], args[1].as_int()),
-            SetFunction::Unnest => unnest(args),
+            SetFunction::Unnest => return Ok(unnest(args)),
             SetFunction::UnnestCall(function) => {
-                let array = function.call(&self.ctx.stmt.eval, args)?;
-                unnest(&[array])
+                let array = eval.interruptible(|| function.call(eval, args))?;
+                return Ok(unnest(&[array]));
             }
-            SetFunction::Rows(def) => def.call(&self.ctx.stmt.eval, args)?,
+            SetFunction::Rows(def) => eval.interruptible(|| def.call(eval, args))?,
             SetFunction::JsonRecords { name, fields, is_set } => {
-                json_records(&self.ctx.stmt.eval, name, &args[1], &args[0], fields, *is_set)?
+                eval.interruptible(|| json_records(eval, name, &args[1], &args[0], fields, *is_set))?
             }
             SetFunction::Scalar(e) => {
                 let resolved = self.ctx.resolve_row([e], Row::None).await?;

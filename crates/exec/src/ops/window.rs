@@ -199,6 +199,7 @@ impl Frame<'_> {
     fn rows(&self, p: &Partition, row: usize) -> Range<usize> {
         let start = self.edge(p, row, &self.plan.start, self.start, false);
         let end = self.edge(p, row, &self.plan.end, self.end, true);
+        meridian_budget::tick(16 + end.saturating_sub(start).min(4096));
         start..end.max(start)
     }
 
@@ -331,7 +332,7 @@ impl<'a> WindowOp<'a> {
             self.ctx.stmt.checkpoint().await?;
             let rows = Framed { ctx: self.ctx, args: &args, passes: passes.as_deref(), p, frame: &frame };
             if let WindowFunction::Aggregate(function) = &call.function {
-                rows.aggregate(function, &mut out)?;
+                self.ctx.stmt.eval.interruptible(|| rows.aggregate(function, &mut out))?;
                 continue;
             }
             if let WindowFunction::Fold(folding) = &call.function {
@@ -340,9 +341,12 @@ impl<'a> WindowOp<'a> {
                 rows.fold(folding, may_undo, &mut out).await?;
                 continue;
             }
-            for row in p.rows.clone() {
-                out.push(value(&call.function, &args, p, row, &frame)?);
-            }
+            self.ctx.stmt.eval.interruptible(|| {
+                for row in p.rows.clone() {
+                    out.push(value(&call.function, &args, p, row, &frame)?);
+                }
+                Ok(())
+            })?;
         }
         Ok(out)
     }

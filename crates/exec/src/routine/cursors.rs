@@ -30,6 +30,7 @@ struct Read {
     rows: Rows,
     keys: Option<Keys>,
     bytes: usize,
+    _memory: crate::Holding,
 }
 
 impl Cursor {
@@ -147,8 +148,10 @@ impl<'h, 'b> Run<'h, 'b> {
         let bytes = rows.rows.iter().flatten().map(|d| d.heap_size() + size_of::<Datum>()).sum();
         let others: usize = self.cursors(|cursors| cursors.open.values().map(|open| open.read.bytes).sum());
         self.host.statement().memory.check(others + bytes)?;
+        let memory = self.host.statement().memory.node().holding();
+        memory.set(bytes);
         self.stand(&cursor.path.join("."), keys.as_ref(), None);
-        let opened = Cursor { read: Arc::new(Read { rows, keys, bytes }), at: 0 };
+        let opened = Cursor { read: Arc::new(Read { rows, keys, bytes, _memory: memory }), at: 0 };
         self.cursors(|cursors| cursors.open.insert(name.clone(), opened));
         // A constant that has its name is left alone.
         if self.held_name(place).is_some() {

@@ -28,6 +28,8 @@ pub struct Run<'h, 'b> {
     /// What RETURN NEXT and RETURN QUERY have gathered.
     rows: Vec<Vec<Datum>>,
     pub(super) memory: Reservation,
+    /// The memory of the variables, and the thread's count of allocated bytes when they were measured.
+    variables: (Reservation, isize),
     pub(super) row_count: u64,
     /// What the handlers around this place have caught, the innermost last.
     pub(super) caught: Vec<SqlError>,
@@ -49,6 +51,7 @@ pub(super) enum Flow {
 impl<'h, 'b> Run<'h, 'b> {
     pub(super) fn new(host: &'h mut dyn Host, routine: Option<&Arc<Routine>>, arguments: Vec<Datum>) -> Self {
         let memory = host.statement().memory.reservation();
+        let variables = (host.statement().memory.reservation(), meridian_budget::thread_bytes());
         Run {
             host,
             routine: routine.cloned(),
@@ -58,6 +61,7 @@ impl<'h, 'b> Run<'h, 'b> {
             authority: None,
             rows: Vec::new(),
             memory,
+            variables,
             row_count: 0,
             caught: Vec::new(),
             steps: 0,
@@ -334,9 +338,20 @@ impl<'h, 'b> Run<'h, 'b> {
         error.with_context(|| format!("PL/pgSQL {of} line {line} at {what}"))
     }
 
+    /// Measuring walks through arrays, so it is repeated only when a megabyte was allocated or freed.
+    fn account_variables(&mut self) -> Result<()> {
+        let ((memory, measured_at), now) = (&mut self.variables, meridian_budget::thread_bytes());
+        if now.abs_diff(*measured_at) < 1 << 20 {
+            return Ok(());
+        }
+        *measured_at = now;
+        memory.resize(self.frame.heap_size().saturating_sub(1 << 20))
+    }
+
     pub(super) async fn steps(&mut self, steps: &'b [Step]) -> Result<Flow> {
         for step in steps {
             self.steps += 1;
+            self.account_variables()?;
             if self.steps.is_multiple_of(1000) {
                 self.host.statement().checkpoint().await?;
             }

@@ -108,6 +108,16 @@ impl<'b> Slot<'b> {
 }
 
 impl<'b> Frame<'b> {
+    /// The size of all values.
+    pub(super) fn heap_size(&self) -> usize {
+        let size = |slot: &Slot<'_>| match &slot.held {
+            Held::Value(value) => value.heap_size(),
+            Held::Row(row) => row.iter().flat_map(|row| &row.values).map(Datum::heap_size).sum(),
+            Held::Alias(_) => 0,
+        };
+        self.slots.iter().map(size).sum()
+    }
+
     /// Begins a level.
     pub(super) fn enter(&mut self, label: &str) {
         self.levels.push(Level { label: label.into(), from: self.slots.len() });

@@ -31,6 +31,8 @@ pub(crate) struct Sorter<'k> {
     share: Share,
     file: Option<SpillFile>,
     runs: Vec<Stretch>,
+    /// The largest mean size of the rows of a batch. A block has one row at least.
+    row_bytes: usize,
     spent: Spent,
 }
 
@@ -50,7 +52,15 @@ enum Rows<'k> {
 impl<'k> Sorter<'k> {
     pub(crate) fn new(stmt: &Statement, keys: impl Into<Cow<'k, [SortKey]>>) -> Self {
         let (keys, share) = (keys.into(), stmt.memory.share());
-        Sorter { keys, held: None, share, file: None, runs: Vec::new(), spent: Spent::default() }
+        Sorter {
+            keys,
+            held: None,
+            share,
+            file: None,
+            runs: Vec::new(),
+            row_bytes: 0,
+            spent: Spent::default(),
+        }
     }
 
     /// Adds rows.
@@ -59,6 +69,7 @@ impl<'k> Sorter<'k> {
     /// Those of the disk, and 57014.
     pub(crate) async fn push(&mut self, stmt: &Statement, batch: Batch) -> Result<()> {
         let size = batch.heap_size() + batch.len() * ROW_BYTES;
+        self.row_bytes = self.row_bytes.max(size / batch.len().max(1));
         if self.share.is_full(size) {
             self.write_run(stmt).await?;
         }
@@ -114,7 +125,7 @@ impl<'k> Sorter<'k> {
     /// Merges the runs until so few are left that the last merge can hand out its rows.
     async fn merge(&mut self, stmt: &Statement) -> Result<Merge<'k>> {
         // A block is in memory twice while it is read.
-        let room = stmt.memory.least_share() / (2 * SpillFile::block_bytes(&stmt.memory));
+        let room = stmt.memory.least_share() / (2 * SpillFile::block_bytes(&stmt.memory).max(self.row_bytes));
         let fan_in = room.clamp(2, FAN_IN_MAX);
         self.share.grow(2 * fan_in * SpillFile::block_bytes(&stmt.memory))?;
         let mut file = self.file.take().expect("runs are in a file");
@@ -151,6 +162,8 @@ impl SortedRows<'_> {
         match &mut self.rows {
             Rows::Held { batch, order, next } => {
                 let rows = &order[*next..order.len().min(*next + BATCH_ROWS)];
+                let rows =
+                    &rows[..batch.rows_within(rows.iter().copied().map(Some), crate::ops::BATCH_BYTES)];
                 *next += rows.len();
                 Ok((!rows.is_empty()).then(|| batch.gather(rows)))
             }

@@ -43,6 +43,8 @@ pub(crate) struct IndexReader {
     types: Vec<DataType>,
     sources: Vec<Source>,
     needs_values: bool,
+    /// Bytes that a decoded row may have beyond the stored one: the blanks of `char(n)`, and defaults of added columns.
+    unstored_bytes: usize,
 }
 
 /// What a key turned out to be.
@@ -140,11 +142,18 @@ impl IndexReader {
         let suffix = behind.iter().any(|part| part.output.is_some());
         let suffix = suffix.then(|| Suffix { own: always.len(), values: RowDecoder::new(beside(&parts)) });
         let last = always.iter().rposition(|p| p.output.is_some()).map_or(0, |p| p + 1);
+        let blanks =
+            |ty: &DataType| if let DataType::Char(Some(length)) = ty.base() { length as usize } else { 0 };
+        let unstored_bytes = columns
+            .iter()
+            .map(|(_, ty, missing)| blanks(ty) + missing.as_ref().map_or(0, Datum::heap_size))
+            .sum();
         let missing = |id: u32| columns.iter().find(|column| column.0 == id)?.2.clone();
         IndexReader {
             // Only behind all of its own columns it shows whether a key has a suffix.
             parts_needed: if suffix.is_some() { always.len() } else { last },
             suffix,
+            unstored_bytes,
             needs_values: !in_values.is_empty(),
             values: RowDecoder::new(in_values).with_missing(missing),
             types: columns.iter().map(|(_, ty, _)| ty.clone()).collect(),
@@ -237,6 +246,12 @@ impl IndexReader {
             let _: Decoded = self.read(key, value, out)?;
         }
         Ok(())
+    }
+
+    /// The most rows to read at a time. The store bounds only the bytes that it holds.
+    pub(crate) fn page_rows(&self) -> usize {
+        (crate::ops::BATCH_BYTES / self.unstored_bytes.max(1))
+            .clamp(1, meridian_types::limits::SCAN_PAGE_ROWS)
     }
 
     /// The rows of a page of a scan.

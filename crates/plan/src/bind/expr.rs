@@ -96,6 +96,7 @@ impl<'c, 's> Cx<'c, 's> {
 impl Binder<'_> {
     /// Binds an expression. Its type may be unknown: the caller coerces.
     pub(crate) fn expr(&mut self, e: &ast::Expr, cx: &mut Cx<'_, '_>) -> Result<Expr> {
+        meridian_datum::tick(64);
         let bound = self.with_collation(|| position(e), |binder| binder.bind_expr(e, cx))?;
         if let Some(findings) = &mut self.findings {
             findings.note_expr(e, &bound);

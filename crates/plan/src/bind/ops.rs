@@ -231,7 +231,7 @@ impl Binder<'_> {
         if function.def.volatility == Volatility::Immutable && !self.verbatim && !function.def.is_costly() {
             let constants: Option<Vec<Datum>> = cast.iter().map(|a| a.as_const().cloned()).collect();
             if let Some(values) = constants
-                && let Ok(v) = function.call(self.ctx.eval, &values)
+                && let Ok(v) = meridian_datum::fold(|| function.call(self.ctx.eval, &values))
                 && (v.heap_size() <= FOLDED_BYTES_MAX || !function.def.expands())
             {
                 return Ok(Expr::Const(v, function.result_type.clone()));

@@ -92,6 +92,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn set_expr(&mut self, body: &SetExpr, scope: &Scope<'_>) -> Result<BoundQuery> {
+        meridian_datum::tick(64);
         // Only a select list may leave columns untyped: VALUES and writes give theirs types.
         let keeps_untyped = std::mem::take(&mut self.keeps_untyped);
         match body {

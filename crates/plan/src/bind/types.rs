@@ -125,7 +125,7 @@ impl Binder<'_> {
         if immutable
             && !self.verbatim
             && let Expr::Const(value, _) = &expr
-            && let Ok(v) = cast(self.ctx.eval, value.clone(), &from, to, context)
+            && let Ok(v) = meridian_datum::fold(|| cast(self.ctx.eval, value.clone(), &from, to, context))
         {
             return Ok(Expr::Const(v, to.of_values()));
         }

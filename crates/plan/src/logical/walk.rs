@@ -62,6 +62,7 @@ impl Rel {
 
     /// Calls `f` with the direct inputs.
     pub(crate) fn for_each_input<'a>(&'a self, f: &mut dyn FnMut(&'a Rel)) {
+        meridian_datum::tick(64);
         match self {
             Rel::Get(_)
             | Rel::Virtual { .. }
@@ -101,6 +102,7 @@ impl Rel {
 
     /// Calls `f` with the direct inputs, mutably.
     pub(crate) fn for_each_input_mut(&mut self, f: &mut dyn FnMut(&mut Rel)) {
+        meridian_datum::tick(64);
         match self {
             Rel::Get(_)
             | Rel::Virtual { .. }

@@ -15,6 +15,7 @@ use crate::same::same_expr;
 
 impl Lowerer<'_> {
     pub(super) fn rel(&mut self, rel: &Rel, ask: Ask) -> Result<Lowered> {
+        meridian_datum::tick(64);
         match rel {
             Rel::Get(g) => self.table(g, &[], ask),
             Rel::Filter { input, conds } => self.filter(input, conds, ask),

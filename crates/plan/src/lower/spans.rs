@@ -204,6 +204,7 @@ fn walk(
     keys: &[usize],
     known: &[Known<'_>],
 ) -> IndexSpans {
+    meridian_datum::tick(64);
     let mut prefixes: Vec<Prefix> = vec![Vec::new()];
     let mut consumed = Vec::new();
     let mut used = Vec::new();

@@ -36,6 +36,7 @@ impl Estimator<'_> {
 
     /// Rows that an operator yields.
     pub(crate) fn rows(&self, rel: &Rel) -> f64 {
+        meridian_datum::tick(64);
         match rel {
             Rel::Get(g) => self.table_rows(&g.table),
             Rel::Virtual { .. } => 100.0,

@@ -13,6 +13,7 @@ use crate::physical::JoinKind;
 
 /// The same rows as `rel` filtered by `conds`, which are over its output.
 pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel {
+    meridian_datum::tick(64);
     match rel {
         Rel::Filter { input, conds: more } => {
             let mut conds = conds;

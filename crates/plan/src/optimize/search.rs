@@ -125,6 +125,7 @@ impl Conditions {
 
     /// The conditions of a join of two sets of columns.
     fn between(&self, left: &ColSet, right: &ColSet) -> Vec<Expr> {
+        meridian_datum::tick(1024);
         let mut on = Vec::new();
         for class in &self.classes {
             let member = |cols: &ColSet| class.iter().find(|e| cols.contains(column(e)));
@@ -381,6 +382,7 @@ impl Search {
         rels: &[&Rel],
         est: &Estimator<'_>,
     ) {
+        meridian_datum::tick(1024);
         let (Some(l), Some(r)) = (&self.plans[left], &self.plans[right]) else { return };
         let known = self.plans[set].as_ref();
         let hashed = l.cost + r.cost + cost::hash(l.rows, r.rows);

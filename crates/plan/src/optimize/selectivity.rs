@@ -437,7 +437,7 @@ fn evaluate(e: &Expr, column: ColId, value: &Datum, ctx: &EvalContext) -> Option
         Expr::Column { index, .. } if *index == column => value.clone(),
         Expr::Call { function, args } => {
             let args = args.iter().map(sub).collect::<Option<Vec<Datum>>>()?;
-            function.call(ctx, &args).ok()?
+            meridian_datum::fold(|| function.call(ctx, &args)).ok()?
         }
         Expr::Cast { input, from, to, context } => cast(ctx, sub(input)?, from, to, *context).ok()?,
         Expr::And(parts) => all(parts, false)?,

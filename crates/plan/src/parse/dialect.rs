@@ -212,6 +212,7 @@ impl Dialect for Postgres {
     }
 
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+        meridian_datum::tick(64);
         let [first, second] = parser.peek_tokens_ref();
         match &first.token {
             Token::Plus | Token::Minus => {

@@ -15,7 +15,7 @@ use super::strings::{self, Kind};
 /// Reads a whole text.
 pub(super) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>> {
     let mut lexer = Lexer { sql, bytes: sql.as_bytes(), at: 0, known: (0, 1) };
-    let mut out = Vec::with_capacity(sql.len() / 5 + 1);
+    let mut out = Vec::with_capacity(sql.len().min(1 << 20) / 5 + 1);
     loop {
         lexer.skip_blanks()?;
         if lexer.at >= lexer.bytes.len() {
@@ -143,6 +143,7 @@ impl Lexer<'_> {
     }
 
     fn token(&mut self) -> Result<Token> {
+        meridian_datum::tick(64);
         let (first, second) = (self.peek(0), self.peek(1));
         match first {
             b'\'' => self.string(Kind::Plain, 1),

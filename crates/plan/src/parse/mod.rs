@@ -246,6 +246,10 @@ impl ParsedStatement {
 
 /// Parses a query string into its statements. Empty statements are left out, so that `;` gives none.
 pub fn parse(sql: &str) -> Result<Vec<ParsedStatement>> {
+    meridian_datum::interruptible(usize::MAX, || parse_all(sql))
+}
+
+fn parse_all(sql: &str) -> Result<Vec<ParsedStatement>> {
     if sql.len() > SQL_BYTES_MAX {
         return Err(SqlError::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
@@ -258,6 +262,7 @@ pub fn parse(sql: &str) -> Result<Vec<ParsedStatement>> {
     let offsets = Offsets::new(sql);
     let (has_hints, mut end) = (sql.contains("/*+"), 0);
     while tokens.len() > 0 {
+        meridian_datum::tick(64);
         // Moved, not cloned: each token owns its text.
         let length = routines::statement_length(tokens.as_slice());
         let piece: Vec<TokenWithSpan> = tokens.by_ref().take(length).collect();

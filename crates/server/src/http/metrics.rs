@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use meridian_rpc::admin::NodeStatus;
 use meridian_session::Distribution;
+use meridian_storage_rocksdb::EngineMetrics;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, text};
 use prometheus_client::metrics::MetricType;
@@ -12,15 +13,46 @@ use prometheus_client::registry::Registry;
 
 use super::cluster::too_few_votes;
 
+fn write_gauge(out: &mut String, name: &str, help: &str, value: f64) {
+    // Prometheus' own way to write it.
+    let value = if value == f64::INFINITY { "+Inf".to_owned() } else { value.to_string() };
+    writeln!(out, "# HELP meridian_{name} {help}\n# TYPE meridian_{name} gauge\nmeridian_{name} {value}")
+        .expect("a string takes any text");
+}
+
+/// The metrics of the node's engines and memory. `accounted` is the bytes that statements and sessions hold.
+pub(crate) fn resources(engines: &[EngineMetrics], accounted: usize) -> String {
+    let mut out = String::new();
+    let mut gauge = |name: &str, help: &str, value: usize| write_gauge(&mut out, name, help, value as f64);
+    gauge(
+        "writes_stopped",
+        "Engines whose writes wait for a flush or a compaction.",
+        engines.iter().filter(|e| e.write_stopped).count(),
+    );
+    gauge(
+        "writes_delayed",
+        "Engines that slow their writes down.",
+        engines.iter().filter(|e| e.delayed_write_rate > 0).count(),
+    );
+    gauge(
+        "compaction_debt_bytes",
+        "Bytes that compactions have yet to rewrite.",
+        engines.iter().map(|e| e.pending_compaction as usize).sum(),
+    );
+    gauge("memory_limit_bytes", "Memory that the process keeps within.", crate::memory::of_process());
+    gauge(
+        "memory_resident_bytes",
+        "Memory of the process, without mapped files.",
+        crate::memory::resident().unwrap_or(0),
+    );
+    gauge("memory_accounted_bytes", "Memory that statements and sessions hold.", accounted);
+    out
+}
+
 /// The metrics of this node, which is one of so many, and whose certificate ends then.
 pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option<SystemTime>) -> String {
     let mut out = String::with_capacity(4096);
-    let mut gauge = |name: &str, help: &str, value: f64| {
-        // Prometheus' own way to write it.
-        let value = if value == f64::INFINITY { "+Inf".to_owned() } else { value.to_string() };
-        writeln!(out, "# HELP meridian_{name} {help}\n# TYPE meridian_{name} gauge\nmeridian_{name} {value}")
-            .expect("a string takes any text");
-    };
+    let mut gauge = |name: &str, help: &str, value: f64| write_gauge(&mut out, name, help, value);
     let leads = status.replicas.iter().filter(|r| r.is_leader).count();
     let sum =
         |f: fn(&meridian_shard::ReplicaStatus) -> usize| status.replicas.iter().map(f).sum::<usize>() as f64;
@@ -153,6 +185,15 @@ pub(crate) fn latencies(all: Vec<(&'static str, &'static str, Distribution)>) ->
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_engine_that_has_stopped_its_writes_is_shown() {
+        let stopped = EngineMetrics { write_stopped: true, ..EngineMetrics::default() };
+        let text = resources(&[EngineMetrics::default(), stopped], 0);
+        assert!(
+            text.contains("\nmeridian_writes_stopped 1\n") && text.contains("\nmeridian_writes_delayed 0\n")
+        );
+    }
 
     #[test]
     fn histograms_have_the_form_that_prometheus_reads() {

@@ -19,7 +19,7 @@ mod views;
 
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Path, State};
@@ -33,6 +33,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::ServerError;
+use crate::identity::Folder;
 use crate::peers::Peers;
 use connections::{Connections, Peer};
 
@@ -52,14 +53,21 @@ pub(crate) struct Pages {
     pub(crate) sessions: Arc<OnceLock<SessionFactory>>,
     /// The node has voted and caught up since its start.
     has_settled: AtomicBool,
+    folder: Weak<Folder>,
     logins: Logins,
     turns: Semaphore,
 }
 
 impl Pages {
-    pub(crate) fn new(peers: Arc<Peers>, ready: Arc<AtomicBool>, logins: Logins) -> Arc<Self> {
+    pub(crate) fn new(
+        peers: Arc<Peers>,
+        folder: &Arc<Folder>,
+        ready: Arc<AtomicBool>,
+        logins: Logins,
+    ) -> Arc<Self> {
         let turns = Semaphore::new(VIEWS_AT_ONCE);
         Arc::new(Pages {
+            folder: Arc::downgrade(folder),
             peers,
             ready,
             sessions: Arc::default(),
@@ -127,7 +135,10 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
             let latencies = pages.sessions.get().map(SessionFactory::latencies).unwrap_or_default();
             let status =
                 metrics::render(&status, pages.peers.addresses().len(), pages.peers.certificate_ends());
-            (kind, status + &metrics::latencies(latencies)).into_response()
+            let engines = pages.folder.upgrade().map(|folder| [folder.log.metrics(), folder.data.metrics()]);
+            let accounted = pages.sessions.get().map_or(0, |sessions| sessions.memory().used());
+            let resources = metrics::resources(engines.as_slice().as_flattened(), accounted);
+            (kind, status + &resources + &metrics::latencies(latencies)).into_response()
         }
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),
     }

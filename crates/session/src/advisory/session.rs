@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use meridian_catalog::advisory::{LockOwner, LockRequest};
 use meridian_datum::{SqlError, SqlState};
+use meridian_exec::Holding;
 use meridian_exec::{CancelHandle, sql_error};
 use meridian_keys::AdvisoryKey;
 use meridian_kv_api::KvError;
@@ -91,6 +92,7 @@ pub(crate) struct SessionLocks {
     has_end: AtomicBool,
     /// There are warnings.
     has_warnings: AtomicBool,
+    warnings_memory: Holding,
 }
 
 /// What is asked of a lock.
@@ -139,9 +141,17 @@ fn is_passing(error: &KvError) -> bool {
 }
 
 impl SessionLocks {
-    pub(crate) fn new(node: Arc<NodeLocks>, session: u64, pid: i32) -> Arc<Self> {
+    pub(crate) fn new(node: Arc<NodeLocks>, session: u64, pid: i32, warnings_memory: Holding) -> Arc<Self> {
         let (has_end, has_warnings) = (AtomicBool::new(false), AtomicBool::new(false));
-        Arc::new(SessionLocks { node, session, pid, state: Mutex::default(), has_end, has_warnings })
+        Arc::new(SessionLocks {
+            node,
+            session,
+            pid,
+            state: Mutex::default(),
+            has_end,
+            has_warnings,
+            warnings_memory,
+        })
     }
 
     /// Until when the session has its locks for certain; `None` where it has none.
@@ -334,8 +344,15 @@ impl SessionLocks {
             state.told_bytes = 0;
         }
         let was_full = state.told_bytes > TOLD_BYTES_MAX;
-        state.told_bytes =
-            state.told_bytes.saturating_add(size_of::<SqlError>() + 256 + message.message.len());
+        let texts = [
+            Some(&*message.message),
+            message.detail.as_deref(),
+            message.hint.as_deref(),
+            message.context.as_deref(),
+        ];
+        let bytes = size_of_val(&*message) + texts.into_iter().flatten().map(str::len).sum::<usize>();
+        state.told_bytes = state.told_bytes.saturating_add(bytes);
+        self.warnings_memory.set(state.told_bytes.min(TOLD_BYTES_MAX));
         match (was_full, state.told_bytes > TOLD_BYTES_MAX) {
             (true, _) => {}
             (false, true) => state.warnings.push((
@@ -355,6 +372,7 @@ impl SessionLocks {
         if !self.has_warnings.swap(false, Ordering::SeqCst) {
             return Vec::new();
         }
+        self.warnings_memory.set(0);
         std::mem::take(&mut self.state.lock().warnings)
     }
 

@@ -29,6 +29,11 @@ impl Temporaries {
         Temporaries { objects, rows: Arc::new(TemporaryRows::new()), changes: 0, over: Mutex::default() }
     }
 
+    /// The size of their rows.
+    pub(crate) fn bytes(&self) -> usize {
+        self.rows.bytes()
+    }
+
     /// A catalog with them.
     fn over(&self, catalog: &Arc<CatalogSnapshot>) -> Arc<CatalogSnapshot> {
         let mut known = self.over.lock();

@@ -15,6 +15,7 @@ use meridian_keys::{DescriptorId, SystemKey, table_span};
 use meridian_kv_api::{
     KvError, KvTxn, KvWrite, Locking, Savepoint, ScanPage, ScanRequest, Traffic, Waits, write_bytes,
 };
+use meridian_types::limits::SCAN_PAGE_BYTES;
 use meridian_types::{Key, Span, Timestamp, TxnId};
 use parking_lot::Mutex;
 
@@ -65,6 +66,10 @@ impl TemporaryRows {
         }
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.rows.lock().bytes
+    }
+
     fn has(&self, key: &Key) -> bool {
         self.tables.contains(key.as_bytes()) || self.sequences.contains(key.as_bytes())
     }
@@ -81,12 +86,19 @@ impl TemporaryRows {
         let ScanRequest { span, reverse, limit, .. } = request;
         let rows = self.rows.lock();
         let mut found = rows.map.range(bounds(span)).map(|(key, value)| (key.clone(), value.clone()));
-        let page: Vec<(Key, Bytes)> =
-            if *reverse { found.rev().take(*limit).collect() } else { found.by_ref().take(*limit).collect() };
-        let resume = page.last().filter(|_| page.len() == *limit).map(|(last, _)| match reverse {
-            true => Span::new(span.start.clone(), Some(last.clone())),
-            false => Span::new(last.next(), span.end.clone()),
-        });
+        let (mut page, mut bytes) = (Vec::new(), 0);
+        while page.len() < *limit && bytes < SCAN_PAGE_BYTES {
+            let Some((key, value)) = (if *reverse { found.next_back() } else { found.next() }) else { break };
+            bytes += value.len();
+            page.push((key, value));
+        }
+        let resume =
+            page.last().filter(|_| page.len() == *limit || bytes >= SCAN_PAGE_BYTES).map(|(last, _)| {
+                match reverse {
+                    true => Span::new(span.start.clone(), Some(last.clone())),
+                    false => Span::new(last.next(), span.end.clone()),
+                }
+            });
         ScanPage { rows: page.into_iter().collect(), resume }
     }
 }
@@ -291,6 +303,14 @@ impl KvTxn for Beside {
 
     fn raise_commit_timestamp(&self, min: Timestamp) {
         self.kv.raise_commit_timestamp(min);
+    }
+
+    fn expect_several_reads(&self) -> Result<(), KvError> {
+        self.kv.expect_several_reads()
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.kv.held_bytes()
     }
 
     fn written_bytes(&self) -> usize {

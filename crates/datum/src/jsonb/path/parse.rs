@@ -118,6 +118,7 @@ fn follows_value(tokens: &[(Token, String)]) -> bool {
 }
 
 fn number(text: &str) -> Result<(String, &str)> {
+    meridian_budget::tick(64);
     let digits = |from: usize| {
         from + text[from..].len() - text[from..].trim_start_matches(|c: char| c.is_ascii_digit()).len()
     };
@@ -144,6 +145,7 @@ fn number(text: &str) -> Result<(String, &str)> {
 
 /// A word, whose special characters may stand behind backslashes.
 fn word(text: &str) -> Result<(String, &str)> {
+    meridian_budget::tick(64);
     let mut out = String::new();
     let mut rest = text;
     loop {
@@ -159,6 +161,7 @@ fn word(text: &str) -> Result<(String, &str)> {
 }
 
 fn quoted(text: &str) -> Result<(String, &str)> {
+    meridian_budget::tick(64);
     let mut out = String::new();
     let mut rest = &text[1..];
     loop {
@@ -227,6 +230,7 @@ impl Parser {
     }
 
     fn next(&mut self) -> Token {
+        meridian_budget::tick(64);
         let token = self.tokens[self.at].0.clone();
         self.at = (self.at + 1).min(self.tokens.len() - 1);
         token

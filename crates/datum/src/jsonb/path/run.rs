@@ -127,6 +127,7 @@ impl<'a> Run<'a> {
     }
 
     fn eval<'p>(&'p self, e: &'p Expr, place: Place<'p>) -> Result<Vec<Item<'p>>> {
+        meridian_budget::tick(64);
         if e.is_predicate() {
             let value = self.holds(e, place)?.map_or(Value::Null, Value::Bool);
             return Ok(vec![Item::made(value)?]);
@@ -202,6 +203,7 @@ impl<'a> Run<'a> {
         place: Place<'p>,
         out: &mut Vec<Item<'p>>,
     ) -> Result<()> {
+        meridian_budget::tick(64);
         let Some((step, rest)) = steps.split_first() else {
             out.push(item);
             return Ok(());
@@ -498,6 +500,7 @@ fn compare(
     b: &Item<'_>,
     session: Option<&EvalContext>,
 ) -> Result<Option<bool>> {
+    meridian_budget::tick(64);
     let order = match (a.node().kind(), b.node().kind()) {
         (Kind::Null, Kind::Null) => Some(Ordering::Equal),
         // Null is unequal to all else, and neither less nor greater.

@@ -26,6 +26,7 @@ pub(super) fn is_inside(point: Point, corners: &[Point]) -> Result<bool> {
 
 /// How a side crosses the ray from the origin to the right, in halves, upwards positive; `None` where it goes through the origin.
 fn half_crossings(from: Point, to: Point) -> Result<Option<i32>> {
+    meridian_budget::tick(64);
     let (is_level_before, is_level) = (about::is_zero(from.y), about::is_zero(to.y));
     if is_level {
         if about::is_zero(to.x) {
@@ -142,6 +143,7 @@ impl Polygon {
 impl Segment {
     /// The end of a side up to which a segment that begins on it goes along.
     fn end_along(&self, side: Segment) -> Result<Option<Point>> {
+        meridian_budget::tick(64);
         for end in [side.0, side.1] {
             if !self.0.is(end) && self.has(end)? {
                 return Ok(Some(end));

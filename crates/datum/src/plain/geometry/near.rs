@@ -32,6 +32,7 @@ impl Line {
 
     /// The only point that two lines have in common.
     pub(super) fn crossing(&self, other: &Line) -> Result<Option<Point>> {
+        meridian_budget::tick(64);
         // One of them can be solved for y.
         let (first, second) = match (self.is_upright(), other.is_upright()) {
             (false, _) => (self, other),
@@ -48,6 +49,7 @@ impl Line {
     }
 
     pub(super) fn nearest(&self, to: Point) -> Result<Nearest> {
+        meridian_budget::tick(64);
         let upright = Line::with_slope(to, self.upright_slope()?)?;
         match upright.crossing(self)? {
             Some(foot) => Ok((foot, foot.distance(to)?)),

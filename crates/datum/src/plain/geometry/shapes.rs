@@ -472,6 +472,7 @@ impl Circle {
         if corners >= 1 << 26 {
             return Err(SqlError::new(crate::SqlState::PROGRAM_LIMIT_EXCEEDED, "too many points requested"));
         }
+        meridian_budget::reserve(usize::try_from(corners).unwrap_or(0) * 2 * size_of::<Point>());
         if about::is_zero(self.radius) {
             return Err(SqlError::new(
                 crate::SqlState::FEATURE_NOT_SUPPORTED,

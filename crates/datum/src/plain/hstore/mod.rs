@@ -14,6 +14,7 @@ use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::format::{client_text, quote_json};
 use crate::func::{FunctionDef, ScalarFn, SetDef, Ty, def, set_def};
+use crate::interrupt::is_among;
 use crate::state::SqlState;
 use crate::types::{DataType, TypeCategory, TypeInfo};
 
@@ -81,6 +82,7 @@ fn pairs(mut bytes: &[u8]) -> Pairs {
     };
     let mut pairs = Pairs::new();
     while !bytes.is_empty() {
+        meridian_budget::tick(256);
         let key = text(&mut bytes);
         let has_value = bytes[0] == 1;
         bytes = &bytes[1..];
@@ -328,7 +330,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("slice", &[H, TextArray], H, |_, a| {
         let mut pairs = of(&a[0]);
         let kept: Vec<&str> = texts(&a[1]).flatten().collect();
-        pairs.retain(|Key(_, key), _| kept.contains(&key.as_str()));
+        pairs.retain(|Key(_, key), _| is_among(&key.as_str(), &kept));
         Ok(value(&pairs))
     }),
     own("exist", &[H, Text], Bool, EXISTS),

@@ -22,7 +22,10 @@ const NOT_LEFT: ScalarFn = |_, a| on_hulls(a, |a, b| a.lower >= b.lower);
 const ADJACENT: ScalarFn = |_, a| on_hulls(a, |a, b| a.upper == b.lower || b.upper == a.lower);
 
 fn contains(outer: &[Span], inner: &[Span]) -> Datum {
-    let holds = |i: &Span| outer.iter().any(|o| o.lower <= i.lower && i.upper <= o.upper);
+    let holds = |i: &Span| {
+        meridian_budget::tick(16 * outer.len());
+        outer.iter().any(|o| o.lower <= i.lower && i.upper <= o.upper)
+    };
     Datum::Bool(inner.iter().all(holds))
 }
 

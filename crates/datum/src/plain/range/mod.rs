@@ -222,6 +222,7 @@ fn spans_of(element: Element, bytes: &[u8]) -> Spans {
     let data_type = element.data_type();
     let mut scales = hidden.chunks_exact(4);
     let mut cut = |rest: &mut &[u8]| {
+        meridian_budget::tick(64);
         let cut = Cut::read(rest, &data_type).expect("a stored range has the form that it was written in");
         match cut {
             Cut::Beside { value, is_after } if matches!(element, Element::Of(_)) => {

@@ -146,7 +146,8 @@ pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
         Ok(document_value(&document(&a[0]).weighted(weight(&a[1])?, |_| true)))
     }),
     def("setweight", &[V, InternalChar, TextArray], V, |_, a| {
-        let is_meant = |word: &str| texts(&a[2]).any(|meant| meant == Some(word));
+        let is_meant =
+            |word: &str| texts(&a[2]).inspect(|_| meridian_budget::tick(8)).any(|meant| meant == Some(word));
         Ok(document_value(&document(&a[0]).weighted(weight(&a[1])?, is_meant)))
     }),
     def("strip", &[V], V, |_, a| Ok(document_value(&document(&a[0]).stripped()))),
@@ -154,7 +155,8 @@ pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
         Ok(document_value(&document(&a[0]).without(|word| word == text(&a[1]))))
     }),
     def("ts_delete", &[V, TextArray], V, |_, a| {
-        let is_meant = |word: &str| texts(&a[1]).any(|meant| meant == Some(word));
+        let is_meant =
+            |word: &str| texts(&a[1]).inspect(|_| meridian_budget::tick(8)).any(|meant| meant == Some(word));
         Ok(document_value(&document(&a[0]).without(is_meant)))
     }),
     def("ts_filter", &[V, InternalCharArray], V, |_, a| filtered(a)),

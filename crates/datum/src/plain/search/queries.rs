@@ -4,6 +4,7 @@ use meridian_text::{Config, HeadlineOptions, Joined, Weights};
 
 use super::*;
 use crate::func::changed_strings;
+use crate::interrupt::is_among;
 
 fn text(datum: &Datum) -> &str {
     datum.as_str().expect("strict functions get no NULL")
@@ -91,7 +92,7 @@ fn contains(a: &Datum, b: &Datum) -> Result<Datum> {
         query.items().iter().filter_map(word).collect()
     };
     let own = words(&a);
-    Ok(Datum::Bool(words(&b).iter().all(|word| own.contains(word))))
+    Ok(Datum::Bool(words(&b).iter().all(|word| is_among(word, &own))))
 }
 
 use Ty::{Bool, Float4, Float4Array, Int4, Json, Jsonb, Text};

@@ -162,7 +162,7 @@ impl Call<'_> {
     /// Computes the value of the rows fed so far.
     fn settle(&mut self, ctx: Ctx<'_>) -> Result<()> {
         if let Kind::Aggregate { function, state, value, .. } = &mut self.kind {
-            *value = function.finish(&ctx.stmt.eval, state)?;
+            *value = ctx.stmt.eval.interruptible(|| function.finish(&ctx.stmt.eval, state))?;
         }
         Ok(())
     }
@@ -278,6 +278,7 @@ impl<'a> LargePartition<'a> {
         self.ctx.stmt.checkpoint().await?;
         let mut out: Vec<Column> =
             self.calls.iter().map(|call| Column::with_capacity(&call.plan.ty, batch.len())).collect();
+        let mut bytes = 0;
         for row in 0..batch.len() {
             if self.at == self.group.end {
                 self.next_group().await?;
@@ -318,6 +319,10 @@ impl<'a> LargePartition<'a> {
                         }
                     }
                     Kind::First(value) | Kind::Last { value, .. } | Kind::Aggregate { value, .. } => {
+                        bytes += value.heap_size();
+                        if bytes > 4 * crate::ops::BATCH_BYTES {
+                            self.ctx.stmt.memory.check(bytes)?;
+                        }
                         column.push_ref(value);
                     }
                 }

@@ -1,0 +1,187 @@
+//! Watches the requests of a session while they compute.
+//!
+//! Each poll of a request is a *turn*, on the session's thread or on another one. The [ticks](meridian_budget::tick) of a turn
+//! come here. They stop a cancelled statement, draw the memory of the running expression from the node's account, and hand the
+//! thread's other tasks to a new thread when the turn lasts.
+
+use std::cell::RefCell;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicIsize, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use meridian_budget::thread_bytes;
+use meridian_datum::Result;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::block_in_place;
+
+use crate::cancel::CancelHandle;
+use crate::node_memory::{Holding, NodeMemory, SMALL};
+
+/// A turn of this length has missed its checkpoint, and other sessions are waiting for the thread.
+const SESSION_TURN: Duration = Duration::from_millis(3);
+
+/// The same among long statements, whose batches take longer.
+const LONG_TURN: Duration = Duration::from_millis(50);
+
+/// A request whose turns have each taken a millisecond so often in a row takes the next ones beside the sessions' thread.
+const BUSY_TURNS: u32 = 8;
+
+/// The longest wait for the thread that takes the other tasks over.
+const HAND_OVER: Duration = Duration::from_millis(10);
+
+/// The limits of one session, and the memory that its turns have allocated. Other threads free a part of that memory, so the
+/// counts only decide which session is refused when the process is full.
+#[derive(Debug)]
+pub struct Supervisor {
+    cancel: CancelHandle,
+    node: Arc<NodeMemory>,
+    /// The sum over those turns of the current request that allocated more than they freed.
+    request_bytes: AtomicUsize,
+    /// The sum over all turns.
+    session_bytes: AtomicIsize,
+}
+
+struct Turn {
+    supervisor: Arc<Supervisor>,
+    begun: Instant,
+    /// The age at which the turn next hands the thread's tasks over.
+    patience: Duration,
+    /// [`thread_bytes`] when the turn began.
+    base: isize,
+    /// Room for the running expression.
+    room: Option<Holding>,
+}
+
+thread_local! {
+    static TURN: RefCell<Option<Turn>> = const { RefCell::new(None) };
+}
+
+/// Ends the thread's turn when dropped.
+struct EndTurn;
+
+impl Drop for EndTurn {
+    fn drop(&mut self) {
+        meridian_budget::set_check(None);
+        let Some(Turn { supervisor, base, .. }) = TURN.take() else { return };
+        let grown = thread_bytes().wrapping_sub(base);
+        supervisor.request_bytes.fetch_add(grown.max(0).unsigned_abs(), Ordering::Relaxed);
+        if supervisor.session_bytes.fetch_add(grown, Ordering::Relaxed) < -grown {
+            supervisor.session_bytes.store(0, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Supervisor {
+    /// A supervisor whose session has allocated nothing.
+    pub fn new(cancel: CancelHandle, node: Arc<NodeMemory>) -> Arc<Self> {
+        Arc::new(Supervisor { cancel, node, request_bytes: 0.into(), session_bytes: 0.into() })
+    }
+
+    /// Runs one request of the session's client.
+    pub fn request<F: Future>(self: &Arc<Self>, mut work: Pin<&mut F>) -> impl Future<Output = F::Output> {
+        self.request_bytes.store(0, Ordering::Relaxed);
+        let mut busy = 0;
+        std::future::poll_fn(move |cx| {
+            let begun = Instant::now();
+            let mut turn = |patience| self.turn(begun, patience, || work.as_mut().poll(cx));
+            let state = if busy >= BUSY_TURNS && has_threads() {
+                block_in_place(|| turn(Duration::MAX))
+            } else {
+                turn(SESSION_TURN)
+            };
+            busy = if state.is_pending() && begun.elapsed().as_millis() > 0 {
+                BUSY_TURNS.min(busy + 1)
+            } else {
+                0
+            };
+            state
+        })
+    }
+
+    /// Runs a task on the threads of long statements.
+    pub(crate) async fn task<F: Future>(self: Arc<Self>, work: F) -> F::Output {
+        let mut work = pin!(work);
+        std::future::poll_fn(|cx| self.turn(Instant::now(), LONG_TURN, || work.as_mut().poll(cx))).await
+    }
+
+    fn turn<T>(self: &Arc<Self>, begun: Instant, patience: Duration, poll: impl FnOnce() -> T) -> T {
+        TURN.set(Some(Turn { supervisor: self.clone(), begun, patience, base: thread_bytes(), room: None }));
+        meridian_budget::set_check(Some(|bytes| on_tick(bytes).map_err(|error| Box::new(error) as _)));
+        let _end = EndTurn;
+        poll()
+    }
+
+    /// Refuses a statement of a session that has gathered much memory in small steps, if the process is nearly full.
+    ///
+    /// # Errors
+    /// 53200.
+    pub fn check_session(&self) -> Result<()> {
+        self.node.check_session(self.session_bytes.load(Ordering::Relaxed).max(0).unsigned_abs())
+    }
+}
+
+/// Puts work that is about to be spawned under the supervisor of the caller.
+pub(crate) fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    match TURN.with_borrow(|turn| turn.as_ref().map(|turn| turn.supervisor.clone())) {
+        Some(supervisor) => futures::future::Either::Left(supervisor.task(work)),
+        None => futures::future::Either::Right(work),
+    }
+}
+
+/// Refuses the running request if it has allocated much and the process is full.
+pub(crate) fn check_memory() -> Result<()> {
+    TURN.with_borrow(|turn| turn.as_ref().map_or(Ok(()), |turn| turn.check_memory(0)))
+}
+
+fn on_tick(bytes: usize) -> Result<()> {
+    TURN.with_borrow_mut(|turn| turn.as_mut().map_or(Ok(()), |turn| turn.tick(bytes)))
+}
+
+impl Turn {
+    fn tick(&mut self, bytes: usize) -> Result<()> {
+        let age = self.begun.elapsed();
+        // A large value may be next worked on by a library, which does not tick.
+        if age >= self.patience || (bytes > SMALL && self.patience == SESSION_TURN) {
+            self.patience = 4 * age.max(self.patience);
+            hand_over();
+        }
+        // Brief work is left to finish: it may be the clean-up after a cancellation.
+        if age >= SESSION_TURN {
+            self.supervisor.cancel.check()?;
+        }
+        if bytes <= SMALL {
+            self.room = None;
+        } else {
+            // A buffer may double before the next tick.
+            self.room
+                .get_or_insert_with(|| self.supervisor.node.holding())
+                .resize(bytes.saturating_mul(2))?;
+        }
+        self.check_memory(bytes)
+    }
+
+    fn check_memory(&self, more: usize) -> Result<()> {
+        let grown = thread_bytes().wrapping_sub(self.base).max(0).unsigned_abs();
+        self.supervisor
+            .node
+            .check_process(self.supervisor.request_bytes.load(Ordering::Relaxed) + grown, more)
+    }
+}
+
+/// `false` in the simulation, which runs everything on one thread.
+fn has_threads() -> bool {
+    Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
+}
+
+/// Gives the other tasks of this thread to another one. Tokio takes them back at the end of `block_in_place` unless that
+/// thread has begun, so the call waits until a task has run.
+fn hand_over() {
+    if has_threads() {
+        block_in_place(|| {
+            let (ran, has_run) = std::sync::mpsc::channel::<()>();
+            tokio::spawn(async move { drop(ran) });
+            let _either_way = has_run.recv_timeout(HAND_OVER);
+        });
+    }
+}

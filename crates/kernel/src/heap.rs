@@ -1,0 +1,48 @@
+//! The allocator of the server: mimalloc, with each allocation counted.
+
+use std::alloc::{GlobalAlloc, Layout};
+
+use meridian_budget::{note_allocated, note_freed};
+use mimalloc::MiMalloc;
+
+/// Small allocations dominate a database's request path; mimalloc makes them cheaper than the system allocator does.
+#[derive(Debug)]
+pub struct CountingAllocator;
+
+// SAFETY: every call goes to mimalloc unchanged, and counting neither allocates nor unwinds.
+unsafe impl GlobalAlloc for CountingAllocator {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        note_allocated(layout.size());
+        // SAFETY: the caller keeps the contract of the same method.
+        unsafe { MiMalloc.alloc(layout) }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        note_allocated(layout.size());
+        // SAFETY: the caller keeps the contract of the same method.
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        note_freed(layout.size());
+        note_allocated(size);
+        // SAFETY: the caller keeps the contract of the same method.
+        unsafe { MiMalloc.realloc(block, layout, size) }
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        note_freed(layout.size());
+        // SAFETY: the caller keeps the contract of the same method.
+        unsafe { MiMalloc.dealloc(block, layout) }
+    }
+}
+
+// SAFETY: this is the signature in mimalloc.h, and any thread may call the function at any time.
+unsafe extern "C" {
+    safe fn mi_collect(force: bool);
+}
+
+/// Returns freed memory to the kernel now. By itself mimalloc keeps it for a second or longer.
+pub fn release_freed_memory() {
+    mi_collect(true);
+}

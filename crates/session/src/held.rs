@@ -1,0 +1,54 @@
+//! The memory that a session keeps between statements, on the account of its node.
+
+use std::sync::atomic::Ordering;
+
+use meridian_datum::SqlError;
+use meridian_plan::session::SessionStatement;
+use meridian_plan::{PlannedStatement, StatementPlan};
+
+use crate::session::Session;
+use crate::temporary::Temporaries;
+
+impl Session {
+    /// Counts pending writes, the journal, temporary tables, prepared statements and portals. Returns their size.
+    pub(crate) fn note_held(&self) -> usize {
+        let transaction = self
+            .transaction
+            .as_ref()
+            .map_or(0, |t| t.journal.held_bytes() + t.kv.as_ref().map_or(0, |kv| kv.held_bytes()));
+        let portals: usize = self.portals.all().map(|(_, portal)| portal.held_bytes()).sum();
+        let temporary = self.temporary.as_ref().map_or(0, Temporaries::bytes);
+        let bytes = transaction + portals + temporary + self.prepared_bytes.load(Ordering::Relaxed);
+        self.held.set(bytes);
+        bytes
+    }
+
+    /// Refuses to keep more for a session that keeps much, while the node has no room.
+    pub(crate) fn check_held(&self) -> Result<(), SqlError> {
+        // The rows of cursors are on the account already, through their statements.
+        let rows: usize = self.portals.all().map(|(_, portal)| portal.statement_bytes()).sum();
+        self.shared.server.memory.check(self.note_held() + rows, 0)
+    }
+
+    /// Asks if the node has room for a statement. Commands that free memory, such as ROLLBACK, CLOSE and DROP, always run.
+    pub(crate) fn check_room(&self, planned: &PlannedStatement) -> Result<(), SqlError> {
+        let keeps_more = match &planned.plan {
+            StatementPlan::Ddl(_) => return Ok(()),
+            StatementPlan::Session(command) => match command.as_ref() {
+                SessionStatement::Declare { .. }
+                | SessionStatement::Prepare { .. }
+                | SessionStatement::Copy(_) => true,
+                SessionStatement::Set { .. }
+                | SessionStatement::Savepoint { .. }
+                | SessionStatement::Do { .. }
+                | SessionStatement::Call { .. } => false,
+                _ => return Ok(()),
+            },
+            _ => !planned.is_read_only,
+        };
+        if keeps_more {
+            self.check_held()?;
+        }
+        self.supervisor.check_session()
+    }
+}
