@@ -11,6 +11,9 @@ tests:
       - {series: 'meridian_disk_used_bytes{instance="well"}', values: 70x60}
       - {series: 'meridian_disk_total_bytes{instance="well"}', values: 100x60}
       - {series: 'meridian_disk_short{instance="well"}', values: 0x60}
+      - {series: 'meridian_writes_stopped{instance="well"}', values: 0x60}
+      - {series: 'meridian_memory_resident_bytes{instance="well"}', values: 60x60}
+      - {series: 'meridian_memory_limit_bytes{instance="well"}', values: 100x60}
       - {series: 'meridian_clock_sure{instance="well"}', values: 1x60}
       - {series: 'meridian_clock_epsilon_seconds{instance="well"}', values: 0.001x60}
       - {series: 'meridian_clock_master_accepted{instance="well", master="m"}', values: 1x60}
@@ -22,6 +25,9 @@ tests:
       - {series: 'meridian_disk_used_bytes{instance="ill"}', values: 91x60}
       - {series: 'meridian_disk_total_bytes{instance="ill"}', values: 100x60}
       - {series: 'meridian_disk_short{instance="ill"}', values: 0x60}
+      - {series: 'meridian_writes_stopped{instance="ill"}', values: 1x60}
+      - {series: 'meridian_memory_resident_bytes{instance="ill"}', values: 90x60}
+      - {series: 'meridian_memory_limit_bytes{instance="ill"}', values: 100x60}
       - {series: 'meridian_clock_sure{instance="ill"}', values: 0x60}
       - {series: 'meridian_clock_epsilon_seconds{instance="ill"}', values: 0.02x60}
       - {series: 'meridian_clock_master_accepted{instance="ill", master="m"}', values: 0x60}
@@ -29,4 +35,4 @@ tests:
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertstate="firing"})
         eval_time: 9m
-        exp_samples: [{labels: '{instance="ill"}', value: 10}]
+        exp_samples: [{labels: '{instance="ill"}', value: 12}]

@@ -44,6 +44,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is about to refuse writes, since its disk is nearly full"
           action: Make room now. The node gives its leaderships away by itself.
+      - alert: MeridianWritesStopped
+        expr: avg_over_time(meridian_writes_stopped[5m]) > 0.1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} stops its writes, since flushes or compactions are behind"
+          action: Pause loads and index builds. If it comes again, give the node a faster disk or more cores.
+      - alert: MeridianMemoryShort
+        expr: meridian_memory_resident_bytes / meridian_memory_limit_bytes > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is short of memory, and refuses large statements"
+          action: End sessions with open cursors or large temporary tables, or give the node more memory.
       - alert: MeridianClockUnsure
         expr: meridian_clock_sure == 0
         for: 10s
