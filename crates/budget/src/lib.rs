@@ -122,6 +122,19 @@ pub fn shielded<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
+/// Runs code that draws conclusions from the errors of its scopes. Only their allowances stop them: the thread's [`Check`]
+/// depends on the moment, and its refusal would be mistaken for a property of the data.
+pub fn unchecked<T>(work: impl FnOnce() -> T) -> T {
+    struct RestoreCheck(Option<Check>);
+    impl Drop for RestoreCheck {
+        fn drop(&mut self) {
+            CHECK.set(self.0);
+        }
+    }
+    let _check = RestoreCheck(CHECK.take());
+    work()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -145,6 +158,7 @@ mod tests {
     fn a_refusal_ends_the_outermost_scope_and_nothing_else() {
         set_check(Some(|_| Err(Box::new(()))));
         tick(FUEL);
+        assert!(unchecked(|| scope(0, || tick(FUEL))).is_ok());
         assert!(scope(0, || shielded(|| tick(FUEL))).is_ok());
         assert!(matches!(scope(0, || scope(0, || tick(FUEL)).is_ok()), Err(Stop::Refused(_))));
         set_check(None);

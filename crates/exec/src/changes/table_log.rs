@@ -201,7 +201,7 @@ impl TableLog {
             let Some(row) = row else { continue };
             for (route, bits) in self.routes.iter().zip(&mut record.matches).filter(|(route, _)| sends(route))
             {
-                match route.passes(row) {
+                match meridian_budget::unchecked(|| route.passes(row)) {
                     Ok(true) => *bits |= bit,
                     Ok(false) => {}
                     Err(error) => (*bits, record.failure) = (FAILED, error.message.to_string()),

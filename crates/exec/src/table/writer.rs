@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use meridian_budget::unchecked;
 use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexId, IndexState, TableDesc};
 use meridian_datum::inverted::{Class, Tokens};
 use meridian_datum::plain::near::Lists;
@@ -173,11 +174,11 @@ impl IndexWriter {
     /// none: it is older than the index, which will not become readable while the row is there.
     pub(crate) fn existing_keys(&self, row: &[Datum]) -> Result<SmallVec<[Key; 1]>> {
         let mut keys = SmallVec::new();
-        let Ok(row) = self.seen(row) else { return Ok(keys) };
-        if !self.covers(&row).unwrap_or(false) {
+        let Ok(row) = unchecked(|| self.seen(row)) else { return Ok(keys) };
+        if !unchecked(|| self.covers(&row)).unwrap_or(false) {
             return Ok(keys);
         }
-        let Ok(full) = self.full(&row) else { return Ok(keys) };
+        let Ok(full) = unchecked(|| self.full(&row)) else { return Ok(keys) };
         self.each(&full, &mut |token| {
             keys.push(self.key_of_full(&full, token)?);
             Ok(())
@@ -233,7 +234,7 @@ impl IndexWriter {
 
     /// The same of a row that is there; `None` where the condition or an expression fails.
     pub(crate) fn existing_constrained_key(&self, row: &[Datum]) -> Option<Key> {
-        self.constrained_key(row).unwrap_or(None)
+        unchecked(|| self.constrained_key(row)).unwrap_or(None)
     }
 
     /// The key of a row's entry, which is its only one.
