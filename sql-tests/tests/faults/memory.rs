@@ -22,7 +22,7 @@ const SOURCES: &[(&str, bool)] = &[
     ("SELECT g, repeat(chr(65 + g % 20), 1000000) FROM numbers", true),
     ("SELECT g, (SELECT t FROM one) || g FROM numbers", true),
     ("SELECT g, CASE WHEN g > 0 THEN (SELECT t FROM one) END FROM numbers", true),
-    ("SELECT g, g::text::char(1000000) FROM numbers", true),
+    ("SELECT g, concat(g::text::char(1000000)) FROM numbers", true),
     ("SELECT g, t FROM added", true),
     ("SELECT g, t FROM numbers, one", true),
     ("SELECT g, t FROM numbers LEFT JOIN one ON id = least(g, 1)", true),

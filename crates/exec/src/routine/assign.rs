@@ -111,7 +111,11 @@ impl Run<'_, '_> {
             })?);
         }
         let array = self.frame.value_at(place);
-        let changed = parts::with_element(array.as_array(), &element, &subscripts, value)?;
+        let changed = self
+            .host
+            .statement()
+            .eval
+            .interruptible(|| parts::with_element(array.as_array(), &element, &subscripts, value))?;
         let changed = self.convert(Datum::Array(Arc::new(changed)), &ty, &declared).await?;
         self.frame.set(place, changed)
     }
@@ -129,7 +133,8 @@ impl Run<'_, '_> {
         }
         let path = Datum::Array(Arc::new(ArrayValue::new(DataType::Text, path)));
         let args = [self.frame.value_at(place), value, path, Datum::Bool(begins_with_number)];
-        let changed = (parts::WITH_MEMBER.eval)(&self.host.statement().eval, &args)?;
+        let eval = &self.host.statement().eval;
+        let changed = eval.interruptible(|| (parts::WITH_MEMBER.eval)(eval, &args))?;
         self.frame.set(place, changed)
     }
 

@@ -334,10 +334,9 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         let eval = &self.host.statement().eval;
         if can_cast(from, to, CastContext::Assignment) {
-            return cast(eval, value, from, to, CastContext::Assignment);
+            return eval.interruptible(|| cast(eval, value, from, to, CastContext::Assignment));
         }
-        let text = to_text(eval, &value, from);
-        parse_text(eval, &text, to)
+        eval.interruptible(|| parse_text(eval, &to_text(eval, &value, from), to))
     }
 
     /// A type that is declared.
