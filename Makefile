@@ -52,7 +52,10 @@ chaos: release
 	$(TARGET)/release/chaos network
 	$(TARGET)/release/chaos backup
 	$(TARGET)/release/chaos growth
-	./deploy/differential scripts 1 500
+	./deploy/differential scripts 1 100
+	./deploy/differential dumps 1 40
+	./deploy/differential fuzz 3600
+	./deploy/drills/memory
 	./deploy/drills/streams 1 100
 
 # On demand: the time without writes after SIGKILL of a leader.

@@ -29,7 +29,7 @@ pub(super) async fn job_rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
         let mut row = vec![
             int(job.id.get()),
             text(job.work.name()),
-            text(&meridian_plan::without_passwords(&job.statement)),
+            text(meridian_plan::without_passwords(&job.statement)),
             text(job.state.name()),
             progress(job),
             Datum::Int(i64::from(job.runner.get())),
@@ -50,7 +50,7 @@ pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum
         let mut row = vec![
             int(job.id.get()),
             text(&job.table_name),
-            text(&meridian_plan::without_passwords(&job.statement)),
+            text(meridian_plan::without_passwords(&job.statement)),
             text(job.state.name()),
             progress(job),
             opt_time(job.start_at),
