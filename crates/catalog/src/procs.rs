@@ -56,7 +56,11 @@ pub(crate) fn all() -> &'static [Proc] {
         }));
         all.extend(all_functions().map(scalar));
         all.extend(aggregates());
-        let is_typed = |oid: &u32| crate::pg_catalog::type_name(*oid).is_some();
+        // Tools follow each type of a function into `pg_type`, which lacks some pseudo-types.
+        let is_typed = |oid: &u32| {
+            DataType::from_oid(*oid, -1).is_some()
+                || crate::pg_catalog::pseudo_type(&type_text(*oid)).is_some()
+        };
         let behind = crate::operator_functions::all().iter().filter(|f| f.operands.iter().all(is_typed));
         all.extend(behind.map(|f| derived(Proc { result: f.result, ..plain(f.name, f.operands.clone()) })));
         all.extend(statistics());

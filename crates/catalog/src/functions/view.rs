@@ -4,7 +4,7 @@
 use meridian_datum::{Datum, Result};
 
 use super::join_aliases::JoinAliases;
-use super::reg::{search_schemas, stored_text};
+use super::reg::stored_text;
 use super::visible::{class, is_visible};
 use super::{CatalogFunction, Scope, quote_ident};
 use crate::descriptor::TableDesc;
@@ -121,7 +121,7 @@ pub(crate) fn shown(sql: &Sql, own: &[&str], scope: Scope<'_>, is_pretty: bool) 
     stored_text(&with_user_operators(out, sql, scope), scope)
 }
 
-/// Gives each `OPERATOR(schema.symbol)` the schema that its operator has now, or none where the search path finds it.
+/// Gives each `OPERATOR(schema.symbol)` the schema that its operator has now.
 fn with_user_operators(mut text: String, sql: &Sql, scope: Scope<'_>) -> String {
     const WORD: &str = "OPERATOR(";
     let quoted = crate::stored_oids::quoted(&text);
@@ -139,10 +139,7 @@ fn with_user_operators(mut text: String, sql: &Sql, scope: Scope<'_>) -> String 
         let Some(schema) = schemas.max_by_key(|schema| quote_ident(&schema.name) == written) else {
             continue;
         };
-        let shown = match search_schemas(scope).contains(&schema.name) {
-            true => symbol.to_owned(),
-            false => format!("{WORD}{}.{symbol})", quote_ident(&schema.name)),
-        };
+        let shown = format!("{WORD}{}.{symbol})", quote_ident(&schema.name));
         text.replace_range(start..=end, &shown);
     }
     text
