@@ -186,12 +186,13 @@ fn is_call(expr: &str) -> bool {
 /// Whether a text closes all parentheses that it opens, and no other.
 fn closes_at_end(text: &str) -> bool {
     let mut depth = 0i32;
-    let mut is_quoted = false;
+    let mut quote = None;
     text.chars().all(|c| {
         match c {
-            '\'' => is_quoted = !is_quoted,
-            '(' if !is_quoted => depth += 1,
-            ')' if !is_quoted => depth -= 1,
+            _ if quote.is_some() => quote = quote.filter(|open| *open != c),
+            '\'' | '"' => quote = Some(c),
+            '(' => depth += 1,
+            ')' => depth -= 1,
             _ => {}
         }
         depth >= 0

@@ -170,6 +170,8 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             push((CLASS_OID, s.oid, 0), (CLASS_OID, t.id.0, s.column.id.0), Bond::Internal);
         }
         if let Some(view) = &t.materialized {
+            // pg_dump orders the refreshes only of those views that have a row of their own here.
+            push((CLASS_OID, t.id.0, 0), (NAMESPACE, t.schema.0, 0), Bond::Normal);
             push((REWRITE, rule_oid(t.id.into()), 0), (CLASS_OID, t.id.0, 0), Bond::Internal);
             for key in unstated_keys(snapshot, &view.query) {
                 push((REWRITE, rule_oid(t.id.into()), 0), (CONSTRAINT, key, 0), Bond::Normal);

@@ -216,6 +216,7 @@ impl Binder<'_> {
         }
         let mut cast = Vec::with_capacity(args.len());
         let is_text = function.result_type == DataType::Text;
+        let row_type = args.iter().map(Expr::ty).find(|ty| ty.is_composite() || *ty == DataType::Record);
         for (i, (a, t)) in args.into_iter().zip(&mut function.arg_types).enumerate() {
             // Text of a value of any type: only the catalog knows the names behind `regclass` and its like.
             let formal = function.def.args.get(i).or(function.def.args.last());
@@ -223,6 +224,14 @@ impl Binder<'_> {
             if is_text && takes_any && a.ty().is_oid_like() && a.ty() != DataType::Oid {
                 *t = DataType::Text;
                 cast.push(self.coerce(a, t, CastContext::Explicit, at)?);
+                continue;
+            }
+            // A literal that is compared with a row has the type of that row.
+            if let (DataType::Record, Some(row_type)) = (&*t, &row_type)
+                && a.ty() == DataType::Unknown
+                && !a.as_const().is_some_and(Datum::is_null)
+            {
+                cast.push(self.coerce(a, row_type, CastContext::Implicit, at)?);
                 continue;
             }
             cast.push(self.coerce_argument(a, t, at)?);

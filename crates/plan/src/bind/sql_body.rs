@@ -122,7 +122,8 @@ impl Binder<'_> {
                 .then(|| format!("Actual return type is {}.", only.ty));
         }
         if routine.columns.is_empty()
-            || matches!(columns, [only] if self.is_assignable(&only.ty, &routine.result))
+            || !routine.desc.is_procedure
+                && matches!(columns, [only] if self.is_assignable(&only.ty, &routine.result))
         {
             return None;
         }
