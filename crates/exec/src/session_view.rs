@@ -89,6 +89,9 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// For how long old versions of rows are kept.
     fn retention(&self) -> Duration;
 
+    /// The setting `transactions.bytes_max`.
+    fn transaction_bytes_max(&self) -> usize;
+
     /// Rows of a table were written, whatever becomes of the transaction.
     fn note_written(&self, _: TableId, _rows: u64) {}
 

@@ -194,6 +194,10 @@ impl SessionView for View {
         self.settings.lock().effective().is_replica
     }
 
+    fn transaction_bytes_max(&self) -> usize {
+        self.shared.server.cluster.transaction_bytes_max()
+    }
+
     fn retention(&self) -> meridian_types::Duration {
         self.shared.server.cluster.gc_ttl()
     }

@@ -82,15 +82,19 @@ impl Statement {
     ) -> Result<()> {
         for (old, new) in steps {
             let Some(row) = table.row(self, old, new, sends) else { continue };
-            let chunks = self.deferred.with_log(
+            let (chunks, logged_bytes) = self.deferred.with_log(
                 || PendingLog::new(table.lane(new.or(old), self.lane_choice())),
                 |log| {
                     log.describe(table);
                     log.push(Record::Row(row));
-                    log.take_chunks(&*self.kv, &*self.txn).map_err(sql_error)
+                    log.take_chunks(&*self.kv, &*self.txn)
+                        .map(|chunks| (chunks, log.written_bytes))
+                        .map_err(sql_error)
                 },
             )?;
             if !chunks.is_empty() {
+                // Publishing a table must not make its transactions too large.
+                self.txn.limit_bytes(self.session.transaction_bytes_max().saturating_add(logged_bytes));
                 self.wait(self.txn.write(chunks)).await?;
                 self.checkpoint().await?;
             }

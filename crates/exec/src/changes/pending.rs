@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use meridian_catalog::TableId;
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::change_log::{self, Lane, Section};
-use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, ReadWriteOptions};
+use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, ReadWriteOptions, write_bytes};
 use meridian_types::{Duration, Key, Timestamp};
 use prost::Message;
 
@@ -36,6 +36,8 @@ pub struct PendingLog {
     /// The time and the key prefix of the chunks, once one is written.
     chunks_at: Option<(Timestamp, Key)>,
     written: u64,
+    /// The size of those chunks, as the store counts it.
+    pub(super) written_bytes: usize,
     unwritten: Vec<Bytes>,
     tail: BytesMut,
 }
@@ -43,7 +45,7 @@ pub struct PendingLog {
 impl PendingLog {
     pub(super) fn new(lane: Lane) -> Self {
         let (described, unwritten, tail) = Default::default();
-        PendingLog { lane, described, chunks_at: None, written: 0, unwritten, tail }
+        PendingLog { lane, described, chunks_at: None, written: 0, written_bytes: 0, unwritten, tail }
     }
 
     pub(super) fn push(&mut self, record: Record) {
@@ -82,6 +84,7 @@ impl PendingLog {
         };
         let writes: Vec<KvWrite> = self.unwritten.drain(..).zip(self.written..).map(write).collect();
         self.written += writes.len() as u64;
+        self.written_bytes += writes.iter().map(|w| write_bytes(&w.key, w.value.as_ref())).sum::<usize>();
         Ok(writes)
     }
 
@@ -93,6 +96,8 @@ impl PendingLog {
         writes.push(KvWrite { key, value: Some(head.encode_to_vec().into()) });
         // Readers look no further back for heads. A commit is never below the time of its last write.
         txn.limit_commit_timestamp(now + COMMIT_WINDOW);
+        // All rows have passed `transactions.bytes_max` by now, and the log does not count against it.
+        txn.limit_bytes(usize::MAX);
         txn.write(writes).await
     }
 

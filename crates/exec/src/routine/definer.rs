@@ -115,6 +115,10 @@ impl SessionView for AsOwner {
         self.session.is_read_only()
     }
 
+    fn transaction_bytes_max(&self) -> usize {
+        self.session.transaction_bytes_max()
+    }
+
     fn retention(&self) -> meridian_types::Duration {
         self.session.retention()
     }
