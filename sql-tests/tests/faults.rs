@@ -14,6 +14,8 @@ mod connections;
 mod disks;
 #[path = "faults/fragments.rs"]
 mod fragments;
+#[path = "faults/freshness.rs"]
+mod freshness;
 #[path = "faults/growth.rs"]
 mod growth;
 #[path = "faults/input.rs"]

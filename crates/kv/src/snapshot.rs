@@ -7,15 +7,15 @@
 //!   At(t)               t                               t
 //!   AtLeast(t)          max(t, now - closed lag)        the same
 //! ```
-//! Points at fresh timestamps go to the leader, who answers without waiting, unless that is far away or the transaction is told
-//! to read nearby (GLOBAL tables): then the replica on this node has it close the timestamp, and answers this read and all later
-//! ones at it. Scans, and everything that is older than what leaders close continuously, goes to the replica on this node if
-//! there is one, what is that old to the quickest replica otherwise; where that cannot serve in time, to the leader. A replica
-//! that keeps a read waiting is not waited for alone ([`crate::hedge`]).
+//! A point read at a fresh timestamp goes to the leader, which answers without waiting. If the leader is far away, or
+//! the table is GLOBAL, the local replica asks the leader to close the timestamp and then serves all reads at it.
+//!
+//! Scans prefer the local replica, and reads at a closed timestamp the quickest one. The leader is the fallback for
+//! both. A slow read is also sent to a second replica ([`crate::hedge`]).
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
 use async_trait::async_trait;
@@ -41,13 +41,16 @@ use crate::txn::Txn;
 
 /// A read-only transaction.
 ///
-/// Invariant: the timestamp, once chosen, stays.
+/// Invariants: the timestamp never changes once it is chosen. A timestamp that a leader chose serves only the keys of
+/// the first read. It is that shard's newest commit, so for other keys it may be arbitrarily stale (I-7).
 pub(crate) struct Snapshot {
     core: Arc<Core>,
     options: ReadOnlyOptions,
     chosen: Mutex<Option<Chosen>>,
+    /// The span of the scan for which a leader chose the timestamp.
+    first_scan: OnceLock<Span>,
     hedges: AtomicBool,
-    /// Any replica is likely to know all up to the present.
+    /// Any replica is likely to have closed the present, as those of GLOBAL tables have.
     nearby: AtomicBool,
     traffic: Counter,
 }
@@ -57,23 +60,33 @@ struct Chosen {
     at: Timestamp,
     /// Every replica has closed it, or is about to: no need to bother a leader.
     is_closed: bool,
+    /// A shard's leader chose it, and not the gateway.
+    by_leader: bool,
 }
 
 impl Snapshot {
     pub(crate) fn new(core: Arc<Core>, options: ReadOnlyOptions) -> Self {
         let (hedges, nearby) = (AtomicBool::new(true), AtomicBool::new(false));
-        Snapshot { core, options, chosen: Mutex::new(None), hedges, nearby, traffic: Counter::default() }
+        Snapshot {
+            core,
+            options,
+            chosen: Mutex::new(None),
+            first_scan: OnceLock::new(),
+            hedges,
+            nearby,
+            traffic: Counter::default(),
+        }
     }
 
-    /// What a read-write transaction reads without locks, at a timestamp that it has chosen.
+    /// The snapshot through which a read-write transaction reads without locks.
     pub(crate) fn new_at(txn: &Txn, at: Timestamp) -> Self {
         let (core, traffic) = (Arc::clone(txn.core()), txn.live().traffic.clone());
         let options = ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false };
-        // A clock that knows nothing has closed nothing.
+        // Without a bound on the clock, no timestamp is known to be closed.
         let closed = core.now().map_or(Timestamp::ZERO, |now| now.earliest().saturating_sub(CLOSED_LAG));
-        let chosen = Mutex::new(Some(Chosen { at, is_closed: at <= closed }));
+        let chosen = Mutex::new(Some(Chosen { at, is_closed: at <= closed, by_leader: false }));
         let (hedges, nearby) = (AtomicBool::new(true), AtomicBool::new(false));
-        Snapshot { core, options, chosen, hedges, nearby, traffic }
+        Snapshot { core, options, chosen, first_scan: OnceLock::new(), hedges, nearby, traffic }
     }
 
     /// Reads one key.
@@ -105,22 +118,30 @@ impl Snapshot {
         if at > now.latest() {
             return Err(KvError::InFuture { at });
         }
-        *chosen = Some(Chosen { at, is_closed: at <= closed });
+        *chosen = Some(Chosen { at, is_closed: at <= closed, by_leader: false });
         Ok(())
     }
 
-    /// Takes in an answer, and the timestamp if the shard chose it.
+    /// Unpacks a response, and keeps its timestamp if the leader chose it.
     fn accept(&self, mode: ReadMode, response: Response) -> Result<Vec<ReadResult>, KvError> {
         match response {
             Response::Read { results, read_ts, .. } => {
                 if mode == ReadMode::Strong {
-                    let chosen = Chosen { at: read_ts, is_closed: false };
-                    self.chosen.lock().get_or_insert(chosen);
+                    let chosen = Chosen { at: read_ts, is_closed: false, by_leader: true };
+                    match &mut *self.chosen.lock() {
+                        Some(_) => return Err(second_operation()),
+                        empty => *empty = Some(chosen),
+                    }
                 }
                 Ok(results)
             }
             other => Err(unexpected("a snapshot read", &other)),
         }
+    }
+
+    /// `true` if the span is a further page of the scan for which a leader chose the timestamp.
+    fn continues_first_scan(&self, span: &Span) -> bool {
+        self.first_scan.get().is_some_and(|first| first.contains_span(span))
     }
 
     fn count(&self, shard: &Shard, from: NodeId, response: &Response) {
@@ -135,7 +156,7 @@ impl Snapshot {
         self.nearby.load(Ordering::Relaxed)
     }
 
-    /// A replica to ask before the leader is.
+    /// The follower to try before the leader, if any.
     fn follower(&self, shard: &Shard, chosen: Option<Chosen>, kind: Kind) -> Option<NodeId> {
         let local = self.core.node;
         let is_nearby = self.is_nearby() || self.is_far_from(shard);
@@ -160,12 +181,12 @@ impl Snapshot {
             && shard.has_data_on(self.core.node)
     }
 
-    /// Nodes with a replica of the shard that has data, as far as they are heard from.
+    /// Live nodes that store the shard's data. Witnesses do not.
     fn live_replicas<'a>(&'a self, shard: &'a Shard) -> impl Iterator<Item = NodeId> + 'a {
         shard.nodes_with_data().filter(|node| *node == self.core.node || self.core.client.is_live(*node))
     }
 
-    /// Who else can answer a read at a timestamp that `first` was asked for: the leader, and what is closed everybody.
+    /// Candidates for a hedge beside `first`: the leader, or any live replica if the timestamp is closed.
     fn others<'a>(
         &'a self,
         shard: &'a Shard,
@@ -214,7 +235,7 @@ impl Snapshot {
                         return answer;
                     }
                     answer = &mut second => {
-                        // What it cannot answer, the first one may.
+                        // A failed hedge is ignored, since the first replica may still answer.
                         if let Ok(response) = answer {
                             done(first, began);
                             done(hedge.node, asked);
@@ -250,6 +271,9 @@ impl Snapshot {
     async fn get_quickly(&self, key: &Key) -> Option<Result<Option<Bytes>, KvError>> {
         let shard = self.core.router.shard(key)?;
         let mut chosen = self.chosen();
+        if chosen.is_some_and(|chosen| chosen.by_leader) {
+            return Some(Err(second_operation()));
+        }
         if chosen.is_none() && !self.may_be_strong() {
             if let Err(error) = self.choose() {
                 return Some(Err(error));
@@ -258,7 +282,7 @@ impl Snapshot {
         }
         let node = shard.leader()?;
         let is_elsewhere = node != self.core.node;
-        // What others can answer, too, may be hedged.
+        // A read that followers can serve takes the general path, which hedges.
         let is_nearby = self.is_nearby() || self.is_far_from(&shard);
         if is_elsewhere && chosen.is_some_and(|chosen| chosen.is_closed || is_nearby) {
             return None;
@@ -281,6 +305,11 @@ impl Snapshot {
     }
 }
 
+/// The error for a caller that breaks the promise of [`ReadOnlyOptions::single_operation`].
+fn second_operation() -> KvError {
+    KvError::Internal { detail: "a snapshot for a single operation was used for a second one".to_owned() }
+}
+
 impl Reader for Snapshot {
     fn core(&self) -> &Core {
         &self.core
@@ -298,6 +327,11 @@ impl Reader for Snapshot {
         tries: &mut Tries,
     ) -> Result<Vec<ReadResult>, Failure> {
         let chosen = self.chosen();
+        let continues =
+            |op: &ReadOp| matches!(op, ReadOp::Scan { span, .. } if self.continues_first_scan(span));
+        if chosen.is_some_and(|chosen| chosen.by_leader) && !ops.iter().all(continues) {
+            return Err(Failure::GaveUp(second_operation()));
+        }
         let mode = chosen.map_or(ReadMode::Strong, |chosen| ReadMode::At(chosen.at));
         let kind = if is_point { Kind::Points } else { Kind::Scan };
         let make = || Request::Read { mode, ops: ops.clone() };
@@ -313,7 +347,11 @@ impl Reader for Snapshot {
             answer.inspect(|response| self.count(shard, self.core.leader_or_guess(shard), response))
         };
         let answer = self.hedged(shard, first, kind, &make, answer).await;
-        self.accept(mode, answer?).map_err(Failure::GaveUp)
+        let results = self.accept(mode, answer?).map_err(Failure::GaveUp)?;
+        if let (None, [ReadOp::Scan { span, .. }]) = (chosen, ops.as_slice()) {
+            self.first_scan.get_or_init(|| span.clone());
+        }
+        Ok(results)
     }
 }
 
@@ -360,7 +398,7 @@ impl KvTxn for Snapshot {
         let ScanRequest { span, reverse, .. } = request;
         let (admin, shard) = (self.core.admin.get()?, self.core.router.shard(&span.start)?);
         self.choose().ok()?;
-        let chosen = self.chosen()?;
+        let chosen = self.chosen().filter(|chosen| !chosen.by_leader || self.continues_first_scan(&span))?;
         let leader = || shard.leader().filter(|node| self.core.client.is_live(*node));
         let node = self.follower(&shard, Some(chosen), Kind::Scan).or_else(leader);
         let node = node.or_else(|| self.live_replicas(&shard).next())?;

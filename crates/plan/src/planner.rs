@@ -252,7 +252,8 @@ fn query_statement(
     let writes_apart = ctes.iter().any(has_write) || reads_while_writing(&plan);
     // Only operator trees can leave the thread of their session.
     let plan = if binder.is_costly { StatementPlan::Query(plan) } else { shorten(plan) };
-    let single_operation = is_read_only && ctes.is_empty() && is_single_operation(&plan);
+    let single_operation =
+        is_read_only && ctes.is_empty() && !lowerer.expressions_read && is_single_operation(&plan);
     let probes = if matches!(plan, StatementPlan::Query(_)) { guide.into_probes() } else { Vec::new() };
     Ok(PlannedStatement {
         plan,

@@ -155,6 +155,8 @@ enum Part {
 }
 
 async fn read(rows: Arc<Rows>, spans: Vec<Span>, sender: mpsc::Sender<Away<Result<Batch>>>) -> Result<()> {
+    // Spans are cut at the borders of shards below, so the first shard must not choose the timestamp for all.
+    rows.statement.txn.expect_several_reads().map_err(crate::sql_error)?;
     let mut parts: VecDeque<Part> = spans.into_iter().rev().map(Part::Unknown).collect();
     // Room first, so that no more pages are in memory than the channel has places.
     while let Ok(place) = sender.reserve().await {

@@ -125,6 +125,10 @@ impl<'a> ScanOp<'a> {
                 .await?;
         let prefix = Prefix::of(&self.ctx.stmt.catalog, &self.scan.table, index)?;
         let is_merged = self.scan.ordered && prefix.buckets() > 0;
+        // One range of the plan becomes a span for each bucket or region.
+        if matches!(&spans, KeySpans::Ranges(spans) if is_merged || spans.len() > 1) {
+            self.ctx.stmt.txn.expect_several_reads().map_err(crate::sql_error)?;
+        }
         self.state = match spans {
             KeySpans::Ranges(spans) if is_merged => {
                 State::Merged(Merged::new(prefix, &spans, self.scan.reverse))

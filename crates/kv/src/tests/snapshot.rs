@@ -46,6 +46,21 @@ async fn one_operation_in_one_shard_lets_the_leader_choose() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_timestamp_that_a_leader_chose_serves_no_other_keys() {
+    let (_fake, gateway) = warm_cluster().await;
+    let txn = read_only(&gateway, ReadBound::Strong, true);
+    txn.scan(scan(span("b", "d"))).await.unwrap();
+    assert!(matches!(txn.scan(scan(span("i", "j"))).await, Err(KvError::Internal { .. })));
+    assert!(matches!(txn.get(k("i"), Locking::SHARED).await, Err(KvError::Internal { .. })));
+
+    let txn = read_only(&gateway, ReadBound::Strong, true);
+    txn.expect_several_reads().unwrap();
+    txn.scan(scan(span("b", "d"))).await.unwrap();
+    txn.scan(scan(span("i", "j"))).await.unwrap();
+    assert_eq!(txn.read_timestamp(), Some(gateway.now().unwrap().latest()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_far_leader_is_not_asked_for_each_read_of_a_transaction() {
     let (fake, gateway) = warm_cluster().await;
     let read = async || {

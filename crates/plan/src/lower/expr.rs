@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_datum::{DataType, Result};
 
 use super::{Ask, Lowerer, arrange, lost_column, position};
-use crate::expr::{Expr, Subquery, SubqueryComparison, SubqueryKind};
+use crate::expr::{DomainRules, Expr, Subquery, SubqueryComparison, SubqueryKind};
 use crate::logical::{ColId, ColSet, Unplanned, UnplannedKind};
 
 fn calls_volatile(subquery: &Unplanned) -> bool {
@@ -18,6 +18,20 @@ fn calls_volatile(subquery: &Unplanned) -> bool {
     found
 }
 
+/// `true` if this node of an expression may read from the store when it is evaluated.
+fn may_read(e: &Expr) -> bool {
+    fn checks_read(rules: &DomainRules) -> bool {
+        rules.checks.iter().any(|(_, check)| check.any(&mut may_read))
+            || rules.fields.iter().any(|(_, field)| checks_read(field))
+    }
+    match e {
+        Expr::Unplanned(_) | Expr::Subquery(_) | Expr::Routine { .. } => true,
+        Expr::Session { function, .. } => function.is_awaited(),
+        Expr::Domain { rules, .. } => checks_read(rules),
+        _ => false,
+    }
+}
+
 impl Lowerer<'_> {
     /// The expression over rows of these columns. What is not among them comes from an enclosing row.
     pub(super) fn expr(&mut self, e: &Expr, cols: &[ColId]) -> Result<Expr> {
@@ -28,6 +42,7 @@ impl Lowerer<'_> {
 
     /// Turns identities into positions, in place: a copy at each level would cost the square of the depth.
     fn place(&mut self, e: &mut Expr, cols: &[ColId]) -> Result<()> {
+        self.expressions_read |= may_read(e);
         match e {
             Expr::Column { index, ty } => *e = self.column(*index, ty, cols)?,
             Expr::Unplanned(u) => *e = self.subquery(u, cols)?,

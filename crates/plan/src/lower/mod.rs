@@ -78,6 +78,8 @@ pub(crate) struct Lowerer<'a> {
     cte_rows: Vec<f64>,
     /// The costly aggregates so far, no two of them equal.
     aggregates: Vec<Aggregate>,
+    /// `true` once an expression was lowered that may read from the store, such as a subquery.
+    pub(crate) expressions_read: bool,
 }
 
 impl<'a> Lowerer<'a> {
@@ -92,6 +94,7 @@ impl<'a> Lowerer<'a> {
             frames: Vec::new(),
             cte_rows: Vec::new(),
             aggregates: Vec::new(),
+            expressions_read: false,
         }
     }
 

@@ -135,7 +135,7 @@ fn is_point(m: &Modify) -> bool {
         }
 }
 
-/// Whether everything that a read-only statement reads lies in one operation of the store.
+/// `true` if the operators of a read-only statement read one list of keys or one range. Expressions are not examined.
 pub(crate) fn is_single_operation(plan: &StatementPlan) -> bool {
     match plan {
         StatementPlan::PointSelect(_) => true,
@@ -146,25 +146,17 @@ pub(crate) fn is_single_operation(plan: &StatementPlan) -> bool {
 
 fn is_single_read(p: &Plan) -> bool {
     match &p.op {
-        Operator::Scan(s) => {
-            let one = match &s.spans {
-                Spans::All | Spans::Points(_) => true,
-                Spans::Ranges(r) => {
-                    r.len() == 1 && r.iter().all(|r| r.equal.iter().all(|k| !matches!(k, SpanKey::AnyOf(_))))
-                }
-                Spans::Empty => true,
-            };
-            // A secondary entry whose row is read as well is a second operation.
-            one && !s.filter.as_ref().is_some_and(Expr::has_subquery)
-        }
-        Operator::Filter { input, condition } => !condition.has_subquery() && is_single_read(input),
-        Operator::Project { input, exprs } => !exprs.iter().any(Expr::has_subquery) && is_single_read(input),
-        Operator::Aggregate(a) => {
-            let mut exprs =
-                a.group_by.iter().chain(a.aggregates.iter().flat_map(|c| c.args.iter().chain(&c.filter)));
-            !exprs.any(Expr::has_subquery) && is_single_read(&a.input)
-        }
-        Operator::Distinct { input }
+        Operator::Scan(s) => match &s.spans {
+            Spans::All | Spans::Points(_) => true,
+            Spans::Ranges(r) => {
+                r.len() == 1 && r.iter().all(|r| r.equal.iter().all(|k| !matches!(k, SpanKey::AnyOf(_))))
+            }
+            Spans::Empty => true,
+        },
+        Operator::Aggregate(a) => is_single_read(&a.input),
+        Operator::Filter { input, .. }
+        | Operator::Project { input, .. }
+        | Operator::Distinct { input }
         | Operator::DistinctOn { input, .. }
         | Operator::Sort { input, .. }
         | Operator::TopN { input, .. }
