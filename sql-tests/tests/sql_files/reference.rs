@@ -4,20 +4,28 @@ use std::collections::BTreeSet;
 
 use meridian_sql_tests::{Cluster, ClusterKind, connect, package_folder};
 
-/// The names in the first column of the tables of a section, with what is in backquotes in the last one.
-fn section(page: &str, title: &str) -> BTreeSet<(String, String)> {
-    let text = page.split("\n## ").find(|part| part.starts_with(title)).unwrap();
-    let rows = text.lines().filter_map(|line| line.strip_prefix("| `"));
-    let rows = rows.map(|row| {
-        let (name, rest) = row.split_once('`').unwrap();
-        let last = rest.trim_end_matches(" |").rsplit(" | ").next().unwrap();
-        (name.to_owned(), last.split('`').skip(1).step_by(2).collect::<Vec<_>>().join(" "))
-    });
-    rows.collect()
+fn section<'a>(page: &'a str, title: &str) -> &'a str {
+    page.split("\n## ").find(|part| part.starts_with(title)).unwrap()
 }
 
-fn names(section: &BTreeSet<(String, String)>) -> BTreeSet<String> {
-    section.iter().map(|(name, _)| name.clone()).collect()
+/// The names in the first column of a section's table.
+fn listed_names(section: &str) -> BTreeSet<String> {
+    let rows = section.lines().filter_map(|line| line.strip_prefix("| `"));
+    rows.map(|row| row.split_once('`').unwrap().0.to_owned()).collect()
+}
+
+/// Each table in a section's list, with its column names joined by spaces.
+fn listed_tables(section: &str) -> BTreeSet<(String, String)> {
+    let tables = section.split("\n- `").skip(1).map(|item| {
+        let (name, rest) = item.split_once('`').unwrap();
+        let (_, columns) = rest.split_once("Columns:").unwrap();
+        (name.to_owned(), columns.split('`').skip(1).step_by(2).collect::<Vec<_>>().join(" "))
+    });
+    tables.collect()
+}
+
+fn names(pairs: &BTreeSet<(String, String)>) -> BTreeSet<String> {
+    pairs.iter().map(|(name, _)| name.clone()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -31,17 +39,17 @@ async fn the_reference_page_is_whole() {
     };
     let tables = "SELECT table_name::text, string_agg(column_name::text, ' ' ORDER BY ordinal_position)
                   FROM information_schema.columns WHERE table_schema = 'meridian' GROUP BY 1";
-    assert_eq!(pairs(tables).await, section(&page, "Tables"));
+    assert_eq!(pairs(tables).await, listed_tables(section(&page, "Tables")));
 
     let of_cluster = pairs("SELECT name, description FROM meridian.settings").await;
-    assert_eq!(names(&of_cluster), names(&section(&page, "Settings of the cluster")));
+    assert_eq!(names(&of_cluster), listed_names(section(&page, "Settings of the cluster")));
 
     let of_session = names(&pairs("SELECT name, setting FROM pg_settings").await);
-    let ours = names(&section(&page, "Settings of a session"));
+    let ours = listed_names(section(&page, "Settings of a session"));
     assert!(!ours.is_empty() && ours.is_subset(&of_session), "{ours:?}");
 
     let answer = cluster.metrics(0).unwrap();
     let types = answer.lines().filter_map(|line| line.strip_prefix("# TYPE meridian_"));
     let found: BTreeSet<String> = types.map(|t| t.split(' ').next().unwrap().to_owned()).collect();
-    assert_eq!(found, names(&section(&page, "Metrics")));
+    assert_eq!(found, listed_names(section(&page, "Metrics")));
 }
