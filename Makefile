@@ -66,7 +66,7 @@ failover: release
 # On demand: the operator's pages of docs, followed in a fresh folder, moves between Meridian and PostgreSQL under load,
 # a change stream read by psycopg2 (needs python3-psycopg2) and by Debezium (needs a JDK),
 # backups in object stores (need minio and azurite), the files for
-# Compose and Kubernetes (docs/running.md says what they need), the console in a browser (needs chromium), and an upgrade from
+# Compose and Kubernetes (docs/checking.md says what they need), the console in a browser (needs chromium), and an upgrade from
 # the release before.
 drills: release
 	./deploy/drills/manual

@@ -277,6 +277,7 @@ macro_rules! scripts {
 }
 
 scripts!(
+    returning_tags,
     basics,
     transactions,
     joins,

@@ -173,10 +173,18 @@ fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
         Op::RecursiveUnion(union) => Box::new(recursive::RecursiveOp::new(ctx, union, &plan.types)?),
         Op::WorkScan { index } => Box::new(recursive::WorkScanOp::new(ctx, ctx.work_rows(*index))),
         Op::Modify(modify) => {
-            let is_top = matches!(&ctx.stmt.planned.plan, meridian_plan::StatementPlan::Query(top) if std::ptr::eq(top, plan));
+            let is_top = matches!(&ctx.stmt.planned.plan, meridian_plan::StatementPlan::Query(top) if std::ptr::eq(below_projections(top), plan));
             Box::new(dml::ModifyOp::new(ctx, modify, is_top)?)
         }
     })
+}
+
+/// The first operator that is no projection. A write has one above it when RETURNING shows an oid as a name.
+fn below_projections(mut plan: &Plan) -> &Plan {
+    while let Op::Project { input, .. } = &plan.op {
+        plan = input;
+    }
+    plan
 }
 
 /// The input of an operator. Where its expressions call functions that may write, all of it is read before the first call: a
