@@ -1,4 +1,4 @@
-//! The write buffer of a read-write transaction: what it has written and nobody else sees yet.
+//! The write buffer of a read-write transaction.
 //!
 //! The buffer is overlaid on the transaction's own reads, so that it sees its writes before they exist anywhere else.
 //! Savepoints are positions in an undo log that is kept only once the first savepoint was taken: most transactions
@@ -15,7 +15,7 @@ use meridian_types::{Key, KeyValues, Span, limits};
 
 use crate::{KvError, KvWrite, Savepoint, ScanPage};
 
-/// Bytes that one transaction may write unless told otherwise: more than a node has on its disks. A gateway keeps a small part of a large
+/// Default size limit of a transaction, larger than a node's disks. The gateway keeps only a small part of a large
 /// transaction in memory.
 pub const TXN_BYTES_MAX: usize = 16 << 40;
 
@@ -37,7 +37,7 @@ pub struct WriteBuffer {
     undo_bytes: usize,
     has_marks: bool,
     bytes: usize,
-    /// What was written and is elsewhere now.
+    /// Bytes already sent to the shards. They still count against the limit.
     sent: usize,
     bytes_max: usize,
 }
@@ -62,7 +62,7 @@ impl WriteBuffer {
         WriteBuffer::default()
     }
 
-    /// Refuses writes beyond this size from now on; what was taken stays.
+    /// Sets the size limit for later writes. Buffered writes stay.
     pub fn limit_bytes(&mut self, max: usize) {
         self.bytes_max = max;
     }
@@ -87,7 +87,7 @@ impl WriteBuffer {
         self.bytes + self.undo_bytes
     }
 
-    /// Adds writes; the last one of a key counts. All or none of them are taken.
+    /// Adds all of the writes, or none on error. The last write of a key wins.
     pub fn write(&mut self, writes: Vec<KvWrite>) -> Result<(), KvError> {
         let mut added = 0;
         for w in &writes {
@@ -156,8 +156,8 @@ impl WriteBuffer {
         }
     }
 
-    /// The writes in layers, each in ascending order: what was written before the first of the marks, between it and the second,
-    /// and so on. The marks ascend.
+    /// The writes in layers, each in ascending order: what was written before the first of the marks, between it and
+    /// the second, and so on. The marks ascend.
     pub fn layers(&self, marks: &[Savepoint]) -> Vec<Vec<KvWrite>> {
         if marks.is_empty() {
             let all = self.map.iter().map(|(key, value)| KvWrite { key: key.clone(), value: value.clone() });
@@ -187,7 +187,8 @@ impl WriteBuffer {
         layers
     }
 
-    /// Forgets the writes, which are elsewhere now. They go on counting against the limit; marks are void.
+    /// Clears the buffer after it was sent to the shards. The bytes still count against the limit; savepoint marks
+    /// become invalid.
     pub fn forget_sent(&mut self) {
         self.sent += std::mem::take(&mut self.bytes);
         self.map.clear();
@@ -196,7 +197,7 @@ impl WriteBuffer {
         self.has_marks = false;
     }
 
-    /// Counts so many pairs of so many bytes against the limit, which go elsewhere without being buffered.
+    /// Counts writes that bypass the buffer against the size limit.
     pub fn count_sent(&mut self, pairs: usize, bytes: usize) -> Result<(), KvError> {
         let added = bytes + pairs * WRITE_OVERHEAD;
         check("transaction", self.sent + self.bytes + added, self.bytes_max)?;

@@ -18,7 +18,7 @@ pub struct Wound {
 pub enum RetryReason {
     /// An older transaction needed a lock that this one held.
     Wounded(Arc<Wound>),
-    /// Locks were lost with their leader, by a split, or after silence.
+    /// The locks were lost through a leader change, a split, or missed heartbeats.
     LocksLost,
     /// Preparing would have waited for an older transaction.
     WouldDeadlock,
@@ -26,7 +26,7 @@ pub enum RetryReason {
     NoTimestamp,
     /// Recovery decided to abort it.
     Recovered,
-    /// What it has read has changed since.
+    /// A row that the transaction read has changed since.
     Changed,
 }
 
@@ -42,10 +42,7 @@ impl RetryReason {
 pub enum KvError {
     /// The transaction was aborted and may be tried again: 40001.
     #[error("transaction must be retried: {reason:?}")]
-    Retry {
-        /// Why.
-        reason: RetryReason,
-    },
+    Retry { reason: RetryReason },
     /// Whether the commit took effect could not be learned: 40003.
     #[error("commit outcome is unknown")]
     Ambiguous,
@@ -55,37 +52,27 @@ pub enum KvError {
     /// A lock was waited for longer than [`KvTxn::set_lock_timeout`](crate::KvTxn::set_lock_timeout) allows: 55P03.
     #[error("lock timeout")]
     LockTimeout,
-    /// [`KvTxn::stop_commit`](crate::KvTxn::stop_commit) came in time: the commit had no effect and will have none. 57014.
+    /// [`KvTxn::stop_commit`](crate::KvTxn::stop_commit) came in time: the commit had no effect and will have none.
+    /// 57014.
     #[error("commit was stopped")]
     Stopped,
     /// A key, a value or a transaction is beyond its limit: 54000.
     #[error("{what} of {size} bytes exceeds the limit of {limit} bytes")]
-    TooLarge {
-        /// What.
-        what: &'static str,
-        /// How large.
-        size: usize,
-        /// The limit.
-        limit: usize,
-    },
+    TooLarge { what: &'static str, size: usize, limit: usize },
     /// The snapshot is below the garbage-collection horizon: 72000.
     #[error("snapshot {at} is older than the garbage-collection horizon {horizon}")]
     SnapshotTooOld {
-        /// Asked for.
         at: Timestamp,
         /// The oldest readable.
         horizon: Timestamp,
     },
     /// The snapshot lies in the future: 22023.
     #[error("snapshot {at} is in the future")]
-    InFuture {
-        /// Asked for.
-        at: Timestamp,
-    },
+    InFuture { at: Timestamp },
     /// A write in a read-only transaction: 25006.
     #[error("read-only transaction")]
     ReadOnly,
-    /// Disks are full: only what makes room is written. 53100.
+    /// Disks are full: only writes that free space are accepted. 53100.
     #[error("the disks that hold these rows are full")]
     DiskFull,
     /// No quorum, no leader, or no bounded clock within the time allowed: 57P03.

@@ -5,12 +5,12 @@
 //!
 //! Two kinds of transaction share one trait:
 //!
-//! - *read-write*: plain reads see a snapshot of which the commit proves that it still holds, others lock at the shard leaders;
-//!   writes are buffered and overlaid on the transaction's own later reads, and the commit gives one timestamp at which everything
-//!   took effect;
+//! - *read-write*: plain reads see a snapshot and are validated ("proved") at commit. Locking reads take their locks at
+//!   the shard leaders. Writes are buffered, are visible to the transaction's own reads, and all take effect at one
+//!   commit timestamp;
 //! - *read-only*: takes no locks, sees one snapshot, never aborts for a conflict.
 //!
-//! Strict serializability is the promise of both, unless a transaction asks for [less](Reads).
+//! Both are strictly serializable, unless a transaction asks for a [weaker level](Reads).
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -56,49 +56,52 @@ pub trait Kv: Send + Sync {
     /// Begins a read-only transaction.
     fn begin_read_only(&self, options: ReadOnlyOptions) -> Box<dyn KvTxn>;
 
-    /// Writes versions at `at`, a moment of the past, beneath whatever is newer: the backfill of an index. It takes no
-    /// locks, conflicts with nobody, and may be done again. Nothing is written any more once absolute time may be past
-    /// `until`. The caller sees to it that nobody reads these keys at or above `at` yet. What this has written is durable,
-    /// and may be on its way still.
+    /// Backfills an index: writes versions at the past timestamp `at`, below any newer versions. Takes no locks and is
+    /// idempotent. Nothing is written once absolute time may be past `until`.
+    ///
+    /// The caller must ensure that no transaction reads these keys at or above `at` yet. On return the versions are
+    /// durable, but may not be readable before [`Kv::settle_fills`].
     async fn fill(&self, at: Timestamp, until: Timestamp, pairs: Vec<KeyValues>) -> Result<(), KvError>;
 
-    /// Puts in place what fills have left on their way into a span, also those that were never answered. Readers may come at
-    /// timestamps above the one that is returned, once this has returned. It costs every replica something however little
-    /// there is, so it comes after many fills.
+    /// Makes earlier fills of a span readable, including fills whose reply was lost. Afterwards reads above the
+    /// returned timestamp see them. Each call has a fixed cost on every replica, so call it once after many fills.
     async fn settle_fills(&self, span: Span) -> Result<Timestamp, KvError>;
 
-    /// Reads what was committed to the keys of a span between two moments, in order of time, and of keys where the time is the
-    /// same. Any replica answers that could serve a snapshot at `until`: nothing commits at or below it afterwards. It is cheap
-    /// where little has changed lately, and else as much work as a scan of the span.
+    /// Reads the changes committed to a span between two timestamps, ordered by timestamp, then by key. Any replica
+    /// that can serve a snapshot at `until` can answer, because nothing commits at or below `until` afterwards. Cheap
+    /// if few keys changed recently; otherwise it costs a scan of the span.
     ///
-    /// What [fills](Kv::fill) have written counts like commits at their timestamps, which have passed by then: a reader that
-    /// follows the changes does not meet it. So follow keys that nothing fills, such as the rows of a table that is in use.
+    /// [Fills](Kv::fill) appear as commits at past timestamps, so a reader that follows the changes misses them. Follow
+    /// only keys that are not backfilled, such as the rows of a table in use.
     ///
     /// # Errors
-    /// [`KvError::SnapshotTooOld`] where what comes after `after` is not known any more, and those of a snapshot at `until`.
+    /// [`KvError::SnapshotTooOld`] if `after` is below the garbage-collection horizon, and any error of a snapshot read
+    /// at `until`.
     async fn changes(&self, request: ChangesRequest) -> Result<ChangesPage, KvError>;
 
-    /// Removes all versions of all keys of a span, whatever their number, for little: at once where they are `unread`, that is,
-    /// no snapshot at any timestamp ever read them, else once the garbage-collection horizon has passed this moment. Until
-    /// then snapshots below this moment read them. Those above it still may, and must not. May be done again.
+    /// Removes all versions of all keys in a span with a cheap range deletion. Idempotent.
     ///
-    /// The caller promises that no schema version that is in force now, or will be, reaches these keys: nobody writes there any
-    /// more, and what somebody writes all the same is lost.
+    /// `unread` says that no snapshot ever read the keys; they are then removed at once. Otherwise they stay, for older
+    /// snapshots, until the garbage-collection horizon passes the time of this call. Newer snapshots would still find
+    /// them and must not read them.
+    ///
+    /// The caller guarantees that no current or future schema version refers to these keys. Later writes to the span
+    /// are lost.
     async fn abandon(&self, span: Span, unread: bool) -> Result<(), KvError>;
 }
 
-/// What a read-write transaction has waited for, for statistics.
+/// Wait times of a read-write transaction, for statistics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Waits {
-    /// For reads that lock: the way to their leaders, and others that had to end first.
+    /// Time in locking reads: round trips to the leaders, and waits for lock holders.
     pub locks: Duration,
-    /// For the timestamp of a commit to pass, which was replicated already.
+    /// Commit wait that remained after replication.
     pub commit: Duration,
-    /// For the same while it was being replicated, so that it took no time of its own.
+    /// Commit wait that overlapped replication, and so added no latency.
     pub hidden: Duration,
 }
 
-/// Where the reads of a statement have gone, for EXPLAIN.
+/// Read traffic of a statement, for EXPLAIN.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Traffic {
     /// Shards that were read.
@@ -114,22 +117,22 @@ pub struct Traffic {
 pub struct ReadWriteOptions {
     /// The id of an earlier attempt of the same transaction, whose age the new one keeps (wound-wait).
     pub retry_of: Option<TxnId>,
-    /// What its plain reads see.
+    /// The isolation of plain reads.
     pub reads: Reads,
-    /// Where the commit [proves](Reads::Proved) what was read: the first snapshot may be as old as this, so that a replica
-    /// nearby has it. The proof is then made also where nothing was written.
+    /// With [`Reads::Proved`], lets the first snapshot be as old as this, so that a nearby replica can serve it. The
+    /// commit then validates the reads even if the transaction wrote nothing.
     pub old: Option<Timestamp>,
 }
 
-/// What the plain reads of a read-write transaction see, those that ask for [`ReadLock::None`].
+/// The isolation of a read-write transaction's plain reads, which are those with [`ReadLock::None`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Reads {
     /// The newest rows, under shared locks. Strictly serializable.
     #[default]
     Locked,
-    /// A snapshot without locks, of which the commit proves that it still holds. Strictly serializable.
+    /// A snapshot without locks; the commit validates that the rows read are unchanged. Strictly serializable.
     Proved,
-    /// One snapshot that is never proved. Rows that are newer are not changed: snapshot isolation.
+    /// Snapshot isolation: one snapshot, never validated. Changing a row that is newer than the snapshot is a conflict.
     Snapshot,
     /// A snapshot for each statement.
     Statement,
@@ -148,7 +151,7 @@ pub struct ReadOnlyOptions {
 /// How fresh a read-only transaction is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadBound {
-    /// Sees everything that was answered before it began.
+    /// Sees every commit that was acknowledged before the transaction began.
     Strong,
     /// At exactly this timestamp.
     At(Timestamp),
@@ -159,9 +162,9 @@ pub enum ReadBound {
 /// How a read of a read-write transaction locks. Ignored by read-only transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ReadLock {
-    /// A plain read, which locks only where its [transaction](Reads) says so.
+    /// A plain read. The transaction's [isolation](Reads) decides whether it locks.
     None,
-    /// Shared: FOR SHARE, or what a constraint relies on.
+    /// For FOR SHARE, and for rows that a constraint relies on.
     #[default]
     Shared,
     /// Exclusive: the read precedes a write, or FOR UPDATE.
@@ -183,23 +186,22 @@ pub enum LockWait {
 /// Locking of one read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Locking {
-    /// How strong.
     pub lock: ReadLock,
-    /// If not free.
     pub wait: LockWait,
-    /// What if the row is newer than the snapshot of the transaction.
     pub newer: Newer,
 }
 
-/// What it means that a row that is locked is newer than the snapshot of a transaction that does not prove its reads.
+/// Whether it is a conflict to lock a row that is newer than the snapshot. Applies to [`Reads::Snapshot`] and
+/// [`Reads::Statement`], which do not validate reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Newer {
-    /// Nothing: a constraint looks at it.
+    /// Never a conflict: constraint checks want the newest row.
     #[default]
     Fits,
-    /// The client asks for the row by its key: one [snapshot](Reads::Snapshot) does not allow that it is another one by now.
+    /// A conflict under [`Reads::Snapshot`] only. For rows that the statement names by key.
     Counts,
-    /// The snapshot has shown the row, which may not be what is wanted any more.
+    /// A conflict at both levels. For rows that were found in the snapshot, and may no longer match the statement's
+    /// condition.
     Conflicts,
 }
 
@@ -211,25 +213,25 @@ impl Locking {
     /// Exclusive, waiting.
     pub const EXCLUSIVE: Locking =
         Locking { lock: ReadLock::Exclusive, wait: LockWait::Wait, newer: Newer::Fits };
-    /// Of a row that the client is about to change.
+    /// For a row that the statement names by key and is about to change.
     pub const ROW: Locking =
         Locking { lock: ReadLock::Exclusive, wait: LockWait::Wait, newer: Newer::Counts };
 
-    /// How rows are looked for that are to be locked like this once they are found.
+    /// The plain read that searches for rows, which [`Locking::found`] then locks.
     #[must_use]
     pub fn to_find(self) -> Locking {
         let newer = if self.lock == ReadLock::Exclusive { Newer::Counts } else { Newer::Fits };
         Locking { lock: ReadLock::None, wait: self.wait, newer }
     }
 
-    /// How they are locked then.
+    /// The locking read for rows that a [`Locking::to_find`] read returned.
     #[must_use]
     pub fn found(self) -> Locking {
         Locking { newer: Newer::Conflicts, ..self }
     }
 
-    /// How a plain read locks that has to: rows that are about to be changed at once, so that nobody has to wait for others who
-    /// have read them, too.
+    /// Turns a plain read into a locking one. Rows that are about to be changed are locked exclusively from the start,
+    /// which avoids a lock upgrade that would conflict with other readers.
     #[must_use]
     pub fn locked(self) -> Locking {
         let lock = match (self.lock, self.newer) {
@@ -241,10 +243,9 @@ impl Locking {
     }
 }
 
-/// A page of a scan is asked for.
+/// A request for one page of a scan.
 #[derive(Clone, Debug)]
 pub struct ScanRequest {
-    /// The keys.
     pub span: Span,
     /// Descending.
     pub reverse: bool,
@@ -264,13 +265,13 @@ pub struct ScanPage {
 }
 
 impl ScanPage {
-    /// The part of the scanned span that the page speaks for.
+    /// The part of `span` that this page covers.
     pub fn covered(&self, span: &Span, reverse: bool) -> Span {
         covered(span, self.resume.as_ref(), reverse)
     }
 }
 
-/// What was read of a span, where `resume` is left of it.
+/// The part of `span` that a scan has covered when `resume` remains.
 pub fn covered(span: &Span, resume: Option<&Span>, reverse: bool) -> Span {
     match resume {
         None => span.clone(),
@@ -299,22 +300,21 @@ pub async fn scan_each<T: KvTxn + ?Sized>(
 /// One write: a value, or a deletion.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KvWrite {
-    /// The key.
     pub key: Key,
     /// The value; `None` deletes.
     pub value: Option<Bytes>,
 }
 
-/// Many writes that are expected to meet nothing, in any order.
+/// Rows for a bulk load, in any order. Their keys are expected not to exist.
 #[derive(Clone, Debug, Default)]
 pub struct NewRows {
-    /// Keys that must not have a value yet, nor come twice.
+    /// Keys that must not exist yet, nor occur twice.
     pub unique: Vec<KeyValues>,
-    /// Keys that are new if those are.
+    /// Keys that need no check: they are new if the `unique` keys are.
     pub others: Vec<KeyValues>,
 }
 
-/// What is left of [`KvTxn::begin_load`]: whether the rows were written. If not, none of them was.
+/// The rest of the work of [`KvTxn::begin_load`]. Yields `true` if all rows were written, `false` if none was.
 pub type Loading = Pin<Box<dyn Future<Output = Result<bool, KvError>> + Send>>;
 
 /// A mark in the write buffer.
@@ -324,26 +324,27 @@ pub struct Savepoint(pub usize);
 /// A transaction. Methods take `&self`, so that several operators of one plan may read through it; calls that write,
 /// mark, commit or roll back come from one task only.
 ///
-/// After [`KvError::Retry`] the transaction is dead, unless [it says otherwise](KvTxn::begin_again): roll it back and begin another
-/// with `retry_of`.
+/// After [`KvError::Retry`], roll the transaction back and begin another with `retry_of`, unless [`KvTxn::begin_again`]
+/// returns `true`.
 #[async_trait]
 pub trait KvTxn: Send + Sync {
-    /// The id, of a read-write transaction.
+    /// `None` for a read-only transaction.
     fn id(&self) -> Option<TxnId>;
 
-    /// The snapshot that later statements see, too, once it is known.
+    /// The snapshot timestamp, once it is chosen and also binds later statements.
     fn read_timestamp(&self) -> Option<Timestamp>;
 
-    /// Another statement of the transaction begins.
+    /// Marks the start of a statement.
     fn begin_statement(&self) {}
 
-    /// After [`KvError::Retry`]: whether the transaction goes on if the statement at hand is run again, since only that has read
-    /// what has changed meanwhile. Its locks stay.
+    /// Called after [`KvError::Retry`]. Returns `true` if only the current statement read stale rows. The caller then
+    /// reruns that statement, and the transaction keeps its locks.
     fn begin_again(&self) -> bool {
         false
     }
 
-    /// Whether later statements see the present, for all that the transaction has read before.
+    /// Tries to advance the snapshot to the present. Returns `false` if earlier reads tie the transaction to its
+    /// snapshot.
     async fn refresh(&self) -> Result<bool, KvError> {
         Ok(false)
     }
@@ -355,8 +356,8 @@ pub trait KvTxn: Send + Sync {
     /// [`LockWait::SkipLocked`] a locked row reads as `None`.
     async fn multi_get(&self, keys: Vec<Key>, locking: Locking) -> Result<Vec<Option<Bytes>>, KvError>;
 
-    /// Locks the first `most` of some rows that are free. They were found by [plain reads](Locking::to_find) that pass over locked
-    /// rows. The others read as `None`, and so do those that have changed since they were found.
+    /// SKIP LOCKED: locks and reads up to `most` of `keys`, which a [plain read](Locking::to_find) found. A key reads
+    /// as `None` if it is locked, has changed since it was found, or is beyond the limit.
     async fn lock_free(
         &self,
         keys: Vec<Key>,
@@ -367,30 +368,33 @@ pub trait KvTxn: Send + Sync {
     /// Reads one page of a span.
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, KvError>;
 
-    /// Reads the first page of each of many short spans, in ascending order. A page may end much sooner than by itself.
+    /// Reads the first page of each of many short spans, in ascending order. The spans share one size budget, so the
+    /// pages may be much shorter than those of [`KvTxn::scan`].
     async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
         scan_each(self, spans, locking).await
     }
 
-    /// Cuts a span, in ascending order, by what this node remembers of the shards. It sends no message.
+    /// Cuts a span into ascending stretches by the cached shard map. Sends no message.
     fn stretches(&self, span: Span) -> Vec<Stretch> {
         vec![Stretch { span, is_remote: false }]
     }
 
-    /// Has a node with the rows run a fragment on the first of those that [`KvTxn::scan`] would read. `None` wherever that is
-    /// not done, and whatever the reason: the caller then reads the rows, and meets the error itself if there is one.
+    /// Runs a plan fragment over the first rows of a scan, on a node that holds them. Returns `None` if that fails for
+    /// any reason. The caller then falls back to [`KvTxn::scan`], which reports any real error.
     async fn run_fragment(&self, _request: ScanRequest, _fragment: Bytes) -> Option<FragmentPage> {
         None
     }
 
-    /// Buffers writes. What is too much for the gateway's memory is sent to the shards, where it lies hidden until the commit, and this waits until it is there.
+    /// Buffers writes. When the buffer outgrows its memory limit, this sends it to the shards and waits for them. There
+    /// the writes stay hidden until the commit.
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError>;
 
-    /// Begins to write rows that go to the shards at once, for much less than it takes to look for each and to buffer it. Where
-    /// that does not work, because one is there or for any other reason, the caller does just that, and learns why.
+    /// Starts a bulk load, which sends rows straight to the shards. That is much cheaper than checking and buffering
+    /// each row. If the load yields `false`, for example because a key exists, the caller falls back to ordinary
+    /// writes, which report the reason.
     ///
-    /// What is left may run on another thread. Until it has ended the transaction may read other keys, and does nothing else. If it is
-    /// dropped before, the transaction can only be rolled back.
+    /// The returned future may run on another thread. Until it completes, the transaction may only read other keys. If
+    /// it is dropped early, the transaction can only be rolled back.
     async fn begin_load(self: Arc<Self>, _rows: NewRows) -> Result<Loading, KvError> {
         Ok(Box::pin(std::future::ready(Ok(false))))
     }
@@ -398,38 +402,36 @@ pub trait KvTxn: Send + Sync {
     /// Marks the write buffer.
     fn savepoint(&self) -> Savepoint;
 
-    /// Nobody returns to this mark any more, nor to later ones.
+    /// Releases this savepoint and all later ones.
     fn release(&self, _savepoint: Savepoint) {}
 
     /// Undoes the writes after the mark; the mark stays. Locks stay too, as in PostgreSQL.
     async fn rollback_to(&self, savepoint: Savepoint) -> Result<(), KvError>;
 
-    /// A lock is not waited for longer than this, or as long as it takes; a wait that is under way is not changed. Counts
-    /// from the moment at which a shard is asked.
+    /// Limits later lock waits; `None` means no limit. The time counts from when the request is sent to a shard.
     fn set_lock_timeout(&self, _timeout: Option<Duration>) {}
 
-    /// Whether a read-only transaction may send a read that waits to a second replica, as it does unless told otherwise.
+    /// Turns hedged reads of a read-only transaction on (the default) or off.
     fn set_hedging(&self, _on: bool) {}
 
-    /// Whether strong reads of a read-only transaction are asked of the nearest replica instead of the leader, from now on. It
-    /// answers at once where the leader closes timestamps ahead of its clock, as for GLOBAL tables, and asks the leader
-    /// otherwise.
+    /// Sends later strong reads of a read-only transaction to the nearest replica instead of the leader. The replica
+    /// answers at once if the leader closes timestamps ahead of its clock, as for GLOBAL tables. Otherwise it asks the
+    /// leader first.
     fn read_nearby(&self, _on: bool) {}
 
-    /// Whether rows that the statement at hand is about to write are read without locks, too, and left to the proof. Only
-    /// a transaction heeds this that began at an [old](ReadWriteOptions::old) snapshot.
+    /// Makes the current statement also read the rows that it will write without locks; the commit validates them. Has
+    /// an effect only if the transaction began at an [old](ReadWriteOptions::old) snapshot.
     fn leave_locks(&self, _on: bool) {}
 
-    /// What the transaction writes may take at most this many bytes, as [`write_bytes`] counts them;
-    /// [`TXN_BYTES_MAX`] unless told otherwise.
+    /// Limits the total size of the writes, as [`write_bytes`] counts it. The default is [`TXN_BYTES_MAX`].
     fn limit_bytes(&self, _max: usize) {}
 
     /// The transaction may not commit above this timestamp (the end of the schema lease that it was planned under).
     /// The lowest bound given wins.
     fn limit_commit_timestamp(&self, max: Timestamp);
 
-    /// The transaction may not commit below this timestamp, which may be yet to come: what it wrote and read stays locked
-    /// until it has passed. The greatest bound given wins. Does nothing to a transaction that writes nothing.
+    /// Sets a lower bound for the commit timestamp. It may lie in the future; the transaction then holds its locks
+    /// until that time. The greatest bound wins. Has no effect on a transaction without writes.
     fn raise_commit_timestamp(&self, min: Timestamp);
 
     /// How much the transaction has written and not sent yet, as [`write_bytes`] counts it.
@@ -442,43 +444,43 @@ pub trait KvTxn: Send + Sync {
         Ok(())
     }
 
-    /// The memory that its writes take on this node, with the values that savepoints keep.
+    /// Memory used by buffered writes, including old values kept for savepoints.
     fn held_bytes(&self) -> usize {
         self.written_bytes()
     }
 
-    /// Sends to the shards ahead of a commit what is too big to travel with it. A bound on the commit timestamp that is
-    /// set afterwards need not outlast the sending, which takes as long as it takes to replicate the writes. The
-    /// transaction reads and writes nothing more.
+    /// Stages writes that are too big for the commit message at the shards. Call it before bounding the commit
+    /// timestamp, so that the bound cannot expire while the writes replicate. No reads or writes may follow.
     async fn send_ahead(&self) -> Result<(), KvError> {
         Ok(())
     }
 
-    /// Commits. Returns the commit timestamp (of a transaction that wrote), once it has passed everywhere.
+    /// Commits, and returns after commit wait. The timestamp is `None` if the transaction wrote nothing.
     async fn commit(&self) -> Result<Option<Timestamp>, KvError>;
 
-    /// Where reads have gone since this was asked last. Nothing is counted before it is asked for the first time.
+    /// Returns and resets the read traffic. Counting starts with the first call.
     fn take_traffic(&self) -> Traffic {
         Traffic::default()
     }
 
-    /// What the transaction has waited for since this was asked last.
+    /// Returns and resets the wait times.
     fn take_waits(&self) -> Waits {
         Waits::default()
     }
 
-    /// Nobody wants the commit that is under way any more. It ends as soon as it is known how: without effect
-    /// ([`KvError::Stopped`]) where that can still be, with success where it was decided already.
+    /// Cancels a running commit. The commit fails with [`KvError::Stopped`] if it can still be aborted, and succeeds if
+    /// it was already decided.
     fn stop_commit(&self) {}
 
-    /// Ends without effect. Never fails: what can't be told to a shard, the shard finds out.
+    /// Rolls back. Never fails: a shard that cannot be reached lets the locks expire.
     async fn rollback(&self);
 
-    /// Ends without effect, once it is known whether what was read stands: it may have been another's commit that was decided
-    /// only afterwards, or never. Comes before an error that rests on it is told. A read-only transaction reads nothing of that kind.
+    /// Rolls back after confirming that the locking reads were valid. They may have seen a commit that was only
+    /// proposed and can still fail. Call this before reporting an error that depends on those reads. Read-only
+    /// transactions never see such commits.
     ///
     /// # Errors
-    /// [`KvError::Retry`] where it does not stand, and others where that could not be learned.
+    /// [`KvError::Retry`] if the reads were not valid; other errors if that could not be determined.
     async fn rollback_confirmed(&self) -> Result<(), KvError> {
         self.rollback().await;
         Ok(())

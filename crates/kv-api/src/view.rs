@@ -1,33 +1,31 @@
-//! What a read-write transaction has read without locks (docs/decisions/0041).
+//! The snapshot and the read set of a read-write transaction's plain reads (docs/decisions/0041).
 //!
 //! ```text
-//!   plain read --> snapshot `at`, chosen at the first one --> noted, where the commit has to prove it
-//!   locking read --> a row newer than `at`?
-//!                      Proved       what was noted is compared: unchanged, the snapshot moves up; changed, see below
-//!                      Snapshot     a row that the client asked for: see below; constraints look at the newest rows
-//!                      Statement    one that this snapshot has shown: see below
-//!   see below:  where the statement at hand has read all of it and has written nothing, the statement is run again on a newer
-//!               snapshot and keeps its locks; else the transaction is
+//!   plain read    reads the snapshot `at`, chosen at the first read; under Proved it joins the read set
+//!   locking read  may return a row newer than `at`:
+//!                   Proved     if the read set is unchanged, the snapshot advances; otherwise a conflict
+//!                   Snapshot   a conflict, unless a constraint check read the row
+//!                   Statement  a conflict if the statement found the row in its snapshot
+//!   conflict      if the current statement made all the reads and has not written, it restarts on a newer
+//!                 snapshot and keeps its locks; otherwise the transaction restarts
 //! ```
-//! Invariant: all that was noted reads the same at every moment from when it was read to `at`.
+//! Invariant: every span in the read set is unchanged from the time it was read up to `at`.
 
 use meridian_types::{Span, Timestamp};
 
 use crate::{KvError, Newer, Reads, SpanSet};
 
-/// So many intervals are remembered one by one. Neighbours among more become one: false alarms, and no misses.
+/// Most spans in a read set. Beyond that, neighbours are merged, which can cause false conflicts but misses none.
 const NOTED_MAX: usize = 4096;
 
-/// What a row that was read under a lock means for the snapshot.
+/// What the transaction must do after a locking read, which may have returned a row newer than its snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Met {
-    /// Nothing.
+    /// Nothing: the read is consistent with the isolation level.
     Fits,
-    /// What was read at the snapshot has to be compared with the present.
+    /// Check that the read set is unchanged, and advance the snapshot.
     Compare,
-    /// The statement has to be run again.
     Statement,
-    /// The transaction has to be run again.
     Transaction,
 }
 
@@ -36,37 +34,37 @@ pub enum Met {
 pub struct View {
     mode: Reads,
     at: Option<Timestamp>,
-    /// The first snapshot, where that may be older than the present.
+    /// Timestamp for the first snapshot, if a stale one is allowed.
     start: Option<Timestamp>,
     /// The snapshot is older than the transaction.
     is_old: bool,
-    /// Rows that the statement at hand is about to write are read without locks, too.
+    /// The current statement also reads the rows that it will write without locks.
     leaves_locks: bool,
     noted: SpanSet,
     /// The newest version that was read under a lock.
     newest: Timestamp,
-    /// What the statement at hand sees that passes over locked rows: never older than the statement.
+    /// Snapshot of the current statement's SKIP LOCKED reads; never older than the statement.
     skimmed: Option<Timestamp>,
-    /// Nothing that counts was read before the statement at hand.
+    /// No read of an earlier statement ties the transaction to its snapshot.
     is_fresh: bool,
-    /// The statement at hand has written.
+    /// The current statement has written.
     has_written: bool,
-    /// The statement at hand is to be run again.
+    /// The current statement must be restarted.
     is_outdated: bool,
 }
 
 impl View {
-    /// Of a transaction that has read nothing.
+    /// The view of a transaction that has read nothing.
     pub fn new(mode: Reads) -> Self {
         View { mode, is_fresh: true, ..View::default() }
     }
 
-    /// The same, where the first snapshot may be as old as `start`. Only a mode that proves what it reads heeds that.
+    /// Like [`View::new`], but the first snapshot may be as old as `start`. Only [`Reads::Proved`] uses `start`.
     pub fn starting_at(mode: Reads, start: Option<Timestamp>) -> Self {
         View { start: start.filter(|_| mode == Reads::Proved), ..View::new(mode) }
     }
 
-    /// Another statement begins.
+    /// Starts a statement. Drops the snapshot unless earlier reads depend on it.
     pub fn begin_statement(&mut self) {
         self.is_fresh = match self.mode {
             Reads::Statement => true,
@@ -81,7 +79,7 @@ impl View {
         self.is_outdated = false;
     }
 
-    /// The snapshot of a plain read, which is chosen by `latest` where there is none yet; `None` where the read has to lock.
+    /// The snapshot for a plain read, chosen on first use; `None` if the read must lock.
     pub fn snapshot(
         &mut self,
         latest: impl FnOnce() -> Result<Timestamp, KvError>,
@@ -97,7 +95,7 @@ impl View {
         Ok(self.at)
     }
 
-    /// The snapshot of a read that passes over locked rows.
+    /// The snapshot in which a SKIP LOCKED read looks for candidate rows.
     pub fn skim(
         &mut self,
         latest: impl FnOnce() -> Result<Timestamp, KvError>,
@@ -111,13 +109,14 @@ impl View {
         Ok(self.skimmed.expect("it was just chosen"))
     }
 
-    /// When the rows were read that are to be locked now unless others have them.
+    /// The timestamp at which the SKIP LOCKED candidates were read.
     pub fn skimmed(&self) -> Timestamp {
         let at = if matches!(self.mode, Reads::Snapshot | Reads::Statement) { self.at } else { self.skimmed };
         at.unwrap_or(Timestamp::MAX)
     }
 
-    /// Keys were read at `at`. False where the snapshot has moved meanwhile: they have to be read again.
+    /// Records that `span` was read at `at`. Returns `false` if the snapshot has moved meanwhile, and the read must be
+    /// repeated.
     #[must_use]
     pub fn note(&mut self, at: Timestamp, span: Span) -> bool {
         if self.at != Some(at) {
@@ -132,7 +131,7 @@ impl View {
         true
     }
 
-    /// Something was read under a lock, of which nothing is newer than `newest`.
+    /// Checks a locking read against the snapshot. `newest` bounds the timestamps of the rows that it returned.
     pub fn meet(&mut self, newest: Timestamp, newer: Newer) -> Met {
         self.newest = self.newest.max(newest);
         if self.at.is_none_or(|at| newest <= at) {
@@ -150,7 +149,7 @@ impl View {
         }
     }
 
-    /// What was read does not hold any more.
+    /// Handles stale reads. Restarting the statement is enough if it made all of the reads and has not written.
     pub fn outdate(&mut self) -> Met {
         if !self.is_fresh || self.has_written {
             return Met::Transaction;
@@ -159,7 +158,7 @@ impl View {
         Met::Statement
     }
 
-    /// Whether the statement at hand is to be run again, which forgets what it has read.
+    /// If the current statement must be restarted, clears the snapshot and the read set, and returns `true`.
     pub fn begin_again(&mut self) -> bool {
         if !self.is_outdated {
             return false;
@@ -170,19 +169,19 @@ impl View {
         true
     }
 
-    /// The transaction writes.
+    /// Records that the current statement has written.
     pub fn wrote(&mut self) {
         self.has_written = true;
     }
 
-    /// The snapshot, what was read at it, and to where it may move, if that is the same there.
+    /// The inputs for advancing the snapshot: its timestamp, the read set, and the target timestamp.
     pub fn to_compare(&self, latest: Timestamp) -> Option<(Timestamp, SpanSet, Timestamp)> {
         let at = self.at.filter(|_| !self.noted.is_empty())?;
         Some((at, self.noted.clone(), latest.max(self.newest).max(at)))
     }
 
-    /// All that was noted when there were `count` intervals reads the same at `to` as at `from`. False where more was read
-    /// meanwhile.
+    /// Advances the snapshot after `compared` was found unchanged between `from` and `to`. Returns `false` if the
+    /// snapshot or the read set changed during the comparison.
     #[must_use]
     pub fn move_up(&mut self, from: Timestamp, to: Timestamp, compared: &SpanSet) -> bool {
         let is_all = self.at == Some(from) && self.noted.iter().eq(compared.iter());
@@ -193,7 +192,7 @@ impl View {
         is_all
     }
 
-    /// Takes what the commit has to prove. From here on all reads lock.
+    /// Takes the read set for validation. Under [`Reads::Proved`] all later reads lock.
     pub fn take(&mut self) -> Option<(Timestamp, SpanSet)> {
         let noted = std::mem::take(&mut self.noted);
         if self.mode == Reads::Proved {
@@ -202,33 +201,31 @@ impl View {
         self.at.filter(|_| !noted.is_empty()).map(|at| (at, noted))
     }
 
-    /// Whether rows are to be left unlocked that the statement at hand is about to write.
+    /// See [`KvTxn::leave_locks`](crate::KvTxn::leave_locks).
     pub fn leave_locks(&mut self, on: bool) {
         self.leaves_locks = on && (self.start.is_some() || self.is_old);
     }
 
-    /// Whether a read that would wait for its lock is a plain one all the same.
+    /// True if locking reads with [`LockWait::Wait`](crate::LockWait::Wait) run as plain reads.
     pub fn leaves_locks(&self) -> bool {
         self.leaves_locks && self.mode == Reads::Proved
     }
 
-    /// True when something was read that the transaction has to prove even if it has written nothing: it may have been
-    /// outdated when the transaction began.
+    /// True if rows were read at a snapshot older than the transaction. They need validation even without writes.
     pub fn is_old(&self) -> bool {
         self.is_old && !self.noted.is_empty()
     }
 
-    /// What the commit has to prove.
+    /// The read set that the commit must validate.
     pub fn noted(&self) -> &SpanSet {
         &self.noted
     }
 
-    /// True when there is something that the commit has to prove.
     pub fn has_noted(&self) -> bool {
         !self.noted.is_empty()
     }
 
-    /// The moment that later statements see, too.
+    /// The snapshot timestamp, if it also binds later statements.
     pub fn lasting(&self) -> Option<Timestamp> {
         match self.mode {
             Reads::Locked | Reads::Statement => None,
@@ -237,12 +234,12 @@ impl View {
         }
     }
 
-    /// What the commit timestamp has to be above.
+    /// The snapshot timestamp, or zero. The commit timestamp must be above it.
     pub fn at(&self) -> Timestamp {
         self.at.unwrap_or_default()
     }
 
-    /// Whether a later snapshot may take the place of this one without a look at what was read.
+    /// True if a newer snapshot can replace this one without validation.
     pub fn is_movable(&mut self) -> bool {
         match self.mode {
             Reads::Locked | Reads::Statement => true,
@@ -256,7 +253,6 @@ impl View {
         }
     }
 
-    /// How it reads.
     pub fn mode(&self) -> Reads {
         self.mode
     }

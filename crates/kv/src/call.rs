@@ -10,13 +10,13 @@
 //!          +-- Overloaded --> pause
 //!          +-- anything else --> Refused
 //! ```
-//! A search asks the members that the cache names, and whom they name as leader. Members change, and the cache is not
-//! told. So after a fruitless round the shard map is read again, at its leader. The map is at most one change behind
-//! the shard, hence each quorum of the shard has a member that the map names, and that member knows the leader. The
-//! shard of the map itself is found by asking all nodes.
+//! A search asks the cached members of the shard, then any leader that they name. The cached members may be stale, so
+//! after a failed round the shard map is read again. The map is at most one change behind the shard. Every quorum
+//! therefore has a member that the map lists, and that member knows the leader. The root shard, which holds the map, is
+//! found by asking all nodes.
 //!
-//! Time without an answer of a shard that works on the request (waits for a lock, say) is not limited here; time spent
-//! without finding anybody who works on it is.
+//! Only the time spent on failed attempts is limited here. A request that a leader is working on, such as a lock wait,
+//! may take any time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -43,18 +43,18 @@ pub(crate) enum Failure {
     Moved,
     /// The request was sent and the connection broke: it may have been carried out.
     Unanswered,
-    /// The shard's last word.
+    /// The shard returned a final error.
     Refused(ShardError),
-    /// Nobody was found who would answer.
+    /// The gateway gave up, for example because it found no leader in time.
     GaveUp(KvError),
 }
 
-/// What the members of a shard have answered.
+/// The result of one round of a leader search.
 enum Found {
     Leader(NodeId),
-    /// None of them has a replica.
+    /// No node that was asked has a replica.
     NoReplica,
-    /// Some have none, and no other one leads.
+    /// Some nodes have no replica, and none of the others leads.
     Fewer,
     Nothing,
 }
@@ -62,7 +62,7 @@ enum Found {
 /// Whether a request may be sent again after a connection broke.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Resend {
-    /// Doing it twice is the same as doing it once.
+    /// The request is idempotent.
     Always,
     /// Only when it was certainly not carried out.
     IfRefused,
@@ -79,7 +79,7 @@ impl From<Failure> for KvError {
     }
 }
 
-/// What a shard's refusal means above the seam.
+/// Translates a shard's error for the SQL layer.
 pub(crate) fn error_of(error: ShardError) -> KvError {
     match error {
         ShardError::Aborted { reason } => KvError::Retry { reason: reason_of(reason) },
@@ -91,7 +91,7 @@ pub(crate) fn error_of(error: ShardError) -> KvError {
         ShardError::BelowHorizon { at, horizon } => KvError::SnapshotTooOld { at, horizon },
         ShardError::InFuture { at } => KvError::InFuture { at },
         ShardError::OutcomeUnknown => KvError::Ambiguous,
-        // Whoever sends a proof deals with it.
+        // Only `Commit` gets this error, and `commit_one` handles it.
         ShardError::Unproven => KvError::Retry { reason: RetryReason::Changed },
         ShardError::Overloaded
         | ShardError::Unfit { .. }
@@ -106,7 +106,7 @@ pub(crate) fn error_of(error: ShardError) -> KvError {
     }
 }
 
-/// True for a refusal that no other replica, and no later attempt at the same one, would take back.
+/// True if resending the request, to any replica, would not help.
 pub(crate) fn is_final(error: &ShardError) -> bool {
     match error {
         ShardError::Aborted { .. }
@@ -143,13 +143,13 @@ pub(crate) fn unexpected(request: &str, answer: &impl std::fmt::Debug) -> KvErro
     KvError::Internal { detail: format!("unexpected answer to {request}: {answer:?}") }
 }
 
-/// How long something has been tried in vain.
+/// Back-off state and time limit of one operation's retries.
 pub(crate) struct Tries {
     within: Duration,
-    /// When the present row of failures began, and when its last one was.
+    /// Times of the first and the last failure of the current series.
     failing: Option<(Instant, Instant)>,
     count: u32,
-    /// Since when leaders have had no room.
+    /// When a leader first refused the request because of its disk.
     no_room: Option<Instant>,
     pub(crate) patience: Patience,
 }
@@ -167,13 +167,13 @@ impl Tries {
         Tries { patience: patience.clone(), ..Tries::new() }
     }
 
-    /// Waits a little, longer each time, or gives up.
+    /// Backs off exponentially, or fails once the time limit is reached.
     pub(crate) async fn pause(&mut self, core: &Core, detail: &'static str) -> Result<(), KvError> {
         let pause = limits::PAUSE_MIN.saturating_mul(1 << self.count.min(16)).min(limits::PAUSE_MAX);
         self.pause_for(core, pause, detail).await
     }
 
-    /// Waits for somebody else's attempt at the same, no longer than this one would have been tried itself.
+    /// Waits for another task that does the same work, within this operation's time limit.
     pub(crate) async fn wait_for<T>(
         &mut self,
         other: impl Future<Output = T>,
@@ -186,7 +186,7 @@ impl Tries {
         done.unwrap_or_else(|_| Err(KvError::Unavailable { detail: detail.into() }))
     }
 
-    /// Waits a little for a leader with room, or gives up.
+    /// Pauses after a leader reported a full disk, or fails with [`KvError::DiskFull`] if that lasts.
     async fn pause_for_room(&mut self, core: &Core) -> Result<(), KvError> {
         let now = Instant::now();
         if now - *self.no_room.get_or_insert(now) >= limits::ROOM_PATIENCE {
@@ -197,7 +197,7 @@ impl Tries {
 
     async fn pause_for(&mut self, core: &Core, pause: Duration, detail: &'static str) -> Result<(), KvError> {
         let now = Instant::now();
-        // A shard that worked on the request in between has not failed since then.
+        // A long gap means that a shard was working on the request, so a new series starts.
         let began = match self.failing {
             Some((began, last)) if now - last < self.within / 4 => began,
             _ => now,
@@ -212,8 +212,8 @@ impl Tries {
 }
 
 impl Core {
-    /// Asks a replica and waits for its answer. A node that is not heard from any more counts as unreachable. `None` when
-    /// patience ended first: the request may have been carried out, or may still be.
+    /// Sends a request to one replica and waits for the reply. A node that goes silent counts as unreachable. Returns
+    /// `None` if the commit was cancelled first; the request may still take effect.
     pub(crate) async fn call(
         &self,
         node: NodeId,
@@ -239,7 +239,8 @@ impl Core {
             if let Some((id, timeout)) = patience.locks
                 && cancel_at.is_some_and(|at| at <= Instant::now())
             {
-                // Not waited for: the request itself is answered. Again later, in case that it begins to wait only then.
+                // The original request gets the reply. Repeat the cancellation later, in case the request has not
+                // started to wait yet.
                 drop(self.client.call(node, group, Request::CancelWaits { id }));
                 cancel_at = Some(Instant::now() + timeout);
             }
@@ -249,7 +250,7 @@ impl Core {
         }
     }
 
-    /// As [`Core::call`], however long it takes.
+    /// Like [`Core::call`], without lock timeout or cancellation.
     pub(crate) async fn call_patiently(
         &self,
         node: NodeId,
@@ -260,7 +261,7 @@ impl Core {
         answer.expect("nothing ends a patient call but its answer")
     }
 
-    /// Whom to ask first: the leader where it is known, else the replica on this node, else any voter.
+    /// The node to try first: the known leader, else the local voter, else any voter.
     pub(crate) fn leader_or_guess(&self, shard: &Shard) -> NodeId {
         if let Some(leader) = shard.leader() {
             return leader;
@@ -270,7 +271,7 @@ impl Core {
         if first == self.node || voters.any(|node| node == self.node) { self.node } else { first }
     }
 
-    /// Asks the leader of a shard, whoever that is by the time that it answers.
+    /// Sends a request to a shard's leader, following leader changes.
     pub(crate) async fn ask(
         &self,
         shard: &Shard,
@@ -312,14 +313,14 @@ impl Core {
                     shard.set_leader(leader);
                 }
                 ShardError::Unfit { reason: UnfitReason::Disk } => {
-                    // It gives its leadership to a node with room, if there is one.
+                    // The leader hands over to a node with free space, if there is one.
                     tries.pause_for_room(self).await.map_err(Failure::GaveUp)?;
                     shard.not_leader(node);
                     self.search(shard, tries).await?;
                     redirects = 0;
                 }
                 ShardError::NotLeader { .. } | ShardError::UnknownGroup { .. } | ShardError::Unfit { .. } => {
-                    // It led when it was asked, and has worked on the request since.
+                    // A slow refusal means that the node lost leadership while it worked on the request.
                     lost += u32::from(asked.elapsed() >= tries.within / 4);
                     if lost > limits::LOST_LEADERS_MAX {
                         let detail = "a shard loses one leader after another".into();
@@ -374,8 +375,8 @@ impl Core {
         }
     }
 
-    /// Finds out who leads a shard, again and again until a replica says that it does. One search per shard runs at a
-    /// time, so that thousands of transactions that wait for a new leader do not flood the nodes.
+    /// Searches until a replica confirms that it leads the shard. Only one search per shard runs at a time, so that
+    /// thousands of waiting transactions do not flood the nodes.
     async fn search(&self, shard: &Shard, tries: &mut Tries) -> Result<(), Failure> {
         let search = tries.wait_for(shard.search.lock(), "a shard has no leader").await;
         let _only_one = search.map_err(Failure::GaveUp)?;
@@ -390,7 +391,7 @@ impl Core {
                 }
                 Found::NoReplica => {
                     self.router.forget(shard);
-                    // A map that an earlier build has written may be further behind: then any node may have the shard.
+                    // A map written by an older release may be several changes behind, so ask all nodes.
                     if shard.group() != ROOT_GROUP && !self.has(Planted::AskOldMembers) {
                         let wanted = Wanted::Key(&shard.descriptor.span.start);
                         self.repair_from(self.router.nodes(), wanted, &shard.descriptor).await;
@@ -403,12 +404,13 @@ impl Core {
             }
             let may_have_moved = shard.group() != ROOT_GROUP && !self.has(Planted::AskOldMembers);
             if may_have_moved && read_map_at <= Instant::now() {
-                // On the heap, since reading the map may take a search itself: that of its own shard.
+                // Boxed because of recursion: reading the map may start a search for the root shard.
                 let outdated = Box::pin(self.is_outdated(&shard.descriptor, tries)).await;
                 if outdated.map_err(Failure::GaveUp)? {
                     return Err(Failure::Moved);
                 }
-                // A merge may not have got to the map, and the member that does not answer hides that the group is gone.
+                // The shard may have been merged away without an update of the map. With one member down, that yields
+                // `Fewer` instead of `NoReplica`.
                 let wanted = Wanted::Key(&shard.descriptor.span.start);
                 if matches!(found, Found::Fewer) && self.repair(wanted, &shard.descriptor).await {
                     return Err(Failure::Moved);
@@ -420,7 +422,7 @@ impl Core {
         Ok(())
     }
 
-    /// Asks all members at once whether they lead, and then those that they name.
+    /// Probes all members at once, then the leaders that they name.
     async fn ask_members(&self, shard: &Shard) -> Found {
         let mut asked: BTreeSet<NodeId> = self.router.candidates(shard).into_iter().collect();
         let mut probes: FuturesUnordered<_> = asked.iter().map(|node| self.probe(*node, shard)).collect();
@@ -444,8 +446,8 @@ impl Core {
         }
     }
 
-    /// A leader that the cache does not name as a member shows that the cache is old: reads that any replica can serve
-    /// would go the wrong way. The map is read in the background, for the next request.
+    /// Rereads the shard map in the background if the leader is not a cached voter. The cached members are then stale,
+    /// and follower reads would go to the wrong nodes.
     fn refresh_if_unknown(&self, shard: &Shard, leader: NodeId) {
         let is_known = shard.voters().any(|voter| voter == leader);
         if !is_known
@@ -454,13 +456,13 @@ impl Core {
         {
             let known = shard.descriptor.clone();
             self.background(async move {
-                // Without an answer the cache stays as it is, and the leader is known all the same.
+                // A failure is harmless: the leader is already known.
                 let _read = core.is_outdated(&known, &mut Tries::new()).await;
             });
         }
     }
 
-    /// Asks a replica whether it leads. A heartbeat of nobody is answered by leaders only and costs nothing.
+    /// Asks a replica whether it leads. An empty heartbeat has no effect and succeeds only at a leader.
     async fn probe(&self, node: NodeId, shard: &Shard) -> (NodeId, Result<(), CallError>) {
         let call = self.call_patiently(node, shard.group(), Request::Heartbeat { ids: Vec::new() });
         let answer = tokio::time::timeout(limits::PROBE_TIMEOUT, call).await;

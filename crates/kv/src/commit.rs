@@ -1,4 +1,4 @@
-//! Commit: who takes part, and the case in which only one shard does.
+//! Commit: groups the writes by shard, picks the protocol, and runs single-shard commits.
 //!
 //! ```text
 //!   nothing written ----------------------> EndReads everywhere: did the read locks stand until now?
@@ -8,10 +8,10 @@
 //!   or not before a given time
 //!   more than a gateway keeps ------------> Hide* while it writes (see `load`), then as above, without writes
 //! ```
-//! Big writes may be staged ahead of the commit, so that what bounds its timestamp need not outlast the staging.
+//! Big writes can be staged before the commit, so that the timestamp's upper bound cannot expire during staging.
 
-//! A shard that was asked for locks but never answered has told the transaction nothing: it takes no part, and is told
-//! to forget.
+//! Locks that a shard never confirmed protect no read. They do not make it a participant, and a `Rollback` releases
+//! them.
 
 use std::sync::Arc;
 
@@ -32,20 +32,19 @@ use crate::router::Shard;
 use crate::two_phase::TwoPhase;
 use crate::txn::Touched;
 
-/// Where the commit timestamp has to lie.
+/// Constraints on the commit timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Bounds {
     pub(crate) min: Timestamp,
     pub(crate) max: Timestamp,
-    /// `TT.now().latest` when the transaction last did anything: it need not be greater than that. [`Timestamp::MAX`] for the
-    /// present.
+    /// `TT.now().latest` at the transaction's last locking read or write; commit wait can start there.
+    /// [`Timestamp::MAX`] stands for the time of the commit request.
     pub(crate) since: Timestamp,
-    /// The snapshot that the transaction has read without locks: the commit timestamp lies above it.
+    /// The snapshot of the plain reads. The commit timestamp must be above it.
     pub(crate) above: Timestamp,
 }
 
 impl Bounds {
-    /// Anywhere.
     pub(crate) const NONE: Bounds =
         Bounds { min: Timestamp::ZERO, max: Timestamp::MAX, since: Timestamp::MAX, above: Timestamp::ZERO };
 }
@@ -59,11 +58,11 @@ pub(crate) struct Part {
     pub(crate) key: Option<Key>,
     /// The writes that are not staged.
     pub(crate) writes: Vec<Write>,
-    /// Their size.
+    /// The size of `writes`.
     pub(crate) bytes: usize,
     /// Chunks staged.
     pub(crate) staged: u32,
-    /// What the commit proves.
+    /// The read set that the shard validates as part of `Commit`.
     pub(crate) reads: ReadSet,
 }
 
@@ -107,7 +106,7 @@ pub(crate) struct Sent {
 }
 
 impl Core {
-    /// Stages what a commit could not carry.
+    /// Stages the writes that do not fit into a commit message.
     pub(crate) async fn send_ahead(
         &self,
         id: TxnId,
@@ -120,14 +119,14 @@ impl Core {
         let writes = buffer.into_writes().map(|(key, value)| Write { key, value }).collect();
         let mut parts = self.parts(writes, &read, &mut Tries::new()).await?;
         for part in parts.iter().filter(|part| part.is_big()) {
-            // Before it is asked: should nobody wait for the answer, it is told of the end.
+            // Record the shard first, so that it gets the rollback if this future is dropped.
             self.live.touch(id, part.touched());
         }
         try_join_all(parts.iter_mut().map(|part| self.stage(id, part, patience))).await?;
         Ok(Sent { parts, unanswered })
     }
 
-    /// Ends a transaction whose big writes are staged.
+    /// Commits a transaction whose big writes are staged.
     pub(crate) async fn commit_sent(
         self: &Arc<Core>,
         id: TxnId,
@@ -142,7 +141,7 @@ impl Core {
         result
     }
 
-    /// Ends a transaction with everything that it wrote taking effect, or nothing.
+    /// Commits atomically. Without writes it only confirms and releases the read locks, and returns `None`.
     pub(crate) async fn commit(
         self: &Arc<Core>,
         id: TxnId,
@@ -201,7 +200,7 @@ impl Core {
             match &mut parts[..] {
                 _ if reads.spans.is_empty() => {}
                 [part] => part.reads = reads.clone(),
-                // The keys were in one shard a moment ago.
+                // The keys no longer lie in one shard, so `Commit` cannot validate the reads.
                 _ => {
                     self.roll_back(id, read.iter().cloned());
                     return Err(KvError::Retry { reason: RetryReason::Changed });
@@ -209,7 +208,7 @@ impl Core {
             }
             match (self.commit_parts(id, &mut parts, bounds, patience).await, &mut parts[..]) {
                 (Ok(commit_ts), _) => return Ok(commit_ts),
-                // Nothing was locked here before, so that nothing was lost by the move.
+                // The transaction held no locks at this shard, so the writes can be routed again.
                 (Err(Failure::Moved), [part]) if part.staged == 0 && part.registration.is_none() => {
                     tries.pause(self, "the shard of a commit keeps moving").await?;
                     writes = std::mem::take(&mut part.writes);
@@ -219,7 +218,7 @@ impl Core {
         }
     }
 
-    /// Commits in one phase or in two, which leave no parts behind and tell the participants how it ended.
+    /// Commits in one phase or in two. Two-phase commit empties `parts` and tells the participants the outcome itself.
     async fn commit_parts(
         self: &Arc<Core>,
         id: TxnId,
@@ -227,7 +226,7 @@ impl Core {
         bounds: Bounds,
         patience: &Patience,
     ) -> Result<Timestamp, Failure> {
-        // The second phase alone chooses a timestamp from a window.
+        // `Commit` cannot carry a lower bound for the timestamp; only `Decide` can.
         if let [part] = &mut parts[..]
             && bounds.min == Timestamp::ZERO
         {
@@ -235,11 +234,11 @@ impl Core {
         }
         let parts = std::mem::take(parts);
         let two_phase = TwoPhase::new(Arc::clone(self), id, parts, bounds, patience.clone());
-        // To the end even if the client goes: a participant left prepared blocks others until it recovers.
+        // Finish even if the client disconnects: a prepared participant blocks other transactions until recovery.
         self.detached(two_phase.run()).await.map_err(Failure::GaveUp)
     }
 
-    /// The end of a commit that failed.
+    /// Rolls back after a failed commit, unless the outcome is unknown.
     fn give_up(&self, id: TxnId, parts: &[Part], failure: Failure) -> KvError {
         let error = KvError::from(failure);
         if error != KvError::Ambiguous {
@@ -284,6 +283,7 @@ impl Core {
         Ok(parts)
     }
 
+    /// Commits at a single shard (life of a write, step 5).
     async fn commit_one(
         &self,
         id: TxnId,
@@ -314,7 +314,7 @@ impl Core {
         self.committed(id, key, answer).await
     }
 
-    /// Has what a commit has to prove locked and compared.
+    /// Locks and validates the read set after the leader answered `Unproven`.
     async fn compare_reads(&self, id: TxnId, part: &mut Part, patience: &Patience) -> Result<(), Failure> {
         let ReadSet { since, spans } = std::mem::take(&mut part.reads);
         let ops: Vec<ReadOp> = spans.into_iter().map(|span| ReadOp::Changed { span, since }).collect();
@@ -335,7 +335,8 @@ impl Core {
         }
     }
 
-    /// What the answer to a `Commit` or `Decide` says, or, where it is missing, what the shard says afterwards.
+    /// Extracts the commit timestamp from the reply to `Commit` or `Decide`. Queries the outcome if the reply is lost
+    /// or inconclusive.
     pub(crate) async fn committed(
         &self,
         id: TxnId,
@@ -357,14 +358,15 @@ impl Core {
         }
     }
 
-    /// Asks how a transaction ended until somebody knows. Asking decides: a shard that has no record logs an abort.
+    /// Queries a transaction's outcome until it is known. A shard without a record logs an abort, so the answer is
+    /// final.
     pub(crate) async fn learn_outcome(&self, id: TxnId, key: &Key) -> Result<Timestamp, Failure> {
         let mut tries = Tries::within(OUTCOME_WITHIN);
         let make = || Request::QueryOutcome { id, key: key.clone(), abort_unknown: true };
         loop {
             match self.ask_key(key, &mut tries, Resend::Always, &make).await {
                 Ok(Response::Outcome(Some(Outcome::Committed(commit_ts)))) => {
-                    // Whoever logged the commit may have died in its commit wait.
+                    // The leader that logged the commit may have died during commit wait.
                     self.wait_past(commit_ts).await;
                     return Ok(commit_ts);
                 }
@@ -399,7 +401,7 @@ impl Core {
         {
             part.registration = Some(self.stage_chunk(id, part, chunk, writes, patience).await?);
         }
-        // Staged chunks are lost with the locks that cover them, which need heartbeats while other parts are staged.
+        // Start heartbeats for this shard: if its locks expire, the staged chunks are lost too.
         self.live.touch(id, part.touched());
         let part = &*part;
         let staged = chunks.map(|(writes, chunk)| self.stage_chunk(id, part, chunk, writes, patience));

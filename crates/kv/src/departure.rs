@@ -1,10 +1,10 @@
 //! Emptying a node for good.
 //!
 //! ```text
-//!   noted as leaving -> every replica moved to the live node with the fewest, in its region where there is one -> none left
+//!   marked as leaving -> each replica moves to the live node with the fewest, in its region if possible -> empty
 //! ```
-//! A node that is dead is emptied in the same way: a move adds before it removes, and needs a quorum of the shard, not the
-//! node. What was done is not done again, so whoever is interrupted asks again.
+//! A node that is dead is emptied in the same way: a move adds before it removes, and needs a quorum of the shard, not
+//! the node. What was done is not done again, so whoever is interrupted asks again.
 //!
 //! A node that is leaving is given no replica and no vote. The note runs out unless it is renewed, so that a node whose
 //! decommission was broken off is an ordinary one again.
@@ -42,14 +42,15 @@ fn still_leaving(note: Option<Value>, now: Timestamp) -> BTreeMap<u32, u64> {
     all
 }
 
-/// How a replica leaves its node.
+/// Where a replica goes when its node is decommissioned.
 enum Way {
     To(NodeId),
     /// No node can take it, and the shard is as safe without it.
     Dropped,
 }
 
-/// The way of the replica on `node`, to one of `nodes`; `None` where the shard needs it and none can take it.
+/// Picks the destination of the replica on `node`; `None` if the shard needs the replica and none of `nodes` can take
+/// it.
 fn way(
     shard: &ShardDescriptor,
     node: NodeId,
@@ -114,8 +115,8 @@ impl ClusterAdmin {
 
     /// Notes that `node` is leaving; `true` if it has no replica, and so will keep none.
     ///
-    /// The note is written before the map is read, while a mover writes the map before it reads the note. So either a new
-    /// replica is seen here, or its mover takes it back.
+    /// The note is written before the map is read, while a mover writes the map before it reads the note. So either a
+    /// new replica is seen here, or its mover takes it back.
     ///
     /// # Errors
     /// The system shard can't be reached.
@@ -127,8 +128,8 @@ impl ClusterAdmin {
     /// Moves one replica away from `node`, or waits for a move that is in the way; how many are left.
     ///
     /// # Errors
-    /// [`KvError::Unavailable`] where no live node can take one of them, before anything is moved; and where a shard has no
-    /// quorum.
+    /// [`KvError::Unavailable`] where no live node can take one of them, before anything is moved; and where a shard
+    /// has no quorum.
     pub async fn move_one_away(&self, node: NodeId) -> Result<usize, KvError> {
         self.note_leaving(node, LEAVING_FOR).await?;
         let renew = async {
@@ -172,7 +173,7 @@ impl ClusterAdmin {
         }
         let Some((shard, way)) = first else { return Ok(0) };
         let group = shard.group.get();
-        // The way was chosen for members that were about to change.
+        // The destination was chosen for members that were about to change.
         if self.finish_move(group).await? {
             return Ok(shards.len());
         }

@@ -1,4 +1,4 @@
-//! The gateway itself: what transactions, the map and the background share.
+//! The gateway, and the state that its transactions and background tasks share.
 
 use std::future::Future;
 use std::sync::{Arc, OnceLock, Weak};
@@ -26,16 +26,15 @@ pub trait Clock: Send + Sync {
     fn now(&self) -> Option<TtInterval>;
 }
 
-/// What a gateway is told at its start.
 #[derive(Clone, Debug)]
 pub struct GatewayConfig {
     /// The nodes that hold the root shard, as far as is known at the start.
     pub bootstrap: Vec<NodeId>,
-    /// Seed of the pauses between attempts.
+    /// Seed of the back-off jitter.
     pub seed: u64,
 }
 
-/// A node's way to the shards. Clones share one gateway.
+/// A node's client of all shards. Clones share one gateway.
 #[derive(Clone)]
 pub struct Gateway {
     pub(crate) core: Arc<Core>,
@@ -54,7 +53,7 @@ pub(crate) struct Core {
     rng: Mutex<SeededRng>,
     #[cfg(feature = "planted-bugs")]
     pub(crate) planted: OnceLock<crate::Planted>,
-    /// For background work that needs the whole of it.
+    /// Lets `&self` methods start background tasks that own the core.
     pub(crate) me: Weak<Core>,
     runtime: Handle,
 }
@@ -84,8 +83,8 @@ impl Gateway {
         Gateway { core }
     }
 
-    /// Gives the gateway the means to ask other nodes for their replicas, by which it repairs the shard map after a
-    /// split whose author died. Once; later calls are ignored.
+    /// Lets the gateway list other nodes' replicas, to repair the shard map if a node died during a split. Only the
+    /// first call counts.
     pub fn set_node_admin(&self, admin: Arc<dyn NodeAdmin>) {
         let _ = self.core.admin.set(admin);
     }
@@ -96,7 +95,7 @@ impl Gateway {
         assert!(self.core.planted.set(bug).is_ok(), "one bug at a time");
     }
 
-    /// Tells which nodes there are, so that the root shard is found wherever it is.
+    /// Sets the nodes that are searched for the root shard.
     pub fn set_nodes(&self, nodes: Vec<NodeId>) {
         self.core.router.set_nodes(nodes);
     }
@@ -119,14 +118,14 @@ impl Core {
         self.clock.now().ok_or_else(unsure)
     }
 
-    /// What the clock says at most; [`Timestamp::MAX`] where it says nothing.
+    /// `TT.now().latest`, or [`Timestamp::MAX`] if the clock is unbounded.
     pub(crate) fn latest(&self) -> Timestamp {
         self.clock.now().map_or(Timestamp::MAX, |tt| tt.latest())
     }
 
-    /// An id for a transaction. Its age is the middle of what the clock says: by the latest time of a node whose clock is
-    /// less sure than others', its transactions would count as younger than they are, and lose. `None` on a node that never
-    /// knew the time.
+    /// A new transaction id; `None` if the node has never had a bounded clock. Its age is the midpoint of the TrueTime
+    /// interval. With `latest`, transactions of a node with a wide interval would look younger and lose under
+    /// wound-wait.
     pub(crate) fn next_id(&self, retry_of: Option<TxnId>) -> Option<TxnId> {
         self.ids.next(self.clock.now().map(TtInterval::midpoint), retry_of)
     }
@@ -138,7 +137,7 @@ impl Core {
         Duration::from_nanos(half + self.rng.lock().below(ns - half))
     }
 
-    /// Runs what nobody waits for. It ends by itself: each such task has a bounded number of attempts.
+    /// Spawns a task that is never joined. The task must bound its own retries.
     pub(crate) fn background(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.runtime.spawn(task);
     }

@@ -1,9 +1,8 @@
-//! Hedged reads: a read that its replica keeps waiting is sent to a second one, and the first answer counts.
+//! Hedged reads: a slow read is also sent to a second replica, and the first answer wins.
 //!
-//! Snapshot reads may be answered by several replicas, and one that is slow for a moment (its disk, its processor, the way
-//! to it) is all that a reader's 99th percentile is made of. A read is hedged when it has taken longer than 95 of a
-//! hundred reads of its kind at its replica do, to the quickest of the other replicas that can answer it. The loser's
-//! wait is cancelled (Dean and Barroso, "The Tail at Scale", 2013).
+//! Tail latency comes mostly from replicas that are briefly slow. A snapshot read is hedged once it takes longer than
+//! the 95th percentile for its kind and replica. The hedge goes to the quickest other replica that can serve it, and
+//! the losing request is cancelled (Dean and Barroso, "The Tail at Scale", 2013).
 //!
 //! ```text
 //!   asked --answer at once (this node)--------------------------> answer, nothing is counted
@@ -13,14 +12,14 @@
 //!                                      +--first answers---------> answer; the second is slower than that
 //!                                      +--second answers--------> answer; the first is slower than that
 //! ```
-//! *Budget.* Every read adds [`BUDGET_PER_READ`] of a hedge, so that hedges are at most that share of all reads and a few
-//! more. A replica that is slow all the time is therefore not hedged away but avoided: where any replica can answer, the
-//! one with the least median is asked first ([`Hedging::nearest`]). Medians that are unknown or old are learned by
-//! hedging at once, within the same budget, and fade, so that a replica that has recovered is asked again.
+//! *Budget.* Each read earns a fraction of a hedge ([`BUDGET_PER_READ`]), which caps the extra load. Hedging therefore
+//! cannot hide a replica that is always slow; [`Hedging::nearest`] avoids it instead, by median latency. An unknown or
+//! old median is measured by an immediate hedge, within the same budget. Old medians decay, so that a replica that has
+//! recovered is tried again.
 //!
 //! Which replica answers changes nothing about what is read: the timestamp is the same (I-8).
 //!
-//! The module counts and decides; it neither waits nor sends. Times come in with every call.
+//! This module only keeps statistics and decides. It does no I/O, and takes the time as an argument.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,23 +29,23 @@ use meridian_types::NodeId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Hedges in a thousand that a read adds to the budget: two of a hundred reads are hedged at most.
+/// Budget earned per read, in thousandths of a hedge: at most 2% of reads are hedged.
 const BUDGET_PER_READ: u32 = 20;
-/// What a hedge takes from the budget.
+/// The cost of one hedge.
 const HEDGE: u32 = 1_000;
-/// The most that is saved up: a replica that stops answers a few reads by hedges at once.
+/// Cap on the budget. It allows a short burst of hedges when a replica stalls.
 const BUDGET_MAX: u32 = 10 * HEDGE;
 
-/// The delay while nothing is known of a replica.
+/// The hedge delay for a replica without latency samples.
 const DELAY_AT_FIRST: Duration = Duration::from_millis(50);
-/// Timers are no finer.
+/// The resolution of the timers.
 const DELAY_MIN: Duration = Duration::from_millis(1);
 
 /// A replica that is this many times quicker, and by [`CLEAR_LEAD`], is asked instead of the usual one.
 const CLEARLY_QUICKER: u32 = 2;
 /// See [`CLEARLY_QUICKER`].
 const CLEAR_LEAD: Duration = Duration::from_millis(1);
-/// What was learned longer ago than this is learned again; and a median halves so often.
+/// Age at which a latency is measured again; also the half-life of a median.
 const OLD: Duration = Duration::from_secs(10);
 
 /// A leader that takes longer than this to answer is in another region.
@@ -61,7 +60,7 @@ pub(crate) enum Kind {
     Scan,
 }
 
-/// What is known of the time that one kind of reads takes at one node.
+/// Latency estimates for one kind of read at one node.
 #[derive(Clone, Copy, Debug)]
 struct Latency {
     median: Duration,
@@ -69,8 +68,8 @@ struct Latency {
     seen: Instant,
 }
 
-/// Moves an estimate of a quantile by one sample. In balance, the steps up and down cancel out: a share `1 - quantile` of
-/// the samples is above.
+/// Moves an estimate of a quantile by one sample. In balance, the steps up and down cancel out: a share `1 - quantile`
+/// of the samples is above.
 fn step(estimate: Duration, sample: Duration, quantile: f64, gain: f64) -> Duration {
     let factor = if sample > estimate { 1.0 + gain * quantile } else { 1.0 - gain * (1.0 - quantile) };
     estimate.mul_f64(factor).max(Duration::from_micros(1))
@@ -87,14 +86,14 @@ impl Latency {
         self.seen = now;
     }
 
-    /// The median, less where it is old.
+    /// The median, halved for each [`OLD`] since the last sample.
     fn faded(&self, now: Instant) -> Duration {
         let halvings = now.saturating_duration_since(self.seen).as_secs() / OLD.as_secs();
         self.median / 2u32.saturating_pow(u32::try_from(halvings).unwrap_or(u32::MAX))
     }
 }
 
-/// Whom to ask second, and when.
+/// The target and the delay of a hedge.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Hedge {
     pub(crate) node: NodeId,
@@ -118,7 +117,7 @@ pub(crate) struct Hedging {
 }
 
 impl Hedging {
-    /// Whom to ask first of the replicas that can answer alone: `usual`, unless another one is clearly quicker.
+    /// The replica to ask first: `usual`, unless one of `others` is clearly quicker.
     pub(crate) fn nearest(
         &self,
         kind: Kind,
@@ -136,12 +135,12 @@ impl Hedging {
         }
     }
 
-    /// Whether a leader is so far away that it is asked for a timestamp once, and not for each read at it.
+    /// True if the leader is so far away that closing a timestamp once is better than sending it each read.
     pub(crate) fn is_far(&self, leader: NodeId, now: Instant) -> bool {
         self.state.lock().latencies.get(&(leader, Kind::Points)).is_some_and(|l| l.faded(now) > FAR)
     }
 
-    /// A read at `first` waits. `None` where there is nobody else to ask.
+    /// Plans the hedge for a read that is pending at `first`, and credits the budget. `None` if `others` is empty.
     pub(crate) fn plan(
         &self,
         kind: Kind,
@@ -153,7 +152,7 @@ impl Hedging {
         state.budget = (state.budget + BUDGET_PER_READ).min(BUDGET_MAX);
         let known = |node: &NodeId| state.latencies.get(&(*node, kind));
         let is_fresh = |l: &Latency| now.saturating_duration_since(l.seen) < OLD;
-        // What is not known sorts first.
+        // Nodes without a fresh estimate sort first, so that they get measured.
         let second = others.min_by_key(|node| known(node).filter(|l| is_fresh(l)).map(|l| l.median))?;
         let after = match (known(&second), known(&first)) {
             (Some(latency), Some(first)) if is_fresh(latency) => first.p95.max(DELAY_MIN),
@@ -174,12 +173,12 @@ impl Hedging {
         left.is_some()
     }
 
-    /// A hedge was answered first.
+    /// Counts a hedge that answered before the original read.
     pub(crate) fn note_won(&self) {
         self.won.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A read took so long at a node, or at least so long where the other replica was quicker.
+    /// Records a latency sample. For the loser of a hedged read, `took` is a lower bound.
     pub(crate) fn note(&self, kind: Kind, node: NodeId, took: Duration, now: Instant) {
         let mut state = self.state.lock();
         let latency = state.latencies.entry((node, kind));

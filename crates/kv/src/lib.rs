@@ -1,10 +1,10 @@
 //! The gateway: how a node reads and writes the shards, wherever they are.
 //!
-//! It implements the seam of `meridian-kv-api` on top of [`meridian_rpc::ShardClient`]. It finds the shard of a key,
-//! follows it as it splits and as its leader moves, buffers writes, drives two-phase commit and picks replicas for
-//! snapshot reads. It holds no lock and stores nothing: what it knows about shards is a cache that the shards' typed
-//! redirects correct, and what it knows about a transaction is lost with the node, after which the shards end the
-//! transaction by themselves (DESIGN section 5).
+//! It implements `meridian-kv-api` on top of [`meridian_rpc::ShardClient`]. It routes keys to shards, follows splits
+//! and leader changes, buffers writes, drives two-phase commit and picks replicas for snapshot reads.
+//!
+//! It has no durable state. Its shard map is a cache, which redirects from the shards correct. If the node dies, the
+//! shards finish its transactions by themselves.
 //!
 //! ```text
 //!   Kv::begin            Kv::begin_read_only          Cluster
@@ -26,7 +26,7 @@
 //!   `Decide` is followed by `QueryOutcome`, and only by that;
 //! - `Decide` is sent only after every participant has voted, and no participant is told of a commit before the
 //!   coordinator answered that it has it on record (I-9);
-//! - a transaction whose registration at a shard differs from the one answered before is dead;
+//! - a transaction aborts if its registration at a shard changes;
 //! - the timestamp of a snapshot is chosen once.
 //!
 //! Sources: Spanner (OSDI 2012) sections 4.1.2 to 4.2.2.

@@ -1,12 +1,11 @@
-//! What a gateway may learn about shards, and from whom.
+//! Updates of the shard map, and the rule that merges them.
 //!
-//! A [`News`] is what a shard has answered, or what a committed read of the shard map has shown. Nothing else can be
-//! made into one, so the cache never learns what somebody merely remembers, such as the shards that a cluster once
-//! began with.
+//! A [`News`] can only be built from a shard's reply or from a committed read of the shard map. The type thus keeps
+//! guesses, such as the cluster's initial shards, out of the cache.
 //!
-//! Each split, merge or change of members gives a shard a generation above all earlier ones of the same keys. So there
-//! is one rule for the cache and for the map, in whatever order news comes: each key belongs to the claim of the
-//! greatest generation ([`settle`]).
+//! Each split, merge or membership change gives a shard a generation above all earlier ones of its keys. Updates may
+//! therefore arrive in any order: in the cache and in the map, each key belongs to the claim with the greatest
+//! generation ([`settle`]).
 
 use meridian_kv_api::KvError;
 use meridian_shard::{ReplicaStatus, Response, ShardDescriptor, ShardError};
@@ -15,7 +14,7 @@ use meridian_types::Span;
 use crate::meta::decode_descriptor;
 use crate::router::Shard;
 
-/// A shard as it has described itself, or as the shard map has it.
+/// A descriptor that came from the shard itself or from the shard map.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct News(ShardDescriptor);
 
@@ -25,7 +24,7 @@ impl News {
         decode_descriptor(record).map(News)
     }
 
-    /// What an answer tells of the shard, or of both halves of one.
+    /// The descriptors in a reply; a split returns two.
     pub(crate) fn of_response(response: Response) -> Vec<News> {
         match response {
             Response::Changed { descriptor } | Response::Merge { descriptor, .. } => vec![News(descriptor)],
@@ -34,7 +33,7 @@ impl News {
         }
     }
 
-    /// What a refusal tells of the shard.
+    /// The descriptor in an error, if it has one.
     pub(crate) fn of_refusal(error: &ShardError) -> Option<News> {
         match error {
             ShardError::WrongShard { descriptor } | ShardError::Outdated { descriptor } => {
@@ -44,12 +43,11 @@ impl News {
         }
     }
 
-    /// What a replica says of itself.
     pub(crate) fn of_replica(status: ReplicaStatus) -> News {
         News(status.descriptor)
     }
 
-    /// What the cache has learned of a shard; `None` for the root shard as it is assumed to be.
+    /// A cached descriptor; `None` for the bootstrap guess of the root shard.
     pub(crate) fn of_cached(shard: &Shard) -> Option<News> {
         (shard.descriptor.generation > 0).then(|| News(shard.descriptor.clone()))
     }
@@ -66,7 +64,7 @@ impl From<ShardDescriptor> for News {
     }
 }
 
-/// Whatever stands for a shard where claims are settled.
+/// A shard as [`settle`] needs it: a cache entry or a plain descriptor.
 pub(crate) trait Claimant: Clone {
     fn descriptor(&self) -> &ShardDescriptor;
 }
@@ -84,8 +82,8 @@ pub(crate) struct Claim<S> {
     pub(crate) shard: S,
 }
 
-/// What takes the place of `claims` when `news` comes. `claims` do not overlap, ascend, and are all that overlap the
-/// news. Each key goes to the greater generation; of two equal ones the older claim stays, since they say the same.
+/// Merges `update` into `claims`, which must be disjoint, ascending, and include every claim that overlaps it. Each key
+/// goes to the greater generation. On a tie the existing claim stays, since both are the same.
 pub(crate) fn settle<S: Claimant>(claims: Vec<Claim<S>>, news: &S) -> Vec<Claim<S>> {
     let descriptor = news.descriptor();
     let Span { start, end } = descriptor.span.clone();
@@ -95,7 +93,7 @@ pub(crate) fn settle<S: Claimant>(claims: Vec<Claim<S>>, news: &S) -> Vec<Claim<
             settled.push(Claim { span, shard: shard.clone() });
         }
     };
-    // The first key of the news that no claim has got; `None` once a claim has the last one.
+    // The first key of the update that is not assigned yet; `None` at the end of the keyspace.
     let mut free = Some(start.clone());
     for Claim { span, shard } in claims {
         if shard.descriptor().generation >= descriptor.generation {
@@ -133,7 +131,7 @@ mod tests {
         ShardDescriptor { group: GroupId::new(group), span, generation, replicas: Vec::new() }
     }
 
-    /// All claims, with those that the news overlaps settled.
+    /// All claims after the update is merged in.
     fn learn(claims: &mut Vec<Claim<ShardDescriptor>>, news: &ShardDescriptor) {
         let touched = claims.extract_if(.., |claim| claim.span.overlaps(&news.span)).collect();
         claims.extend(settle(touched, news));

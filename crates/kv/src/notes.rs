@@ -1,4 +1,4 @@
-//! Notes about shards: rows of the system keyspace with a JSON value, one of each kind for a group.
+//! Annotations of shards: JSON rows in the system keyspace, at most one per group and kind.
 
 use bytes::Bytes;
 use meridian_keys::SystemKey;
@@ -13,12 +13,12 @@ const PAGE_ROWS: usize = 1_024;
 
 const STRONG: ReadOnlyOptions = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
 
-/// What a note says.
+/// The kind of an annotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Note {
-    /// The cluster has split this group off by itself.
+    /// An automatic split created this group.
     Automatic,
-    /// How its last scrub ended.
+    /// The result of the group's last scrub.
     Scrub,
     /// Under the root group: a recovery has left shards with too few voters.
     Recovered,
@@ -29,7 +29,7 @@ pub(crate) enum Note {
 }
 
 impl Note {
-    /// Persisted.
+    /// Part of the stored key, so the names must not change.
     fn name(self) -> &'static str {
         match self {
             Note::Automatic => "automatic",
@@ -63,7 +63,7 @@ pub(crate) async fn remove(gateway: &Gateway, note: Note, group: GroupId) -> Res
     gateway.update(vec![key.clone()], change).await
 }
 
-/// All notes of a kind.
+/// All annotations of one kind.
 pub(crate) async fn all(gateway: &Gateway, note: Note) -> Result<Vec<(GroupId, Value)>, KvError> {
     let read = |(key, value): (Key, Bytes)| {
         let Ok(SystemKey::Placement(name)) = SystemKey::decode(key.as_bytes()) else { return None };

@@ -5,15 +5,17 @@
 //!        |
 //!   Prepare --every written shard at once; the coordinator's record names the others--> votes
 //!        |                                 |                          |
-//!        | refused, or no window           | somebody did not answer  | all: committed at the greatest prepare_ts
+//!        | refused, or no window           | a vote is missing        | all: committed at the greatest prepare_ts
 //!        v                                 v                          v
 //!   Resolve(Aborted) to all         Resolve(Aborted) at the     wait until it has passed: the client is answered here
 //!                                   coordinator, then ask:      meanwhile Resolve(s) at the coordinator, then at the
 //!                                   the first outcome stands    others, then Forget
 //! ```
-//! Invariants: a transaction is reported as aborted only when some shard will never have a prepare record, when no timestamp
-//! lies in all windows, or when the coordinator has that on record; no participant is told of a commit before the
-//! coordinator has it on record, since from then on it can't be asked any more for what it has promised (I-9).
+//! Invariants:
+//! - an abort is reported only if some shard will never prepare, the votes' windows do not intersect, or the
+//!   coordinator has logged the abort;
+//! - no participant is told of a commit before the coordinator has logged it, because recovery cannot collect the vote
+//!   of a resolved participant (I-9).
 
 use std::sync::Arc;
 
@@ -27,24 +29,25 @@ use crate::commit::{Bounds, Part};
 use crate::limits::{DATED_AHEAD_MAX, OUTCOME_WITHIN};
 use crate::two_phase::{TwoPhase, prepare_request};
 
-/// True where a shard may have, or get, a prepare record although it has not voted.
+/// True if the shard may log a prepare record although no vote arrived.
 fn is_doubtful(failure: &Failure) -> bool {
     match failure {
         Failure::Unanswered
         | Failure::Refused(
             ShardError::OutcomeUnknown | ShardError::AlreadyDecided { outcome: Outcome::Committed(_) },
         ) => true,
-        // The only copy of the request that was not refused before.
+        // `Prepare` is resent only after a refusal, so no other copy is in flight.
         Failure::Refused(_) | Failure::Moved | Failure::GaveUp(_) => false,
     }
 }
 
 impl TwoPhase {
-    /// One written shard commits in one round as it is; chunks are staged for too long, and a least timestamp may be too far
-    /// away, for others to be left without a decision meanwhile.
+    /// True if the one-round protocol applies. A single written shard needs only one round anyway. Staging chunks or
+    /// waiting for a minimum timestamp would leave the other participants undecided for too long.
     pub(crate) fn fits_one_round(&self) -> bool {
         let is_small = |part: &Part| !part.is_big() && part.staged == 0;
-        // A load whose shard was absorbed may have hidden the same keys at the merged shard, which would vote for both parts.
+        // After a merge, a load may have hidden the same keys at the merged shard, which would then vote for both
+        // parts.
         let is_absorbed = |part: &Part| {
             let key = part.key.as_ref().filter(|_| part.writes.is_empty());
             key.and_then(|key| self.core.router.shard(key))
@@ -57,7 +60,7 @@ impl TwoPhase {
             && self.others.iter().all(is_small)
     }
 
-    /// Runs to the moment at which the commit may be told.
+    /// Runs until the outcome can be reported to the client.
     pub(crate) async fn run_in_one_round(self) -> Result<Timestamp, KvError> {
         let (core, patience) = (Arc::clone(&self.core), self.patience.clone());
         let ended = match self.ask_readers().await {
@@ -83,8 +86,8 @@ impl TwoPhase {
         }
     }
 
-    /// Shards that were only read log nothing, so that recovery could not ask them: what bounds their votes goes into the
-    /// records of the others.
+    /// Collects the votes of shards that were only read. They log nothing, so recovery cannot ask them. Their bounds
+    /// therefore go into the written shards' prepare records.
     async fn ask_readers(&self) -> Result<Bounds, Failure> {
         let readers = self.others.iter().filter(|part| part.key.is_none());
         let votes = readers.map(|part| async {
@@ -92,7 +95,8 @@ impl TwoPhase {
             self.vote(part, Resend::Always, &make).await
         });
         let window = try_join_all(votes).await?.into_iter().fold(Vote::ANY, Vote::and);
-        // What was read there may have been in flight then. It has been applied since, so that its time has passed.
+        // The transaction may have read commits that were in flight, and must follow them. They are applied by now, so
+        // their timestamps have passed.
         let since = self.bounds.since.max(window.prepare_ts);
         Ok(Bounds { max: self.bounds.max.min(window.max_ts), since, ..self.bounds })
     }
@@ -127,8 +131,8 @@ impl TwoPhase {
         }
     }
 
-    /// Has the coordinator log an abort, unless recovery was faster and has logged an outcome. That is allowed as long as
-    /// this gateway has not heard all votes: nobody else would tell of a commit that is not on record.
+    /// Asks the coordinator to log an abort, and returns the outcome on record, since recovery may have been first.
+    /// This is safe while a vote is missing: only this gateway could report a commit that is not on record.
     async fn withdraw(&self) -> Result<Timestamp, Failure> {
         let outcome = async {
             if self.core.resolve(self.id, Outcome::Aborted, &self.coordinator).await {
@@ -137,19 +141,20 @@ impl TwoPhase {
                 Err(Failure::GaveUp(KvError::Ambiguous))
             }
         };
-        // Telling the coordinator may take longer than a client waits.
+        // Reaching the coordinator can take longer than a client should wait.
         tokio::time::timeout(OUTCOME_WITHIN, outcome)
             .await
             .unwrap_or(Err(Failure::GaveUp(KvError::Ambiguous)))
     }
 
-    /// The votes are worth nothing without their transaction's gateway until the coordinator has the outcome on record.
+    /// Logs the commit at the coordinator, then tells the other participants. Until it is logged, recovery needs all of
+    /// their votes.
     async fn settle(self, commit_ts: Timestamp) {
-        // An entry that is dated ahead holds up what follows it in its shard. One from a shard that closes ahead of its clock
-        // comes when it is due.
+        // An entry with a future timestamp blocks later entries of its shard. A participant that closes timestamps
+        // ahead votes for such a timestamp, so wait until it is nearly due.
         self.core.wait_past(commit_ts.saturating_sub(DATED_AHEAD_MAX)).await;
         let outcome = Outcome::Committed(commit_ts);
-        // Should it not be reached, its recovery finds the same.
+        // If the coordinator is unreachable, its recovery derives the same outcome from the votes.
         if self.core.resolve(self.id, outcome, &self.coordinator).await {
             self.tell_all(outcome).await;
         }

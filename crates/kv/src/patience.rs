@@ -1,12 +1,12 @@
-//! How long an answer is waited for, where that is not until it comes.
+//! Limits on waiting for a shard's reply.
 //!
-//! Two things end a wait early, and neither may contradict what the shard does:
+//! Two things end a wait early. In both cases the client must hear what really happened at the shard:
 //!
-//! - *`lock_timeout`*: the gateway counts, and then has the shard cancel what waits for a lock (`CancelWaits`). Only the
-//!   shard knows whether the request waits for a lock or is being carried out; in the second case it is answered as ever.
-//! - *a commit that nobody wants any more* (a statement's timeout, a cancel request): where nothing was sent, or what
-//!   was sent was refused, it ends at once. Otherwise the outcome is asked for like one whose answer was lost, which
-//!   writes an abort unless the commit is decided already: the client hears what is true.
+//! - *`lock_timeout`*: when the time is up, the gateway sends `CancelWaits`. Only the shard knows whether the request
+//!   is waiting for a lock. If it is not, it completes normally.
+//! - *A cancelled commit* (statement timeout, cancel request) ends at once if nothing was sent, or the request was
+//!   refused. Otherwise the gateway queries the outcome, as after a lost reply. That logs an abort unless the commit is
+//!   already decided.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 
 use crate::heartbeat::LiveTxn;
 
-/// Says that nobody wants a commit any more. Once said, it stays said.
+/// The cancellation flag of a commit. It is never reset.
 #[derive(Debug, Default)]
 pub(crate) struct Stop {
     is_said: AtomicBool,
@@ -46,17 +46,17 @@ impl Stop {
     }
 }
 
-/// What ends the waits of a transaction's requests. Nothing does by default.
+/// The conditions that end a request's wait early. The default has none.
 #[derive(Clone, Default)]
 pub(crate) struct Patience {
     /// The transaction, and how long its requests wait for locks.
     pub(crate) locks: Option<(TxnId, Duration)>,
-    /// The transaction whose commit ends when it says stop.
+    /// The transaction whose [`Stop`] flag interrupts the wait.
     pub(crate) commit: Option<Arc<LiveTxn>>,
 }
 
 impl Patience {
-    /// Fails once the commit is not wanted any more.
+    /// Fails if the commit was cancelled.
     pub(crate) fn check(&self) -> Result<(), KvError> {
         if self.commit.as_ref().is_some_and(|txn| txn.stop.is_said()) {
             Err(KvError::Stopped)
@@ -65,14 +65,14 @@ impl Patience {
         }
     }
 
-    /// The commit is replicated, and waited for its timestamp to pass.
+    /// Records the commit wait that remained after replication.
     pub(crate) fn note_commit_wait(&self, time: meridian_types::Duration) {
         if let Some(txn) = &self.commit {
             txn.waited.note_commit(time.into());
         }
     }
 
-    /// Returns when the commit is not wanted any more; never, where that can't be.
+    /// Resolves when the commit is cancelled. Never resolves outside a commit.
     pub(crate) async fn stopped(&self) {
         match &self.commit {
             Some(txn) => txn.stop.said().await,
@@ -80,7 +80,7 @@ impl Patience {
         }
     }
 
-    /// Runs a future that may be dropped, unless the commit is not wanted any more.
+    /// Runs `future`, and drops it if the commit is cancelled first.
     pub(crate) async fn unless_stopped<T>(&self, future: impl Future<Output = T>) -> Result<T, KvError> {
         tokio::select! {
             biased;

@@ -1,12 +1,12 @@
-//! Plain reads of read-write transactions: a snapshot without locks, and the proof that it still holds (docs/decisions/0041).
+//! Plain reads of read-write transactions: lock-free snapshot reads, and their validation (docs/decisions/0041).
 //!
 //! ```text
-//!   plain read ----------> the snapshot at `r`, and what was read is noted
-//!   row locked above `r` -> has anything changed that was noted? no: `r` moves up; yes: again
-//!   commit of writes ----> the shards lock what was noted, and compare it: from then on the transaction is one that has
-//!                          read under locks
+//!   plain read -----------> reads the snapshot at `r`, and joins the read set
+//!   row locked above `r` -> has the read set changed? no: `r` advances; yes: restart
+//!   commit of writes -----> the leaders lock and compare the read set; the rest is as for locking reads
 //! ```
-//! A transaction that has only read ends without a word. What [`View`] knows is what both implementations of the seam share.
+//! A transaction that only read a fresh snapshot commits without a message. The rules are in [`View`], which the
+//! in-memory store shares.
 
 use bytes::Bytes;
 use meridian_kv_api::{
@@ -24,17 +24,17 @@ use crate::txn::{LockingReader, Txn};
 pub(crate) const CHANGED: KvError = KvError::Retry { reason: RetryReason::Changed };
 
 impl Txn {
-    /// Whether a read tries to do without a lock.
+    /// True if the read should first try the snapshot instead of locking.
     pub(crate) fn reads_plainly(&self, locking: Locking) -> bool {
         locking.lock == ReadLock::None
             || (locking.wait == LockWait::Wait && self.live().state.lock().view.leaves_locks())
     }
 
-    /// What a plain read sees, and when; `None` where it has to lock.
+    /// The snapshot for a plain read, with its timestamp; `None` if the read must lock.
     fn plain(&self, locking: Locking) -> Result<Option<(Timestamp, Snapshot)>, KvError> {
         let mut state = self.live().state.lock();
         state.check_open()?;
-        // What it has hidden at the shards itself is in no snapshot.
+        // No snapshot shows the transaction's own hidden writes.
         if state.load.is_begun() {
             return Ok(None);
         }
@@ -47,7 +47,7 @@ impl Txn {
         Ok(at.map(|at| (at, Snapshot::new_at(self, at))))
     }
 
-    /// Notes what was read at `at`. False where it has to be read again.
+    /// Adds `span` to the read set. Returns `false` if the snapshot has moved and the read must be repeated.
     fn note_read(&self, at: Timestamp, locking: Locking, span: Span) -> bool {
         locking.wait == LockWait::SkipLocked || self.live().state.lock().view.note(at, span)
     }
@@ -67,7 +67,7 @@ impl Txn {
         Ok(None)
     }
 
-    /// The same of several keys.
+    /// Like [`Txn::get_plainly`], for several keys.
     pub(crate) async fn multi_get_plainly(
         &self,
         keys: &[Key],
@@ -82,7 +82,7 @@ impl Txn {
         Ok(None)
     }
 
-    /// The same of a page.
+    /// Like [`Txn::get_plainly`], for one page of a scan.
     pub(crate) async fn scan_plainly(&self, request: &ScanRequest) -> Result<Option<ScanPage>, KvError> {
         while let Some((at, snapshot)) = self.plain(request.locking)? {
             let page = read::page(&snapshot, request).await?;
@@ -93,7 +93,7 @@ impl Txn {
         Ok(None)
     }
 
-    /// The same of a fragment, which would not see the transaction's own writes.
+    /// Runs a fragment on the snapshot. Declines if the span has buffered writes, which the fragment would not see.
     pub(crate) async fn run_fragment_plainly(
         &self,
         request: ScanRequest,
@@ -109,7 +109,7 @@ impl Txn {
         self.note_read(at, locking, covered(&span, page.resume.as_ref(), reverse)).then_some(page)
     }
 
-    /// The same of the first pages of many spans.
+    /// Like [`Txn::get_plainly`], for the first pages of many spans.
     pub(crate) async fn scan_many_plainly(
         &self,
         spans: &[Span],
@@ -128,19 +128,20 @@ impl Txn {
         Ok(None)
     }
 
-    /// How a plain read locks that has to. What was read before without locks is locked, too, so that all of it is of one moment.
+    /// Returns the locking for a plain read that cannot use the snapshot. First locks and validates the read set, so
+    /// that earlier and later reads are consistent.
     pub(crate) async fn lock_plainly(&self, locking: Locking) -> Result<Locking, KvError> {
         if locking.lock != ReadLock::None {
             return Ok(locking);
         }
         self.prove().await?;
-        // What it sees besides must be of the same moment.
+        // Under snapshot isolation the read must not return rows newer than the snapshot.
         let is_one = self.live().state.lock().view.mode() == Reads::Snapshot;
         let newer = if is_one { Newer::Counts } else { Newer::Fits };
         Ok(Locking { newer, ..locking.locked() })
     }
 
-    /// Something was read under a lock, of which nothing is newer than `newest`.
+    /// Checks a locking read against the snapshot. `newest` bounds the timestamps of the rows that it returned.
     pub(crate) async fn meet(&self, newest: Timestamp, locking: Locking) -> Result<(), KvError> {
         let met = self.live().state.lock().view.meet(newest, locking.newer);
         if met == Met::Fits { Ok(()) } else { Box::pin(self.meet_newer(met)).await }
@@ -156,7 +157,7 @@ impl Txn {
         if met == Met::Statement { Err(CHANGED) } else { self.note(Err(CHANGED)) }
     }
 
-    /// Moves the snapshot to the present, if what was read at it is the same there.
+    /// Advances the snapshot to the present. Returns `false` if a row in the read set has changed.
     pub(crate) async fn move_up(&self) -> Result<bool, KvError> {
         loop {
             let latest = self.core().now()?.latest();
@@ -173,10 +174,10 @@ impl Txn {
         }
     }
 
-    /// Has the shards lock what was read without locks, and compare it.
+    /// Validates the read set: the leaders lock it and check that it is unchanged since the snapshot.
     ///
     /// # Errors
-    /// [`KvError::Retry`] where it has changed.
+    /// [`KvError::Retry`] if a row has changed.
     pub(crate) async fn prove(&self) -> Result<(), KvError> {
         let taken = self.live().state.lock().view.take();
         let Some((at, noted)) = taken else { return Ok(()) };
@@ -185,7 +186,8 @@ impl Txn {
         self.note(unchanged.and_then(|unchanged| if unchanged { Ok(()) } else { Err(CHANGED) }))
     }
 
-    /// What the commit itself can prove: reads that are all in the shard that holds everything else, too.
+    /// Takes the read set if `Commit` itself can validate it, which saves a round trip. All reads, locks and writes
+    /// must be in one shard.
     pub(crate) fn reads_beside_writes(&self) -> Option<ReadSet> {
         let mut state = self.live().state.lock();
         if state.load.is_begun() || state.bounds.min > Timestamp::ZERO || state.buffer.bytes() > CHUNK_BYTES {
@@ -204,13 +206,13 @@ impl Txn {
         Some(ReadSet { since, spans: noted.iter().collect() })
     }
 
-    /// True when nothing was written, and something was read that may have been outdated from the start.
+    /// True if the transaction wrote nothing, and read at a snapshot older than its start.
     pub(crate) fn has_read_old(&self) -> bool {
         let state = self.live().state.lock();
         state.check_open().is_ok() && state.buffer.is_empty() && !state.load.is_begun() && state.view.is_old()
     }
 
-    /// True when the commit has something to prove.
+    /// True if the transaction has both writes and a read set.
     pub(crate) fn has_to_prove(&self) -> bool {
         let state = self.live().state.lock();
         state.check_open().is_ok()

@@ -10,7 +10,7 @@ pub enum Planted {
     /// A search for a leader asks the members that the cache names, and nobody else (a shard whose replicas have moved
     /// is out of reach).
     AskOldMembers,
-    /// At its start a node takes the shards that the cluster began with for the newest news, although the shard map has
+    /// At its start a node takes the shards that the cluster began with for the newest ones, although the shard map has
     /// refused them (the same).
     LearnRefused,
     /// A move has no plan, and removes the old replica whenever the new node votes (two moves to one node cost a voter).

@@ -1,7 +1,7 @@
 //! Reads that may touch several shards, for both kinds of transaction.
 //!
-//! Keys are grouped by shard, each shard gets one message, all of them at once; whatever turns out to be elsewhere is
-//! grouped again. A page of a scan comes from one shard and ends at its border at the latest.
+//! Keys are grouped by shard, and all shards get their one message in parallel. Keys whose shard has moved are grouped
+//! again. A page of a scan never crosses a shard border.
 
 use std::sync::Arc;
 
@@ -110,7 +110,7 @@ pub(crate) fn value_of(result: ReadResult) -> Result<Option<Bytes>, KvError> {
     }
 }
 
-/// Whether spans read the same as at `since`, by what a reader sees.
+/// True if no row in `spans` has changed between `since` and the reader's timestamp.
 pub(crate) async fn is_unchanged<R: Reader>(
     reader: &R,
     spans: Vec<Span>,
@@ -130,7 +130,7 @@ pub(crate) async fn is_unchanged<R: Reader>(
                 Ok(results) if results.contains(&ReadResult::Changed(true)) => return Ok(false),
                 Ok(results) => return Err(unexpected("Changed", &results)),
                 Err(Failure::Moved) => rest.append(&mut spans),
-                // Nobody knows any more.
+                // The versions to compare may be garbage-collected, so assume a change.
                 Err(Failure::Refused(ShardError::BelowHorizon { .. })) => return Ok(false),
                 Err(failure) => return Err(failure.into()),
             }
@@ -168,7 +168,7 @@ pub(crate) async fn cut_by_shard(
     Ok(parts)
 }
 
-/// Reads one page of a span as it is stored.
+/// Reads one page of a span, without the transaction's buffered writes.
 pub(crate) async fn page<R: Reader>(reader: &R, request: &ScanRequest) -> Result<ScanPage, KvError> {
     let (span, reverse) = (&request.span, request.reverse);
     if span.is_empty() || request.limit == 0 {
@@ -238,7 +238,7 @@ pub(crate) async fn pages<R: Reader>(reader: &R, spans: &[Span]) -> Result<Vec<S
     Ok(pages)
 }
 
-/// Extends what a shard left over of its part by what lies in other shards.
+/// Builds a page from one shard's reply. Its resume span includes the part of `span` in further shards.
 fn page_of(
     results: impl IntoIterator<Item = ReadResult>,
     span: &Span,

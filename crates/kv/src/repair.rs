@@ -96,7 +96,7 @@ async fn claims_in(txn: &dyn KvTxn, span: &Span) -> Result<Vec<Claim<ShardDescri
     Ok(claims)
 }
 
-/// Settles news with what the map has.
+/// Merges updates with the records of the shard map.
 async fn settle_in_map(txn: &dyn KvTxn, news: &ShardDescriptor) -> Result<(), KvError> {
     let known = claims_in(txn, &news.span).await?;
     let settled = settle(known.clone(), news);
@@ -112,7 +112,7 @@ async fn settle_in_map(txn: &dyn KvTxn, news: &ShardDescriptor) -> Result<(), Kv
 }
 
 impl Gateway {
-    /// Writes news of shards into the shard map, except where it has newer ones.
+    /// Writes descriptors into the shard map, unless it has newer ones.
     pub(crate) async fn publish(&self, news: &[News]) -> Result<(), KvError> {
         let mut attempts = Attempts::of(self);
         loop {
@@ -130,8 +130,8 @@ impl Gateway {
         }
     }
 
-    /// Writes the shards that a cluster begins with into its map, if that is empty. They are no news to anybody: as
-    /// soon as a shard has changed, whoever remembers them is wrong.
+    /// Writes the cluster's initial shards into the shard map, if it is empty. They are not cached, because they are
+    /// stale once any shard has changed.
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where the shard of the map does not answer in time.

@@ -1,8 +1,8 @@
 //! The cached shard map: which shard holds a key, and who leads it.
 //!
-//! Everything here is a guess that the shards correct: `WrongShard` brings a descriptor, `NotLeader` a hint. The map
-//! is a partition of (a part of) the keyspace into pieces, each pointing to the shard believed to hold it. A piece may
-//! be smaller than its shard's descriptor says, when another descriptor of a greater generation claims the rest.
+//! The cache may be stale. Shards correct it: `WrongShard` carries a descriptor, `NotLeader` a leader hint. The map
+//! consists of disjoint pieces of the keyspace, each pointing to a shard. A piece is smaller than its shard's span if a
+//! descriptor of a greater generation claims the rest.
 //!
 //! Invariants: pieces do not overlap; where two descriptors claim a key, the one of the greater generation has it
 //! ([`crate::news`]).
@@ -25,9 +25,9 @@ use crate::news::{Claim, Claimant, News, settle};
 #[derive(Debug)]
 pub(crate) struct Shard {
     pub(crate) descriptor: ShardDescriptor,
-    /// Who leads, as far as is known; 0 where nothing is.
+    /// The last known leader, or 0.
     leader: AtomicU32,
-    /// Held by the one search for the leader; everybody else waits for its result.
+    /// Held during a leader search, so that concurrent requests wait for its result.
     pub(crate) search: tokio::sync::Mutex<()>,
 }
 
@@ -64,7 +64,6 @@ impl Shard {
         self.descriptor.replicas.iter().filter(|(_, kind)| *kind == MemberKind::Voter).map(|(node, _)| *node)
     }
 
-    /// Where a replica with data lives.
     pub(crate) fn nodes_with_data(&self) -> impl Iterator<Item = NodeId> {
         self.descriptor.replicas.iter().filter(|(_, kind)| kind.holds_data()).map(|(node, _)| *node)
     }
@@ -118,11 +117,11 @@ struct Piece {
 #[derive(Debug)]
 pub(crate) struct Router {
     pieces: RwLock<BTreeMap<End, Piece>>,
-    /// The shard that holds the shard map, which is never looked up.
+    /// The shard that holds the shard map. It cannot be looked up in the map.
     root: RwLock<Arc<Shard>>,
-    /// All nodes that are known: one of them has the root shard, whatever became of those that had it first.
+    /// All known nodes. They are searched for the root shard, which may have left the bootstrap nodes.
     nodes: RwLock<Vec<NodeId>>,
-    /// One lookup at a time: the others find its result in the cache.
+    /// Serializes lookups in the shard map. A waiting lookup often finds its answer cached.
     pub(crate) lookup: tokio::sync::Mutex<()>,
 }
 
@@ -144,18 +143,16 @@ impl Router {
         Arc::clone(&self.root.read())
     }
 
-    /// The nodes of the cluster.
     pub(crate) fn set_nodes(&self, nodes: Vec<NodeId>) {
         *self.nodes.write() = nodes;
     }
 
-    /// The nodes of the cluster.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         self.nodes.read().clone()
     }
 
-    /// Who may lead a shard: its voters as far as is known, and for the root shard, whose place is in no other one's
-    /// records, any node.
+    /// The nodes that may lead a shard: its known voters. For the root shard, which cannot be looked up, also all other
+    /// nodes.
     pub(crate) fn candidates(&self, shard: &Shard) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = shard.voters().collect();
         if shard.group() == ROOT_GROUP {
@@ -188,13 +185,12 @@ impl Router {
         end.is_none_or(|end| piece.start < *end).then(|| piece.route(found))
     }
 
-    /// Takes in news. False when a newer descriptor of the same group is cached already.
+    /// Caches a descriptor. Returns `false` if a newer one of the same group is already cached.
     pub(crate) fn learn(&self, news: &News) -> bool {
         self.learn_root(news.descriptor());
         self.take_in(news.descriptor())
     }
 
-    /// Takes in what is news among these.
     pub(crate) fn learn_all(&self, news: &[News]) {
         for news in news {
             self.learn(news);
@@ -227,7 +223,7 @@ impl Router {
             })
             .collect();
         for claim in settle(claims, &shard) {
-            // The group itself says that it does not hold more.
+            // The group's newer descriptor no longer covers this piece.
             let is_disowned = claim.shard.group() == descriptor.group
                 && claim.shard.descriptor.generation < descriptor.generation;
             if !is_disowned {
@@ -240,13 +236,13 @@ impl Router {
         true
     }
 
-    /// Routes the keys of the root shard to it, also before anything has been learned of it.
+    /// Caches the root shard's descriptor, even if it is only the bootstrap guess.
     pub(crate) fn assume_root(&self) {
         let root = self.root();
         self.take_in(&root.descriptor);
     }
 
-    /// [`crate::planted::Planted::LearnRefused`]: takes in what is no news.
+    /// [`crate::planted::Planted::LearnRefused`]: caches a stale descriptor as if it were the newest.
     pub(crate) fn mislearn(&self, descriptor: &ShardDescriptor) {
         self.take_in(&ShardDescriptor { generation: u64::MAX, ..descriptor.clone() });
     }
@@ -261,13 +257,12 @@ impl Router {
         }
     }
 
-    /// Takes in what a shard has answered that does not hold what it was asked for, and drops everything older that is
-    /// cached about its group.
+    /// Handles `WrongShard`: caches the descriptor in the reply and drops the group's older pieces.
     pub(crate) fn learn_moved(&self, asked: &Shard, news: &News) {
         let descriptor = news.descriptor();
         let is_news = self.learn(news) && descriptor.generation > asked.descriptor.generation;
         if !is_news {
-            // A piece disagrees with its own descriptor; asking the map again is the way out.
+            // The reply does not correct the route, so force a new lookup in the shard map.
             return self.forget(asked);
         }
         let is_older =
@@ -275,7 +270,7 @@ impl Router {
         self.pieces.write().retain(|_, piece| !is_older(&piece.shard.descriptor));
     }
 
-    /// Drops what is cached about a shard: its group is nowhere to be found.
+    /// Drops all cached pieces of a shard's group.
     pub(crate) fn forget(&self, shard: &Shard) {
         self.pieces.write().retain(|_, piece| piece.shard.group() != shard.group());
     }

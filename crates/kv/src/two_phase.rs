@@ -1,8 +1,7 @@
-//! Two-phase commit, driven by the gateway (DESIGN section 5, Spanner section 4.2.1).
+//! Two-phase commit, driven by the gateway (Spanner, section 4.2.1).
 //!
-//! Most transactions over several written shards need one round of replication only, see `one_round`. This is the way of the
-//! others: of one written shard whose other participants were only read, of writes that are staged in chunks, and of
-//! commits with a least timestamp.
+//! Most multi-shard transactions commit in one round of replication; see `one_round`. This module handles the rest: one
+//! written shard with read-only participants, writes staged in chunks, and commits with a minimum timestamp.
 //!
 //! ```text
 //!   (Stage*) Prepare --every participant at once--> votes --> window
@@ -15,9 +14,11 @@
 //!        v                                                               v
 //!     QueryOutcome until known, or Ambiguous                Resolve(s) to all, then Forget
 //! ```
-//! Invariants: nothing is decided before every vote is in; an abort is told only while no `Decide` can still succeed
-//! (none was sent, or it was refused for certain, or the coordinator has an abort on record); after an ambiguous end
-//! nobody is told anything, because the shards' recovery knows and the gateway does not.
+//! Invariants:
+//! - `Decide` is sent only after all votes have arrived;
+//! - an abort is announced only if no `Decide` can succeed: none was sent, it was refused, or the coordinator has
+//!   logged an abort;
+//! - if the outcome is unknown, the gateway sends nothing and leaves the transaction to the shards' recovery.
 
 use std::sync::Arc;
 
@@ -32,7 +33,7 @@ use crate::gateway::Core;
 use crate::limits::BACKGROUND_WITHIN;
 use crate::patience::Patience;
 
-/// Asks a shard to prepare its part. `participants` are named to the coordinator of one round alone.
+/// Builds a shard's `Prepare`. `participants` is empty except for the coordinator of a one-round commit.
 pub(crate) fn prepare_request(
     id: TxnId,
     part: &Part,
@@ -51,7 +52,7 @@ pub(crate) fn prepare_request(
     }
 }
 
-/// A transaction on its way through two phases.
+/// The gateway's state of one two-phase commit.
 pub(crate) struct TwoPhase {
     pub(crate) core: Arc<Core>,
     pub(crate) id: TxnId,
@@ -80,9 +81,10 @@ impl TwoPhase {
         TwoPhase { core, id, coordinator, outcome_key, others: parts, bounds, patience }
     }
 
-    /// Runs to the decision. What comes after it runs in the background.
+    /// Runs until the decision. The participants are told in the background.
     pub(crate) async fn run(mut self) -> Result<Timestamp, KvError> {
-        // A shard that was only written knows nothing of the snapshot. Once its time has passed, nothing is committed below it.
+        // A shard that was only written has not seen the snapshot's timestamp. Waiting until it has passed keeps the
+        // commit above it.
         self.core.wait_past(self.bounds.above).await;
         if self.fits_one_round() {
             return self.run_in_one_round().await;
@@ -118,7 +120,7 @@ impl TwoPhase {
                 match core.ask(&part.shard, &mut Tries::with(patience), Resend::Always, &make).await {
                     Ok(Response::Voted(vote)) => return Ok(vote),
                     Ok(other) => return Err(Failure::GaveUp(unexpected("Prepare", &other))),
-                    // Its leader is none any more. The record may be in the log, and then the next one votes.
+                    // The leader changed. Resend: if the record reached the log, the new leader votes from it.
                     Err(Failure::Refused(ShardError::OutcomeUnknown)) => {}
                     Err(failure) => return Err(failure),
                 }
@@ -158,7 +160,7 @@ impl TwoPhase {
         Ok(commit_ts)
     }
 
-    /// Tells everybody how it ended, in the background.
+    /// Sends the outcome to all participants in the background.
     fn tell(self, outcome: Outcome) {
         let core = Arc::clone(&self.core);
         core.background(self.tell_all(outcome));
@@ -170,13 +172,13 @@ impl TwoPhase {
         match outcome {
             Outcome::Aborted => core.roll_back(id, [self.coordinator.touched()]),
             Outcome::Committed(_) => {
-                // The record may go only when every one of those that need it has applied it (I-9).
+                // The coordinator keeps the outcome until every written participant has applied it (I-9).
                 let everyone =
                     self.others.iter().zip(told).all(|(part, was_told)| was_told || part.key.is_none());
                 if everyone {
                     let mut tries = Tries::within(BACKGROUND_WITHIN);
                     let make = || Request::Forget { id, key: self.outcome_key.clone() };
-                    // A record that stays is found by its shard's recovery, which tries again.
+                    // If this fails, the coordinator's recovery repeats it.
                     let _ = core.ask_key(&self.outcome_key, &mut tries, Resend::Always, &make).await;
                 }
             }
@@ -185,7 +187,8 @@ impl TwoPhase {
 }
 
 impl Core {
-    /// Tells a participant. False where it could not be reached in time: its own recovery asks the coordinator.
+    /// Sends the outcome to a participant. Returns `false` on failure; the participant's recovery then asks the
+    /// coordinator.
     pub(crate) async fn resolve(&self, id: TxnId, outcome: Outcome, part: &Part) -> bool {
         let mut tries = Tries::within(BACKGROUND_WITHIN);
         let make = || Request::Resolve { id, outcome, key: part.key.clone() };

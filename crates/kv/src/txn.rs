@@ -1,14 +1,14 @@
-//! Read-write transactions: locking reads, the write buffer laid over them, and what each shard said.
+//! Read-write transactions: their state, and the implementation of [`KvTxn`].
 //!
 //! ```text
 //!   open --Retry from any shard--> dead --rollback, drop--> ended
 //!     |                             ^                         ^
-//!     +--big writes sent ahead--> sent -----------------------+     what is too much to be kept: see `load`
+//!     +--big writes sent ahead--> sent -----------------------+     very large writes: see `load`
 //!     |                                                       |
 //!     +--commit (see `commit`) / rollback / drop--------------+
 //! ```
-//! A shard is noted before it is asked, not when it answers: if the caller stops waiting, the shard may still lock,
-//! and then has to be told of the end.
+//! A shard is recorded before the request is sent. If the caller stops waiting, the shard may still grant the lock, and
+//! must then be told when the transaction ends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,17 +44,16 @@ use crate::router::Shard;
 #[derive(Clone, Debug)]
 pub(crate) struct Touched {
     pub(crate) shard: Arc<Shard>,
-    /// What it answered; `None` until then. Without an answer nothing was read there.
+    /// `None` until the shard answers. Until then the transaction has read nothing there under locks.
     pub(crate) registration: Option<Registration>,
 }
 
-/// Where a transaction is in its life.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Phase {
     Open,
-    /// Its writes are on their way to the shards, or there.
+    /// Its writes are staged at the shards, or are being staged.
     Sent,
-    /// It must be tried again (or never had an id); every call answers this.
+    /// It must be retried, or never had an id. Every call returns this error.
     Dead(KvError),
     Ended,
 }
@@ -66,11 +65,11 @@ pub(crate) struct TxnState {
     pub(crate) buffer: WriteBuffer,
     pub(crate) touched: SmallVec<[Touched; 2]>,
     pub(crate) bounds: Bounds,
-    /// What was read without locks.
+    /// The snapshot and read set of plain reads.
     pub(crate) view: View,
-    /// What was sent ahead of the commit.
+    /// Writes staged ahead of the commit.
     sent: Option<Sent>,
-    /// What lies at the shards already, and what can be undone.
+    /// Writes already hidden at the shards, and the savepoints.
     pub(crate) load: Load,
     lock_timeout: Option<Duration>,
     phase: Phase,
@@ -96,7 +95,7 @@ impl TxnState {
         }
     }
 
-    /// Notes that a shard is asked, and answers what it said earlier.
+    /// Records a shard before a request to it. Returns the known registration there.
     fn touch(&mut self, shard: &Arc<Shard>) -> Option<Registration> {
         match self.touched.iter().find(|touched| touched.shard.group() == shard.group()) {
             Some(touched) => touched.registration,
@@ -107,8 +106,8 @@ impl TxnState {
         }
     }
 
-    /// Notes a shard's registration. One that differs from an earlier one means that the locks taken under the
-    /// earlier one are gone, and with them the stability of everything read there.
+    /// Records a shard's registration. A changed registration means that the earlier locks are lost, so the transaction
+    /// must be retried.
     pub(crate) fn register(&mut self, group: GroupId, registration: Registration) -> Result<(), KvError> {
         let touched = self.touched.iter_mut().find(|touched| touched.shard.group() == group);
         let touched = touched.expect("a shard is noted before it is asked");
@@ -129,7 +128,8 @@ impl TxnState {
 /// A read-write transaction.
 pub(crate) struct Txn {
     core: Arc<Core>,
-    /// The id at its beginning. `None` where the node never knew the time; such a transaction is born dead.
+    /// The id assigned at begin. `None` if the node has never had a bounded clock; the transaction then starts in
+    /// [`Phase::Dead`].
     id: Option<TxnId>,
     live: Arc<LiveTxn>,
 }
@@ -168,8 +168,8 @@ impl Txn {
         self.id.expect("a transaction without an id is never open")
     }
 
-    /// The id that shards are told. A first attempt is as old as its first request for a lock, however long it has read
-    /// before. So it waits for all that held locks by then, and wounds none of them.
+    /// The id sent to shards. The wound-wait age of a first attempt is the time of its first lock request, not of its
+    /// begin. It therefore waits for earlier lock holders instead of wounding them.
     pub(crate) fn open_id(&self) -> TxnId {
         *self.live.aged.get_or_init(|| {
             let begun = self.begun_id();
@@ -205,18 +205,18 @@ impl Txn {
         ReadMode::Locking { txn: TxnRef { id: self.open_id(), registration }, mode, wait }
     }
 
-    /// What bounds the waits of a read.
+    /// Wait limits for a read: the lock timeout.
     pub(crate) fn patience(&self, state: &TxnState) -> Patience {
         let locks = state.lock_timeout.map(|timeout| (self.open_id(), timeout));
         Patience { locks, commit: None }
     }
 
-    /// What bounds the waits of a commit.
+    /// Wait limits for a commit: the lock timeout and cancellation.
     fn commit_patience(&self, state: &TxnState) -> Patience {
         Patience { commit: Some(Arc::clone(&self.live)), ..self.patience(state) }
     }
 
-    /// A commit that nobody wanted any more, and that did not take effect, does not ask for another attempt.
+    /// Reports an aborted commit as stopped if it was cancelled, so that the caller does not retry it.
     fn unless_stopped<T>(&self, result: Result<T, KvError>) -> Result<T, KvError> {
         match result {
             Err(KvError::Retry { .. }) if self.live.stop.is_said() => Err(KvError::Stopped),
@@ -224,7 +224,8 @@ impl Txn {
         }
     }
 
-    /// Takes in an answer to a locking read. Nothing in it is newer than the timestamp.
+    /// Records the registration in a reply to a locking read. Returns the results and an upper bound of their
+    /// timestamps.
     fn accept(&self, shard: &Shard, response: Response) -> Result<(Vec<ReadResult>, Timestamp), KvError> {
         self.live.traffic.note(shard.group(), shard.leader() != Some(self.core.node), &response);
         match response {
@@ -238,7 +239,7 @@ impl Txn {
         }
     }
 
-    /// Remembers an error after which the transaction is of no use.
+    /// Marks the transaction dead if `result` demands a retry.
     pub(crate) fn note<T>(&self, result: Result<T, KvError>) -> Result<T, KvError> {
         if let Err(error @ KvError::Retry { .. }) = &result {
             let mut state = self.live.state.lock();
@@ -249,8 +250,8 @@ impl Txn {
         result
     }
 
-    /// Reads a key from its leader if both are cached: no future is boxed, no task is switched, and nothing is
-    /// allocated but the request. `None` where that did not work, for whatever reason.
+    /// Fast path of a locking point read when the shard and its leader are cached. It boxes no future and allocates
+    /// only the request. Returns `None` if the caller must take the general path.
     async fn get_quickly(
         &self,
         key: &Key,
@@ -279,6 +280,7 @@ impl Txn {
         Some(value)
     }
 
+    /// Locks and reads one key at its leader (life of a write, step 3).
     async fn get_stored(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
         if let Some(result) = self.get_quickly(&key, locking).await {
             let (value, newest) = self.note(result)?;
@@ -293,8 +295,8 @@ impl Txn {
         Ok(value)
     }
 
-    /// What the transaction itself wrote to a key, where that alone answers a read. A locking read that does not wait
-    /// has to ask the shard all the same, to learn of others.
+    /// The transaction's own write of `key`, if that answers the read. NOWAIT and SKIP LOCKED reads must still ask the
+    /// shard, to detect other lock holders.
     fn own_write(&self, key: &Key, locking: Locking) -> Result<Option<Option<Bytes>>, KvError> {
         let state = self.live.state.lock();
         state.check_open()?;
@@ -304,8 +306,8 @@ impl Txn {
         Ok(state.buffer.get(key).cloned())
     }
 
-    /// Tells all shards that the transaction is over. Answers are not waited for: locks of which a shard does not
-    /// learn expire, and this is sent on the same connections as everything before it.
+    /// Sends `Rollback` to all touched shards without waiting. It follows earlier requests on the same connections, and
+    /// if it is lost the locks expire.
     fn abandon(&self) {
         let touched = {
             let mut state = self.live.state.lock();
@@ -331,7 +333,7 @@ impl Txn {
 }
 
 impl Txn {
-    /// Ends a load: its writes are at the shards, and one decision shows them all.
+    /// Commits a large transaction whose writes are hidden at the shards.
     async fn commit_load(&self) -> Result<Timestamp, KvError> {
         self.hide_buffer().await?;
         let (sent, bounds, patience) = {
@@ -360,11 +362,11 @@ impl Core {
 pub(crate) struct LockingReader<'a> {
     txn: &'a Txn,
     locking: Locking,
-    /// Where rows are skipped: how many are wanted, and when they were found.
+    /// For SKIP LOCKED: the most rows to lock, and the timestamp at which they were found.
     free: Option<(u32, Timestamp)>,
-    /// The read belongs to the commit, and ends when nobody wants that any more.
+    /// The read validates the read set, so cancelling the commit interrupts it.
     is_end: bool,
-    /// The newest of what was read.
+    /// The greatest row timestamp read so far, in nanoseconds.
     newest: AtomicU64,
 }
 
@@ -373,7 +375,7 @@ impl<'a> LockingReader<'a> {
         LockingReader { txn, locking, free: None, is_end: false, newest: AtomicU64::new(0) }
     }
 
-    /// Locks what the commit proves.
+    /// A reader that locks the read set for validation.
     pub(crate) fn prover(txn: &'a Txn) -> Self {
         LockingReader { is_end: true, ..LockingReader::new(txn, Locking::SHARED) }
     }
@@ -411,11 +413,11 @@ impl Reader for LockingReader<'_> {
         if let (Some((most, since)), ReadMode::Locking { wait, .. }) = (self.free, &mut mode) {
             *wait = WaitPolicy::SkipLocked { most, since };
         }
-        // Locking again under the same registration is the same as locking once.
+        // Resending is safe: locking under the same registration is idempotent.
         let make = || Request::Read { mode, ops: ops.clone() };
         let asked = Instant::now();
         let response = self.txn.core.ask(shard, tries, Resend::Always, &make).await;
-        // What the commit proves is a part of the commit.
+        // Validation counts as commit time, not as lock wait.
         if !self.is_end {
             self.txn.live.waited.note_locks(asked.elapsed());
         }
@@ -429,7 +431,7 @@ impl Reader for LockingReader<'_> {
 impl Drop for Txn {
     fn drop(&mut self) {
         self.abandon();
-        // A commit that nobody waited for to the end has left it listed.
+        // If the commit's future was dropped, the transaction is still listed.
         self.unlist();
     }
 }
@@ -581,7 +583,8 @@ impl KvTxn for Txn {
         {
             let mut state = self.open()?;
             state.load.check_whole()?;
-            // It may be planned on a schema that came into force after the last read.
+            // Life of a write, step 4. Advance `since`, because the write may be planned on a schema version that took
+            // effect after the last read.
             state.bounds.since = self.core.latest();
             state.view.wrote();
             state.buffer.write(writes)?;
@@ -699,7 +702,7 @@ impl KvTxn for Txn {
                 .then(|| (state.bounds.above, self.commit_patience(&state)))
         };
         if let Some((above, patience)) = unproved {
-            // The shard that is written need not be one that was read.
+            // The commit must be above the snapshot, which a written shard may never have seen.
             patience.unless_stopped(self.core.wait_past(above)).await?;
         }
         if self.live.state.lock().load.is_begun() {
@@ -757,7 +760,7 @@ impl KvTxn for Txn {
             match &state.phase {
                 Phase::Open => {}
                 Phase::Dead(error) => return Err(error.clone()),
-                // It has said already how it ends.
+                // The commit has started or the transaction has ended.
                 Phase::Sent | Phase::Ended => return Ok(()),
             }
             state.phase = Phase::Ended;

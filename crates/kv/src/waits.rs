@@ -19,17 +19,17 @@ fn add(sum: &AtomicU64, time: Duration) {
 }
 
 impl Waited {
-    /// A read that locks was answered.
+    /// Adds the duration of a locking read.
     pub(crate) fn note_locks(&self, time: Duration) {
         add(&self.locks, time);
     }
 
-    /// A replicated commit waited for its timestamp to pass.
+    /// Adds commit wait that remained after replication.
     pub(crate) fn note_commit(&self, time: Duration) {
         add(&self.commit, time);
     }
 
-    /// So long after its beginning a commit's timestamp had passed for certain.
+    /// Adds the time from the start of a commit until its timestamp had certainly passed.
     pub(crate) fn note_whole(&self, time: Duration) {
         add(&self.whole, time);
     }
@@ -39,7 +39,7 @@ impl Waited {
         Duration::from_nanos(self.locks.load(Ordering::Relaxed))
     }
 
-    /// The sums, which begin anew.
+    /// Returns and resets the sums.
     pub(crate) fn take(&self) -> Waits {
         let take = |sum: &AtomicU64| Duration::from_nanos(sum.swap(0, Ordering::Relaxed));
         let (locks, commit, whole) = (take(&self.locks), take(&self.commit), take(&self.whole));

@@ -8,14 +8,14 @@
 //!
 //! ```text
 //!             Proof  Shared  Exclusive  Certify
-//!  Proof        +      +         +         -       what a commit has read without locks, until it has its timestamp
+//!  Proof        +      +         +         -       a read that a commit validates
 //!  Shared       +      +         -         -       a read
 //!  Exclusive    +      -         -         -       a read or write that another write may follow
 //!  Certify      -      -         -         -       writes that take effect
 //! ```
-//! A transaction that writes locks exclusively at first, and certifies at its end. So a commit that proves its reads does not wait
-//! for those who have locked them and do nothing, and its proof holds up other commits alone, as long as it takes (two-version
-//! two-phase locking: Bernstein, Hadzilacos, Goodman 1987, section 5.4).
+//! A writer first locks exclusively, and upgrades to `Certify` when it commits. Read validation (`Proof`) therefore
+//! does not wait for idle holders of exclusive locks, and blocks only other commits. This is two-version two-phase
+//! locking (Bernstein, Hadzilacos, Goodman 1987, section 5.4).
 //!
 //! # Rules (Rosenkrantz, Stearns, Lewis 1978; Spanner, section 4.2.1)
 //!
@@ -27,10 +27,10 @@
 //!    older waiter                         waits behind     WouldBlock    waits behind a Prepare, else WouldDeadlock
 //!    younger waiter                       passes it        passes it     passes it
 //! ```
-//! A *pinned* transaction is committing or prepared: its fate is being decided elsewhere, it requests nothing more, so
-//! that waiting for it can't close a cycle. Everybody else waits only for older ones; hence no deadlock. Waiters are
-//! ordered by age, not by arrival: an old exclusive waiter is passed only by the finitely many transactions older than
-//! itself, so that a stream of shared locks can't starve it.
+//! A *pinned* transaction is committing or prepared. It requests no more locks, so waiting for it cannot close a cycle.
+//! All other waits are for older transactions, so there is no deadlock. Waiters are ordered by age, not by arrival.
+//! Only the finitely many older transactions can pass an exclusive waiter, so a stream of shared locks cannot starve
+//! it.
 //!
 //! A younger holder is wounded only when nothing else stands in the way, since a wound that does not let the requester
 //! proceed is wasted work.

@@ -1,4 +1,4 @@
-//! Acquisition, release, wounds and queues.
+//! The lock table's state, and the operations that acquire and release locks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -8,16 +8,16 @@ use smallvec::SmallVec;
 
 use crate::segments::{Holders, Segments, add_holder, remove_holder};
 
-/// How strong a lock is; each is as good as those before it.
+/// Lock modes, from weakest to strongest. Each mode includes the weaker ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum Mode {
-    /// What was read is not overwritten by a commit. Others may lock it to write it later.
+    /// For read validation. Blocks commits to the keys, but not exclusive locks.
     Proof,
     /// For reads; compatible with itself.
     Shared,
     /// For a read that precedes a write.
     Exclusive,
-    /// For a write that takes effect now; compatible with nothing.
+    /// For a write that is being committed or prepared; conflicts with every mode.
     Certify,
 }
 
@@ -31,7 +31,7 @@ impl Mode {
     }
 }
 
-/// Names a request that may wait. Unique among those that wait.
+/// Identifies a request. Unique among the waiting requests.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Ticket(pub u64);
 
@@ -47,14 +47,13 @@ pub enum Target {
 /// One lock of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Need {
-    /// What.
     pub target: Target,
-    /// How.
     pub mode: Mode,
 }
 
 impl Need {
-    /// The point at whose queue it is waited for. Proofs and those who certify have other rivals than a queue's front.
+    /// The key in whose queue this need waits. `Proof` and `Certify` needs do not queue: they can be grantable while
+    /// the front of the queue is not.
     fn queue(&self) -> Option<&Key> {
         match (&self.target, self.mode) {
             (Target::Point(key), Mode::Shared | Mode::Exclusive) => Some(key),
@@ -63,14 +62,15 @@ impl Need {
     }
 }
 
-/// What a request does about a conflict; the table in the crate's essay has it in full.
+/// How a request handles a conflict. The crate documentation has the full table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Discipline {
     /// Wounds the younger, waits for the older.
     WoundWait,
     /// Neither waits nor wounds.
     NoWait,
-    /// Waits for pinned transactions only: what asks is maybe prepared at another shard. Pinned as soon as granted.
+    /// Never waits for an unpinned holder, because the requester may already be prepared at another shard. A grant pins
+    /// the requester.
     Prepare,
 }
 
@@ -79,7 +79,7 @@ pub enum Discipline {
 pub enum Acquired {
     /// Every lock is held.
     Granted,
-    /// An event will name the ticket.
+    /// The request is queued. An [`Event`] will report its ticket.
     Waiting,
     /// Not free ([`Discipline::NoWait`]).
     WouldBlock,
@@ -87,25 +87,25 @@ pub enum Acquired {
     WouldDeadlock,
 }
 
-/// What happened to others, or to a ticket that waited.
+/// A side effect of an operation on a waiting request or on another transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
     /// A ticket that waited holds all its locks.
     Granted(Ticket),
     /// A ticket that waited would wait for an older unpinned holder ([`Discipline::Prepare`]).
     WouldDeadlock(Ticket),
-    /// A ticket waited for a lock when its transaction was pinned, which takes no more. Its request was given up by those who
-    /// end the transaction.
+    /// A waiting request was dropped because its transaction was pinned, and may take no more locks. The gateway had
+    /// already given up on it.
     Outlived(Ticket),
     /// A transaction lost all its locks, and its tickets will never be granted.
     Wounded {
         /// The victim.
         txn: TxnId,
-        /// Who needed its locks.
+        /// The older transaction.
         by: TxnId,
         /// The key that was needed, or the first one of the span.
         key: Key,
-        /// Its requests that waited.
+        /// The victim's waiting requests.
         tickets: Vec<Ticket>,
     },
 }
@@ -115,33 +115,30 @@ pub enum Event {
 pub enum Tried {
     /// The lock was held already.
     Held,
-    /// It is held from now on.
+    /// The lock was newly granted.
     Taken,
-    /// Something is in the way, and nothing has changed.
+    /// The lock was not granted, and the table is unchanged.
     Refused,
 }
 
-/// One line of a listing.
+/// A held or awaited lock, for status pages.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LockView {
-    /// What.
     pub span: Span,
-    /// Who.
     pub txn: TxnId,
-    /// How.
     pub mode: Mode,
     /// False for a waiter.
     pub granted: bool,
 }
 
-/// So many keys that were released one by one may still be named by their owner.
+/// Most released keys that may stay in [`Owner::points`] before the list is compacted.
 const STALE_MAX: usize = 1 << 18;
 
 #[derive(Default, Debug)]
 struct Owner {
-    /// The keys that it holds, and some that it has released.
+    /// The locked keys, and some that were released since.
     points: Vec<Key>,
-    /// How many of them it has released.
+    /// The number of released keys in `points`.
     stale: usize,
     spans: Vec<Span>,
     pinned: bool,
@@ -181,12 +178,12 @@ pub struct LockTable {
     owners: BTreeMap<TxnId, Owner>,
     waiters: BTreeMap<WaiterKey, Waiter>,
     tickets: BTreeMap<Ticket, TxnId>,
-    /// Those that wait for a point in one of the two modes in which they queue up.
+    /// Per-key queues of the waiters for shared and exclusive point locks.
     waiting_points: BTreeMap<Key, BTreeSet<WaiterKey>>,
-    /// The others: they wait for a span, for a proof, or to certify.
+    /// All other waiters: for spans, or in mode `Proof` or `Certify`.
     waiting_widely: BTreeSet<WaiterKey>,
-    /// Those of the waiters that prepare. An older transaction that gets, or queues for, what one of them waits for
-    /// would make it wait for the unpinned, so it is looked at again.
+    /// Waiters under [`Discipline::Prepare`]. They must not wait for an unpinned transaction, so they are checked again
+    /// when an older one takes or queues for an overlapping lock.
     preparing: BTreeSet<WaiterKey>,
 }
 
@@ -196,8 +193,8 @@ impl LockTable {
         Self::default()
     }
 
-    /// Takes a point lock when nothing at all is in the way, without allocating for the request. To certify what is locked
-    /// already takes nothing from others that they could have had, and counts as held.
+    /// Fast path: takes a free point lock without allocating a request. An upgrade from `Exclusive` to `Certify` counts
+    /// as [`Tried::Held`], because other writers were already excluded.
     pub fn try_point(&mut self, txn: TxnId, key: &Key, mode: Mode) -> Tried {
         if !self.waiters.is_empty() {
             let need = Need { target: Target::Point(key.clone()), mode };
@@ -246,8 +243,8 @@ impl LockTable {
         answer
     }
 
-    /// Takes all of `needs`, in order, keeping what it gets while it waits for the rest. What happens to others goes to
-    /// `events`.
+    /// Takes the locks in `needs` in order, and keeps the granted ones while it waits for the rest. Effects on other
+    /// requests are appended to `events`.
     ///
     /// # Panics
     /// When `ticket` waits already, or `txn` is pinned and asks for more than it has.
@@ -293,7 +290,7 @@ impl LockTable {
         work.extend(self.preparing.iter().filter(|k| self.waiters.contains_key(*k)).filter(hit));
     }
 
-    /// The transaction's fate is being decided: it is never wounded any more, and takes no more locks.
+    /// Marks a transaction as committing or prepared: it can no longer be wounded or take locks.
     pub fn pin(&mut self, txn: TxnId, events: &mut Vec<Event>) {
         let mut work = BTreeSet::new();
         self.pin_owner(txn, &mut work, events);
@@ -310,7 +307,7 @@ impl LockTable {
         if self.waiters.is_empty() {
             return;
         }
-        // Another copy of the request that pins has all that it needs by now, and stays.
+        // A duplicate of the pinning request already holds all its locks, so it stays.
         let lacks = |waiter: &Waiter| waiter.needs.iter().any(|n| !self.holds(&txn, &n.target, n.mode));
         let mine = self.waiters.range((txn, Ticket(0))..=(txn, Ticket(u64::MAX)));
         let outlived: Vec<WaiterKey> =
@@ -321,7 +318,7 @@ impl LockTable {
         }
     }
 
-    /// Drops all that a transaction holds and waits for. Returns its tickets that waited.
+    /// Drops a transaction's locks and waiting requests. Returns the tickets of those requests.
     pub fn release(&mut self, txn: TxnId, events: &mut Vec<Event>) -> Vec<Ticket> {
         let mut work = BTreeSet::new();
         let tickets = self.drop_owner(txn, &mut work);
@@ -329,7 +326,7 @@ impl LockTable {
         tickets
     }
 
-    /// Drops the locks of single keys, which something else protects from now on. Those of spans stay.
+    /// Releases point locks whose keys the caller now protects by other means. Span locks stay.
     pub fn release_points(&mut self, txn: TxnId, keys: Vec<Key>, events: &mut Vec<Event>) {
         if self.owners.get(&txn).is_none_or(|owner| owner.points.is_empty()) {
             return;
@@ -355,7 +352,7 @@ impl LockTable {
             owner.points.clear();
             owner.stale = 0;
         } else if owner.stale > STALE_MAX {
-            // To look for each key takes long, so that it is done for many at once.
+            // Compaction looks up every key, so it runs rarely.
             let holds = |key: &Key| self.points.get(key).is_some_and(|h| h.iter().any(|(t, _)| *t == txn));
             owner.points.retain(holds);
             owner.stale = 0;
@@ -363,7 +360,7 @@ impl LockTable {
         self.settle(work, events);
     }
 
-    /// A request does not wait any more. What it got so far stays with the transaction.
+    /// Cancels a waiting request. The transaction keeps the locks already granted.
     pub fn cancel(&mut self, ticket: Ticket, events: &mut Vec<Event>) {
         let Some(txn) = self.tickets.get(&ticket).copied() else { return };
         let mut work = BTreeSet::new();
@@ -383,8 +380,8 @@ impl LockTable {
         }
     }
 
-    /// True when the need is to certify what the transaction has locked. Only proofs are in the way of that: those who wait for
-    /// other locks wait for this transaction in any case.
+    /// True if the need upgrades the transaction's own exclusive lock to `Certify`. Only `Proof` locks can block that:
+    /// all other waiters are waiting for this transaction anyway.
     fn certifies(&self, txn: &TxnId, need: &Need) -> bool {
         need.mode == Mode::Certify && self.holds(txn, &need.target, Mode::Exclusive)
     }
@@ -456,7 +453,7 @@ impl LockTable {
             .flatten()
     }
 
-    /// What stands between `txn` and `need`.
+    /// Applies the wound-wait rules to the holders and the older waiters that conflict with `need`.
     fn obstacle(&self, txn: &TxnId, need: &Need, discipline: Discipline) -> Obstacle {
         if self.holds(txn, &need.target, need.mode) {
             return Obstacle::None;
@@ -525,7 +522,7 @@ impl LockTable {
             return;
         }
         match &need.target {
-            // Nobody queues for a proof, or stands in the way of one there.
+            // Point queues hold only shared and exclusive waiters, which block neither of these.
             _ if certifies || need.mode == Mode::Proof => {}
             Target::Point(key) => {
                 if let Some(queue) = self.waiting_points.get(key) {
@@ -562,7 +559,7 @@ impl LockTable {
         }
     }
 
-    /// Carries a waiter on as far as it gets. A waiter that can't go on is indexed by what it waits for.
+    /// Grants a waiter's needs in order. If one is blocked, queues the waiter for it.
     fn attempt(
         &mut self,
         key: WaiterKey,
@@ -695,8 +692,8 @@ impl LockTable {
         mine.into_iter().map(|(_, ticket)| ticket).collect()
     }
 
-    /// Waiters that may go on, since something at `target` was released. Of a queue at one key only the front can: who
-    /// stands behind a conflicting older waiter is blocked by it, whether that one goes on waiting or becomes a holder.
+    /// Adds to `work` the waiters that a release of `target` may unblock. In a key's queue only the front qualifies: a
+    /// conflicting older waiter blocks the rest, whether it keeps waiting or gets the lock.
     fn candidates(&self, target: &Target, work: &mut BTreeSet<WaiterKey>) {
         let front = |queue: &BTreeSet<WaiterKey>, work: &mut BTreeSet<WaiterKey>| {
             let first = queue.first().map(|key| key.0);
@@ -734,7 +731,7 @@ impl LockTable {
         }
     }
 
-    /// Checks the invariants of the crate's essay.
+    /// Checks the invariants listed in the crate documentation.
     ///
     /// # Panics
     /// When one does not hold.

@@ -1,10 +1,11 @@
 //! Multi-version reads and writes over a [`Reader`].
 //!
-//! A row is a user key with all its versions, which lie next to each other, newest first (see
-//! [`meridian_keys::version`]). A version is a value or a tombstone, told apart by the first byte of what is stored.
-//! A read at `t` looks at nothing but timestamps: the row's newest version at or below `t`, or none where that is a
-//! tombstone. The exception are [hidden versions](Marks), of which a shard says who sees them; whoever reads without knowing of
-//! marks takes them for committed, which is right once all are.
+//! A row is a user key with all its versions, stored together, newest first (see [`meridian_keys::version`]). The first
+//! stored byte tells a value from a tombstone. A read at `t` returns the newest version at or below `t`, or nothing if
+//! that is a tombstone.
+//!
+//! Large transactions write hidden versions, whose visibility the shard describes by [`Marks`]. A read without marks
+//! treats them as committed, so it is correct only if all of them are.
 //!
 //! ```text
 //!              newest                        oldest
@@ -15,10 +16,10 @@
 //! The crate knows nothing of locks, of safe time or of who may read when: a caller reads at `t` only once no commit at
 //! or below `t` can come any more (I-8), and not below the garbage-collection horizon.
 //!
-//! Cost: a point read is one seek ([`Rows`] spares many of them a cursor each), bounded to its row so that an engine can ask its bloom filter,
-//! and none where the reader remembers the row. A scan steps over the
-//! versions it does not want, and seeks past them where there are many (`STEPS_BEFORE_SEEK`), so that its cost grows
-//! with the rows, not with their history. All rows of a page share one allocation.
+//! Cost: a point read is one seek, bounded to its row so that the engine can use its bloom filter. A cached row needs
+//! no seek, and [`Rows`] shares one cursor among many reads. A scan steps over unwanted versions, and seeks past long
+//! runs of them (`STEPS_BEFORE_SEEK`), so its cost follows the number of rows, not of versions. All rows of a page
+//! share one allocation.
 //!
 //! Versioned storage as in Spanner (OSDI 2012), section 4; the layout of keys in `meridian-keys`.
 
@@ -49,7 +50,7 @@ use meridian_types::{Span, Timestamp};
 /// So many versions are stepped over before a seek: a step costs a tenth of a seek, and most rows have few versions.
 const STEPS_BEFORE_SEEK: u32 = 8;
 
-/// First byte of a stored tombstone, which is all of it.
+/// The single byte of a stored tombstone.
 const TOMBSTONE: u8 = 0x00;
 /// First byte of a stored value.
 const VALUE: u8 = 0x01;
@@ -64,9 +65,9 @@ pub type Versions = Vec<(Timestamp, Option<Bytes>)>;
 /// The version of a row that a read sees.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Seen {
-    /// Where the version lies.
+    /// The timestamp in the version's key.
     pub commit: Timestamp,
-    /// From when on it is seen: above `commit` where a mark hid it at first.
+    /// When the version became visible. Above `commit` if it was hidden at first.
     pub since: Timestamp,
     /// `None` for a tombstone.
     pub value: Option<Bytes>,
@@ -92,7 +93,7 @@ pub fn get_marked<R: Reader + ?Sized>(
     Ok(look(reader, key, at, marks)?.and_then(|seen| Some((seen.commit, seen.value?))))
 }
 
-/// As [`get_marked`], with tombstones and with when they came.
+/// Like [`get_marked`], but also returns tombstones, and the time at which the version became visible.
 pub fn look<R: Reader + ?Sized>(
     reader: &R,
     key: &[u8],
@@ -114,7 +115,7 @@ pub fn look<R: Reader + ?Sized>(
         Recall::Newest { .. } => None,
         Recall::Unknown(ticket) => ticket,
     };
-    // A reader that remembers wants the newest version, which is mostly the one that is asked for.
+    // The row cache needs the newest version, which is usually also the one that the read wants.
     let from = if ticket.is_some() { Timestamp::MAX } else { at };
     let mut cursor = reader.cursor(Family::Data, &version::versions_from(key, from));
     if !cursor.first()? {
@@ -134,7 +135,7 @@ pub fn look<R: Reader + ?Sized>(
     newest_shown(&mut *cursor, at, marks, |_| true)
 }
 
-/// The first version from the cursor on that is not hidden, as long as the row lasts.
+/// The first visible version of the row, from the cursor's position on.
 fn newest_shown(
     cursor: &mut dyn Cursor,
     at: Timestamp,
@@ -154,14 +155,13 @@ fn newest_shown(
     }
 }
 
-/// Looks at one row after another, as [`get`] does at one; cheaper for many, because the cursor is made once.
+/// Point reads that share one cursor. Cheaper than [`get`] for many rows.
 pub struct Rows<'a> {
     cursor: Box<dyn Cursor + 'a>,
     marks: Option<&'a Marks>,
 }
 
 impl<'a> Rows<'a> {
-    /// Of what the reader shows.
     pub fn new<R: Reader + ?Sized>(reader: &'a R, marks: Option<&'a Marks>) -> Self {
         Rows { cursor: reader.rows(), marks }
     }
@@ -235,7 +235,7 @@ pub fn write_version(batch: &mut WriteBatch, key: &[u8], at: Timestamp, value: O
     }
 }
 
-/// Appends to two buffers the key and the value under which the Data family has a version, for sorted files.
+/// Appends a version's stored key and value to two buffers, for sorted files.
 pub fn push_version(
     (row, stored): (&mut Vec<u8>, &mut Vec<u8>),
     key: &[u8],
@@ -262,7 +262,7 @@ fn value_of(cursor: &dyn Cursor) -> Result<Option<&[u8]>, StorageError> {
     Ok(split_stored(cursor.value(), cursor.key())?.1)
 }
 
-/// Whether a read at `at` sees a version with this mark, if any, that lies at or below `at`.
+/// True if a read at `at` sees a version with this mark. The version itself must be at or below `at`.
 fn is_shown(mark: Option<Timestamp>, at: Timestamp, marks: Option<&Marks>) -> bool {
     match (mark, marks) {
         (Some(mark), Some(marks)) => marks.show(mark, at),
@@ -270,7 +270,7 @@ fn is_shown(mark: Option<Timestamp>, at: Timestamp, marks: Option<&Marks>) -> bo
     }
 }
 
-/// From when on a version with this mark, if any, is seen; `None` while it is hidden.
+/// When a version with this mark became visible; `None` while it is hidden.
 fn shown_since(mark: Option<Timestamp>, commit: Timestamp, marks: Option<&Marks>) -> Option<Timestamp> {
     let (Some(mark), Some(marks)) = (mark, marks) else { return Some(commit) };
     match marks.shown.get(&mark) {
@@ -279,7 +279,7 @@ fn shown_since(mark: Option<Timestamp>, commit: Timestamp, marks: Option<&Marks>
     }
 }
 
-/// The mark and the value in what is stored for the version (or row) `key`. The value is `None` for a tombstone.
+/// Splits a stored version into its mark and its value, which is `None` for a tombstone. `key` is for error messages.
 fn split_stored<'a>(
     stored: &'a [u8],
     key: &[u8],

@@ -26,11 +26,10 @@ pub struct ScanOptions<'a> {
 /// Rows of a scan, in its order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Page {
-    /// The rows.
     pub rows: KeyValues,
     /// What is left of the span, `None` when the scan is complete. May hold no rows.
     pub resume: Option<Span>,
-    /// When the newest of the rows came, or went.
+    /// The time of the latest write or deletion that the scan saw.
     pub newest: Timestamp,
 }
 
@@ -67,7 +66,7 @@ pub(crate) fn scan_with(cursor: &mut dyn Cursor, options: &ScanOptions<'_>) -> R
 pub(crate) fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), StorageError> {
     let ScanOptions { at, marks, .. } = *page.options;
     let mut row = Vec::new();
-    // Whether the row's visible version was met, and the moves since its first one, or since the visible one.
+    // `is_read`: the row's visible version was found. `steps`: cursor moves since then, or since the row began.
     let (mut is_read, mut steps) = (false, 0);
     let mut more = cursor.first()?;
     while more {
@@ -94,7 +93,7 @@ pub(crate) fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Re
             }
         }
         page.is_newest &= is_read;
-        // What is hidden lies where a seek would lead.
+        // Always step over a hidden version: a seek to `at` would not get past it.
         more = match (steps < STEPS_BEFORE_SEEK || is_hidden, is_read) {
             (true, _) => cursor.next()?,
             (false, false) => seek_version(cursor, &mut row, at)?,
@@ -108,8 +107,8 @@ pub(crate) fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Re
     Ok(())
 }
 
-/// Visits rows in descending order. At the top of the loop the cursor is on the oldest version of a row, and moves
-/// towards newer ones; the last that is not too new is the one.
+/// Visits rows in descending order. Each iteration starts on a row's oldest version and moves to newer ones. The last
+/// visible version at or below `at` is the result.
 fn backward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), StorageError> {
     let at = page.options.at;
     let mut row = Vec::new();
@@ -163,7 +162,7 @@ fn backward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), S
     Ok(())
 }
 
-/// Whether the version under the cursor, which is not too new, is seen.
+/// True unless a mark hides the version under the cursor, which must be at or below `at`.
 fn is_visible(cursor: &dyn Cursor, options: &ScanOptions<'_>) -> Result<bool, StorageError> {
     match options.marks {
         None => Ok(true),
@@ -171,7 +170,7 @@ fn is_visible(cursor: &dyn Cursor, options: &ScanOptions<'_>) -> Result<bool, St
     }
 }
 
-/// From when on the version under the cursor, which is visible, has been seen.
+/// When the visible version under the cursor became visible.
 fn seen_since(cursor: &dyn Cursor, options: &ScanOptions<'_>) -> Result<Timestamp, StorageError> {
     let commit = split(cursor)?.1;
     match options.marks {
@@ -213,7 +212,7 @@ fn skip_backward(cursor: &mut dyn Cursor, row: &[u8]) -> Result<bool, StorageErr
     cursor.seek_before(row)
 }
 
-/// After so many rows a page takes it that it will be full, and makes room for the rest at once.
+/// After this many rows, the builder expects a full page and reserves its memory at once.
 const ROWS_BEFORE_ROOM: usize = 256;
 
 /// Collects rows.
@@ -225,9 +224,9 @@ pub(crate) struct PageBuilder<'a> {
     ends: Vec<(usize, usize)>,
     full: bool,
     newest: Timestamp,
-    /// Going forward, no version was passed over that a later read might see.
+    /// The forward scan skipped no version that a later read might see.
     is_newest: bool,
-    /// Going forward, a version was seen that had been hidden.
+    /// The forward scan saw a version that has a mark.
     has_marks: bool,
 }
 
@@ -264,14 +263,14 @@ impl<'a> PageBuilder<'a> {
         self.keys.len() + self.values.len()
     }
 
-    /// From when on all reads see these rows, until something is written; `None` where later ones see others.
+    /// The timestamp from which all reads see this page, until the next write. `None` if newer versions already exist.
     pub(crate) fn lasts_since(&self) -> Option<Timestamp> {
-        // A read without marks knows of them only that all are shown by its own time.
+        // A read without marks knows only that marked versions are visible at its own timestamp.
         let is_unknown = self.has_marks && self.options.marks.is_none();
         self.is_newest.then_some(if is_unknown { self.options.at } else { self.newest })
     }
 
-    /// The page; one that is `held` is about to stay in memory.
+    /// Builds the page. `held` accounts for its memory if it goes into the page cache.
     pub(crate) fn finish(self, held: Option<HeldBytes>) -> Page {
         let rows = match held {
             Some(held) => KeyValues::kept((self.keys, self.values), self.ends, held),

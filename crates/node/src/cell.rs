@@ -1,4 +1,4 @@
-//! One replica on this node: the state machine behind its lock, and who waits for its answers.
+//! One replica on this node: the state machine behind its lock, and its pending requests.
 //!
 //! ```text
 //!   Serving --snapshot complete--> Installing --installed--> Serving
@@ -22,16 +22,15 @@ use crate::resting::{NEVER_IDLE, Rest};
 use crate::size::Size;
 use crate::stalled::Stall;
 
-/// Who waits for an answer.
+/// The recipient of a reply.
 #[derive(Debug)]
 pub(crate) enum Waiter {
     /// A gateway on this node.
     Local(oneshot::Sender<Result<Response, CallError>>),
     /// A gateway on another node.
     Remote {
-        /// Which node.
         peer: NodeId,
-        /// Its name for the call.
+        /// The caller's id for the call.
         call: u64,
     },
 }
@@ -42,7 +41,7 @@ pub(crate) enum Phase {
     Serving,
     /// A snapshot replaces the data; requests are redirected and messages dropped.
     Installing,
-    /// The node has stopped: whatever comes is dropped, so that nothing is written to the engines any more.
+    /// The node has stopped. All inputs are dropped, so nothing more is written to the engines.
     Stopped,
 }
 
@@ -56,29 +55,29 @@ pub(crate) struct Core {
     pub(crate) applied: Slot,
     /// The data engine has been told to make everything up to here durable.
     pub(crate) durable: Slot,
-    /// What was applied when logs were last looked at.
+    /// The applied slot at the last check of log sizes.
     pub(crate) measured: Slot,
     /// Batches at the apply thread: while there are any, every later batch goes there too, to keep the order.
     pub(crate) applies_queued: usize,
     /// The group that the batch of the present step absorbs.
     pub(crate) absorbed: Option<GroupId>,
-    /// Whether beats stand in for what the replica would do by itself.
+    /// Whether the group rests, with node-wide beats in place of its own heartbeats.
     pub(crate) rest: Rest,
-    /// The last slot when it was looked at last, and since when (by the oscillator) it is that.
+    /// The last slot at the previous idle check. It has not changed since `idle_since` (monotonic time).
     pub(crate) idle_at: Slot,
     pub(crate) idle_since: Timestamp,
-    /// Where its clients are, while it leads.
+    /// Which nodes send requests to this leader.
     pub(crate) demand: Demand,
-    /// What it is asked for, while it leads.
+    /// The request load on this leader.
     pub(crate) heat: Heat,
-    /// What its shard takes on the disk, when that was looked at last.
+    /// The last estimate of the shard's size on disk.
     pub(crate) size: Option<Size>,
-    /// Whether what it proposes is chosen, while it leads.
+    /// Detects a leader whose proposals are not being chosen.
     pub(crate) stall: Stall,
 }
 
 impl Core {
-    /// What it is asked for; nothing on any other replica than the leader.
+    /// The request load; zero unless this replica leads.
     pub(crate) fn work(&self) -> ShardWork {
         if !self.is_leading {
             return ShardWork::default();
@@ -92,9 +91,9 @@ impl Core {
 pub(crate) struct Cell {
     pub(crate) group: GroupId,
     pub(crate) core: Mutex<Core>,
-    /// The oscillator's reading at which the timer will tick it; `u64::MAX` for never.
+    /// The monotonic time of the next tick; `u64::MAX` if none is scheduled.
     pub(crate) scheduled: AtomicU64,
-    /// A copy of whether it rests, for those who pass by without the lock.
+    /// Whether the group rests; a copy that can be read without the lock.
     pub(crate) rests: AtomicBool,
     /// A copy of the replica's garbage-collection horizon, in nanoseconds, for reads that are done without the lock.
     pub(crate) horizon: AtomicU64,
@@ -133,8 +132,7 @@ impl Cell {
     }
 }
 
-/// An answer and who gets it.
 pub(crate) type Reply = (Waiter, Result<Response, ShardError>);
 
-/// A read to be done outside of the lock, and who gets the answer; `None` is the caller of the step.
+/// A read to execute outside the lock, and its recipient. `None` stands for the caller of the step.
 pub(crate) type Reading = (Option<Waiter>, Serve);

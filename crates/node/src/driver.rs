@@ -1,4 +1,4 @@
-//! Steps a replica and carries out what it asks for.
+//! Steps a replica and carries out its outputs.
 //!
 //! ```text
 //!   lock ----------------------------------------------------------------------------------- unlock
@@ -47,14 +47,14 @@ pub(crate) struct ApplyJob {
 }
 
 impl ApplyJob {
-    /// A new replica counts in quorums of its group, and the log of an absorbed one goes: neither bears a crash that loses
-    /// the batch.
+    /// True if the batch must survive a crash: a new replica starts to count in quorums, and an absorbed one loses its
+    /// log.
     fn is_synced(&self) -> bool {
         !self.create.is_empty() || self.absorbed.is_some()
     }
 }
 
-/// What a step leaves to be done without the lock.
+/// The outputs of a step that are handled after the lock is released.
 #[derive(Default)]
 pub(crate) struct Effects {
     replies: SmallVec<[Reply; 2]>,
@@ -64,22 +64,21 @@ pub(crate) struct Effects {
     snapshot_to: SmallVec<[NodeId; 1]>,
     close: SmallVec<[(NodeId, Timestamp); 1]>,
     campaign: SmallVec<[Arc<Cell>; 0]>,
-    /// The generation of the descriptor without this node.
+    /// Set if this node was removed from the group: the generation of that change.
     removed: Option<u64>,
 }
 
-/// How a request began.
+/// The state of a request after its first step.
 pub(crate) enum Begun {
-    /// Answered.
     Ready(Result<Response, ShardError>),
-    /// The waiter will be told.
+    /// The reply will go to the [`Waiter`].
     Waiting(RequestId),
 }
 
-/// A panic in a step means that an invariant is broken: the process ends before it can answer or write anything that
-/// rests on it. Crash beats corrupt.
+/// Aborts the process if a step panics. An invariant is then broken, and going on could corrupt data or give wrong
+/// answers.
 struct AbortOnPanic {
-    /// The step was begun by a destructor while a panic elsewhere unwinds, such as that of a statement's transaction.
+    /// The thread was already unwinding, for example while dropping the transaction of a statement that panicked.
     was_unwinding: bool,
 }
 
@@ -92,8 +91,8 @@ impl Drop for AbortOnPanic {
     }
 }
 
-/// True for requests that make what waits for the disk grow. They are refused while that is too much; what ends transactions
-/// is not.
+/// True for requests that add data to the write backlog. They are refused while it is full; requests that only release
+/// or resolve a transaction are not.
 fn adds_data(request: &Request) -> bool {
     matches!(
         request,
@@ -108,7 +107,7 @@ fn adds_data(request: &Request) -> bool {
     )
 }
 
-/// What a leader does for a client that is waiting, and another node would do for it in its place.
+/// True for client requests that only a leader serves. Their load moves with the leadership.
 fn is_for_clients(request: &Request) -> bool {
     matches!(
         request,
@@ -131,7 +130,8 @@ impl Inner {
         self.unlock_and_finish(cell, core, effects);
     }
 
-    /// Feeds a request of a node. `waiter` is asked for only when the answer does not come at once.
+    /// Submits a request from node `from`, on the caller's thread. `waiter` is called only if the reply is not
+    /// immediate.
     pub(crate) fn request(
         self: &Arc<Self>,
         cell: &Arc<Cell>,
@@ -175,6 +175,7 @@ impl Inner {
         if core.rest == Rest::Leading && !core.replica.holds_lease(now) {
             self.take_over(&mut core, now);
         }
+        // Life of a read: an uncontended strong read needs no step of the replica.
         if let Request::Read { mode: ReadMode::Strong, ops } = &mut request
             && let Some(at) = core.replica.try_strong_read(ops, now)
         {
@@ -211,7 +212,7 @@ impl Inner {
         Begun::Ready(answer)
     }
 
-    /// Steps until nothing more follows at once.
+    /// Steps the replica with `input`, then with each input that follows at once, such as `Applied`.
     pub(crate) fn drive(
         self: &Arc<Self>,
         cell: &Arc<Cell>,
@@ -228,6 +229,7 @@ impl Inner {
             core.replica.step(input, now, &*self.data, &mut core.outputs);
             self.counters.steps.add(1);
             cell.horizon.store(core.replica.gc_horizon().as_nanos(), Ordering::Release);
+            // Life of a write, step 6: Accepts leave before the log write, so the fsync overlaps the network.
             self.send_all(core.outputs.send.drain(..));
             let out = &mut core.outputs;
             if !out.persist.is_empty() || !out.send_after_persist.is_empty() {
@@ -250,7 +252,8 @@ impl Inner {
         }
     }
 
-    /// Writes what is to be applied, or hands it to the apply thread.
+    /// Writes the step's batches to the data engine, or hands them to the apply thread (life of a write, step 8).
+    /// Returns `Input::Applied` if they were written here.
     fn apply(self: &Arc<Self>, cell: &Arc<Cell>, core: &mut Core) -> Option<Input> {
         let out = &mut core.outputs;
         let create = std::mem::take(&mut out.create);
@@ -269,7 +272,7 @@ impl Inner {
             batch.append(more.batch);
         }
         let job = ApplyJob { cell: cell.clone(), slot, batch, create, absorbed: core.absorbed.take() };
-        // What creates or absorbs a replica, or takes files in, waits for the disk, which is not for a thread that holds the lock.
+        // A batch that syncs or ingests files waits for the disk, which must not happen under the lock.
         let is_big = job.batch.bytes() > INLINE_APPLY_BYTES || job.is_synced() || job.batch.moves_files();
         if core.applies_queued > 0 || is_big {
             core.applies_queued += 1;
@@ -282,7 +285,7 @@ impl Inner {
                 Some(Input::Applied(slot))
             }
             Err(StorageError::NoSpace { .. }) => {
-                // The apply thread waits for room.
+                // The apply thread retries until the disk has space.
                 core.applies_queued += 1;
                 self.apply_later(job);
                 None
@@ -324,7 +327,7 @@ impl Inner {
         if self.is_stopped() {
             return;
         }
-        // Also where the parent was removed meanwhile: the children have other members, who may need them.
+        // Create the children even if the parent was removed meanwhile: their groups may need them.
         for child in job.create {
             effects.campaign.extend(self.create_replica(&child));
             self.coming.lock().remove(&child.descriptor.group);
@@ -340,7 +343,7 @@ impl Inner {
         self.unlock_and_finish(&cell, core, effects);
     }
 
-    /// Moves what is for later out of the outputs.
+    /// Moves the outputs that are handled without the lock into `effects`.
     fn collect(
         self: &Arc<Self>,
         cell: &Arc<Cell>,
@@ -380,7 +383,7 @@ impl Inner {
         }
     }
 
-    /// Does what a step left, in the order: reads, answers, hand-offs.
+    /// Releases the lock, then executes the reads, delivers the replies, and starts follow-up work.
     fn unlock_and_finish(self: &Arc<Self>, cell: &Arc<Cell>, core: MutexGuard<'_, Core>, effects: Effects) {
         // Taken before the unlock, so that no snapshot replaces the data between the step and the read.
         let guard: Option<RwLockReadGuard<'_, ()>> = (!effects.reads.is_empty()).then(|| cell.data.read());
@@ -414,7 +417,7 @@ impl Inner {
     fn read(self: &Arc<Self>, cell: &Cell, read: &Serve) -> Result<Response, ShardError> {
         let answer = meridian_shard::serve(&*self.data, read).map_err(|error| {
             match &error {
-                // Another replica may be asked meanwhile.
+                // Running out of file descriptors is temporary, so the disk is not marked as failed.
                 StorageError::NoFiles { .. } => tracing::warn!(%error, "a read found no file to spare"),
                 _ => self.data_failed(&error),
             }
@@ -423,7 +426,7 @@ impl Inner {
         read.heed_horizon(answer, Timestamp::from_nanos(cell.horizon.load(Ordering::Acquire)))
     }
 
-    /// Tells a waiter. One that is gone does not mind.
+    /// Sends a reply. It is dropped if the waiter is gone.
     pub(crate) fn deliver(&self, waiter: Waiter, answer: Result<Response, ShardError>) {
         match waiter {
             Waiter::Local(sender) => drop(sender.send(answer.map_err(Into::into))),
@@ -434,12 +437,12 @@ impl Inner {
         }
     }
 
-    /// Sends without regard to whether there is a connection: the protocols above repeat what matters.
+    /// Sends a message, or drops it if there is no connection. The protocols retransmit.
     pub(crate) fn send(&self, to: NodeId, message: PeerMessage) {
         self.try_send(to, message);
     }
 
-    /// As [`Inner::send`]; false where the message went nowhere.
+    /// Like [`Inner::send`]; returns `false` if the message was dropped.
     pub(crate) fn try_send(&self, to: NodeId, message: PeerMessage) -> bool {
         self.traces.sends(to, &message);
         let sent = self.transport.send(to, message).is_ok();
@@ -454,7 +457,8 @@ impl Inner {
         }
     }
 
-    /// As [`Inner::disk_failed`], for the data engine: where it is damaged, the next start does without it.
+    /// Like [`Inner::disk_failed`], for the data engine. Corruption is recorded, so that the next start rebuilds the
+    /// data from other replicas.
     pub(crate) fn data_failed(self: &Arc<Self>, error: &StorageError) {
         if let StorageError::Corruption { detail } = error {
             tracing::error!(%error, "the data is damaged: start this node again, and it is rebuilt from the other replicas");
@@ -465,8 +469,8 @@ impl Inner {
         self.disk_failed(error);
     }
 
-    /// The engine can't be written or read any more: no group votes or leads here until the process starts again. Done
-    /// in the background, because the caller holds a replica's lock.
+    /// Stops all groups from voting and leading here until the process restarts. The replicas are told in the
+    /// background, because the caller may hold one's lock.
     pub(crate) fn disk_failed(self: &Arc<Self>, error: &StorageError) {
         if self.mark_disk_failed() {
             return;

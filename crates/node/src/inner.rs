@@ -40,11 +40,11 @@ pub trait RecoveryHandler: Send + Sync {
     fn recover(&self, group: GroupId, work: Recovery);
 }
 
-/// What becomes of the answer to a call.
+/// What to do with the reply to a remote call.
 pub(crate) enum Then {
-    /// Somebody waits for it.
+    /// Pass it to the waiting caller.
     Tell(oneshot::Sender<Result<Response, CallError>>),
-    /// It closes a timestamp in this group.
+    /// Feed it to this group as a closed timestamp.
     Close(GroupId),
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct Outgoing {
 }
 
 impl Outgoing {
-    /// True when nobody waits any more.
+    /// True if the caller has stopped waiting.
     pub(crate) fn is_forgotten(&self) -> bool {
         matches!(&self.then, Then::Tell(sender) if sender.is_closed())
     }
@@ -84,10 +84,10 @@ pub(crate) struct Inner {
     pub(crate) applier: Inbox<ApplyJob>,
     pub(crate) timer: Timer,
     pub(crate) snapshots: Snapshots,
-    /// What replicas that were removed had, until it is erased.
+    /// Spans of removed replicas whose data is not erased yet.
     pub(crate) erasing: Mutex<BTreeMap<GroupId, Span>>,
-    /// What shards have given up in splits, until the replicas that have it now are listed. Noted under the lock of the
-    /// replica that gives it up, so that nobody sees that one narrower before.
+    /// Spans that were split off, until their new replicas are in `cells`. An entry is added under the parent's lock,
+    /// so the span never appears to be free.
     pub(crate) coming: Mutex<BTreeMap<GroupId, Span>>,
     pub(crate) resting: Resting,
     pub(crate) round_trips: RoundTrips,
@@ -103,7 +103,7 @@ pub(crate) struct Inner {
     pub(crate) planted: OnceLock<crate::Planted>,
     disk_failed: AtomicBool,
     pub(crate) stopped: AtomicBool,
-    /// Those that are led from here and do not rest.
+    /// The groups that this node leads and that do not rest.
     pub(crate) awake_leaders: Mutex<BTreeSet<GroupId>>,
     pub(crate) is_merging_files: AtomicBool,
 }
@@ -128,7 +128,7 @@ impl Inner {
             cells: RwLock::default(),
             leading: Mutex::default(),
             next_request: AtomicU64::new(0),
-            // Ids of an earlier incarnation must not be met again: the seed differs from start to start.
+            // Call ids must not repeat after a restart. The seed differs on each start.
             next_call: AtomicU64::new(config.seed << 20),
             outgoing: Mutex::default(),
             remote_calls: Mutex::default(),
@@ -187,7 +187,7 @@ impl Inner {
         cells
     }
 
-    /// Not for what has effects: a simulated run is to be the same again.
+    /// The order must not affect behaviour, or simulations would not be reproducible.
     pub(crate) fn cells_in_any_order(&self) -> Vec<Arc<Cell>> {
         self.cells.read().values().cloned().collect()
     }
@@ -284,7 +284,7 @@ impl Inner {
             let core = cell.core.lock();
             core.replica.is_removed().then(|| core.replica.descriptor().generation)
         };
-        // A replica that catches up goes through what its group did after its removal, too.
+        // A replica that is catching up may apply a split that came after its own removal.
         if let Some(generation) = removed {
             self.remove_replica(&cell, generation);
             return None;
@@ -307,7 +307,7 @@ impl Inner {
         }
     }
 
-    /// Wakes the replicas whose moment has come.
+    /// Ticks the replicas whose timers have expired.
     pub(crate) fn tick(self: &Arc<Self>, due: &mut Vec<(u64, GroupId)>) {
         for (at, group) in due.drain(..) {
             if let Some(cell) = self.cell(group)
@@ -344,7 +344,7 @@ impl Inner {
         }
     }
 
-    /// Lets nothing step any more, and so nothing be written, and forgets who waits.
+    /// Stops all replicas, so that nothing more is written, and drops the pending calls.
     pub(crate) fn stop_cells(&self) {
         for cell in self.cells() {
             let waiters = {

@@ -1,7 +1,7 @@
 //! The store of one node: the threads and queues around the shard replicas.
 //!
-//! Replicas are state machines without I/O ([`meridian_shard::Replica`]); this crate owns everything that they do not:
-//! the engines, the clock, the transport, the lock around each replica, and who waits for an answer.
+//! Replicas are state machines without I/O ([`meridian_shard::Replica`]). This crate supplies the rest: the engines,
+//! the clock, the transport, the lock around each replica, and the table of pending requests.
 //!
 //! ```text
 //!   gateway --call--> [cell lock] step ---answer---------------------------> gateway
@@ -9,16 +9,20 @@
 //!   timer ----------> [cell lock] step   +-- persist --> log writer: one batch, one fsync for all groups
 //!   log writer -----> [cell lock] step   +-- apply ----> data engine, buffered (big ones: apply thread)
 //! ```
-//! A request runs on its caller's thread, an incoming message on the transport's, and what follows a durable write on the
-//! log writer's: there is no queue in front of a replica, and a read that needs no waiting is answered by a call and a
-//! lock. Calls to other nodes travel in the same frames as everything else between two nodes.
+//! A replica has no input queue. A request runs on its caller's thread, an incoming message on the transport's thread,
+//! and the step after an fsync on the log writer's. An uncontended read thus costs a function call and a mutex. Calls
+//! to other nodes share their frames with all other traffic between the two nodes.
 //!
 //! What it does not know: transactions, SQL, routing by key (a gateway's business; cross-shard recovery is handed to a
 //! [`RecoveryHandler`]), and how a message looks on the wire.
 //!
-//! Invariants: a replica's lock is never held across an fsync, an await or another replica's step; **I-3** what depends
-//! on a durable write leaves the node after it (see `log_writer`); the log is truncated only below what the data engine
-//! has made durable; after [`Node::stop`] nothing is written. A panic in a step ends the process.
+//! Invariants:
+//! - a replica's lock is never held across an fsync, an await or another replica's step;
+//! - a message that depends on a log write is sent only once the write is durable (**I-3**, see `log_writer`);
+//! - the log is truncated only up to the slot that the data engine has made durable;
+//! - nothing is written after [`Node::stop`].
+//!
+//! A panic in a step ends the process.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,11 +1,11 @@
-//! Group commit: one thread writes the log of all groups of a node.
+//! Group commit: one thread writes the log of all groups of a node (life of a write, step 6).
 //!
 //! ```text
 //!   steps --LogJob--> queue --everything that waits--> one batch, one fsync --> release messages --> Persisted
 //! ```
-//! A batch is whatever was queued while the last one was written: batches form under load, and nothing waits without
-//! it. What follows a write (the `Persisted` steps) runs on this thread when nothing else waits, and else on a second
-//! one, so that the disk is not idle meanwhile.
+//! A batch holds the jobs that were queued during the previous write. Batches thus grow under load, and an idle writer
+//! adds no delay. The `Persisted` steps run on the writer's thread if no job is waiting. Otherwise they run on a second
+//! thread, to keep the disk busy.
 //!
 //! **I-3**: `after` of a job is released only when the job's writes, and all before it, are durable. After an error
 //! nothing is written or released any more.
@@ -21,7 +21,7 @@ use crate::bell::{Bell, Driving};
 use crate::cell::Cell;
 use crate::log_store;
 
-/// Bytes of one batch, about; more waits for the next one.
+/// A batch takes no more jobs once it has this size.
 const BATCH_BYTES: usize = 4 << 20;
 
 /// The log writes of one step.
@@ -30,7 +30,7 @@ pub(crate) struct LogJob {
     pub(crate) token: PersistToken,
     pub(crate) persist: Vec<Persist>,
     pub(crate) after: Vec<Envelope>,
-    /// What it counts in the backlog.
+    /// The job's size in the write backlog.
     pub(crate) bytes: usize,
 }
 
@@ -105,18 +105,18 @@ impl<T> Inbox<T> {
     }
 }
 
-/// What a written batch leads to: one token per group, the last one.
+/// The last persist token of each group in a written batch.
 pub(crate) type Done = Vec<(Arc<Cell>, PersistToken)>;
 
-/// What the writer tells the node.
+/// The writer's callbacks into the node.
 pub(crate) trait LogObserver: Send + Sync {
-    /// These messages may go.
+    /// Sends messages whose log writes are now durable.
     fn release(&self, envelopes: Vec<Envelope>);
-    /// These writes are durable.
+    /// Tells the replicas that their writes are durable.
     fn persisted(&self, done: Done);
-    /// A batch of this size, from so many jobs that counted as so much, was written.
+    /// Reports a written batch: its size, its number of jobs, and their bytes in the backlog.
     fn written(&self, bytes: usize, jobs: usize, waited: usize);
-    /// Writes and syncs. False when the log is lost, which the observer has seen to.
+    /// Writes and syncs. Returns `false` after a fatal error, which the observer has already handled.
     fn write(&self, batch: &WriteBatch) -> bool;
 }
 
@@ -155,8 +155,8 @@ impl LogWriter {
         }
     }
 
-    /// Both threads' work, by a task. `disk` is awaited before each batch: how long the disk takes. A node that stops
-    /// meanwhile has written nothing of the batch.
+    /// Does the work of both threads in one task, for simulations. `disk` models the write latency, and is awaited
+    /// before each batch. A node that stops during that wait loses the batch.
     pub(crate) async fn run_task<F: Future<Output = ()>>(
         &self,
         observer: &dyn LogObserver,
@@ -175,7 +175,7 @@ impl LogWriter {
         }
     }
 
-    /// Writes as many jobs as fit into a batch, and releases what waited for them. `None` when the log is lost.
+    /// Writes one batch of jobs and sends the messages that waited for it. Returns `None` if the write failed.
     fn write_batch(
         &self,
         rest: &mut Peekable<std::vec::IntoIter<LogJob>>,
@@ -211,7 +211,7 @@ impl LogWriter {
         Some(done)
     }
 
-    /// The thread for what follows a write while another one is under way.
+    /// The second thread: runs `Persisted` steps while the writer is busy.
     pub(crate) fn run_follow_up(&self, observer: &dyn LogObserver) {
         let mut batches = Vec::new();
         while self.done.take(&mut batches) {

@@ -1,9 +1,8 @@
-//! The data engine with a memory of rows in demand.
+//! A cache of hot rows in front of the data engine (life of a read).
 //!
-//! A point read of the engine makes an iterator over memtables and files, which is most of what a read by key costs.
-//! Rows that were read lately are remembered here by their newest version, and a read at or above its timestamp needs
-//! nothing else. All writes of the node's data go through this engine, which brings what it remembers up to date
-//! before a write returns.
+//! Most of a point read's cost is building an iterator over memtables and files. This cache holds the newest version of
+//! recently read rows, which answers any read at or above its timestamp. All data writes pass through the cache and
+//! update it before they return. A ticket keeps a slow reader from caching a stale version:
 //!
 //! ```text
 //!   reader                             writer
@@ -13,13 +12,15 @@
 //!     remember(7, row, version 10)
 //!       -> 7 is not 8: forgotten
 //! ```
-//! Invariants: a remembered version is the newest of its row, but for writes that have not returned yet: whoever reads at
-//! a timestamp that such a write may reach waits for it before asking (I-8). Older versions and snapshots are never
-//! answered from here; scans have [pages](PageCache) of their own, which learn of writes in the same way. What compaction drops does not matter: a row's newest version goes only when it is a tombstone,
-//! and then reads the same.
+//! Invariant: a cached version is the newest of its row, except for writes that have not returned. The replica holds
+//! back any read that such a write could affect (I-8).
 //!
-//! Memory is bounded: each stripe has a young and an old half, rows in demand move to the young one, and the old one is
-//! dropped when that is full.
+//! Reads of older versions and engine snapshots bypass the cache. Scans have their own [`PageCache`], which is told of
+//! writes in the same way. Compaction needs no invalidation: it drops a row's newest version only if that is a
+//! tombstone, which reads like a missing row.
+//!
+//! Memory is bounded. Each stripe has a young and an old half, and a hit moves a row to the young one. When the young
+//! half is full, it replaces the old one.
 
 use std::collections::HashMap;
 
@@ -33,13 +34,13 @@ use meridian_storage::{
 };
 use meridian_types::{Span, Timestamp};
 use parking_lot::Mutex;
-/// Parts with a lock of their own.
+/// Number of independently locked partitions.
 const STRIPES: usize = 64;
 
-/// A larger row is not remembered: reading it costs more than finding it.
+/// Larger rows are not cached: reading them costs more than finding them.
 const STORED_BYTES_MAX: usize = 4 << 10;
 
-/// What an entry takes besides its key and value: the table's slot, two allocations.
+/// Overhead per entry: the hash table slot and two allocations.
 const ENTRY_BYTES: usize = 96;
 
 /// A row's newest version.
@@ -72,7 +73,7 @@ impl Stripe {
         found
     }
 
-    /// Returns what is to be dropped, better without the lock.
+    /// Returns the evicted rows, so that the caller can free them outside the lock.
     fn insert(&mut self, row: Box<[u8]>, entry: Entry, half: usize) -> Rows {
         self.young_bytes += row.len() + entry.stored.len() + ENTRY_BYTES;
         self.young.insert(row, entry);
@@ -106,7 +107,7 @@ pub(crate) struct RowCache {
 }
 
 impl RowCache {
-    /// In front of `engine`, which nobody else may write data to. Keeps up to so many bytes of single rows.
+    /// Caches up to `bytes` of rows. From now on all data writes to `engine` must go through the cache.
     pub(crate) fn new(engine: Arc<dyn Engine>, bytes: usize, pages: PageCache) -> Self {
         let stripes = std::iter::repeat_with(Mutex::default).take(STRIPES).collect();
         RowCache { engine, stripes, half: bytes / STRIPES / 2, pages }
@@ -116,7 +117,7 @@ impl RowCache {
         &self.stripes[crc32c::crc32c(row) as usize % STRIPES]
     }
 
-    /// Brings what is remembered up to date with a batch that was written, or of which that is not known.
+    /// Updates the caches after a write. If the write failed, its effect is unknown and its rows are evicted.
     fn note(&self, batch: &WriteBatch, is_written: bool) {
         self.pages.written(batch.mutations().iter().filter_map(|mutation| match mutation {
             Mutation::Put { family: Family::Data, key, .. }
@@ -141,7 +142,7 @@ impl RowCache {
         }
     }
 
-    /// `None`: the version may or may not be there.
+    /// Updates a cached row with a new version. `None` evicts the row.
     fn note_version(&self, key: &[u8], stored: Option<&[u8]>) {
         let Ok((row, at)) = version::split(key) else { return self.forget(&Span::ALL) };
         let mut stripe = self.stripe(row).lock();
@@ -149,7 +150,7 @@ impl RowCache {
         match stored {
             Some(stored) if stored.len() <= STORED_BYTES_MAX => {
                 if let Some(entry) = stripe.entry(row).filter(|e| e.at <= at) {
-                    // A copy: the batch's bytes may be a part of something much larger.
+                    // Copy the value: a slice could keep a much larger buffer alive.
                     *entry = Entry { at, stored: Bytes::copy_from_slice(stored) };
                 }
             }
@@ -157,7 +158,8 @@ impl RowCache {
         }
     }
 
-    /// A look at every row that is remembered, so that a load, which does this often, leaves other tables theirs.
+    /// Evicts only the rows in a span, by scanning the whole cache. Loads call this often, and must not evict other
+    /// tables' rows.
     fn forget_rows(&self, versions: &Span) {
         self.pages.forget(versions);
         for stripe in &self.stripes {
@@ -169,7 +171,7 @@ impl RowCache {
         }
     }
 
-    /// Single rows are not kept in order, so all of them go.
+    /// Evicts the pages in a span, and all single rows, since those are not ordered by key.
     fn forget(&self, versions: &Span) {
         self.pages.forget(versions);
         for stripe in &self.stripes {

@@ -1,4 +1,4 @@
-//! Snapshots between nodes: a replica that needs what the log no longer holds gets the group's rows.
+//! Snapshot transfer: a replica that needs truncated log entries gets the group's rows instead.
 //!
 //! ```text
 //!   sender (a stream each)                           receiver
@@ -6,33 +6,34 @@
 //!     chunk 0..n, at most WINDOW unanswered -------->  kept aside, received(k)
 //!     last chunk ----------------------------------->  install, installed
 //! ```
-//! The rows are read from one engine snapshot, which holds the applied slot with the effects up to it. The receiver
-//! refuses what it has already, and a span that another of its replicas still covers, or has given up without having
-//! created its new replica yet: that one is in or behind a split and will create the replica itself. Of installations whose
-//! spans overlap only one goes on.
+//! The rows come from one engine snapshot, so they match its applied slot. The receiver refuses a snapshot that it does
+//! not need. It also refuses a span that another local replica still covers or has just split off, because that replica
+//! will create the new one when it applies the split. Snapshots with overlapping spans are never installed at the same
+//! time.
 //!
-//! A connection that breaks does not end a stream. Both ends keep what they have for [`PATIENCE`]; the sender offers it again
-//! under its number, the receiver answers with the chunk that it waits for, and the sender goes on from there, out of the
-//! same engine snapshot. A receiver that has restarted knows nothing of it and gets it from the beginning.
+//! A stream survives a broken connection for [`PATIENCE`]. The sender repeats the offer with the same id, the receiver
+//! names the next chunk that it needs, and the sender resumes from the same engine snapshot. A receiver that has
+//! restarted gets the stream from the beginning.
 //!
-//! A snapshot may pass a split: then the receiver's replica would give up a part of its span, and nobody would create
-//! the replica of the group that has it now. If that happened to a majority, that group would never have a quorum. So
-//! the receiver answers with its span, the sender offers once more, with all that it has in there, and the receiver puts
-//! everything in place at once:
+//! A snapshot may skip over a split. The receiver's replica would then shrink without creating the other half's
+//! replica. If a majority did that, the new group would never have a quorum. So the receiver replies with its span, the
+//! sender offers all of its groups within that span, and the receiver installs them together:
 //! ```text
 //!     offer(left half) ----------------------------->  narrows(span)
 //!     offer(left half, beside: right half) --------->  received(0), and on as above
 //! ```
-//! A snapshot may pass a merge, too: the replica of the absorbed group goes when the last chunk has come (`merges`).
+//! A snapshot may also skip over a merge. The absorbed group's replica is removed after the last chunk (`merges`).
 //!
-//! A witness has no data: its snapshot is where the log stands and who the members are. It drops no entry for it that a
-//! voter may lack, so the sender waits until what the snapshot covers is settled.
+//! A witness has no data, so its snapshot holds only the log position and the members. It must not drop entries that a
+//! voter may lack, so the sender waits until the snapshot's slot is settled.
 //!
-//! Invariant: a replica gives up a part of its span only together with the creation of the replicas that have it now,
-//! except for those of which the sender has none. Those have a quorum without the receiver: the sender left them by
-//! a change of members, and the receiver, which is behind the split, never took part in them. For that reason its
-//! copies may come from a sender that leads nothing, too: there is no promise or accept that they could forget (I-3).
-//! A node that took part once, was removed and has forgotten what it accepted takes no snapshot from before (`removal`).
+//! Invariant: a replica gives up part of its span only together with the creation of the replicas that now hold that
+//! part. The exception is groups of which the sender has no replica. They have a quorum without the receiver: the
+//! sender left them by a membership change, in which the receiver, still behind the split, took no part.
+//!
+//! The sender need not be a leader, because the receiver has no promise or accept in the new groups that it could
+//! forget (I-3). A node that was removed from a group, and has forgotten its accepts, refuses snapshots from before the
+//! removal (`removal`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,28 +58,28 @@ use crate::pace::Pace;
 use crate::snapshot_rows::{Chunks, Contents, Place};
 use crate::{log_store, snapshot_rows};
 
-/// Chunks under way that the receiver has not answered: 4 MiB, which fills a link of 100 ms at 40 MB/s.
+/// Most unacknowledged chunks: 4 MiB, which fills a link of 100 ms at 40 MB/s.
 const WINDOW: u32 = 16;
 
 /// Streams that one node sends at a time.
 const STREAMS_MAX: usize = 4;
 
-/// A receiver that is silent for this long is given up; installing a large shard takes seconds.
+/// A stream is dropped after this much silence. Installing a large shard takes seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How often a sender whose connection broke looks whether there is one again.
+/// Poll interval while the sender waits for a reconnection.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 
-/// How often a sender looks whether what a witness's snapshot covers is settled.
+/// Poll interval while the sender waits for a witness's snapshot to be settled.
 const SETTLED_PAUSE: Duration = Duration::from_millis(5);
 
-/// A node tells that it does not know a group at most this often.
+/// Least time between two reports of the same unknown group.
 const REPORT_INTERVAL_NS: u64 = 1_000_000_000;
 
-/// Reports that are remembered.
+/// Most groups whose last report is remembered.
 const REPORTS_MAX: usize = 4_096;
 
-/// What the sender of a stream hears.
+/// An input of the task that sends a stream.
 enum Heard {
     Reply(SnapshotVerdict),
     /// The connection broke.
@@ -95,12 +96,12 @@ struct Receiving {
     from: NodeId,
     id: u64,
     main: SnapshotPart,
-    /// What comes along.
+    /// The groups that were split off from `main`, and are installed with it.
     heirs: Vec<SnapshotPart>,
-    /// The span of the replica here, when the offer was taken.
+    /// The local replica's span when the offer was accepted.
     had: Option<Span>,
     next: u32,
-    /// When it was heard of last, by the oscillator.
+    /// The monotonic time of the sender's last message.
     heard: Timestamp,
 }
 
@@ -117,9 +118,9 @@ fn place_of(part: &SnapshotPart) -> (GroupId, Span) {
 #[derive(Default)]
 pub(crate) struct Snapshots {
     sending: Mutex<BTreeMap<u64, Sending>>,
-    /// Chunks are kept and dropped under its lock, so that none of one stream is taken for another's.
+    /// Chunks are stored and discarded under this lock, so that two streams of a group cannot mix.
     receiving: Mutex<BTreeMap<GroupId, Receiving>>,
-    /// What is being put in place, and where.
+    /// The spans reserved by running installations.
     installing: Mutex<BTreeMap<GroupId, Vec<Span>>>,
     /// When each unknown group was reported last, by the oscillator.
     reported: Mutex<BTreeMap<GroupId, u64>>,
@@ -140,7 +141,6 @@ impl Snapshots {
         self.receiving.lock().clear();
     }
 
-    /// True while snapshots are being put in place.
     pub(crate) fn is_installing(&self) -> bool {
         !self.installing.lock().is_empty()
     }
@@ -166,7 +166,7 @@ enum StreamError {
 }
 
 impl Inner {
-    /// Drops what was received of streams that have not been heard of for long.
+    /// Discards incoming streams that have been silent for [`PATIENCE`].
     pub(crate) fn give_up_silent_streams(self: &Arc<Self>) {
         let now = self.clock.mono();
         let is_silent = |stream: &Receiving| now.since(stream.heard) > PATIENCE.into();
@@ -176,7 +176,7 @@ impl Inner {
         }
     }
 
-    /// Drops what was received for a group. False where the disk fails.
+    /// Deletes the chunks received for a group. Returns `false` on a disk error.
     fn discard(self: &Arc<Self>, group: GroupId) -> bool {
         let discarded = snapshot_rows::discard(&*self.data, group);
         discarded.inspect_err(|error| self.disk_failed(error)).is_ok()
@@ -203,8 +203,8 @@ impl Inner {
 
     pub(crate) fn on_unknown_group(self: &Arc<Self>, from: NodeId, group: GroupId) {
         let Some(cell) = self.cell(group) else { return };
-        // Whether this node leads does not matter: where the group never lived on the other node, it may be what the
-        // quorum lacks to have a leader; where it did, the descriptor has to be newer than the removal.
+        // Followers send a snapshot too: the group may need the new replica to elect a leader. If the peer was removed
+        // earlier, it accepts only a descriptor newer than the removal.
         let core = cell.core.lock();
         let is_member = core.replica.descriptor().replicas.iter().any(|(node, _)| *node == from);
         drop(core);
@@ -261,7 +261,7 @@ impl Inner {
         let bytes = |parts: &[Contents]| parts.iter().map(|part| part.approximate_bytes(&*self.data)).sum();
         let mut size = bytes(&parts);
         self.offer(to, id, main.clone(), None, size);
-        // Where each chunk begins that the receiver may ask for again: those that it has not answered, and the first.
+        // Start positions of the chunks that may have to be resent: the first, and the unacknowledged ones.
         let mut begins: BTreeMap<u32, Place> = BTreeMap::from([(0, Place::default())]);
         let mut received = match hear(&mut heard).await? {
             Heard::Reply(SnapshotVerdict::Received(next)) => next,
@@ -311,7 +311,7 @@ impl Inner {
                 }
                 Heard::PeerLost => {
                     self.connected(to).await?;
-                    // What was heard before says nothing of the new connection.
+                    // Drop the events of the old connection.
                     while heard.try_recv().is_ok() {}
                     self.counters.snapshots_resumed.add(1);
                     is_waiting = true;
@@ -329,8 +329,8 @@ impl Inner {
         }
     }
 
-    /// A witness that is there already drops nothing that a voter may lack. It refuses the snapshot until it has heard so; this
-    /// is for as long as the answer is sure to be no.
+    /// If the receiver is a witness, waits until the snapshot's slot is settled. An existing witness would refuse it
+    /// before that, because it must keep the entries that a voter may lack.
     async fn until_settled(&self, main: &SnapshotPart, to: NodeId) -> Result<(), StreamError> {
         if !main.descriptor.replicas.contains(&(to, MemberKind::Witness)) {
             return Ok(());
@@ -426,7 +426,7 @@ impl Inner {
             }
         }
         let mut receiving = self.snapshots.receiving.lock();
-        // Another stream of the group may have ended since it was found to be wanted: then its chunks are in use.
+        // Another stream of the group may have completed since the check above, and be using its chunks.
         let is_installing = self.snapshots.installing.lock().contains_key(&group);
         if is_installing || !self.discard(group) {
             return self.refuse(from, id);
@@ -435,8 +435,8 @@ impl Inner {
         self.reply(from, id, SnapshotVerdict::Received(0));
     }
 
-    /// True unless a replica that is created from this part would lack what the log here has dropped. The log may be ahead:
-    /// its replica's data was lost and it was not. What was dropped was accepted here, and must not be forgotten (I-3).
+    /// False if a replica created from this snapshot would lack entries that the local log has truncated. That can
+    /// happen if the node lost its data but kept its log. It accepted those entries, and must not forget them (I-3).
     fn covers_log(&self, part: &SnapshotPart) -> bool {
         let group = part.descriptor.group;
         match log_store::truncated(&*self.log, group) {
@@ -459,7 +459,7 @@ impl Inner {
             }
     }
 
-    /// False for what must not begin here: see `removal`.
+    /// False if a removal forbids creating this replica here; see `removal`.
     fn may_come(self: &Arc<Self>, part: &SnapshotPart) -> bool {
         match self.may_begin(&part.descriptor) {
             Ok(may_begin) => may_begin,
@@ -470,12 +470,13 @@ impl Inner {
         }
     }
 
-    /// True when this node is a member, and no replica here but `group`'s has any of the span, or is about to.
+    /// True if this node is a member, and no local replica other than `group`'s holds, or is about to hold, part of the
+    /// span.
     fn is_free(&self, part: &SnapshotPart, group: GroupId) -> bool {
         self.is_free_but(part, group, |_| false)
     }
 
-    /// As [`Inner::is_free`], where some replicas will make room.
+    /// Like [`Inner::is_free`], but ignores the replicas for which `goes` returns `true`.
     fn is_free_but(&self, part: &SnapshotPart, group: GroupId, goes: impl Fn(&Replica) -> bool) -> bool {
         let span = &part.descriptor.span;
         let is_member = part.descriptor.replicas.iter().any(|(node, _)| *node == self.node);
@@ -485,7 +486,8 @@ impl Inner {
         };
         let is_had = || self.cells().iter().any(|cell| cell.group != group && has_some(cell));
         let is_coming = || self.coming.lock().values().any(|coming| coming.overlaps(span));
-        // Whoever was seen to have given it up in a split has noted before who gets it; that one is listed before the note goes.
+        // A split moves a span from the parent's cell to `coming`, then to the child's cell. Checking in the same order
+        // cannot miss it.
         is_member && !is_had() && !is_coming() && !is_had()
     }
 
@@ -503,7 +505,7 @@ impl Inner {
             return self.refuse(from, id);
         };
         if stream.next != sequence {
-            // What was under way when a connection broke; the sender will ask where to go on.
+            // A chunk was lost or repeated in a reconnection. The sender's next offer finds the position.
             return;
         }
         if !snapshot_rows::are_sound(rows, &stream.groups()) {
@@ -519,7 +521,7 @@ impl Inner {
         if let Err(error) = kept {
             receiving.remove(&group);
             if matches!(error, StorageError::NoSpace { .. }) {
-                // Nothing here depends on it: it is offered again, and what was kept makes room.
+                // Not a disk failure: free the space, and let the sender offer the snapshot again.
                 tracing::warn!(group = group.get(), %error, "no room for a snapshot");
                 self.discard(group);
                 self.rooms.discarded.store(true, Ordering::Release);
@@ -535,7 +537,7 @@ impl Inner {
             return self.reply(from, id, SnapshotVerdict::Received(next));
         }
         let complete = receiving.remove(&group).expect("its last chunk was just taken");
-        // Before another stream of the group can begin.
+        // Reserve the spans under the lock, before another stream of the group can start.
         let Some(installing) = self.claim(&complete) else {
             self.discard(group);
             return self.refuse(from, id);
@@ -557,13 +559,13 @@ impl Inner {
         });
     }
 
-    /// Takes the place that a snapshot is for. `None` where another one is being put into some of it.
+    /// Reserves a snapshot's spans. `None` if they overlap a running installation.
     fn claim(self: &Arc<Self>, complete: &Receiving) -> Option<Installing> {
         let spans = complete.groups().into_iter().map(|(_, span)| span).collect();
         self.claim_spans(complete.main.descriptor.group, spans)
     }
 
-    /// Takes these spans for a replica of the group that is about to begin here.
+    /// Reserves spans for a replica that is about to be created here.
     pub(crate) fn claim_spans(self: &Arc<Self>, group: GroupId, spans: Vec<Span>) -> Option<Installing> {
         let mut installing = self.snapshots.installing.lock();
         if installing.values().flatten().any(|taken| spans.iter().any(|span| span.overlaps(taken))) {
@@ -573,17 +575,17 @@ impl Inner {
         Some(Installing { inner: self.clone(), group })
     }
 
-    /// Puts a complete snapshot in place. False when it is not wanted any more.
+    /// Installs a complete snapshot. Returns `false` if it is no longer needed.
     async fn install(self: &Arc<Self>, snapshot: &Receiving) -> Result<bool, StorageError> {
         let (group, applied) = (snapshot.main.descriptor.group, snapshot.main.applied);
-        // Only now that all rows are here: until then an absorbed group's replica may be one of the last copies.
+        // Remove absorbed replicas only now that all rows are here: they may be among the last copies.
         self.remove_outlived(&snapshot.main.descriptor).await;
-        // A split may have been about to create this replica, and have done so meanwhile: the list is looked at last.
+        // A concurrent split may create this replica, so look up its cell after checking the span.
         let is_free = self.is_free(&snapshot.main, group);
         let existing = self.cell(group);
         let mut erase = snapshot.groups();
         if let Some(cell) = &existing {
-            // Past a merge the span is wider than the replica's own.
+            // After a merge the snapshot's span is wider than the replica's.
             let span = &snapshot.main.descriptor.span;
             let is_free = is_free && !self.erasing.lock().values().any(|erasing| erasing.overlaps(span));
             let Some(span) = is_free.then(|| self.close_for(cell, snapshot)).flatten() else {
@@ -591,17 +593,17 @@ impl Inner {
                 return Ok(false);
             };
             erase.push((group, span));
-            // Big batches on their way are older than the snapshot and must not come after it.
+            // Queued batches are older than the snapshot and must be written before it.
             self.until(|| cell.core.lock().applies_queued == 0).await;
         } else if snapshot.had.is_some() || !is_free || !self.may_begin(&snapshot.main.descriptor)? {
-            // The replica that was to be brought forward is gone, or another one has come since the offer.
+            // Since the offer, the replica was removed or another one has taken the span.
             snapshot_rows::discard(&*self.data, group)?;
             return Ok(false);
         }
         if self.is_stopped() {
             return Ok(false);
         }
-        // The last reads end; others do not begin in this phase.
+        // Wait for running reads. No new ones start in `Phase::Installing`.
         existing.iter().for_each(|cell| drop(cell.data.write()));
         let write = |batch: &WriteBatch| {
             self.note_deleted(batch);
@@ -627,13 +629,13 @@ impl Inner {
         Ok(true)
     }
 
-    /// Lets a replica serve no more until the snapshot is in its place, and says what span it had; `None` where it has come
-    /// so far, or does not serve already.
+    /// Stops a replica from serving during the installation, and returns its span. `None` if the snapshot no longer
+    /// applies, or the replica is not serving.
     fn close_for(&self, cell: &Cell, snapshot: &Receiving) -> Option<Span> {
         let mut core = cell.core.lock();
         let has_it = !core.replica.wants_snapshot(&snapshot.main.descriptor, snapshot.main.applied);
         let span = core.replica.descriptor().span.clone();
-        // A split that it has come to since has created what the offer was to bring.
+        // A split applied since the offer has already created the replicas that the snapshot carries.
         let has_split = snapshot.had.as_ref() != Some(&span);
         if core.phase != Phase::Serving || has_it || has_split {
             return None;
@@ -659,7 +661,8 @@ impl Inner {
     }
 }
 
-/// A snapshot that is being put in place. However that ends, others may come and the node may stop afterwards.
+/// Reserves a snapshot's spans during its installation. Dropping it lets other installations, or the node's shutdown,
+/// proceed.
 pub(crate) struct Installing {
     inner: Arc<Inner>,
     group: GroupId,
@@ -679,7 +682,7 @@ async fn hear(heard: &mut Hearing) -> Result<Heard, StreamError> {
 }
 
 impl Contents {
-    /// What it takes on the disk that it comes from.
+    /// The size on the sender's disk.
     fn approximate_bytes(&self, engine: &dyn Engine) -> u64 {
         match self {
             Contents::Rows(_, span) => engine.approximate_bytes(Family::Data, &version::versions_in(span)),
@@ -687,7 +690,8 @@ impl Contents {
         }
     }
 
-    /// What `to` is sent of a group: its rows, or, where it has no data, its position. Whoever has no data here gives none.
+    /// The contents to send to `to`: the group's rows, or only its position if `to` holds no data. Fails if the local
+    /// replica has no data.
     fn of(reader: &dyn Reader, part: &SnapshotPart, to: NodeId) -> Result<Contents, StreamError> {
         let (group, span) = place_of(part);
         let has_data = |(node, kind): &(NodeId, MemberKind)| *node == to && kind.holds_data();
@@ -710,7 +714,7 @@ fn part_of(reader: &dyn Reader, group: GroupId) -> Result<Option<SnapshotPart>, 
     Ok(recovered.map(|r| SnapshotPart { descriptor: r.descriptor, applied: r.applied }))
 }
 
-/// What else has its span within this one, of all groups that have `to` as a member.
+/// The other local groups that lie within `span` and have `to` as a member.
 fn heirs(
     reader: &dyn Reader,
     group: GroupId,

@@ -1,4 +1,4 @@
-//! Promises, accepts and lease votes: the part of a replica that must not forget.
+//! The acceptor: promises, accepts and lease votes, which must survive a crash (I-3).
 
 use meridian_types::{Ballot, NodeId, Slot};
 
@@ -8,14 +8,14 @@ use crate::replica::{Replica, Role};
 use crate::{LeaseGrant, LeaseRequest, LogEntry, Message, Now, Outputs, Persist};
 
 impl LeaseRequest {
-    /// A canvass asks whether a vote would be granted, and binds nobody.
+    /// True for a pre-vote, which only asks whether a vote would be granted.
     pub(crate) fn is_canvass(&self) -> bool {
         self.length.as_nanos() == 0
     }
 }
 
 impl Core {
-    /// Who keeps this voter's lease vote from `candidate`.
+    /// The node whose lease vote or reservation prevents a vote for `candidate`.
     pub(crate) fn blocked_by(&self, candidate: NodeId, now: Now) -> Option<NodeId> {
         if self.planted(Planted::IgnoreLeaseVote) {
             return None;
@@ -73,8 +73,8 @@ impl Replica {
         if ballot.node != from {
             return;
         }
-        // A replica that does not know itself a member may have lost what it knew (it was removed and came back empty):
-        // its promise would be worth nothing. The candidate may know how it became one.
+        // A replica that does not know it is a member must not promise: it may have been removed and added again, and
+        // have lost its accepts. Fetch the candidate's log, which may hold the membership change.
         if core.membership.kind(core.node()).is_none() {
             return core.want(from, from_slot.prev(), now, out);
         }
@@ -111,6 +111,7 @@ impl Replica {
     }
 
     #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
+    /// Phase 2b: stores the entries, and replies once they are durable (life of a write, step 6).
     pub(crate) fn on_accept(
         &mut self,
         from: NodeId,
@@ -128,7 +129,7 @@ impl Replica {
         core.see_round(ballot);
         if ballot < core.promised {
             core.refuse(from, ballot, core.voter.holder(), out);
-            // What is chosen is chosen, whatever was promised since.
+            // The commit index of a deposed leader is still valid.
             return core.want(from, commit, now, out);
         }
         assert!(role.ballot() != Some(ballot), "{from} leads with the ballot {ballot} of this replica");
@@ -162,8 +163,8 @@ impl Replica {
         core.send_durable(from, Message::Accepted { ballot, slots, chosen, lease }, out);
     }
 
-    /// A release counts from two nodes only: from the owner of a ballot that never led, which voids the votes for it,
-    /// and from the successor of a hand-over, who knows the floor.
+    /// Accepts a release from two senders only: the owner of a ballot that never led, which voids its votes, and the
+    /// successor of a hand-over, which knows the floor.
     pub(crate) fn on_release_vote(&mut self, from: NodeId, ballot: Ballot, successor: NodeId) {
         let (core, _) = self.parts();
         if from == ballot.node {

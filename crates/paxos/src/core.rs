@@ -1,5 +1,4 @@
-//! What a replica is whatever its role: log, promise, lease vote, membership, and the bookkeeping of one step's
-//! outputs.
+//! The state that all roles share: log, promise, lease vote, membership, and pending writes.
 //!
 //! Invariant: `applied <= emitted <= chosen`; `durable <= token`; `promised` never decreases.
 
@@ -29,9 +28,9 @@ pub(crate) struct Core {
     pub(crate) voter: LeaseVoter,
     /// In force for the slot after the chosen prefix.
     pub(crate) membership: Membership,
-    /// Whoever has learned this slot knows the membership in force.
+    /// A replica that has learned this slot knows the current membership.
     pub(crate) membership_since: Slot,
-    /// Given to the shard.
+    /// The last slot passed to the shard.
     pub(crate) emitted: Slot,
     pub(crate) applied: Slot,
     /// The highest round seen anywhere, so that the next ballot is above it.
@@ -44,13 +43,13 @@ pub(crate) struct Core {
     pub(crate) catch_up: Option<CatchUp>,
     /// A hand-over received and not yet used: the old leader's ballot and its floor.
     pub(crate) handed_over: Option<(Ballot, Timestamp)>,
-    /// What a leader has told this witness to be settled.
+    /// The last slot that a leader has allowed this witness to drop.
     pub(crate) settled: Slot,
     /// Data is applied here.
     pub(crate) holds_data: bool,
-    /// Nodes that an operator has declared lost for good. Empty but during a recovery.
+    /// Nodes that an operator has declared permanently lost. Empty except during a recovery.
     pub(crate) lost: Vec<NodeId>,
-    /// The end of the latest lease of this replica, by whichever ballot.
+    /// The end of this replica's latest lease, under any ballot.
     pub(crate) own_lease_end: Timestamp,
     token: PersistToken,
     durable: PersistToken,
@@ -59,9 +58,9 @@ pub(crate) struct Core {
     written_commit: Slot,
     /// Writes of the commit index that are not durable.
     commit_writes: VecDeque<(PersistToken, Slot)>,
-    /// A restart finds at least this as chosen.
+    /// The durable commit index: a restart finds at least this prefix chosen.
     pub(crate) known: Slot,
-    /// What was reported of that, and under which ballot.
+    /// The last `known` reported to a leader, with that leader's ballot.
     known_told: (Ballot, Slot),
     hard_dirty: bool,
 }
@@ -72,8 +71,8 @@ impl Core {
         let has_promised = hard.promised != Ballot::ZERO || hard.vote.is_some();
         let restarted = has_promised && !planted(&config, Planted::NoAbstention);
         let vote = hard.vote.filter(|_| restarted);
-        // An entry that was learned as chosen may be of a higher ballot than any promised here, and after the restart it
-        // counts as accepted until it is learned again.
+        // An entry that was learned as chosen may be of a higher ballot than any promised here, and after the restart
+        // it counts as accepted until it is learned again.
         let promised = entries.iter().map(|e| e.ballot).max().unwrap_or_default().max(hard.promised);
         let mut core = Core {
             rng: SeededRng::new(config.seed),
@@ -111,7 +110,7 @@ impl Core {
         core
     }
 
-    /// The entries between the applied state, whose membership was loaded, and the chosen prefix.
+    /// Adopts the last membership that is chosen but not applied. The loaded one is that of the applied state.
     fn adopt_membership_of_chosen(&mut self) {
         let chosen = self.log.chosen();
         let latest = self.log.from(self.applied.next()).take_while(|e| e.slot <= chosen);
@@ -142,13 +141,13 @@ impl Core {
         self.kind() == Some(MemberKind::Witness)
     }
 
-    /// True when somebody who needs what the log does not hold any more can be given a snapshot.
+    /// True if this replica can send snapshots.
     pub(crate) fn has_snapshots(&self) -> bool {
         self.kind().is_none_or(MemberKind::holds_data) && self.holds_data
     }
 
-    /// What a leader may count on as learned here. A member that should have data and has none yet has learned nothing: what
-    /// it has cut off is in no data engine either.
+    /// The chosen prefix to report to the leader. A member that still waits for its data reports zero, because the
+    /// entries that it truncated are not in its data engine either.
     pub(crate) fn learned(&self) -> Slot {
         let lacks_data = !self.holds_data && self.kind().is_some_and(MemberKind::holds_data);
         if lacks_data { Slot::ZERO } else { self.log.chosen() }
@@ -163,7 +162,7 @@ impl Core {
         Duration::from_nanos(self.rng.below(self.config.election_spread.as_nanos().max(1)))
     }
 
-    /// No election before a lease that was extended at this moment can be over.
+    /// Postpones the next election by one lease length plus jitter.
     pub(crate) fn await_leader(&mut self, now: Now) {
         let jitter = self.jitter();
         self.election_at = now.mono + self.config.lease + jitter;
@@ -216,15 +215,16 @@ impl Core {
         }
     }
 
-    /// A witness may have to rely on what this replica knows of the log after a restart.
+    /// Persists the commit index if the group has members without data. They can truncate their logs only as far as
+    /// voters know it durably.
     pub(crate) fn write_commit(&mut self) {
         if self.membership.has_dataless() && self.log.chosen() > self.written_commit {
             self.touch_hard_state();
         }
     }
 
-    /// Reports what is known durably to the leader with this ballot, where it may let go of something for that; `again`
-    /// also where it was told, since that may have been lost.
+    /// Reports the durable commit index to the leader, if the group has members without data. `again` repeats an
+    /// unchanged report, which may have been lost.
     pub(crate) fn tell_known(&mut self, leader: NodeId, ballot: Ballot, again: bool, out: &mut Outputs) {
         let is_news = self.known_told < (ballot, self.known);
         if self.membership.has_dataless() && self.has_snapshots() && (is_news || again) {
@@ -233,19 +233,19 @@ impl Core {
         }
     }
 
-    /// What may be given to the shard: chosen, and durable in the own log. Otherwise the data engine could survive a
-    /// crash that the entry does not, and whatever older entry the log holds for the slot would pass for the chosen one.
+    /// The last slot that may be passed to the shard: chosen, and durable in the local log. Otherwise a crash could
+    /// keep an entry's effect but lose the entry, and an older entry in that slot would then count as chosen.
     fn ready(&self) -> Slot {
         let chosen = self.log.chosen();
         self.unwritten.iter().map(|(_, slot)| slot.prev()).min().map_or(chosen, |s| s.min(chosen))
     }
 
-    /// True when the shard waits for what a step would give it.
+    /// True if a step would emit chosen entries.
     pub(crate) fn has_more(&self) -> bool {
         self.emitted < self.ready()
     }
 
-    /// True when the log ends where it is chosen, all of it is written and given to the shard, and nothing is asked for.
+    /// True if the whole log is chosen, durable and emitted, and no catch-up is running.
     pub(crate) fn is_settled(&self) -> bool {
         self.log.last() == self.log.chosen()
             && self.durable == self.token
@@ -258,7 +258,7 @@ impl Core {
         Envelope { group: self.config.group, from: self.config.node, to, message }
     }
 
-    /// Sends what depends on nothing unwritten.
+    /// Sends at once. The message must not depend on a pending write.
     pub(crate) fn send(&self, to: NodeId, message: Message, out: &mut Outputs) {
         out.send.push(self.envelope(to, message));
     }
@@ -271,8 +271,8 @@ impl Core {
         out.send_after_persist.push(self.envelope(to, message));
     }
 
-    /// Extends the chosen prefix by one slot. Returns true when the membership changed with it: that it is chosen is
-    /// written at once, since a restart that had only the entry would need quorums of the membership before it, too.
+    /// Extends the chosen prefix by one slot, and returns `true` if that changes the membership. The commit index is
+    /// then written at once: without it, a restarted replica would also need a quorum of the previous membership.
     pub(crate) fn choose_next(&mut self) -> bool {
         let Command::Membership(next) = &self.log.choose_next().command else { return false };
         if self.membership == *next {

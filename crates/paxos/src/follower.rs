@@ -1,5 +1,5 @@
-//! A follower waits for its leader, and canvasses when there is none. One that may not lead asks for the log instead when
-//! it has heard nothing for a lease: it may have been removed without having heard of it, and then nobody talks to it.
+//! The follower role. When the leader goes silent, a voter starts a canvass (pre-vote). A member that cannot lead asks
+//! a peer for the log instead: it may have missed its own removal, after which no leader contacts it.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ pub(crate) struct Follower {
     canvass: Option<Canvass>,
 }
 
-/// Who would vote for this replica, were it to ask.
+/// A running pre-vote, with the members that have agreed.
 #[derive(Debug)]
 struct Canvass {
     ballot: Ballot,
@@ -56,7 +56,7 @@ impl Follower {
         self.canvass.is_some()
     }
 
-    /// A voter would vote for this replica.
+    /// Counts a positive reply to the canvass.
     pub(crate) fn encouraged(&mut self, from: NodeId, ballot: Ballot) {
         if let Some(canvass) = &mut self.canvass
             && canvass.ballot == ballot
@@ -65,7 +65,7 @@ impl Follower {
         }
     }
 
-    /// A voter has promised as high a ballot: canvass again with a higher one.
+    /// A voter has promised this ballot or a higher one. Schedules a new canvass with a higher ballot.
     pub(crate) fn outbid(&mut self, core: &mut Core, ballot: Ballot, now: Now) {
         if self.canvass.take_if(|c| c.ballot == ballot).is_some() {
             core.election_at = now.mono + core.jitter();
@@ -80,7 +80,7 @@ impl Follower {
 }
 
 impl Core {
-    /// Asks a voting member for the log; at random, since some may be gone.
+    /// Asks a voting member for chosen entries. The choice is random, because some members may be gone.
     fn ask_anybody(&mut self, out: &mut Outputs) {
         let me = self.node();
         let others = self.membership.voting().filter(|n| *n != me).count() as u64;
@@ -93,14 +93,14 @@ impl Core {
         }
     }
 
-    /// A sign that others know this replica: one that may not lead has nothing to ask for a while.
+    /// Records contact with the group. A member that cannot lead postpones its next request for the log.
     pub(crate) fn heard(&mut self, now: Now) {
         if !self.is_voter() {
             self.await_leader(now);
         }
     }
 
-    /// How long this replica must not ask for votes: it could not vote for itself.
+    /// How long to wait before a canvass, if this replica cannot grant itself a lease vote yet.
     pub(crate) fn must_wait(&mut self, now: Now) -> Option<Duration> {
         let jitter = self.jitter();
         let Some(tt) = now.tt.filter(|_| !self.voter.abstains()) else {

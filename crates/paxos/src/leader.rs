@@ -29,29 +29,30 @@ pub(crate) struct Leader {
     pub(crate) floor: Timestamp,
     pub(crate) peers: BTreeMap<NodeId, Progress>,
     pub(crate) handing_over: Option<HandingOver>,
-    /// The own accepts are durable up to here.
+    /// The leader's own accepts are durable up to this slot.
     own_match: Slot,
     /// Own writes in flight: the token that covers them and their last slot.
     own_writes: VecDeque<(PersistToken, Slot)>,
     own_lease_end: Timestamp,
-    /// The longest lease that a quorum ever gave; what the shard relies on.
+    /// The latest lease end that any quorum has granted. The shard relies on this one.
     lease_end: Timestamp,
-    /// What a quorum of the current membership gives; below `lease_end` just after a change of membership.
+    /// The lease end that a quorum of the current members has granted. It can be below `lease_end` after a membership
+    /// change.
     quorum_lease_end: Timestamp,
-    /// When the lease is over even without a clock to tell.
+    /// The lease end in monotonic time, used while TrueTime is unavailable.
     lease_end_mono: Timestamp,
     renew_at: Timestamp,
     asked_at: Timestamp,
     notify_at: Option<Timestamp>,
     /// A membership that is proposed and not yet chosen.
     reconfiguring: Option<Slot>,
-    /// No witness has dropped more than this.
+    /// No witness has truncated its log beyond this slot.
     settled_max: Slot,
     in_flight_bytes: usize,
 }
 
 impl Leader {
-    /// Begins to lead: proposes again what phase 1 found.
+    /// Starts leading, and proposes again the entries that phase 1 found.
     pub(crate) fn establish(
         core: &mut Core,
         candidate: Candidate,
@@ -61,7 +62,7 @@ impl Leader {
     ) -> Leader {
         let tt = now.tt.expect("a candidate without a clock does not win");
         let chosen = core.log.chosen();
-        // The lease of this node's earlier ballot may still run; what it promised then is below its end.
+        // This node's lease under an earlier ballot may still run. Its end bounds all timestamps promised then.
         let before = core.handed_over.take().map_or(core.own_lease_end, |(_, floor)| floor);
         let before = if core.planted(Planted::ForgetFloor) { Timestamp::ZERO } else { before };
         let floor = tt.latest().max(before);
@@ -143,8 +144,8 @@ impl Leader {
         limits::PIPELINE_SLOTS_MAX.saturating_sub(in_flight) as usize
     }
 
-    /// A change of membership may begin when the last one has a lease quorum of its own: then every later quorum
-    /// meets the votes on which the running lease rests. A leader does not remove itself; it hands over first.
+    /// True if the membership may change to `next`. A quorum of the current members must cover the running lease, so
+    /// that every quorum of `next` intersects the lease's votes. A leader cannot remove itself; it hands over first.
     fn may_reconfigure(&self, core: &Core, next: &Membership) -> bool {
         let may = core.membership.may_become(next)
             && self.quorum_lease_end >= self.lease_end
@@ -152,8 +153,8 @@ impl Leader {
         next.is_voter(core.node()) && (may || core.planted(Planted::ManyMembersAtOnce))
     }
 
-    /// True when in `next`, too, everything is settled that a witness of it may have dropped; so it is where the same members
-    /// vote.
+    /// True if every entry that a witness of `next` may have dropped is also settled in `next`. That always holds if
+    /// the voting members stay the same.
     fn is_found_by_next_leader(&self, core: &Core, next: &Membership) -> bool {
         let becomes =
             |node: NodeId| next.kind(node) == Some(MemberKind::Witness) && !core.membership.is_voting(node);
@@ -166,7 +167,7 @@ impl Leader {
         !next.has_witness() || votes(next) == votes(&core.membership) || self.settled(core, next) >= dropped
     }
 
-    /// How far the log is settled in a membership.
+    /// The last slot that witnesses may drop under `membership` (see [`Message::Settled`]).
     pub(crate) fn settled(&self, core: &Core, membership: &Membership) -> Slot {
         membership.settled(|node| match self.peers.get(&node) {
             _ if node == core.node() => core.known,
@@ -175,8 +176,8 @@ impl Leader {
         })
     }
 
-    /// True when a quorum of the members knows durably that their membership is chosen (see
-    /// [`crate::Replica::is_membership_known`]). What a member reports as learned it reports once that is written.
+    /// See [`crate::Replica::is_membership_known`]. A member reports a membership entry as chosen only once that is
+    /// durable.
     pub(crate) fn is_membership_known(&self, core: &Core) -> bool {
         let known = core.membership.reached_without(&core.lost, |node| match self.peers.get(&node) {
             _ if node == core.node() => core.known,
@@ -186,15 +187,15 @@ impl Leader {
         known >= core.membership_since
     }
 
-    /// A voter has told what it knows durably.
+    /// Records a voter's durable commit index.
     pub(crate) fn on_known(&mut self, from: NodeId, through: Slot) {
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.known = peer.known.max(through);
         }
     }
 
-    /// Tells members without data what they need not keep; `again` also those that were told, since that may have been lost.
-    /// All of them: one that is behind may take itself for the witness that it was before it was removed and came back.
+    /// Tells members without data how far they may truncate. `again` repeats an unchanged message, which may have been
+    /// lost. Observers are told too: one that was removed and added again may lag, and still consider itself a witness.
     fn tell_settled(&mut self, core: &Core, again: bool, out: &mut Outputs) {
         if !core.membership.has_dataless() {
             return;
@@ -210,7 +211,8 @@ impl Leader {
         }
     }
 
-    /// Accepts own proposals, and sends them to everybody at once: the own fsync overlaps the network.
+    /// Accepts the leader's proposals locally and sends them to the followers at once, so that its fsync overlaps the
+    /// network (life of a write, step 6).
     fn accept_own(&mut self, core: &mut Core, entries: Vec<LogEntry>, now: Now, out: &mut Outputs) {
         for entry in &entries {
             let is_new = core.log.accept(entry);
@@ -239,7 +241,7 @@ impl Leader {
         }
     }
 
-    /// The own accepts covered by `token` count from here on (I-3).
+    /// Counts the leader's own accepts towards the quorum, now that they are durable (I-3).
     pub(crate) fn persisted(&mut self, core: &mut Core, token: PersistToken, now: Now, out: &mut Outputs) {
         while let Some((write, last)) = self.own_writes.front()
             && *write <= token
@@ -298,7 +300,8 @@ impl Leader {
         }
     }
 
-    /// Chooses what a quorum has accepted. A membership takes effect at once, so the slots after it are counted anew.
+    /// Marks the slots that a quorum has accepted as chosen. A membership change takes effect at once, so later slots
+    /// are counted again under the new members.
     fn advance_commit(&mut self, core: &mut Core, now: Now, out: &mut Outputs) {
         let before = core.log.chosen();
         loop {
@@ -327,7 +330,8 @@ impl Leader {
         }
     }
 
-    /// Follows a change of membership that was just chosen. Whoever left is told once that it was.
+    /// Updates the peers after a membership change is chosen. Removed members get one last Accept with the commit
+    /// index.
     fn adopt_membership(&mut self, core: &mut Core, now: Now, out: &mut Outputs) {
         assert!(core.is_voter(), "a membership without its leader was chosen");
         let (ballot, node) = (self.ballot, core.node());
@@ -347,12 +351,12 @@ impl Leader {
             });
         }
         self.update_lease(core, now);
-        // The vote of a new voter is missing from the lease.
+        // Renew at once, to get the lease vote of a new voter.
         self.renew_at = now.mono;
     }
 
     pub(crate) fn tick(&mut self, core: &mut Core, now: Now, out: &mut Outputs) {
-        // The lease was checked before this tick. An interval that has become wider moves its end away.
+        // `step` found the lease still valid by TrueTime, so the monotonic estimate of its end was early.
         if now.mono >= self.lease_end_mono {
             self.update_lease(core, now);
         }
@@ -377,7 +381,7 @@ impl Leader {
         }
     }
 
-    /// True when every member has and knows all that there is, and nothing is due but extensions of the lease.
+    /// True if every member has the whole log and knows that it is chosen, so only lease renewals remain.
     pub(crate) fn is_idle(&self, core: &Core) -> bool {
         let last = core.log.last();
         let knows = |p: &Progress| {
@@ -391,7 +395,7 @@ impl Leader {
             && self.peers.values().all(knows)
     }
 
-    /// Takes over the votes that beats carried while this leader rested.
+    /// Adopts the lease votes that beats collected while this leader rested.
     pub(crate) fn take_over(&mut self, core: &mut Core, beats: &LeaderBeats, now: Now) {
         if let Some((lease_end, vote_end)) = beats.own {
             core.voter.extend(self.ballot, vote_end);
@@ -412,8 +416,8 @@ impl Leader {
         }
     }
 
-    /// Asks for an extension when it is time. The leader is a voter of its own lease: its vote is extended at the
-    /// same moment. Without a clock it asks for nothing.
+    /// Returns a lease request if a renewal is due, and extends the leader's own vote. Returns `None` while the clock
+    /// is unbounded.
     fn lease_if_due(&mut self, core: &mut Core, now: Now) -> Option<LeaseRequest> {
         if now.mono < self.renew_at {
             return None;
@@ -428,7 +432,7 @@ impl Leader {
         Some(lease)
     }
 
-    /// The lease runs to what a quorum of votes has reached (appendix A).
+    /// Extends the lease to the latest time that a quorum of votes covers (Spanner, appendix A).
     fn update_lease(&mut self, core: &mut Core, now: Now) {
         let Some(tt) = now.tt else { return };
         let node = core.node();
@@ -458,12 +462,12 @@ impl Leader {
         tt.before(self.lease_end).then_some(Leadership { ballot: self.ballot, lease_end: self.lease_end })
     }
 
-    /// True when `node` is a voting member that this leader would need.
+    /// True if `node` is a peer of this leader, and no hand-over is running.
     pub(crate) fn leads(&self, node: NodeId) -> bool {
         self.handing_over.is_none() && self.peers.contains_key(&node)
     }
 
-    /// What the slowest of the voters has that vote for this lease and get along without a snapshot.
+    /// The shortest chosen prefix among the peers that have a running lease vote and need no snapshot.
     pub(crate) fn slowest(&self, truncated: Slot, now: Now) -> Option<Slot> {
         let tt = now.tt?;
         let follow = self.peers.values().filter(|p| tt.before(p.lease_end) && p.chosen >= truncated);

@@ -1,5 +1,5 @@
-//! Learning what is chosen: from the leader's commit index where the own accept has the leader's ballot, otherwise by
-//! asking somebody who knows.
+//! The learner. An entry accepted at the leader's ballot is chosen once that leader's commit index covers it. All other
+//! chosen entries are fetched from a peer.
 
 use meridian_types::{Ballot, Duration, NodeId, Slot, Timestamp};
 
@@ -8,17 +8,17 @@ use crate::log::{MESSAGE_BYTES_MAX, entry_bytes};
 use crate::planted::Planted;
 use crate::{LogEntry, Membership, Message, Now, Outputs, Persist};
 
-/// A snapshot takes this many retransmission times before it is asked for again.
+/// Retransmission intervals to wait for a snapshot before asking again.
 const SNAPSHOT_PATIENCE: u64 = 10;
 
-/// A question for chosen entries that is not fully answered.
+/// A running fetch of chosen entries.
 #[derive(Debug)]
 pub(crate) struct CatchUp {
     peer: NodeId,
-    /// What the peer knows as chosen.
+    /// The end of the peer's chosen prefix.
     goal: Slot,
     retry_at: Timestamp,
-    /// The peer has truncated what is missing here, and was asked for a snapshot.
+    /// The peer has truncated the missing entries and will send a snapshot.
     awaits_snapshot: bool,
 }
 
@@ -39,8 +39,8 @@ impl Core {
         self.choose_accepted();
     }
 
-    /// What was accepted at the ballot of the leader that knows it chosen is what was chosen. What was accepted at
-    /// another ballot may be something else.
+    /// Marks entries up to the leader's commit index as chosen, if they were accepted at its ballot. An entry of
+    /// another ballot may differ from the chosen value.
     fn choose_accepted(&mut self) {
         let (ballot, commit) = self.known_commit;
         while self.log.chosen() < commit {
@@ -52,7 +52,7 @@ impl Core {
         }
     }
 
-    /// `peer` knows everything up to `goal` as chosen; asks for what is missing here.
+    /// Fetches the missing entries up to `goal`, which `peer` knows to be chosen.
     pub(crate) fn want(&mut self, peer: NodeId, goal: Slot, now: Now, out: &mut Outputs) {
         if goal <= self.log.chosen() {
             return;
@@ -61,8 +61,8 @@ impl Core {
             self.catch_up.get_or_insert(CatchUp { peer, goal, retry_at: now.mono, awaits_snapshot: false });
         catch_up.goal = catch_up.goal.max(goal);
         if catch_up.peer != peer {
-            // Whoever spoke last is likeliest to be alive; and while one peer streams a snapshot another may still have
-            // the log.
+            // Switch to the peer heard last. It is the most likely to be alive, and may still have entries that the
+            // other peer has truncated.
             catch_up.peer = peer;
             if std::mem::take(&mut catch_up.awaits_snapshot) {
                 catch_up.retry_at = now.mono;
@@ -71,7 +71,7 @@ impl Core {
         self.retry_catch_up(now, out);
     }
 
-    /// Asks, or asks again, when it is time.
+    /// Sends or resends `CatchUp` when it is due.
     pub(crate) fn retry_catch_up(&mut self, now: Now, out: &mut Outputs) {
         let chosen = self.log.chosen();
         self.catch_up.take_if(|c| c.goal <= chosen);
@@ -150,7 +150,7 @@ impl Core {
 
     pub(crate) fn snapshot_installed(&mut self, applied: Slot, membership: Membership, out: &mut Outputs) {
         if applied <= self.log.chosen() {
-            // The shard goes on from there, whatever it was given before.
+            // The shard restarts from the snapshot, so later entries must be emitted again.
             self.applied = self.applied.max(applied);
             self.emitted = self.applied;
             return;
@@ -160,7 +160,7 @@ impl Core {
         self.membership_since = applied;
         self.emitted = applied;
         self.applied = applied;
-        // Whether more is missing the leader will say.
+        // The leader's next commit index restarts the catch-up if entries are still missing.
         self.catch_up = None;
         out.persist.push(Persist::Truncate(applied));
         self.touch_hard_state();

@@ -1,7 +1,7 @@
 //! The voter's side of leader leases (Spanner, OSDI 2012, appendix A).
 //!
-//! A voter that grants a vote at its own time promises no vote to another node until `TT.after(now().latest + L)`. The
-//! leader counts the lease from its own `now().earliest`, read before it asked, so the vote outlives the lease.
+//! A voter that grants a vote promises not to vote for another node until `TT.after(now().latest + L)`. The leader
+//! counts the lease from its own `now().earliest`, read before it asked, so the vote outlives the lease.
 //!
 //! ```text
 //!            asks                                  lease_end = earliest + L
@@ -10,14 +10,14 @@
 //! ```
 //!
 //! Three things stop a voter from granting:
-//! - a *vote* for another node that runs;
-//! - a *reservation*: at a hand-over the vote of the old leader is released, but to the successor alone, because only
-//!   the successor knows the floor below which the old leader used timestamps. Until the old vote would have ended
-//!   nobody else may have this voter's vote, even if the successor fails;
-//! - *abstention*: extensions are not written, so a restarted voter grants nothing for a whole lease length. The lease
-//!   it may have forgotten began before the restart, so it ends within that time.
+//! - an unexpired *vote* for another node;
+//! - a *reservation*: a hand-over releases the old leader's vote to the successor only, because only the successor
+//!   knows the old leader's timestamp floor. No other node gets the vote before it would have expired, even if the
+//!   successor fails;
+//! - *abstention*: extensions are not persisted, so a restarted voter grants nothing for one lease length. Any vote
+//!   that it has forgotten was granted before the restart, and expires within that time.
 //!
-//! Invariant (I-4): at any moment the votes that a voter has granted and that may still run are for one node.
+//! Invariant (I-4): at any moment, all of a voter's unexpired votes are for one node.
 
 use meridian_types::{Ballot, Duration, NodeId, Timestamp, TtInterval};
 
@@ -39,11 +39,11 @@ struct Reservation {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Abstention {
-    /// This process knows all its votes.
+    /// No forgotten vote can still be running.
     Over,
     /// After a restart, before the first reading of TrueTime.
     Unmeasured,
-    /// After a restart.
+    /// After a restart, until this time has passed.
     Until(Timestamp),
 }
 
@@ -56,18 +56,18 @@ pub(crate) struct LeaseVoter {
 }
 
 impl LeaseVoter {
-    /// `vote` as loaded; `restarted` unless this voter has never promised anything.
+    /// `vote` comes from the hard state. `restarted` is false only if this voter has never promised anything.
     pub(crate) fn new(length: Duration, vote: Option<(Ballot, Timestamp)>, restarted: bool) -> Self {
         LeaseVoter {
             length,
-            // The written end misses the extensions; abstention decides when this vote is over.
+            // The stored end lacks the extensions, so the vote lasts until the abstention ends.
             vote: vote.map(|(ballot, _)| Vote { ballot, end: Timestamp::MAX }),
             reservation: None,
             abstention: if restarted { Abstention::Unmeasured } else { Abstention::Over },
         }
     }
 
-    /// Advances the abstention. To be called with every reading of the clock.
+    /// Expires the reservation and advances the abstention. Call it with every clock reading.
     pub(crate) fn observe(&mut self, tt: Option<TtInterval>) {
         let Some(tt) = tt else { return };
         if self.reservation.is_some_and(|r| tt.after(r.until)) {
@@ -92,7 +92,7 @@ impl LeaseVoter {
         self.abstention != Abstention::Over
     }
 
-    /// The node that has this voter's vote, or may only have it, and when that ends, if this keeps it from `candidate`.
+    /// The holder and the end of a vote or reservation that prevents a vote for `candidate`.
     pub(crate) fn blocked_by(
         &self,
         candidate: NodeId,
@@ -104,7 +104,7 @@ impl LeaseVoter {
         [vote, reservation].into_iter().flatten().find(|(node, end)| *node != candidate && !over(*end))
     }
 
-    /// Who holds the vote, whether it still runs or not.
+    /// The node that has the vote, even if it has expired.
     pub(crate) fn holder(&self) -> Option<NodeId> {
         self.vote.map(|v| v.ballot.node)
     }
@@ -114,8 +114,8 @@ impl LeaseVoter {
         tt.is_some() && !self.abstains() && self.blocked_by(candidate, tt).is_none()
     }
 
-    /// Grants or extends the vote of `ballot`'s node, or refuses. The second value tells that the vote is for another
-    /// ballot than before, so that it must be written before it is answered.
+    /// Grants or extends a vote for `ballot`'s node; `None` refuses. The flag is `true` if the ballot is new: the vote
+    /// must then be durable before the reply.
     pub(crate) fn grant(
         &mut self,
         ballot: Ballot,
@@ -138,15 +138,15 @@ impl LeaseVoter {
         self.vote.is_some_and(|v| v.ballot == ballot)
     }
 
-    /// The vote for `ballot` was extended outside of this replica, which rested.
+    /// Records an extension that a beat granted while this replica rested.
     pub(crate) fn extend(&mut self, ballot: Ballot, end: Timestamp) {
         if let Some(vote) = self.vote.as_mut().filter(|v| v.ballot == ballot) {
             vote.end = vote.end.max(end);
         }
     }
 
-    /// Passes the vote of the old leader on to `successor`, who knows the old leader's floor. Sound because the old
-    /// leader has stopped for good under `ballot`. An abstaining voter can't tell what it would release.
+    /// Reserves the old leader's vote for `successor`, which knows the floor. This is safe because the old leader never
+    /// acts under `ballot` again. An abstaining voter ignores the release, since it may have forgotten votes.
     pub(crate) fn release_to(&mut self, ballot: Ballot, successor: NodeId) {
         if self.abstains() || self.reservation.is_some_and(|r| r.successor != ballot.node) {
             return;
@@ -172,7 +172,7 @@ impl LeaseVoter {
         self.reservation = None;
     }
 
-    /// What goes into the hard state.
+    /// The vote as stored in the hard state.
     pub(crate) fn durable(&self) -> Option<(Ballot, Timestamp)> {
         self.vote.map(|v| (v.ballot, v.end))
     }

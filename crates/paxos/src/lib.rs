@@ -19,23 +19,24 @@
 //!    higher ballot
 //! ```
 //!
-//! - *Canvass.* Before a replica asks for votes it asks whether it would get them: a [`Message::Prepare`] whose lease
-//!   has length zero binds nobody, is answered by a [`Message::Promise`] with a lease of length zero, and changes
-//!   nothing. A partitioned replica therefore never raises its own ballot, and rejoins without deposing the leader.
-//! - *Phase 1* covers every slot from the first unchosen one; it runs once per leadership. Of each slot the value of the
-//!   highest ballot is proposed again, holes become no-ops. A candidate first learns what a voter reports as chosen.
-//! - *Phase 2* is pipelined; the commit index rides on the next accept. A follower takes an entry for chosen when it
-//!   accepted it *at the ballot of the leader that says so*; others it asks for ([`Message::CatchUp`]).
+//! - *Canvass* (pre-vote). Before a replica campaigns, it checks that it could win. It sends a [`Message::Prepare`]
+//!   with a lease of length zero, and the answering [`Message::Promise`] changes no state. A partitioned replica
+//!   therefore never raises its ballot, and rejoins without deposing the leader.
+//! - *Phase 1* runs once per leadership and covers all slots from the first unchosen one. In each slot the value with
+//!   the highest ballot is proposed again; holes become no-ops. A candidate first fetches the entries that a voter
+//!   reports as chosen.
+//! - *Phase 2* is pipelined, and each Accept carries the commit index. A follower treats an entry up to that index as
+//!   chosen only if it accepted it *at that leader's ballot*. It fetches the others ([`Message::CatchUp`]).
 //! - *Leases.* See the `lease` module for the voter's side. The leader holds the lease up to the end that a quorum of
 //!   votes, its own included, has reached.
 //! - *Membership* changes by one voting member per command, and takes effect for the slots after the command is chosen.
-//!   A leader proposes nothing between proposing a membership and seeing it chosen, and begins the next change only when
-//!   its lease is covered by a quorum of the last one, so quorums that count at the same time always intersect. A
+//!   A leader proposes nothing between proposing a membership and seeing it chosen, and begins the next change only
+//!   when its lease is covered by a quorum of the last one, so quorums that count at the same time always intersect. A
 //!   candidate needs a quorum of *every* membership between its chosen prefix and the end of the log it adopts.
-//! - *Hand-over.* The leader stops, waits until its log is chosen and the successor has it, and sends
-//!   [`Message::HandOver`] with the floor. The successor, and nobody else, then tells the voters to release the old vote
-//!   ([`Message::ReleaseVote`]) and asks for theirs: only who knows the floor may profit from the release. A candidate
-//!   that gives up sends the same message for its own ballot, which voids the votes for it.
+//! - *Hand-over.* The leader stops proposing, waits until its log is chosen and the successor has it, and sends
+//!   [`Message::HandOver`] with its timestamp floor. The successor asks the voters to release the old lease vote
+//!   ([`Message::ReleaseVote`]), then campaigns. Only the successor may get the released votes, because only it knows
+//!   the floor. A candidate that gives up sends the same message for its own ballot, which voids the votes for it.
 //!
 //! Invariants: **I-2** two replicas never choose different commands in one slot. **I-3** a promise, an accept or a
 //! lease vote is durable before it is answered, and a leader counts its own accept only when it is durable. **I-4**

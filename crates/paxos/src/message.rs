@@ -23,7 +23,7 @@ pub struct Now {
 }
 
 impl Now {
-    /// What TrueTime says at most: [`Timestamp::MAX`] where it says nothing.
+    /// `TT.now().latest`, or [`Timestamp::MAX`] if the clock is unbounded.
     pub fn latest(&self) -> Timestamp {
         self.tt.map_or(Timestamp::MAX, |tt| tt.latest())
     }
@@ -38,7 +38,7 @@ pub enum MemberKind {
     ReadOnly,
     /// Promises, accepts and votes, and keeps the log; holds no data and never leads.
     Witness,
-    /// Learns, and holds no data: what a witness is before it votes.
+    /// Learns the log, but neither votes nor holds data. A new witness starts as an observer.
     Observer,
 }
 
@@ -63,11 +63,9 @@ pub enum Command {
 /// A slot's content with the ballot under which it was accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogEntry {
-    /// Where.
     pub slot: Slot,
     /// The ballot of the accept.
     pub ballot: Ballot,
-    /// What.
     pub command: Command,
 }
 
@@ -93,13 +91,9 @@ pub struct LeaseGrant {
 /// A message between two replicas of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Envelope {
-    /// The group.
     pub group: GroupId,
-    /// The sender.
     pub from: NodeId,
-    /// The receiver.
     pub to: NodeId,
-    /// The content.
     pub message: Message,
 }
 
@@ -171,25 +165,19 @@ pub enum Message {
         /// The sender knows everything up to here as chosen.
         chosen: Slot,
     },
-    /// Answer to [`Message::CatchUp`] when the log is truncated above `from_slot`: the driver streams a snapshot.
-    /// Carries what the receiver's log needs once the snapshot's data is installed.
+    /// Answer to [`Message::CatchUp`] if `from_slot` is already truncated. The sender's driver streams a snapshot
+    /// instead.
     NeedSnapshot {
         /// The sender's log starts after this slot.
         truncated: Slot,
     },
-    /// Leader to witness: so many voters know everything up to here as chosen, durably, that whichever voter leads next finds
-    /// it with itself or with another voter. The witness need not keep it any more.
-    Settled {
-        /// That slot.
-        through: Slot,
-    },
-    /// Voter to leader, in a group with witnesses: after a restart, too, the sender knows everything up to here as chosen.
-    Known {
-        /// That slot.
-        through: Slot,
-    },
-    /// Leader to the member that shall lead: graceful hand-over (DESIGN section 3). The receiver campaigns at once
-    /// with a ballot above `ballot`; the sender has stopped assigning.
+    /// Leader to witness: the log is *settled* up to `through`, so the witness may drop it. Enough voters durably know
+    /// these entries as chosen that any next leader finds them at a voter.
+    Settled { through: Slot },
+    /// Voter to leader, in a group with witnesses: the sender's durable commit index.
+    Known { through: Slot },
+    /// Leader to its successor: a graceful hand-over. The sender has stopped assigning timestamps. The receiver
+    /// campaigns at once with a ballot above `ballot`.
     HandOver {
         /// The old leader's ballot.
         ballot: Ballot,
@@ -198,14 +186,14 @@ pub enum Message {
         /// Everything up to here is chosen.
         commit: Slot,
     },
-    /// From the successor of a hand-over to every voter, before its Prepare: the lease under `ballot` is over, your vote
-    /// for it may go to me. Sound because the old leader has stopped assigning timestamps for good under `ballot`, and
-    /// because the successor, who alone knows the floor, sends it. From the owner of `ballot` itself: it never led under
-    /// `ballot` and never will; the votes for it are void.
+    /// Ends the lease votes for `ballot` early. It has two senders:
+    /// - The successor of a hand-over, before its Prepare: the votes may go to the successor. This is safe because the
+    ///   old leader has stopped assigning timestamps under `ballot`, and the successor knows its floor.
+    /// - The owner of `ballot`, which never led under it and never will: the votes are void.
     ReleaseVote {
         /// The ballot whose lease ends.
         ballot: Ballot,
-        /// Who will ask next.
+        /// The node that will campaign next.
         successor: NodeId,
     },
 }
@@ -213,7 +201,7 @@ pub enum Message {
 /// What a replica must remember durably, written to the log engine. The driver encodes it; order matters.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Persist {
-    /// The promised ballot and the lease vote. `vote_end` is `now().latest + length` of the voter at its latest grant.
+    /// The promised ballot, the lease vote and the commit index.
     HardState(HardState),
     /// Accepted entries; each replaces what its slot held.
     Entries(Vec<LogEntry>),
@@ -255,12 +243,7 @@ pub enum Input {
     /// Time passed. The driver also calls this at [`crate::Replica::next_wake`].
     Tick,
     /// A message arrived.
-    Receive {
-        /// Who sent it.
-        from: NodeId,
-        /// What.
-        message: Message,
-    },
+    Receive { from: NodeId, message: Message },
     /// All `persist` outputs up to this token are durable.
     Persisted(PersistToken),
     /// Propose commands; only meaningful on a leader (ask [`crate::Replica::leadership`] first). They get consecutive
@@ -273,7 +256,7 @@ pub enum Input {
     Truncate(Slot),
     /// A snapshot that covers everything up to `applied` has been installed in the data engine.
     SnapshotInstalled {
-        /// Covered through.
+        /// The last slot that the snapshot covers.
         applied: Slot,
         /// Membership as of that slot.
         membership: Membership,
@@ -282,12 +265,12 @@ pub enum Input {
     Campaign,
     /// Hand leadership to a voter. The shard has stopped assigning; `floor` is its greatest timestamp.
     HandOver {
-        /// To whom.
         to: NodeId,
         /// Greatest timestamp used or promised.
         floor: Timestamp,
     },
-    /// Stop leading, and let the others elect a leader first. For one that can't finish what it has begun, and so can't hand over.
+    /// Stop leading, and let other voters campaign first. For a leader that cannot apply its own proposals, and so
+    /// cannot hand over.
     Resign,
     /// The log could not be written: stop voting until restart.
     StorageFailed,
@@ -326,7 +309,6 @@ pub enum RoleChange {
     /// under earlier ballots has been re-proposed. It may assign timestamps (above `floor` and inside the lease) once
     /// the shard has applied through `ready_at`.
     Leading {
-        /// The ballot.
         ballot: Ballot,
         /// Strong reads and timestamps only once this slot is applied.
         ready_at: Slot,
@@ -335,7 +317,7 @@ pub enum RoleChange {
     },
     /// This replica does not lead (any more). `leader` is a hint.
     Following {
-        /// Who may lead.
+        /// The probable leader.
         leader: Option<NodeId>,
     },
 }
@@ -343,7 +325,6 @@ pub enum RoleChange {
 /// A leader's right to act.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leadership {
-    /// The ballot.
     pub ballot: Ballot,
     /// The lease holds while `TT.before(lease_end)`; no timestamp at or above it may be assigned.
     pub lease_end: Timestamp,

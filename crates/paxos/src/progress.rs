@@ -22,17 +22,17 @@ pub(crate) struct Progress {
     pub(crate) matched: Slot,
     /// Accepted beyond a gap: first slot to last slot.
     beyond: BTreeMap<Slot, Slot>,
-    /// What the member has reported to have learned.
+    /// The chosen prefix that the member has reported.
     pub(crate) chosen: Slot,
     /// The highest slot sent.
     pub(crate) sent: Slot,
     /// The commit index in the last message.
     pub(crate) commit_told: Slot,
-    /// What this voter has reported to know durably.
+    /// The durable commit index that this voter has reported.
     pub(crate) known: Slot,
-    /// What this witness was told to be settled.
+    /// The last settled slot sent to this witness.
     pub(crate) settled_told: Slot,
-    /// Its lease vote carries the lease to here.
+    /// The lease end that this member's vote supports.
     pub(crate) lease_end: Timestamp,
     /// False while probing.
     pub(crate) streaming: bool,

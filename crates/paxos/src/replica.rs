@@ -1,4 +1,4 @@
-//! The replica: one core, one role, one `step`.
+//! The replica: dispatches each input to the shared state and to the current role.
 
 use meridian_types::{Ballot, NodeId, Slot, Timestamp};
 
@@ -29,7 +29,7 @@ impl Role {
         }
     }
 
-    /// Becomes a follower. The shard hears of it when this replica led.
+    /// Becomes a follower. Reports the change to the shard if this replica was the leader.
     pub(crate) fn follow(&mut self, leader: Option<NodeId>, out: &mut Outputs) {
         if let Role::Leader(_) = self {
             out.role_change = Some(RoleChange::Following { leader });
@@ -50,10 +50,10 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A replica as it stands after a start of its process. A replica that has never promised anything (`recovered.hard`
-    /// is the default) votes at once; any other abstains from lease votes for one lease length.
+    /// A replica as it stands after a start of its process. A replica that has never promised anything
+    /// (`recovered.hard` is the default) votes at once; any other abstains from lease votes for one lease length.
     ///
-    /// The first step emits what is chosen but not applied; [`Replica::next_wake`] asks for it at once.
+    /// The first step emits the entries that are chosen but not applied; [`Replica::next_wake`] is then due at once.
     pub fn new(config: Config, recovered: Recovered, now: Now) -> Self {
         let core = Core::recovered(config, recovered, now);
         Replica { core, role: Role::Follower(Follower::default()), resting: false }
@@ -113,7 +113,7 @@ impl Replica {
                 if let Role::Leader(_) = role {
                     role.follow(None, out);
                     core.leader_hint = None;
-                    // The others wait for the end of the lease, and then a little, each in its own time.
+                    // Wait two leases, so that the other voters, which wait one lease plus jitter, campaign first.
                     core.election_at = now.mono + core.config.lease + core.config.lease;
                 }
             }
@@ -127,7 +127,7 @@ impl Replica {
         self.core.finish(out);
     }
 
-    /// What any input may have made possible.
+    /// Makes the role changes that any input can enable: completing a hand-over, or starting a campaign.
     fn after_step(&mut self, now: Now, out: &mut Outputs) {
         if let Role::Leader(leader) = &mut self.role
             && leader.try_hand_over(&mut self.core, now, out)
@@ -135,7 +135,7 @@ impl Replica {
             self.role.follow(self.core.leader_hint, out);
             self.core.await_leader(now);
         }
-        // Without a quorum to wait for (a group of one) the canvass is over before any answer.
+        // A group with one voter wins the canvass without any reply.
         if let Role::Follower(follower) = &self.role
             && follower.is_canvass_won(&self.core)
         {
@@ -187,15 +187,15 @@ impl Replica {
                 }
             }
             Message::CatchUp { from_slot } => {
-                // Who asks for more than is known here knows more. It may be a witness, which never leads, and so would tell
-                // nobody of a change of members that it alone still has.
+                // The sender's chosen prefix is longer than ours, so fetch it. The sender may be a witness, which never
+                // leads and has no other way to pass on a membership change that only it still has.
                 if !matches!(self.role, Role::Leader(_)) && from_slot > self.core.log.chosen().next() {
                     self.core.want(from, from_slot.prev(), now, out);
                 }
                 self.core.on_catch_up(from, from_slot, out);
             }
             Message::Learn { entries, chosen } => {
-                // A leader has learned before it led, and counts for itself since.
+                // A leader caught up before it won, and has determined the chosen prefix itself since.
                 if !matches!(self.role, Role::Leader(_)) {
                     self.core.on_learn(from, entries, chosen, now, out);
                     self.try_establish(now, out);
@@ -233,7 +233,7 @@ impl Replica {
         [catch_up, role].into_iter().flatten().min()
     }
 
-    /// The right to act as leader, while it lasts: established, and `TT.before(lease_end)`.
+    /// The ballot and the lease, if this replica leads and `TT.before(lease_end)` holds.
     pub fn leadership(&self, now: Now) -> Option<Leadership> {
         match &self.role {
             Role::Leader(leader) => leader.leadership(now),
@@ -241,8 +241,8 @@ impl Replica {
         }
     }
 
-    /// How many commands [`Input::Propose`] would take at this moment. Zero on any other replica than a leader whose lease
-    /// holds, during a hand-over, and between the proposal of a membership and its choice.
+    /// How many commands [`Input::Propose`] would take now. Zero without a valid lease, during a hand-over, and while a
+    /// membership change is in flight.
     pub fn can_propose(&self, now: Now) -> usize {
         match &self.role {
             Role::Leader(leader) if !leader.is_over(now) => leader.capacity(&self.core),
@@ -283,14 +283,14 @@ impl Replica {
         self.core.log.bytes()
     }
 
-    /// How many bytes of log the slowest follower lacks that is up. Zero on any other replica than a leader.
+    /// The bytes of log that the slowest live follower lacks. Zero unless this replica leads.
     pub fn lagging_bytes(&self, now: Now) -> usize {
         let Role::Leader(leader) = &self.role else { return 0 };
         let slowest = leader.slowest(self.core.log.truncated(), now);
         slowest.map_or(0, |slot| self.core.log.from(slot.next()).map(entry_bytes).sum())
     }
 
-    /// Through which slot the log must be truncated so that it keeps so many bytes at most.
+    /// The slot through which the log must be truncated to fit into `bytes_max`.
     pub fn too_much_log(&self, bytes_max: usize) -> Slot {
         self.core.log.too_much(bytes_max)
     }
@@ -305,7 +305,7 @@ impl Replica {
         &self.core.membership
     }
 
-    /// How far the log is settled, as this leader knows, or as this witness has been told.
+    /// The last slot that witnesses may drop (see [`Message::Settled`]). The leader computes it and tells them.
     pub fn settled(&self) -> Slot {
         match &self.role {
             Role::Leader(leader) => leader.settled(&self.core, &self.core.membership),
@@ -313,34 +313,34 @@ impl Replica {
         }
     }
 
-    /// True when a snapshot without data may take the place of the log up to `slot`: who has no data keeps what is not settled. Also
-    /// an observer, since a leader that makes it a witness can't know what it lets go of before it hears that.
+    /// True if a snapshot without data may replace the log up to `slot`. A witness must keep all unsettled entries. So
+    /// must an observer, because it may have been promoted to a witness without knowing yet.
     pub fn may_skip_to(&self, slot: Slot) -> bool {
         slot <= self.core.settled
     }
 
-    /// Tells whether data is applied here. A replica without any neither leads nor gives snapshots, whatever its kind.
+    /// Sets whether this replica stores data. Without data it neither leads nor sends snapshots, whatever its kind.
     pub fn set_holds_data(&mut self, holds_data: bool) {
         self.core.holds_data = holds_data;
     }
 
-    /// Declares nodes lost for good. Where the others are no majority, this replica takes all of them for a quorum. That
-    /// gives up what only the lost ones had accepted, and I-2 and I-4 hold only as long as those never come back.
+    /// Declares nodes permanently lost. If the survivors are not a majority, all of them together count as a quorum.
+    /// Entries that only the lost nodes accepted are given up. I-2 and I-4 hold only if those nodes never return.
     pub fn do_without(&mut self, lost: &[NodeId]) {
         self.core.lost = lost.to_vec();
     }
 
-    /// Whoever has learned this slot knows that it is a member, and as what.
+    /// A replica that has learned this slot knows the current membership.
     pub fn membership_since(&self) -> Slot {
         self.core.membership_since
     }
 
-    /// True on a leader when a quorum of the members knows durably that their membership is chosen. Until then the next
-    /// leader may need a quorum of the membership before it, too: whoever left must be kept alive.
+    /// True on a leader once a quorum has durably learned the current membership. Until then the next leader may also
+    /// need a quorum of the previous membership, so a removed member must stay alive.
     ///
-    /// Every quorum of the members has one that knows it then. A candidate asks that one, since it has the entry in its log
-    /// or hears of it: of those whose quorum chose the entry, every quorum of the members has one, or it is a quorum of the
-    /// membership before, too.
+    /// After that, every quorum of the current members contains one that knows the change is chosen. Every candidate
+    /// reaches such a member: it has the membership entry in its log or hears of it in phase 1, and then needs a quorum
+    /// of the current members.
     pub fn is_membership_known(&self) -> bool {
         match &self.role {
             Role::Leader(leader) => leader.is_membership_known(&self.core),
@@ -356,8 +356,8 @@ impl Replica {
         }
     }
 
-    /// What the leader knows of each other member's chosen-or-accepted prefix, for placement and the console. Empty on
-    /// any other replica.
+    /// The chosen prefix that each other member has reported, for placement and the console. Empty unless this replica
+    /// leads.
     pub fn progress(&self) -> Vec<(NodeId, Slot)> {
         match &self.role {
             Role::Leader(leader) => leader.progress(),

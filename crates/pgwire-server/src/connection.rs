@@ -1,4 +1,4 @@
-//! One connection: a loop over its messages.
+//! The message loop of one connection: decodes each message and calls the session (life of a write, step 1).
 
 use std::pin::pin;
 use std::task::Poll;
@@ -21,10 +21,10 @@ use crate::input::Input;
 use crate::sink::WireSink;
 use crate::streaming::{Over, stream};
 
-/// A statement whose session ends has this long to notice.
+/// How long a running statement gets to stop after its session is terminated.
 pub(crate) const STOP_WITHIN: Duration = Duration::from_secs(2);
 
-/// Hears what a session's settings say of its connection, whenever that changes.
+/// Called with the session's network settings at the start, and whenever they change.
 pub(crate) type Follow = Box<dyn Fn(NetworkSettings) + Send + Sync>;
 
 /// What the connection expects next.
@@ -50,8 +50,7 @@ enum Next {
 
 /// Serves a client after start-up: until it leaves, breaks the protocol, or the session is ended.
 ///
-/// Once `shutdown` resolves, the connection ends as soon as the client is between two transactions. Returns the output side
-/// where the connection can still be ended in form.
+/// After `shutdown` resolves, the connection closes as soon as the client is between transactions.
 pub(crate) async fn serve<R, W>(
     input: &mut Input<R>,
     exchange: &mut Exchange<'_, W>,
@@ -82,7 +81,7 @@ where
         let message = match input.next() {
             Ok(Some(message)) => message,
             Ok(None) => {
-                // Input is used up: whatever was answered so far may go, unless a Sync is still to come.
+                // No complete message is buffered. Wait for input, termination, the idle timeout or a notification.
                 let silence = exchange.idle.as_ref().map(|(until, _)| *until);
                 tokio::select! {
                     biased;
@@ -132,7 +131,7 @@ where
                     }
                     () = &mut terminated => match tokio::time::timeout(STOP_WITHIN, &mut step).await {
                         Ok(next) => next,
-                        // Most likely the client does not read.
+                        // The statement is probably blocked on a client that does not read.
                         Err(_) => return Ending::Torn,
                     },
                 }
@@ -147,7 +146,7 @@ where
 /// How a connection has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Ending {
-    /// Between two messages: the client can be told that this was all.
+    /// Between two messages, so the connection can be shut down cleanly.
     Whole,
     /// In the middle of an answer.
     Torn,
@@ -160,19 +159,18 @@ async fn lost<R: AsyncRead + Unpin>(input: &mut Input<R>, patience: Option<Durat
     }
 }
 
-/// The session of a connection, and where its answers go.
+/// A connection's session, output sink and protocol state.
 pub(crate) struct Exchange<'s, W> {
     sink: WireSink<W>,
     session: &'s mut Session,
     cancel: CancelHandle,
     mode: Mode,
-    /// While the client has been told to go on and has not: until when it may be silent, and what comes then.
+    /// While the server waits for the client: the idle deadline, and the error to send when it passes.
     idle: Option<(Instant, SqlError)>,
-    /// What the session's settings say of the connection.
+    /// The settings last passed to the callback.
     network: NetworkSettings,
-    /// Hears of their changes.
     follow: Follow,
-    /// A Sync has arrived behind the message at work: most clients send it together with Execute.
+    /// The next buffered message is Sync. Most clients send it together with Execute.
     sync_follows: bool,
 }
 
@@ -196,13 +194,13 @@ where
         }
     }
 
-    /// Tells the client that the session has broken.
+    /// Sends a fatal internal error to the client.
     pub(crate) async fn abandon(&mut self) {
         self.sink.fatal(&SqlError::internal("the session met an internal error and ends")).await;
     }
 
     fn error(&mut self, error: &SqlError) {
-        // The end of the session is told once, by the loop over messages.
+        // The message loop reports the termination; do not report it twice.
         if !(self.cancel.is_terminated() && error.state == self.cancel.termination().state) {
             self.sink.error(error);
         }
@@ -216,7 +214,8 @@ where
         self.cancel.clone()
     }
 
-    /// Sends the next part of the stream, and tells for how long there is nothing more; `None` where the client is gone.
+    /// Sends the next changes of a replication stream. Returns the pause before the next call, or `None` if the client
+    /// is gone.
     pub(crate) async fn stream_step(&mut self) -> Result<Option<Duration>, SqlError> {
         let rest = self.session.next_changes(&mut self.sink).await?;
         Ok((!self.flush_failed().await).then_some(rest))
@@ -226,7 +225,7 @@ where
         self.session.heed_subscriber(data)
     }
 
-    /// Goes back to statements. False where the client is gone.
+    /// Ends the replication stream and returns to normal mode. Returns `false` if the client is gone.
     pub(crate) async fn end_stream(&mut self, error: Option<SqlError>) -> bool {
         self.mode = Mode::Normal;
         let ended = self.session.end_changes(error.is_none().then_some(&mut self.sink)).await;
@@ -240,7 +239,8 @@ where
         self.mode == Mode::Normal && self.session.status() == TransactionStatus::Idle
     }
 
-    /// A message whose inside is wrong fails as a statement does: in the extended protocol until Sync, otherwise at once.
+    /// Reports a malformed message body like a failed statement. The extended protocol then skips to Sync; otherwise
+    /// ReadyForQuery follows at once.
     async fn refuse(&mut self, tag: u8, error: SqlError) -> Next {
         self.idle = None;
         match self.mode {
@@ -248,7 +248,7 @@ where
                 self.session.refuse().await;
                 return self.end_copy(Err(error)).await;
             }
-            // Sync ends the skipping before its inside is looked at.
+            // Even a malformed Sync ends the skipping.
             Mode::SkipToSync if tag != b'S' => return Next::Continue,
             Mode::SkipToSync | Mode::Normal | Mode::Streaming => {}
         }
@@ -266,7 +266,8 @@ where
         self.sink.flush().await.is_err()
     }
 
-    /// Its future is copied for each message, so what prepared statements do not need is boxed.
+    /// Handles one message. This future is moved for each message, so paths that prepared statements do not take are
+    /// boxed to keep it small.
     async fn handle(&mut self, message: Message) -> Next {
         match (self.mode, message) {
             (_, Message::Terminate(_)) => return Next::Close,
@@ -282,7 +283,7 @@ where
             }
             (Mode::Streaming, _) => unreachable!("a stream hears its client itself"),
             (Mode::SkipToSync, _) => {}
-            // Left over from a COPY that failed: the client had not heard of it yet.
+            // The client sent these before it learned that its COPY had failed.
             (Mode::Normal, Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_)) => {}
             (Mode::Normal, Message::Query(query)) => {
                 let result = Box::pin(self.session.simple_query(&query.query, &mut self.sink)).await;
@@ -309,7 +310,7 @@ where
         Next::Continue
     }
 
-    /// The messages of the extended protocol but Flush and Sync.
+    /// Handles the messages of the extended protocol, except Flush and Sync.
     async fn extended(&mut self, message: Message) -> Result<(), SqlError> {
         match message {
             Message::Parse(parse) => Box::pin(self.parse(parse)).await,
@@ -390,7 +391,7 @@ where
             Flow::CopyBoth => unreachable!("a command of replication is no statement"),
             Flow::CopyIn => {
                 self.mode = Mode::CopyExtended;
-                // The client waits for this before it sends data; when it is gone, the next read says so.
+                // The client waits for CopyInResponse. If it is gone, the next read fails.
                 let _gone = self.sink.flush().await;
             }
         }
@@ -427,7 +428,7 @@ where
         self.end_copy(result).await
     }
 
-    /// COPY FROM STDIN has its end, or its error.
+    /// Leaves COPY mode and reports the result.
     async fn end_copy(&mut self, result: Result<Flow, SqlError>) -> Next {
         let simple = self.mode == Mode::CopySimple;
         self.mode = Mode::Normal;
@@ -463,7 +464,7 @@ where
 
     async fn finish(&mut self) -> Next {
         if self.cancel.is_terminated() {
-            // The end of the session comes instead of ReadyForQuery.
+            // The message loop sends a fatal error instead of ReadyForQuery.
             return Next::Continue;
         }
         if self.session.listens() && Box::pin(self.deliver()).await {
@@ -474,7 +475,7 @@ where
         if self.flush_failed().await { Next::Close } else { Next::Continue }
     }
 
-    /// Tells the client of notifications that it listens to. True when it is gone.
+    /// Sends pending notifications. Returns `true` if the client is gone.
     async fn deliver(&mut self) -> bool {
         loop {
             let notifications = self.session.notifications().await;
@@ -490,7 +491,7 @@ where
         }
     }
 
-    /// The client is to move: the idle timeouts begin to count.
+    /// Starts the idle timeout and applies changed network settings, before waiting for the client.
     fn rest(&mut self) {
         self.session.time_transaction();
         self.idle = self.session.idle_timeout().map(|(timeout, error)| (Instant::now() + timeout, error));

@@ -1,4 +1,4 @@
-//! The edge where Postgres clients connect.
+//! The server side of the PostgreSQL wire protocol.
 //!
 //! The crate accepts connections, speaks protocol v3 and drives one [`meridian_session::Session`] per connection. It
 //! knows nothing of SQL, transactions or storage. Message formats are the `pgwire` crate's; buffering and flushing are
@@ -13,12 +13,12 @@
 //!  socket <- flush at Sync, Flush, end of a simple query, or when the buffer is full
 //! ```
 //!
-//! With certificates, sessions are encrypted, and clients are known by a certificate of their own or by SCRAM-SHA-256
-//! (`tls`, `auth`); without, anybody is let in. Rules may say more (`hba`).
+//! With certificates, sessions are encrypted and clients authenticate by certificate or SCRAM-SHA-256 (`tls`, `auth`).
+//! Without them every client is trusted. Access rules refine both cases (`hba`).
 //!
-//! In the extended protocol an error makes the connection skip messages until Sync, as the protocol demands. A message
-//! whose inside is wrong is such an error (08P01). After a frame whose length or type is wrong the stream can't be trusted
-//! any more: that is answered and the connection closed; nothing else is harmed.
+//! After an error in the extended protocol the connection skips messages until Sync. A malformed message body is such
+//! an error (08P01). After a bad frame length or type the stream cannot be parsed further, so the server reports the
+//! error and closes the connection.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod auth;

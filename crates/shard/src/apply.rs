@@ -1,9 +1,9 @@
 //! Application of chosen entries, in slot order, each behind the *apply gate*.
 //!
 //! An entry with commit timestamp `s` is applied, on any replica, only once that replica's `TT.after(s)`: that is the
-//! commit wait (Spanner, section 4.2.1). It overlaps replication, since the clock runs while the quorum answers. Because of
-//! it no replica ever shows a version whose timestamp may lie in the future, so whatever a leader has applied is safe to
-//! read.
+//! commit wait (Spanner, section 4.2.1). It overlaps replication, since the clock runs while the quorum answers.
+//! Because of it no replica ever shows a version whose timestamp may lie in the future, so whatever a leader has
+//! applied is safe to read.
 //!
 //! ```text
 //!   chosen -> queue -> [gate: TT.after(s)] -> batch -> data engine -> confirmed -> replies, locks released
@@ -13,8 +13,8 @@
 //!
 //! The effect of an entry depends on earlier entries alone, never on the clock, on leadership or on timing (I-6).
 //!
-//! A replica without data (a witness) passes over whatever concerns data. It waits for no gate, since it shows nothing; it
-//! follows members, splits and leaders, so that it knows of what it is a member.
+//! A witness has no data. It skips data commands and the apply gate, and applies only the entries that describe the
+//! group, such as membership changes, splits and new leaders.
 
 use meridian_keys::local;
 use meridian_paxos as paxos;
@@ -29,7 +29,7 @@ use crate::{Apply, CreateReplica, Epoch, Outcome, ShardDescriptor, Write};
 #[derive(Debug)]
 pub(crate) struct QueuedEntry {
     pub(crate) slot: Slot,
-    /// How long the gate stays closed from the choice on.
+    /// The commit wait that remained when the entry was chosen.
     pub(crate) waits: Duration,
     pub(crate) content: Content,
 }
@@ -41,7 +41,7 @@ pub(crate) enum Content {
     Command { origin: Ballot, command: Command },
 }
 
-/// What an applied entry means to those who wait for it.
+/// The result of an applied entry, from which the leader answers waiting requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Effect {
     None,
@@ -103,14 +103,14 @@ impl Effect {
     }
 }
 
-/// What emission hands on beside batches.
+/// The output of [`State::emit`].
 #[derive(Default)]
 pub(crate) struct Emitted {
     pub(crate) apply: Vec<Apply>,
     pub(crate) create: Vec<CreateReplica>,
 }
 
-/// What the simulation has planted in the application of entries.
+/// Planted bugs that affect this module.
 #[derive(Clone, Copy)]
 pub(crate) struct Bugs {
     pub(crate) skips_gate: bool,
@@ -152,8 +152,8 @@ impl State {
         }
     }
 
-    /// True when the data engine has all that the log, up to a slot, commits at or below `t`: what is left of it is known, and
-    /// waits for later moments. Timestamps ascend in the log (I-5), so that only what has none needs a look of its own.
+    /// True if the data engine holds every commit at or below `t` in the slots up to `through`. All those slots must be
+    /// chosen here, and no unapplied one may affect a read at `t`.
     pub(crate) fn knows_all(&self, t: Timestamp, through: Slot) -> bool {
         let last = self.queue.back().map_or(self.emitted, |entry| entry.slot);
         let waits = |entry: &QueuedEntry| match &entry.content {
@@ -165,7 +165,7 @@ impl State {
             && self.queue.iter().take_while(|entry| entry.slot <= through).all(waits)
     }
 
-    /// Emits all that the gate lets through.
+    /// Turns chosen entries into write batches, until one must wait (life of a write, steps 7 and 8).
     pub(crate) fn emit(
         &mut self,
         tt: Option<TtInterval>,
@@ -191,6 +191,7 @@ impl State {
                 && self.epoch.counts(*origin)
                 && self.holds_data
             {
+                // Commit wait.
                 let closed = command.gate().is_some_and(|s| !tt.is_some_and(|tt| tt.after(s)));
                 if closed && !bugs.skips_gate {
                     return;
@@ -238,7 +239,7 @@ impl State {
         }
     }
 
-    /// The data engine has everything up to `slot`. Returns the next effect that this makes visible.
+    /// Confirms the next emitted entry up to `slot`, which the data engine now holds, and returns its effect.
     pub(crate) fn confirm_next(&mut self, slot: Slot) -> Option<(Slot, Effect)> {
         assert!(slot <= self.emitted, "slot {slot} was applied before it was emitted");
         if self.unconfirmed.front().is_none_or(|(s, _)| *s > slot) {
@@ -272,8 +273,8 @@ impl State {
 
     fn apply_membership(&mut self, membership: paxos::Membership, batch: &mut WriteBatch) -> Effect {
         self.descriptor.replicas = membership.members;
-        // An earlier leader's proposal may be chosen behind a seal. The merged shard's generation follows from this one, so
-        // it rises only when the seal is lifted.
+        // An earlier leader's membership change may be chosen after a seal. The merged shard's generation is derived
+        // from this one, so it must not rise until the seal is lifted.
         self.descriptor.generation += u64::from(self.seal.is_none());
         batch.put(Family::State, local::descriptor(self.group), self.descriptor.encode());
         Effect::Membership
@@ -427,8 +428,8 @@ impl State {
         Effect::Resolved { txn, outcome }
     }
 
-    /// A staged decision becomes an outcome on record. The participants of an abort are not waited for: who asks and finds
-    /// nothing any more hears the same.
+    /// Turns a staged decision into an outcome record. An abort needs no acknowledgements, because a query that finds
+    /// no record also yields an abort.
     fn settle_decision(&mut self, txn: &TxnId, outcome: Outcome, batch: &mut WriteBatch) {
         let record = &self.unresolved(txn).expect("the caller looked it up").record;
         if !record.is_decision() {
@@ -438,7 +439,7 @@ impl State {
             Outcome::Committed(s) => (record.participants.clone(), s),
             Outcome::Aborted => (Vec::new(), record.prepare_ts),
         };
-        // It may have been open for so long that outcomes of its time are dropped already.
+        // The decision may be so old that outcomes with its timestamp have already expired.
         let at = at.max(self.decided);
         self.record_outcome(OutcomeRecord { txn: *txn, outcome, participants }, at, batch);
     }
@@ -464,7 +465,7 @@ impl State {
                 bytes.expect("the data engine can be read").expect("chunks precede their commit in the log");
             let chunk = StagedChunk::decode(bytes).expect("a chunk is written whole");
             if number == 0 {
-                // Chunks have about the same size, and a list of a million changes is slow to move.
+                // Chunks have similar sizes. Reserve once, since growing a batch of a million writes is slow.
                 batch.reserve(chunk.writes.len() * staged_chunks as usize + writes.len());
             }
             put(batch, &chunk.writes);
@@ -506,7 +507,7 @@ impl State {
         );
         assert!(self.prepared.values().all(|p| p.resolved.is_some()), "split with prepared transactions");
         if self.holds_data {
-            // Files that wait may have rows of both halves.
+            // Ingest pending files first: they may hold rows of both halves.
             batch.settle(local::group_span(self.group));
         }
         let end = self.descriptor.span.end.replace(at.clone());
@@ -553,8 +554,8 @@ impl State {
             | Command::Settle
             | Command::HideFile { .. }
             | Command::Abandon { .. } => true,
-            // It may settle files; and what erased the last hidden version must be there before reads take those of its mark for
-            // committed ones.
+            // `Collect` may ingest files. It also retires marks, after which their versions count as committed, so the
+            // erasure of aborted versions must be applied first.
             Command::Collect { .. } => {
                 !self.abandoned.is_empty() || !self.marks.is_at_rest() || self.marks.iter().next().is_some()
             }

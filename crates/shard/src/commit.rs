@@ -1,4 +1,4 @@
-//! Transactions of one shard: registration, locks, commit, and the ways in which a transaction ends without one.
+//! Transactions at a shard leader: registration, locking, single-shard commit, rollback and expiry.
 
 use meridian_locks::{Acquired, Discipline, Event, Mode, Need, Target, Ticket, Tried};
 use meridian_types::{Duration, Span, Timestamp, TxnId, limits};
@@ -24,19 +24,19 @@ impl From<LockMode> for Mode {
     }
 }
 
-/// Which locks work lacks.
+/// The locks that a request still needs.
 #[derive(Default)]
 struct Needs {
     lacking: Vec<Need>,
-    /// Others were free, and were taken on the way.
+    /// Some locks were free, and have just been taken.
     takes: bool,
 }
 
-/// What admission found out about a transaction.
+/// The result of [`Replica::admit`].
 enum Admission {
-    /// It stands, and takes locks.
+    /// The transaction is registered and may take locks.
     Go,
-    /// The request was answered, or waits for what is in flight already.
+    /// The request was answered, or waits for a proposal that is already in flight.
     Done,
 }
 
@@ -47,7 +47,8 @@ fn is_point(span: &Span) -> bool {
 }
 
 impl Replica {
-    /// Starts work under locks: checks the keys, registers the transaction, takes what locks it lacks.
+    /// Starts a request that needs locks: checks its keys, registers the transaction, and acquires the missing locks
+    /// (life of a write, steps 3 and 5).
     pub(crate) fn start(&mut self, id: RequestId, work: Work, cx: &mut Step<'_>) {
         let deadline = cx.now.mono + self.config.stall_patience;
         self.restart(id, work, deadline, cx);
@@ -104,7 +105,7 @@ impl Replica {
         }
     }
 
-    /// Decides whether the request's transaction may go on.
+    /// Checks or creates the transaction's registration, and handles duplicate requests.
     fn admit(&mut self, id: RequestId, work: &Work, cx: &mut Step<'_>) -> Admission {
         let txn = work.txn();
         let forgets = self.config.has(Planted::ForgetRegistration) && matches!(work, Work::Commit { .. });
@@ -124,7 +125,7 @@ impl Replica {
             let state = leader.txns.get_mut(&txn.id).expect("it stands");
             state.last_heard = cx.now.mono;
             return match (state.phase, work) {
-                // A prepare that has its locks waits for room in the log, and this was given up before.
+                // A stale request: the transaction's `Prepare` has pinned it and waits for room in the log.
                 (
                     Phase::Active,
                     Work::Read { .. } | Work::Stage { .. } | Work::Hide { .. } | Work::File { .. },
@@ -161,13 +162,13 @@ impl Replica {
         Admission::Go
     }
 
-    /// Whoever found no outcome may have written an abort, and then nothing of the transaction counts that comes later. What it
-    /// has here is dropped first, so that a registration that stands proves that this was not so. True when the request is
-    /// dealt with.
+    /// Handles a request whose transaction may already have an outcome, such as an abort logged by recovery. Recovery
+    /// drops the registration before it logs the abort, so a valid registration saves the lookup. Returns `true` if the
+    /// request was answered or queued.
     fn is_decided(&mut self, id: RequestId, work: &Work, cx: &mut Step<'_>) -> bool {
         let (awaited, is_late) = match work {
             Work::Read { .. } | Work::Stage { .. } => return false,
-            // A late copy of the first chunk would lock its keys for nobody.
+            // A late duplicate of the first chunk would lock keys for a finished transaction.
             Work::Hide { txn, .. } | Work::File { txn, .. } if txn.registration.is_none() => {
                 let outcome = self.state.known_outcome(cx.reader, &txn.id);
                 if let Some(outcome) = outcome {
@@ -203,8 +204,8 @@ impl Replica {
         true
     }
 
-    /// The locks that the work lacks; what can be had without waiting is taken on the way. `None` for SKIP LOCKED, which
-    /// has its own way.
+    /// Takes the free point locks of a request, and returns the locks still missing. `None` for SKIP LOCKED, which
+    /// [`Replica::skip_locked`] handles.
     fn needs(&mut self, work: &Work) -> Option<(Needs, Discipline)> {
         let txn = work.txn().id;
         let mut needs = Needs::default();
@@ -240,7 +241,7 @@ impl Replica {
                 needs.lacking.push(Need { target: Target::Span(lock.clone()), mode: Mode::Certify });
                 Discipline::WoundWait
             }
-            // From its proposal on the chunk is the lock of its keys.
+            // No table lock is needed: once proposed, the chunk itself locks its keys.
             Work::Hide { writes, .. } if self.leader_mut().locks.is_alone_in(&txn, &span_of(writes)) => {
                 needs.takes = true;
                 Discipline::WoundWait
@@ -281,13 +282,13 @@ impl Replica {
         }
     }
 
-    /// The transaction has just got locks: what others did under theirs is older than its commit.
+    /// Records when the transaction got a lock, so that it commits after the previous holders.
     pub(crate) fn note_locks(&mut self, txn: &TxnId, cx: &Step<'_>) {
         let state = self.leader_mut().txns.get_mut(txn).expect("who gets locks is registered");
         state.locked_at = cx.now.latest();
     }
 
-    /// The work has its locks.
+    /// Continues a request that holds all its locks.
     pub(crate) fn proceed(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
         if !matches!(work, Work::Read { .. }) && (!self.can_propose() || self.leader_mut().is_draining()) {
             return self.put_off(id, work, deadline, cx);
@@ -315,6 +316,7 @@ impl Replica {
         }
     }
 
+    /// Life of a write, step 5: validates the reads, assigns the commit timestamp, and proposes one log entry.
     fn commit(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
         let Work::Commit { txn, writes, staged_chunks, max_ts, since, reads } = work else {
             unreachable!("the caller matched")
@@ -325,7 +327,7 @@ impl Replica {
         }
         let hides = self.state.marks.is_of(&txn.id);
         if writes.is_empty() && staged_chunks == 0 && !hides {
-            // Whatever it read under locks is what holds at the newest commit shown: nobody could change it since.
+            // Nothing to log. The locks kept its reads valid up to the newest applied commit.
             let commit_ts = self.state.shown;
             self.drop_txn(txn.id, cx);
             return cx.reply(id, Ok(Response::Committed { commit_ts, waited: Duration::ZERO }));
@@ -370,7 +372,8 @@ impl Replica {
         }
     }
 
-    /// Writes have got their commit timestamp, and so has what was staged or hidden in spans.
+    /// Records committed keys for read validation. The keys within staged or hidden `spans` are unknown, so these cut
+    /// off the history at `s`.
     pub(crate) fn note_written(&mut self, s: Timestamp, writes: &[Write], spans: &[Span]) {
         let recent = &mut self.leader_mut().recent;
         recent.wrote(writes, s);
@@ -379,8 +382,8 @@ impl Replica {
         }
     }
 
-    /// Makes a transaction one whose end is on its way. What that does to others is for the caller to carry out once its
-    /// entry is proposed, since they may want to propose something, too.
+    /// Pins a transaction and moves it to `phase`. The caller must propose its entry before it handles the returned
+    /// events, which may cause further proposals.
     #[must_use]
     pub(crate) fn pin(&mut self, txn: TxnId, phase: Phase) -> Vec<Event> {
         let wounds = phase == Phase::Preparing && self.config.has(Planted::WoundPrepared);
@@ -404,7 +407,7 @@ impl Replica {
         staged.chain(self.state.marks.spans_of(txn)).collect()
     }
 
-    /// Keeps work that has its locks until it can be proposed.
+    /// Queues work that cannot be proposed yet, for a retry.
     pub(crate) fn put_off(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
         let max = self.config.waiters_max;
         let leader = self.leader_mut();
@@ -414,11 +417,11 @@ impl Replica {
         leader.retry.push((id, work, deadline));
     }
 
-    /// Work could not be proposed for so long that waiting makes no sense.
+    /// Fails work that could not be proposed before its deadline.
     pub(crate) fn give_up(&mut self, id: RequestId, work: &Work, cx: &mut Step<'_>) {
         let txn = work.txn();
         let leader = self.leader_mut();
-        // Another copy of the request may have got through; then its fate is decided by that one.
+        // A duplicate of the request may have been proposed, and then decides the outcome.
         let active = leader.txns.get(&txn.id).is_some_and(|t| t.phase == Phase::Active);
         if active && leader.stands(&txn) {
             self.drop_txn(txn.id, cx);
@@ -428,8 +431,8 @@ impl Replica {
         }
     }
 
-    /// Carries out what happened in the lock table. The table is ahead of the events: a ticket that was granted first may
-    /// belong to a transaction that was wounded later, so the wounds are carried out before any grant.
+    /// Handles lock table events. Wounds come first, because a granted ticket may belong to a transaction that a later
+    /// event wounded.
     pub(crate) fn on_lock_events(&mut self, events: Vec<Event>, cx: &mut Step<'_>) {
         for event in &events {
             if let Event::Wounded { txn, by, key, tickets } = event {
@@ -463,8 +466,8 @@ impl Replica {
         }
     }
 
-    /// Goes on with work whose locks were granted, unless other events have overtaken it: its transaction may have been
-    /// wounded since, or another copy of the same request may have been proposed.
+    /// Continues work whose locks were granted. Checks again first: the transaction may have been wounded, or a
+    /// duplicate of the request proposed.
     fn granted(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
         let txn = work.txn();
         let leader = self.leader_mut();
@@ -479,7 +482,7 @@ impl Replica {
         }
     }
 
-    /// Ends a transaction here: its locks go, and whoever of its requests waits is told that they are lost.
+    /// Ends a transaction here: releases its locks, and fails its waiting requests with `LocksLost`.
     pub(crate) fn drop_txn(&mut self, txn: TxnId, cx: &mut Step<'_>) {
         self.drop_txn_for(txn, AbortReason::LocksLost, cx);
     }
@@ -492,7 +495,7 @@ impl Replica {
         for (load, id, work) in leader.behind_loads.extract_if(.., |(l, _, w)| *l == txn || w.txn().id == txn)
         {
             if load == txn {
-                // Only now it has all locks.
+                // The load's hidden versions acted as locks, so this counts as a grant.
                 if let Some(waiting) = leader.txns.get_mut(&work.txn().id) {
                     waiting.locked_at = cx.now.latest();
                 }
@@ -540,7 +543,7 @@ impl Replica {
         }
     }
 
-    /// A commit or a decision is applied: commit wait is over.
+    /// Answers the gateway once a commit or decision is applied. Commit wait is over (life of a write, step 8).
     pub(crate) fn on_committed(&mut self, txn: TxnId, s: Timestamp, cx: &mut Step<'_>) {
         if self.state.awaiting.contains_key(&txn) {
             self.start_recovery_timer(txn, cx);
@@ -593,8 +596,8 @@ impl Replica {
         }
     }
 
-    /// Drops transactions whose gateway is silent. One that has only voted is dropped once nobody can assign a timestamp
-    /// within its vote any more: its promise is kept without locks from then on.
+    /// Drops transactions whose heartbeats have stopped. A read-only voter stays until no timestamp within its vote can
+    /// be assigned; after that its vote holds without locks.
     pub(crate) fn drop_silent(&mut self, cx: &mut Step<'_>) {
         let leader = self.leader_mut();
         let floor = leader.floor;
@@ -613,7 +616,7 @@ impl Replica {
             .map(|(id, _)| *id)
             .collect();
         for txn in gone {
-            // The end of one may have let the commit of another go on.
+            // Check the phase again: dropping one transaction may have unblocked another's commit.
             let phase = self.leader_mut().txns.get(&txn).map(|t| t.phase);
             if matches!(phase, Some(Phase::Voted { .. })) {
                 self.leader_mut().read_at = now.latest();

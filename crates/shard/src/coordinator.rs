@@ -1,20 +1,20 @@
-//! Two-phase commit at the coordinator's shard: the decision, its record, and the questions about it.
+//! Two-phase commit at the coordinator's shard: the decision, the outcome record, and outcome queries.
 //!
 //! ```text
 //!   two rounds   Decide(votes) --> outcome on record, own writes applied -------------------+--> told, forgotten
 //!   one round    Prepare(participants) --> staged decision --Resolve--> outcome on record --+
-//!                                             |  silence, or somebody asks: CollectVotes, then Resolve
+//!                                             |  timeout or query: CollectVotes, then Resolve
 //! ```
-//! A staged decision is a prepare record that names the other participants (docs/decisions/0029). The transaction is
-//! committed once all of them are prepared, which this shard can't see; it answers questions only when a `Resolve` has
-//! made the outcome explicit, and the first one counts.
+//! A staged decision is a prepare record that lists the other participants (docs/decisions/0029). The transaction is
+//! committed once all of them are prepared, which this shard cannot see. It therefore reports an outcome only after a
+//! `Resolve` has logged one. The first `Resolve` wins.
 //!
-//! The gateway drives the protocol; this shard only decides, once. A decision is one log entry with the coordinator's own
-//! writes. Its record stays until every participant has acknowledged (I-9): after [`Request::Forget`] it becomes an
+//! The gateway drives the protocol; this shard only decides, once. A decision is one log entry with the coordinator's
+//! own writes. Its record stays until every participant has acknowledged (I-9): after [`Request::Forget`] it becomes an
 //! ordinary outcome, which still answers late questions for one to two epochs.
 //!
-//! Whoever asks and finds nothing has an abort written first, so that a decision which is still on its way fails: the
-//! record is the one place where commit and abort race.
+//! A query that finds no record first logs an abort, so that a decision still in transit fails. The record is the only
+//! place where commit and abort race.
 //!
 //! [`Request::Forget`]: crate::Request::Forget
 
@@ -121,8 +121,8 @@ impl Replica {
         leader.wait_for(txn, id, Await::Outcome);
     }
 
-    /// How does a transaction end that is prepared here? A participant says what it has promised. The coordinator waits for
-    /// the outcome; the first who asks has it looked for.
+    /// Answers an outcome query for a prepared transaction. A participant returns its vote. The coordinator waits for
+    /// the outcome, and the first query starts recovery at once.
     pub(crate) fn answer_prepared(&mut self, id: RequestId, txn: TxnId, cx: &mut Step<'_>) {
         let record = self.state.unresolved(&txn).map(|p| &p.record);
         match record {

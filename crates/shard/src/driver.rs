@@ -33,18 +33,12 @@ pub enum Input {
     Request {
         /// Names the reply.
         id: RequestId,
-        /// What.
         request: Request,
     },
-    /// Nobody waits for this request any more (the client is gone). Locks it holds stay until `Rollback`.
+    /// The client has given up on this request. Its locks stay until `Rollback`.
     Cancel(RequestId),
     /// A Paxos message arrived.
-    Paxos {
-        /// Who sent it.
-        from: NodeId,
-        /// What.
-        message: Message,
-    },
+    Paxos { from: NodeId, message: Message },
     /// Log writes up to the token are durable.
     Persisted(PersistToken),
     /// The data engine holds everything up to this slot.
@@ -53,19 +47,19 @@ pub enum Input {
     DataDurable(Slot),
     /// The leader's closed timestamp, from the coalesced broadcast.
     Closed(ClosedTimestamp),
-    /// A snapshot received from a peer has been written to the data engine. The driver reads the descriptor back.
+    /// A snapshot from a peer has been written to the data engine. The replica reloads its state from there.
     SnapshotInstalled {
-        /// Covered through.
+        /// The last slot that the snapshot covers.
         applied: Slot,
     },
     /// Campaign at once (bootstrap, first leader of a split-off shard).
     Campaign,
-    /// Versions that only reads below this timestamp can see are not kept any longer. Heeded by a leader alone.
+    /// Raises the garbage-collection horizon to this timestamp. Followers ignore it.
     Collect(Timestamp),
-    /// The replica of [`crate::Replica::awaited_neighbour`] on this node is stopped, and its rows are left in place. The
-    /// batch of this step takes them over; once it is durable, the driver drops that group's log.
+    /// The replica of [`crate::Replica::awaited_neighbour`] on this node is stopped, and its rows are left in place.
+    /// The batch of this step takes them over; once it is durable, the driver drops that group's log.
     NeighbourStopped,
-    /// Stop leading at once, without a successor: what this leader has begun can't be applied here.
+    /// Stop leading at once, without a hand-over, because this replica cannot apply its own proposals.
     Resign,
     /// A log write failed: no votes and no leading any more.
     StorageFailed,
@@ -73,33 +67,30 @@ pub enum Input {
 
 /// No commit at or below `closed` is in a slot above `through`.
 ///
-/// That stays true whoever leads later: a later leader proposes again what may have been chosen in the same slots, and
-/// its own timestamps lie above the lease in which this was promised (I-4, I-5). So the ballot is told for display only.
+/// The promise survives leader changes. A later leader re-proposes possibly chosen entries in the same slots, and its
+/// own timestamps lie above this leader's lease (I-4, I-5). The ballot is therefore only informational.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClosedTimestamp {
     /// The leader that closed it.
     pub ballot: Ballot,
-    /// The timestamp.
     pub closed: Timestamp,
-    /// Apply this first.
+    /// A replica must apply this slot before it relies on `closed`.
     pub through: Slot,
 }
 
 /// One applied log entry's effect on the data engine. It holds the applied slot, so that a replay is idempotent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Apply {
-    /// Which slot.
     pub slot: Slot,
     /// Its effect.
     pub batch: WriteBatch,
 }
 
-/// A read that may be done now.
+/// A read that the replica has admitted, for the driver to execute.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Serve {
-    /// Whose reply it becomes.
+    /// The request to answer.
     pub id: RequestId,
-    /// What.
     pub ops: Vec<ReadOp>,
     /// At which timestamp; [`Timestamp::MAX`] reads the newest versions (under locks).
     pub at: Timestamp,
@@ -107,18 +98,18 @@ pub struct Serve {
     pub registration: Option<Registration>,
     /// Under locks: values that are newer than what the data engine has, by position in `ops` (docs/decisions/0024).
     pub overlay: Vec<(usize, Option<bytes::Bytes>)>,
-    /// Under locks: when the newest of these values got its timestamp.
+    /// For locking reads: the greatest commit timestamp in `overlay`.
     pub newest: Timestamp,
     /// The rows to leave out (SKIP LOCKED).
     pub skip: Vec<Key>,
     /// Which versions are hidden; `None` where none is.
     pub marks: Option<Arc<meridian_mvcc::Marks>>,
-    /// For an operation that asks for changes: the only keys that can have any, where they are known, by position in `ops`.
+    /// For [`ReadOp::Changes`]: the only keys that can have changed, if known, by position in `ops`.
     pub changed: Vec<(usize, Vec<Key>)>,
 }
 
 impl Serve {
-    /// A read without locks. `marks` are those of the replica that let it go.
+    /// A lock-free read. `marks` come from the replica that admitted it.
     pub fn at(
         id: RequestId,
         ops: Vec<ReadOp>,
@@ -129,13 +120,13 @@ impl Serve {
         Serve { id, ops, at, registration: None, overlay, newest, skip, marks, changed }
     }
 
-    /// What its answer is worth under the horizon that the replica has when the read is done. That may have risen meanwhile.
+    /// Checks a finished read against the garbage-collection horizon, which may have risen during the read.
     ///
-    /// Below the horizon it is not known when a row came or went: tombstones are dropped, and the versions of a load count from
-    /// their writing once its mark has gone. So under locks no row is said to be older than the horizon.
+    /// Modification times below the horizon are unreliable: tombstones are dropped, and a load's versions show their
+    /// write time once its mark is gone. A locking read therefore reports at least the horizon as `read_ts`.
     ///
     /// # Errors
-    /// Versions that it needed may have been gone.
+    /// [`ShardError::BelowHorizon`] if versions that the read needed may have been collected.
     pub fn heed_horizon(&self, mut answer: Response, horizon: Timestamp) -> Result<Response, ShardError> {
         let at = self.oldest();
         if at < horizon {
@@ -147,7 +138,7 @@ impl Serve {
         Ok(answer)
     }
 
-    /// The oldest moment whose versions it needs.
+    /// The oldest timestamp at which the read needs versions.
     fn oldest(&self) -> Timestamp {
         let compared = self.ops.iter().filter_map(|op| match op {
             ReadOp::Changed { since, .. } => Some(*since),
@@ -172,47 +163,43 @@ pub struct CreateReplica {
 /// Work that crosses shards and therefore needs routing, which a replica does not know.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Recovery {
-    /// A prepared transaction heard nothing: send `QueryOutcome { abort_unknown: true }` to the shard of `coordinator`,
-    /// then `Resolve` to this group with the answer.
+    /// A prepared transaction got no outcome in time. Send `QueryOutcome { abort_unknown: true }` to the shard of
+    /// `coordinator`, then `Resolve` to this group with the answer.
     AskOutcome {
-        /// Who.
         id: TxnId,
-        /// Where the outcome is.
+        /// A key of the coordinator's shard.
         coordinator: Key,
         /// A key of this shard, to which the outcome goes.
         here: Key,
     },
-    /// A staged decision heard nothing. Send `QueryOutcome { abort_unknown: true }` to the shard of each participant: it
-    /// answers with its vote, or that it will never prepare. With all votes the outcome is [`crate::Vote::outcome`] of what
-    /// they and `own` have in common; with an abort among them it is an abort. Then send `Resolve` to this group, and to no
-    /// other: another outcome may have been logged here before, and the participants ask.
+    /// A staged decision got no outcome in time. Send `QueryOutcome { abort_unknown: true }` to each participant, which
+    /// returns its vote or an abort. Any abort decides; otherwise the outcome is [`crate::Vote::outcome`] of the
+    /// intersection of all votes and `own`. Send `Resolve` to this group only, because it may have logged another
+    /// outcome first. The participants learn the outcome from this group.
     CollectVotes {
-        /// Who.
         id: TxnId,
-        /// What the coordinator's own record says.
+        /// The coordinator's own vote.
         own: crate::Vote,
-        /// Whom to ask.
+        /// One key of each other participant.
         participants: Vec<Key>,
         /// A key of this shard, to which the outcome goes.
         here: Key,
     },
-    /// This shard is sealed: send `Absorb` to the shard that holds the keys just before it. Where that one answers that it
-    /// has not absorbed, send `Unseal` to this group.
+    /// This shard is sealed: send `Absorb` to the shard that holds the keys just before it. Where that one answers that
+    /// it has not absorbed, send `Unseal` to this group.
     Merge {
         /// This shard.
         right: ShardDescriptor,
-        /// What the seal names.
+        /// The left neighbour's generation, as recorded in the seal.
         left_generation: u64,
         /// A member lacks the seal.
         gives_up: bool,
     },
     /// A decided transaction was not forgotten: send `Resolve` to each participant, then `Forget` to this group.
     TellParticipants {
-        /// Who.
         id: TxnId,
-        /// How it ended.
         outcome: Outcome,
-        /// Whom to tell.
+        /// One key of each participant.
         participants: Vec<Key>,
         /// A key of this shard, to which `Forget` goes.
         here: Key,
@@ -245,7 +232,7 @@ pub struct Outputs {
     pub close_requests: Vec<Timestamp>,
     /// Members that need a snapshot, streamed by the driver from the data engine at the applied slot.
     pub snapshot_to: Vec<NodeId>,
-    /// This node is no member any more: the replica is to be dropped with all that it has.
+    /// This node is no longer a member: drop the replica and its data.
     pub removed: bool,
     /// The node now leads (`Some(true)`), or stopped leading (`Some(false)`) this group.
     pub leading: Option<bool>,
@@ -264,7 +251,7 @@ pub struct Recovered {
     pub applied: Slot,
     /// From the data engine.
     pub descriptor: ShardDescriptor,
-    /// From the data engine: whether data is applied here. It is not by a witness.
+    /// From the data engine: whether this replica stores rows. A witness does not.
     pub holds_data: bool,
     /// From the data engine: the greatest commit timestamp applied.
     pub last_commit: Timestamp,
@@ -272,7 +259,7 @@ pub struct Recovered {
     pub floor: Timestamp,
     /// From the data engine: the greatest timestamp of any decision.
     pub decided: Timestamp,
-    /// From the data engine: whose entries have an effect.
+    /// From the data engine: the leader epoch whose entries take effect.
     pub epoch: crate::Epoch,
     /// From the data engine: reads below are refused.
     pub gc_horizon: Timestamp,
@@ -282,13 +269,13 @@ pub struct Recovered {
     pub outcomes: Vec<(TxnId, bytes::Bytes)>,
     /// From the data engine: the locked spans of staged chunks.
     pub staged: Vec<(TxnId, u32, Span)>,
-    /// From the data engine: keys that nobody reaches at or above a timestamp.
+    /// From the data engine: abandoned spans, each with the timestamp from which it is unreachable.
     pub abandoned: Vec<(Timestamp, Span)>,
     /// From the data engine: encoded marks of hidden versions.
     pub marks: Vec<(Timestamp, bytes::Bytes)>,
     /// From the data engine: the shard waits to be merged.
     pub seal: Option<crate::Seal>,
-    /// From the data engine: the generation at which a shard that came of a merge got its end.
+    /// From the data engine: the generation at which a merge set the shard's end key.
     pub border_since: Option<u64>,
 }
 
@@ -317,48 +304,45 @@ pub struct ReplicaStatus {
     pub lock_holders: usize,
     /// Requests that wait for a lock.
     pub lock_waiters: usize,
-    /// What the shard takes on this node's disk, roughly. The node knows it, not the replica.
+    /// Approximate size on this node's disk. The node fills it in.
     pub bytes: u64,
-    /// What the leader is asked for. The node counts it.
+    /// The leader's request load. The node fills it in.
     pub work: ShardWork,
 }
 
-/// What a leader is asked for.
+/// The request load on a leader.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ShardWork {
     /// Rows and pages that are read in a second.
     pub reads: u64,
     /// Rows that are written in a second.
     pub writes: u64,
-    /// No single node asks for nearly all of it.
+    /// No single node sends nearly all of the requests.
     pub is_shared: bool,
-    /// A transaction has hidden versions there, and would end with this leadership.
+    /// An open transaction has hidden versions here, and a leader change would abort it.
     pub is_loading: bool,
-    /// How it lies in the shard, if there is enough of it to tell.
+    /// The distribution over keys, if there are enough requests to tell.
     pub shape: Option<LoadShape>,
 }
 
-/// How a load lies in a shard.
+/// The distribution of requests over a shard's keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LoadShape {
-    /// Half of it is for one key, or for rows that stay with it.
+    /// Half of the requests go to one key, or to rows that cannot be split from it.
     Key(Key),
-    /// What comes is above all that came before; the highest key so far.
+    /// The keys ascend; this is the highest so far.
     Rising(Key),
-    /// It halves at this key.
+    /// This key divides the requests in half.
     Spread(Key),
 }
 
 /// Used by status pages: a lock that is held or waited for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LockStatus {
-    /// The group.
     pub group: GroupId,
     /// What is locked.
     pub span: Span,
-    /// Who.
     pub txn: TxnId,
-    /// How.
     pub mode: crate::LockMode,
     /// False for a waiter.
     pub granted: bool,

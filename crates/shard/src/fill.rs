@@ -1,4 +1,4 @@
-//! Versions written at a timestamp of the past, beneath whatever is newer: the backfill of an index (DESIGN section 6).
+//! Versions written at a timestamp of the past, beneath whatever is newer: the backfill of an index.
 //!
 //! ```text
 //!   row a    live writers:  95: "y"   80: -            fill at 70: an entry that nobody sees at or above 80

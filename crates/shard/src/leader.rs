@@ -1,4 +1,4 @@
-//! What only a leader has: locks, registered transactions, assigned timestamps, proposals in flight, and who waits.
+//! The leader's state: locks, registered transactions, assigned timestamps, proposals in flight, and waiting requests.
 //!
 //! All of it is volatile: it dies with the leadership (I-9 rests on the log alone).
 //!
@@ -6,12 +6,12 @@
 //!   a transaction at this shard
 //!
 //!   (no entry) --read, stage, write--> Active --Commit, Decide--> Deciding --applied--> (no entry)
-//!       ^                                | \---Prepare, writes--> Preparing --applied--> Prepared --Resolve--> (no entry)
+//!       ^                                | \---Prepare, writes--> Preparing --> Prepared --Resolve--> (no entry)
 //!       |                                |  \--Prepare, none----> Voted --Resolve, Rollback, silence--> (no entry)
 //!       +-- wounded, silent, rollback ---+
 //! ```
-//! Invariants: every state but Active is pinned in the lock table, or, Deciding, holds no lock any more (`overlay.rs`); a
-//! transaction in flight has an entry.
+//! Invariants: a transaction that is not Active is pinned in the lock table, or is Deciding and has released its locks
+//! (`overlay.rs`). Every transaction with a proposal in flight is registered.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ pub(crate) enum Phase {
     Preparing,
     /// Its prepare record is applied.
     Prepared,
-    /// Wrote nothing here, and voted that its read locks stand up to this timestamp.
+    /// It wrote nothing here. Its vote guarantees its read locks up to this timestamp.
     Voted { until: Timestamp },
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Txn {
     pub(crate) number: u64,
     pub(crate) last_heard: Timestamp,
     pub(crate) phase: Phase,
-    /// It has read here under locks, which die with this leader's lease.
+    /// It holds read locks, which last only as long as this leader's lease.
     pub(crate) has_reads: bool,
     /// `TT.now().latest` when it got its last lock.
     pub(crate) locked_at: Timestamp,
@@ -54,11 +54,11 @@ pub(crate) struct Txn {
     pub(crate) staged: u32,
     /// A chunk was proposed: dropping the transaction must be logged.
     pub(crate) may_have_staged: bool,
-    /// It has read what this slot writes, which may not be applied yet.
+    /// The last slot whose writes it read from the overlay.
     pub(crate) after: Slot,
     /// The slot of its prepare record, where this leader has proposed one.
     pub(crate) prepared_in: Slot,
-    /// What it has hidden here.
+    /// Its hidden writes at this shard.
     pub(crate) load: Option<Load>,
 }
 
@@ -146,7 +146,7 @@ impl Work {
     }
 }
 
-/// What a request waits to hear of a transaction.
+/// The event of a transaction that a request waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Await {
     /// Commit or Decide: `Committed`.
@@ -160,7 +160,7 @@ pub(crate) enum Await {
 }
 
 impl Await {
-    /// True for what may be in the log, and chosen later, when the leader that proposed it is no leader any more.
+    /// True if the request may still take effect after a leader change, so the reply must be `OutcomeUnknown`.
     pub(crate) fn is_doubtful(self) -> bool {
         match self {
             Await::Commit | Await::Vote => true,
@@ -172,7 +172,7 @@ impl Await {
 /// A proposal that the data engine does not have yet.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct InFlight {
-    /// The commit or prepare timestamp; `None` where no version comes of it.
+    /// The commit or prepare timestamp; `None` for other entries.
     pub(crate) ts: Option<Timestamp>,
     /// In the order of their keys.
     pub(crate) writes: Vec<Write>,
@@ -182,7 +182,7 @@ pub(crate) struct InFlight {
 impl InFlight {
     /// A commit or a prepare record with this timestamp.
     pub(crate) fn new(ts: Timestamp, mut writes: Vec<Write>, spans: Vec<Span>) -> InFlight {
-        // Gateways send them in order, so that this only looks.
+        // Gateways send sorted writes, so this is normally one linear pass.
         writes.sort_by(|a, b| a.key.cmp(&b.key));
         InFlight { ts: Some(ts), writes, spans }
     }
@@ -209,7 +209,7 @@ impl InFlight {
     }
 }
 
-/// When to ask or tell next about a transaction.
+/// Schedules a transaction's next recovery attempt.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timer {
     pub(crate) due: Timestamp,
@@ -253,14 +253,14 @@ pub(crate) struct Leader {
     pub(crate) serving: bool,
     /// Every later timestamp is above this (I-5). Covers assigned commits and prepares, closed timestamps, and reads.
     pub(crate) floor: Timestamp,
-    /// `TT.now().latest` when a strong read was last let go, or a vote for reads was forgotten. What they have not seen gets a
-    /// greater timestamp.
+    /// `TT.now().latest` when a strong read was last admitted, or a read-only vote was dropped. Later commits are not
+    /// backdated below it.
     pub(crate) read_at: Timestamp,
     /// The greatest commit or prepare timestamp assigned by this leader.
     pub(crate) assigned: Timestamp,
     /// The greatest timestamp told to followers, which may show commits up to it before this replica has applied them.
     pub(crate) closed: Timestamp,
-    /// No timestamp may be assigned and no floor raised above this one: a split or a hand-over has told it to others.
+    /// A cap on the floor, announced by a split or a hand-over. No timestamp is assigned while it is set.
     pub(crate) frozen: Option<Timestamp>,
     pub(crate) last_slot: Slot,
     pub(crate) locks: LockTable,
@@ -268,11 +268,11 @@ pub(crate) struct Leader {
     pub(crate) txns: BTreeMap<TxnId, Txn>,
     pub(crate) next_number: u64,
     pub(crate) in_flight: BTreeMap<Slot, InFlight>,
-    /// What of it is no longer locked.
+    /// Writes in flight whose locks are already released.
     pub(crate) overlay: Overlay,
-    /// What was written lately.
+    /// Recently written keys, for read validation.
     pub(crate) recent: Recent,
-    /// Committing transactions whose locks go before the step ends.
+    /// Committing transactions whose locks are released before the step ends.
     pub(crate) released: Vec<TxnId>,
     /// Requests that wait for a slot to be applied.
     pub(crate) dependants: Vec<Dependant>,
@@ -284,7 +284,7 @@ pub(crate) struct Leader {
     pub(crate) awaits: BTreeMap<TxnId, Replies>,
     /// Abort records in flight.
     pub(crate) aborting: BTreeMap<TxnId, Slot>,
-    /// Outcomes in flight, or known before the prepare record was applied.
+    /// Outcomes to apply. The flag is `true` once the outcome is proposed.
     pub(crate) resolving: BTreeMap<TxnId, (Outcome, bool)>,
     /// Transactions whose `Forget` is in flight.
     pub(crate) forgetting: BTreeMap<TxnId, Slot>,
@@ -295,11 +295,11 @@ pub(crate) struct Leader {
     pub(crate) merging: Option<Merging>,
     pub(crate) handing_over: Option<HandingOver>,
     pub(crate) changing: Option<Changing>,
-    /// Fills in flight, and who waits for them.
+    /// Fills in flight, with their requests.
     pub(crate) fills: BTreeMap<Slot, RequestId>,
     /// Chunks of loads in flight.
     pub(crate) hiding: BTreeMap<Slot, Hiding>,
-    /// Work that has met hidden versions, and whose.
+    /// Work that is blocked by hidden versions, with the transaction that wrote them.
     pub(crate) behind_loads: Vec<(TxnId, RequestId, Work)>,
     /// The entry in flight that erases versions of a load.
     pub(crate) erasing: Option<Slot>,
@@ -349,7 +349,7 @@ impl Leader {
         }
     }
 
-    /// True while nothing may be proposed that holds up a split, a merge or a hand-over.
+    /// True while a split, merge or hand-over holds back new proposals.
     pub(crate) fn is_draining(&self) -> bool {
         self.splitting.is_some() || self.merging.is_some() || self.handing_over.is_some()
     }
@@ -376,7 +376,7 @@ impl Leader {
         Some(Registration { ballot: self.ballot, number })
     }
 
-    /// True when the transaction stands here and is the one that the caller knows.
+    /// True if the transaction is registered here, and the request's registration, if it has one, matches.
     pub(crate) fn stands(&self, txn: &TxnRef) -> bool {
         match (self.registration(&txn.id), txn.registration) {
             (Some(current), Some(known)) => current == known,
@@ -409,7 +409,7 @@ impl Leader {
         self.awaits.entry(txn).or_default().push((id, what));
     }
 
-    /// Takes the requests that wait for something of a kind.
+    /// Removes and returns the transaction's requests whose awaited event matches `is`.
     pub(crate) fn take_awaits(
         &mut self,
         txn: &TxnId,

@@ -1,8 +1,9 @@
 //! One replica of a shard: locks, transactions and safe time over a Paxos group.
 //!
 //! [`Replica`] is a sans-IO state machine: [`Replica::step`] takes an [`Input`] and the moment, and appends to
-//! [`Outputs`] what its driver shall do. It knows nothing of sockets, threads, clocks, disks, SQL or other shards: reading
-//! its data engine goes through a `Reader` that is passed in, and work that crosses shards leaves as [`Recovery`].
+//! [`Outputs`] what its driver shall do. It knows nothing of sockets, threads, clocks, disks, SQL or other shards:
+//! reading its data engine goes through a `Reader` that is passed in, and work that crosses shards leaves as
+//! [`Recovery`].
 //!
 //! ```text
 //!   requests --> locks (volatile, leader) --> timestamps --> log (Paxos) --> apply gate --> data engine --> replies
@@ -15,23 +16,23 @@
 //! | `replica.rs` | dispatch, Paxos plumbing, role changes |
 //! | `leader.rs` | the leader's volatile state |
 //! | `commit.rs` | registration, locks, one-shard commit, rollback |
-//! | `overlay.rs` | locks released at proposal, and those who depend on what is proposed |
+//! | `overlay.rs` | locks released at proposal, and reads of proposed writes |
 //! | `participant.rs`, `coordinator.rs` | the two sides of two-phase commit |
 //! | `timestamp.rs` | assignment, floor, closed timestamps |
 //! | `reads.rs` | locking, strong, leader and follower reads |
-//! | `recent.rs` | the proof that what a commit has read without locks still holds |
+//! | `recent.rs` | validation of lock-free reads |
 //! | `apply.rs`, `state.rs` | the replicated state machine |
 //! | `command.rs`, `codec.rs` | what is persisted |
 //! | `split.rs`, `hand_over.rs`, `membership.rs` | splits, change of leader, change of members |
 //! | `merge.rs`, `absorb.rs` | merges: the leaders' steps, and what their entries do |
 //! | `scrub.rs`, `survival.rs` | replicas that differ, and a majority that is lost |
 //! | `fill.rs` | versions beneath newer ones: backfills |
-//! | `abandon.rs` | keys that nobody reaches any more |
+//! | `abandon.rs` | removal of unreachable keys |
 //! | `garbage.rs` | the horizon below which versions are not kept |
 //! | `resting.rs`, `beats` | groups in which nothing happens |
 //!
-//! Invariants (DESIGN's numbers): I-5 in `timestamp.rs`; I-6 in `apply.rs`, whose effects depend on the log alone; I-7 by
-//! commit wait (`apply.rs`) and the Start rule (`timestamp.rs`); I-8 in `reads.rs`; I-9 in `coordinator.rs` and
+//! Invariants (see ARCHITECTURE.md): I-5 in `timestamp.rs`; I-6 in `apply.rs`, whose effects depend on the log alone;
+//! I-7 by commit wait (`apply.rs`) and the Start rule (`timestamp.rs`); I-8 in `reads.rs`; I-9 in `coordinator.rs` and
 //! `participant.rs`.
 //!
 //! Spanner (OSDI 2012), section 4.

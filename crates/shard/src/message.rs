@@ -1,4 +1,4 @@
-//! What a shard is asked and what it answers.
+//! Requests to a shard, and its responses.
 //!
 //! Requests come from gateways (over gRPC, or by a direct call on the same node) and from other shards' leaders. They
 //! are addressed by key: the group in the envelope is only the gateway's cached guess, and a replica that does not
@@ -35,22 +35,22 @@ use meridian_types::{
     TxnId,
 };
 
-/// What a shard is: which keys, replicated where.
+/// A shard's key span and replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardDescriptor {
     /// Its Paxos group.
     pub group: GroupId,
     /// Its keys.
     pub span: Span,
-    /// Grows with every split, merge and change of members; the greater one is right.
+    /// Grows with every split, merge and membership change. The greater generation wins.
     pub generation: u64,
     /// Where its replicas live, in ascending order of node.
     pub replicas: Vec<(NodeId, MemberKind)>,
 }
 
-/// Proof that a transaction's locks at a shard are the ones that it took: the leader's ballot, and a number that the
-/// lock table gives to a transaction at its first lock there. A transaction whose locks were dropped (wounded, silent,
-/// leader changed, split) and that comes back is told so, instead of silently going on without them.
+/// Identifies a transaction's set of locks at one leader, which issues it at the first request. Later requests carry
+/// it. If the locks were dropped meanwhile (wound, expiry, leader change, split), it no longer matches and the
+/// transaction aborts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Registration {
     /// The leader's ballot when the first lock was taken.
@@ -62,7 +62,6 @@ pub struct Registration {
 /// A transaction as a request names it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TxnRef {
-    /// Which.
     pub id: TxnId,
     /// The registration that this shard answered earlier, `None` at the first contact.
     pub registration: Option<Registration>,
@@ -87,15 +86,15 @@ pub enum WaitPolicy {
     NoWait,
     /// Leave locked rows out of the result (SKIP LOCKED).
     SkipLocked {
-        /// Of rows that are read by key, lock no more than the first so many that are free, and leave out the others.
+        /// For point reads: lock at most this many free rows, and skip the rest.
         most: u32,
-        /// Leave out those rows, too, that are read by key and have changed since.
+        /// For point reads: also skip rows that changed after this timestamp.
         since: Timestamp,
     },
 }
 
 impl WaitPolicy {
-    /// Leave out what is locked, and nothing else.
+    /// Skips locked rows only.
     pub const SKIP_LOCKED: WaitPolicy = WaitPolicy::SkipLocked { most: u32::MAX, since: Timestamp::MAX };
 }
 
@@ -103,14 +102,7 @@ impl WaitPolicy {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadMode {
     /// Under two-phase locking, at the leader, the newest version.
-    Locking {
-        /// Who locks.
-        txn: TxnRef,
-        /// How.
-        mode: LockMode,
-        /// What if not free.
-        wait: WaitPolicy,
-    },
+    Locking { txn: TxnRef, mode: LockMode, wait: WaitPolicy },
     /// Lock-free at the leader, at a timestamp of its choice that is at or above every transaction answered before
     /// the request. Only when one shard holds all that the statement reads.
     Strong,
@@ -125,7 +117,6 @@ pub enum ReadOp {
     Get(Key),
     /// A page of a span. Under locking, the part of the span up to the end of the page is locked.
     Scan {
-        /// The keys.
         span: Span,
         /// Descending order.
         reverse: bool,
@@ -134,39 +125,36 @@ pub enum ReadOp {
         /// Stop once this many bytes are collected (at least one row is returned).
         limit_bytes: usize,
     },
-    /// Whether a read of the span finds anything else than one at `since` did, which was done before. Under locking all of
-    /// the span is locked, so that the answer stays true (docs/decisions/0041).
+    /// Checks whether the span has changed since an earlier read at `since`. A locking read locks the whole span, so
+    /// that the answer stays true (docs/decisions/0041).
     Changed {
-        /// The keys.
         span: Span,
-        /// When they were read.
+        /// The timestamp of the earlier read.
         since: Timestamp,
     },
-    /// What was committed to the keys of a span between two places in the order of changes. Leaders remember which keys have
-    /// changed lately, and look at no others.
+    /// The changes committed to a span between two positions. A leader tracks recently written keys, and reads only
+    /// those if it can.
     Changes {
-        /// The keys.
         span: Span,
-        /// Those that come after this place.
+        /// Exclusive lower bound.
         after: ChangePosition,
-        /// And not behind this one, which is not above the timestamp of the read.
+        /// Inclusive upper bound; not above the timestamp of the read.
         end: ChangePosition,
-        /// The answer has no more than this, or a single change.
+        /// Size limit of the reply. A single change may exceed it.
         max_bytes: usize,
     },
     /// A checksum of the first rows of a span, for comparing replicas.
     Digest {
-        /// The keys.
         span: Span,
-        /// It ends behind the row with which it has so many bytes.
+        /// The digest ends with the row that reaches this size.
         limit_bytes: usize,
     },
 }
 
-/// What a replica has in a part of a span. Equal replicas give equal digests.
+/// A checksum over part of a span. Equal replicas give equal digests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Digest {
-    /// CRC-32C of keys and values, each behind its length.
+    /// CRC-32C of the length-prefixed keys and values.
     pub checksum: u32,
     /// How many rows it covers.
     pub rows: u64,
@@ -177,7 +165,7 @@ pub struct Digest {
 }
 
 impl ReadOp {
-    /// The keys that it looks at, where they are more than one.
+    /// The span that is read; `None` for a point read.
     pub(crate) fn span(&self) -> Option<&Span> {
         match self {
             ReadOp::Get(_) => None,
@@ -196,7 +184,6 @@ pub enum ReadResult {
     Value(Option<Bytes>),
     /// For [`ReadOp::Scan`]: rows in the order asked for, and what is left of the span.
     Rows {
-        /// The rows.
         rows: KeyValues,
         /// The rest, `None` when the scan is complete.
         resume: Option<Span>,
@@ -217,18 +204,17 @@ pub enum ReadResult {
 /// One buffered write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Write {
-    /// The key.
     pub key: Key,
     /// The value, `None` for a deletion.
     pub value: Option<Bytes>,
 }
 
-/// What a transaction has read without locks.
+/// The spans that a transaction read without locks.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ReadSet {
-    /// At which timestamp.
+    /// The snapshot timestamp.
     pub since: Timestamp,
-    /// What; empty where there is nothing to prove.
+    /// Empty if there is nothing to validate.
     pub spans: Vec<Span>,
 }
 
@@ -245,14 +231,14 @@ impl Vote {
     /// Any timestamp.
     pub const ANY: Vote = Vote { prepare_ts: Timestamp::ZERO, max_ts: Timestamp::MAX };
 
-    /// The window in which both can commit.
+    /// The intersection of two windows.
     #[must_use]
     pub fn and(self, other: Vote) -> Vote {
         Vote { prepare_ts: self.prepare_ts.max(other.prepare_ts), max_ts: self.max_ts.min(other.max_ts) }
     }
 
-    /// How a transaction with a staged decision ends, where this is what the prepare records of *all* its shards have in
-    /// common. Whoever has read them finds the same.
+    /// The outcome of a one-round commit, given the intersection of *all* its prepare records' windows. The gateway and
+    /// recovery both compute it, with the same result.
     pub fn outcome(self) -> Outcome {
         if self.prepare_ts <= self.max_ts { Outcome::Committed(self.prepare_ts) } else { Outcome::Aborted }
     }
@@ -280,94 +266,90 @@ pub enum Request {
     /// Replicates a part of a big transaction's writes ahead of its commit or prepare, taking exclusive locks on
     /// `lock` (the span that covers the chunk). Answered with [`Response::Staged`] once chosen.
     Stage {
-        /// Whose.
         txn: TxnRef,
         /// Ascending from 0 at each shard.
         chunk: u32,
         /// What is locked.
         lock: Span,
-        /// The writes.
         writes: Vec<Write>,
     },
-    /// Replicates a part of the writes of a transaction that goes on and may be of any size. They lie hidden in the data, as
-    /// locks of their keys, until the transaction ends (docs/decisions/0037). Answered with [`Response::Staged`] once applied.
+    /// Replicates a chunk of writes of a large, still open transaction. They are stored as hidden versions, which also
+    /// lock their keys until the transaction ends (docs/decisions/0037). Answered with [`Response::Staged`] once
+    /// applied.
     Hide {
-        /// Whose.
         txn: TxnRef,
-        /// Every chunk has another number.
+        /// Unique per chunk.
         chunk: u32,
         /// Ascending. Savepoints lie between layers.
         layer: u32,
         /// The writes, at least one.
         writes: Vec<Write>,
-        /// Only if no row has a version from the least key to the greatest, which shows that all of them are new. Otherwise
-        /// the answer is [`ShardError::WouldBlock`], and the chunk may come again.
+        /// Requires that the chunk's key range holds no version, which proves that all keys are new. Otherwise the
+        /// answer is [`ShardError::WouldBlock`], and the chunk may be sent again.
         into_void: bool,
     },
     /// Opens a mark under which a transaction is about to send sorted files (docs/decisions/0063). Answered with
-    /// [`Response::MarkOpened`] once applied, or with [`ShardError::WouldBlock`] where the span has versions or others' locks.
+    /// [`Response::MarkOpened`] once applied, or with [`ShardError::WouldBlock`] where the span has versions or others'
+    /// locks.
     OpenMark {
-        /// Whose.
         txn: TxnRef,
-        /// As of [`Request::Hide`].
+        /// As in [`Request::Hide`].
         chunk: u32,
-        /// As of [`Request::Hide`].
+        /// As in [`Request::Hide`].
         layer: u32,
-        /// All files lie in there.
+        /// Covers the keys of all files.
         keys: Span,
     },
-    /// As a [`Request::Hide`] into the void, for a sorted file. It is refused where others have locks in its span, too.
+    /// Like [`Request::Hide`] with `into_void`, for a sorted file. Also refused if another transaction holds a lock in
+    /// its span.
     HideFile {
-        /// Whose.
         txn: TxnRef,
-        /// As of [`Request::Hide`].
+        /// As in [`Request::Hide`].
         chunk: u32,
         /// The mark that its versions name, and their timestamp.
         mark: Timestamp,
         /// From its least key to its greatest.
         keys: Span,
-        /// The file.
         file: Bytes,
     },
     /// Undoes what a transaction hid in some layers. Answered with [`Response::Closed`] once applied.
     Withdraw {
-        /// Whose.
         txn: TxnRef,
-        /// Which. Later ones get other numbers, so that a late copy of this undoes nothing else.
+        /// Layer numbers are not reused, so a late duplicate of this request is harmless.
         layers: std::ops::Range<u32>,
     },
     /// Commit of a transaction that touched only this shard. Locks not yet held on written keys are taken first, under
     /// wound-wait. Idempotent by transaction id.
     Commit {
-        /// Who. No registration is needed when nothing was read under locks.
+        /// Needs no registration if nothing was read under locks.
         txn: TxnRef,
-        /// The writes beside the staged ones.
+        /// The writes that were not staged.
         writes: Vec<Write>,
         /// Chunks staged before.
         staged_chunks: u32,
         /// The commit timestamp must be at or below this (schema lease of the gateway, schema barriers).
         max_ts: Timestamp,
-        /// `TT.now().latest` of a moment at which the transaction had all that it has read and was done with all but its end;
-        /// [`Timestamp::MAX`] for the present. The commit timestamp need not be greater (docs/decisions/0033).
+        /// `TT.now().latest` at a time when the transaction had finished its reads and writes; [`Timestamp::MAX`] for
+        /// the present. The commit timestamp may be as low as this, which shortens commit wait (docs/decisions/0033).
         since: Timestamp,
-        /// What must still hold: otherwise it is aborted, or refused with [`ShardError::Unproven`].
+        /// The read set to validate. If it has changed, the transaction aborts. If the leader cannot tell, the answer
+        /// is [`ShardError::Unproven`].
         reads: ReadSet,
     },
-    /// First phase at a participant. Takes missing write locks (never waiting for an older unprepared holder: that is
-    /// answered with an abort, so that prepared transactions wait for nothing), logs a prepare record, votes. Without
-    /// writes it votes without logging, with `max_ts` below the lease's end.
+    /// Phase one at a participant: takes missing write locks, logs a prepare record, and votes. It aborts instead of
+    /// waiting for an older unprepared holder, which could deadlock. Without writes it votes without logging, with
+    /// `max_ts` below the end of the lease.
     Prepare {
-        /// Who.
         txn: TxnRef,
-        /// The writes beside the staged ones.
+        /// The writes that were not staged.
         writes: Vec<Write>,
         /// Chunks staged before.
         staged_chunks: u32,
-        /// A written key of the coordinator's shard: where the outcome is.
+        /// A written key of the coordinator's shard, by which recovery finds the outcome.
         coordinator: Key,
         /// Upper bound from the gateway.
         max_ts: Timestamp,
-        /// As of `Commit`.
+        /// As in `Commit`.
         since: Timestamp,
         /// At the coordinator of a commit in one round: a written key of each other shard that is asked to prepare. The
         /// record is a staged decision: when all are prepared the transaction is committed ([`Vote::outcome`]). Empty
@@ -376,7 +358,6 @@ pub enum Request {
     },
     /// Second phase at the coordinator, with its own writes and all votes. Answered after commit wait.
     Decide {
-        /// Who.
         txn: TxnRef,
         /// The coordinator shard's own writes beside the staged ones.
         writes: Vec<Write>,
@@ -384,54 +365,38 @@ pub enum Request {
         staged_chunks: u32,
         /// The intersection of all votes and of the gateway's bound.
         window: Vote,
-        /// One written or read key per participant with a prepare record: whom to tell.
+        /// One key of each participant with a prepare record, by which recovery sends it the outcome.
         participants: Vec<Key>,
     },
-    /// The outcome, told to a participant, or to a shard that only holds locks; a staged decision becomes an outcome on
-    /// record by it, the first one that comes. Answered once applied. Idempotent: a shard
-    /// that knows nothing of the transaction (any more) answers so too, if it is the one that is meant.
+    /// Tells the outcome to a participant, or to a shard that only holds locks. At the coordinator of a one-round
+    /// commit, the first `Resolve` puts the outcome on record. Answered once applied. Idempotent: a shard that holds
+    /// `key` and does not know the transaction also reports success.
     Resolve {
-        /// Who.
         id: TxnId,
-        /// How it ended.
         outcome: Outcome,
-        /// A key of the participant, by which a shard knows that it is not the one that is meant; `None` where locks
-        /// are all that there is to be dropped.
+        /// A key of the participant, to detect a misrouted request; `None` if there are only locks to release.
         key: Option<Key>,
     },
     /// Every participant has applied: the outcome record may go.
     Forget {
-        /// Who.
         id: TxnId,
         /// A key of the coordinator's shard.
         key: Key,
     },
     /// Drops an unprepared transaction's locks and staged chunks. A prepared one is left alone.
-    Rollback {
-        /// Who.
-        id: TxnId,
-    },
-    /// Those of a transaction's requests that wait for a lock wait no longer, and are answered with
-    /// [`ShardError::LockTimeout`]. What it holds stays.
-    CancelWaits {
-        /// Whose.
-        id: TxnId,
-    },
-    /// Answers whether the locks of a transaction that wrote nothing still stood until now, and drops them.
-    EndReads {
-        /// Who, with its registration.
-        txn: TxnRef,
-    },
-    /// These transactions of a gateway live.
-    Heartbeat {
-        /// Who.
-        ids: Vec<TxnId>,
-    },
-    /// How did the transaction end? Asked of the coordinator's shard. With `abort_unknown` a shard without a record
-    /// logs an abort first, so that a late `Decide`, `Commit` or `Prepare` fails; one with a staged decision answers when
-    /// recovery has found out. A participant that is prepared answers with its vote.
+    Rollback { id: TxnId },
+    /// Fails the transaction's requests that are waiting for a lock with [`ShardError::LockTimeout`]. Granted locks
+    /// stay.
+    CancelWaits { id: TxnId },
+    /// Ends a transaction that wrote nothing: confirms that it still holds its locks, and releases them.
+    EndReads { txn: TxnRef },
+    /// Keeps the locks of these transactions from expiring.
+    Heartbeat { ids: Vec<TxnId> },
+    /// Asks the coordinator's shard for a transaction's outcome. With `abort_unknown`:
+    /// - a shard without a record first logs an abort, so that a late `Decide`, `Commit` or `Prepare` fails;
+    /// - a shard with a staged decision answers once recovery has determined the outcome;
+    /// - a prepared participant answers with its vote.
     QueryOutcome {
-        /// Who.
         id: TxnId,
         /// A key of the coordinator's shard.
         key: Key,
@@ -450,12 +415,12 @@ pub enum Request {
         at: Key,
         /// Its group, allocated by the caller.
         new_group: GroupId,
-        /// The generation that the shard map has of the shard. The leader refuses the change where it is not its own,
-        /// so that the map is never more than one change behind. `None` where the caller does not say.
+        /// The shard's generation in the shard map. The leader refuses the change if its own differs, so that the map
+        /// is never more than one change behind. `None` skips the check.
         generation: Option<u64>,
     },
-    /// Writes versions at a timestamp of the past, beneath whatever is newer, without locks: the backfill of an index that
-    /// nobody reads yet (see `fill.rs`). Answered with [`Response::Closed`] once applied. Idempotent.
+    /// Writes versions at a timestamp of the past, beneath whatever is newer, without locks: the backfill of an index
+    /// that nobody reads yet (see `fill.rs`). Answered with [`Response::Closed`] once applied. Idempotent.
     Fill {
         /// The versions' timestamp.
         at: Timestamp,
@@ -464,45 +429,43 @@ pub enum Request {
         /// The versions.
         writes: Vec<Write>,
     },
-    /// The same as a sorted file (`meridian_storage::Engine::sorted_file`), for many versions. It is answered when the file
-    /// is kept by a quorum; its versions can be read once a [`Request::Settle`] that came later is answered.
+    /// Like `Fill`, with the versions in a sorted file (`meridian_storage::Engine::sorted_file`). Answered once a
+    /// quorum has the file. The versions are readable after a later [`Request::Settle`].
     FillFile {
         /// The versions' timestamp.
         at: Timestamp,
-        /// As of `Fill`.
+        /// As in `Fill`.
         until: Timestamp,
         /// Where the versions' keys are.
         keys: Span,
-        /// The file.
         file: Bytes,
     },
-    /// Puts what came in files in its place. Answered with [`Response::Closed`], as `Fill`. Idempotent.
+    /// Ingests the files of earlier `FillFile` requests. Answered with [`Response::Closed`]. Idempotent.
     Settle {
-        /// Keys in question: all must be in this shard.
+        /// Must lie within this shard.
         keys: Span,
     },
-    /// Has all versions of these keys removed, as soon as nobody may read them any more (see `abandon.rs`). The caller
-    /// promises that no schema version at or after `at` reaches them, so that nobody writes there any more either. Answered
-    /// with [`Response::Closed`] once applied. Idempotent.
+    /// Removes all versions in a span once no read can need them (see `abandon.rs`). The caller guarantees that no
+    /// schema version at or after `at` refers to the keys, so they get no more writes. Answered with
+    /// [`Response::Closed`] once applied. Idempotent.
     Abandon {
         /// The keys: all must be in this shard.
         span: Span,
-        /// Reads below this may still want them, until the garbage-collection horizon has passed it.
+        /// The versions stay for reads below this timestamp, until the garbage-collection horizon passes it.
         at: Timestamp,
-        /// No read ever reached them: they go at once.
+        /// The keys were never readable, so they are removed at once.
         unread: bool,
     },
-    /// Makes a node a member, another kind of member, or none. Answered when it is so; asking again does no harm.
+    /// Adds a replica, changes its kind, or removes it. Answered once the change is in effect. Idempotent.
     ChangeReplica {
-        /// Whose replica.
         node: NodeId,
-        /// What it shall be; `None` removes it.
+        /// The new kind; `None` removes the replica.
         kind: Option<MemberKind>,
-        /// As of `Split`.
+        /// As in `Split`.
         generation: Option<u64>,
     },
-    /// Begins a merge at the right shard, whose transactions end. Answered with [`Response::Done`] when it is sealed; its
-    /// leader sees to the rest (see `merge.rs`).
+    /// Starts a merge at the right-hand shard, and ends its transactions. Answered with [`Response::Done`] once the
+    /// shard is sealed. Its leader drives the remaining steps (see `merge.rs`).
     Seal {
         /// The left neighbour, as the shard map has it. Both must have the same members, all of them with data.
         left: ShardDescriptor,
@@ -513,31 +476,28 @@ pub enum Request {
     Absorb {
         /// The sealed shard.
         right: ShardDescriptor,
-        /// What its seal names.
+        /// The left neighbour's generation, as recorded in the seal.
         left_generation: u64,
-        /// Refuse, unless it is decided already.
+        /// Refuse the merge, unless it is already decided.
         gives_up: bool,
     },
     /// Lifts a seal, after the left neighbour has answered that it does not absorb. Idempotent.
     Unseal {
-        /// What the seal names.
+        /// The left neighbour's generation, as recorded in the seal.
         left_generation: u64,
     },
     /// Tells any replica that its rows differ from the others'. It serves no more until a snapshot has replaced them.
     Rebuild,
-    /// Tells a voter that members are lost for good, so that it leads with those that are left (see `survival.rs`). Answered
-    /// with [`Response::Done`] once it leads and has the generation.
+    /// Tells a voter that members are lost for good, so that it leads with those that are left (see `survival.rs`).
+    /// Answered with [`Response::Done`] once it leads and has the generation.
     Survive {
         /// The nodes that are lost.
         lost: Vec<NodeId>,
-        /// Above any generation that they may have given the shard's keys.
+        /// Above any generation that the lost nodes may have given the shard's keys.
         generation: u64,
     },
     /// Hands leadership to a voter.
-    TransferLeader {
-        /// To whom.
-        to: NodeId,
-    },
+    TransferLeader { to: NodeId },
 }
 
 /// An answer of a shard.
@@ -547,8 +507,8 @@ pub enum Response {
     Read {
         /// In the order of the request.
         results: Vec<ReadResult>,
-        /// At which timestamp a lock-free read was done. Under locking: when the newest row of the answer
-        /// came, or went, at the latest.
+        /// For a lock-free read, its timestamp. For a locking read, an upper bound on when the rows were last written
+        /// or deleted.
         read_ts: Timestamp,
         /// The transaction's registration, under locking.
         registration: Option<Registration>,
@@ -562,12 +522,12 @@ pub enum Response {
     MarkOpened {
         /// The transaction's registration.
         registration: Registration,
-        /// What its files are to name.
+        /// The mark that the versions in the files must carry.
         mark: Timestamp,
     },
     /// To `Commit` and `Decide`.
     Committed {
-        /// When. Absolute time is past it.
+        /// Already in the past: commit wait is over.
         commit_ts: Timestamp,
         /// How much of the commit wait was left when a quorum had the commit.
         waited: Duration,
@@ -576,19 +536,20 @@ pub enum Response {
     Voted(Vote),
     /// To `QueryOutcome`; `None` where undecided and `abort_unknown` was not set.
     Outcome(Option<Outcome>),
-    /// To `CloseTimestamp`: everything at or below `closed` is in slots up to `through`. To `Fill` and its kin, and to
-    /// `Abandon`: it is in slot `through`, which whoever serves a timestamp above `closed` has applied.
+    /// To `CloseTimestamp`: all commits at or below `closed` are in slots up to `through`. To `Fill`, `FillFile`,
+    /// `Settle`, `Withdraw` and `Abandon`: the entry is in slot `through`, which a replica applies before it serves
+    /// reads above `closed`.
     Closed {
         /// At or above the timestamp asked for.
         closed: Timestamp,
-        /// Apply this first.
+        /// A replica must apply this slot before it relies on `closed`.
         through: Slot,
     },
     /// To `Split`.
     Split {
-        /// What stays.
+        /// Keeps the original group.
         left: ShardDescriptor,
-        /// What is split off.
+        /// The new group.
         right: ShardDescriptor,
     },
     /// To `Absorb` and `Unseal`.
@@ -613,64 +574,53 @@ pub enum ShardError {
     /// Not the leader (any more), or its lease is in doubt. Ask `leader`.
     #[error("replica does not lead group {group}")]
     NotLeader {
-        /// Which group.
         group: GroupId,
-        /// Who may.
+        /// The probable leader.
         leader: Option<NodeId>,
     },
     /// The keys are not (all) in this shard. The descriptor corrects the caller's map.
     #[error("keys are outside of shard {}", .descriptor.group)]
     WrongShard {
-        /// What this shard is.
+        /// The current descriptor.
         descriptor: ShardDescriptor,
     },
     /// The change rests on an older generation of the shard: write this descriptor into the shard map, and ask again.
     #[error("shard {} has changed since", .descriptor.group)]
     Outdated {
-        /// What this shard is.
+        /// The current descriptor.
         descriptor: ShardDescriptor,
     },
     /// No replica of this group lives here.
     #[error("no replica of group {group} lives on this node")]
-    UnknownGroup {
-        /// Which group.
-        group: GroupId,
-    },
+    UnknownGroup { group: GroupId },
     /// The transaction must be tried again (keeping its age).
     #[error("transaction aborted: {reason:?}")]
-    Aborted {
-        /// Why.
-        reason: AbortReason,
-    },
+    Aborted { reason: AbortReason },
     /// A lock is held and the policy is not to wait.
     #[error("lock not available")]
     WouldBlock,
-    /// A lock was waited for until the gateway had it cancelled.
+    /// The gateway cancelled the lock wait.
     #[error("lock timeout")]
     LockTimeout,
     /// The transaction is decided already, differently from what the request wants (a late commit after an abort).
     #[error("transaction is already decided")]
-    AlreadyDecided {
-        /// How.
-        outcome: Outcome,
-    },
+    AlreadyDecided { outcome: Outcome },
     /// The commit was proposed and then leadership was lost: ask for the outcome.
     #[error("outcome is not known")]
     OutcomeUnknown,
-    /// The group can't go from its members to those asked for: a voter that was no read-only replica before, the leader
-    /// itself, the last voter, a member with data that becomes one without, or as many witnesses as make a quorum.
+    /// The membership change is not allowed. It would add a voter that was not a read-only replica first, remove the
+    /// leader or the last voter, take the data from a member, or let witnesses alone form a quorum.
     #[error("members can't be changed so")]
     UnsoundChange,
     /// The timestamp is below the garbage-collection horizon.
     #[error("timestamp {at} is below the garbage-collection horizon {horizon}")]
     BelowHorizon {
-        /// Asked for.
         at: Timestamp,
         /// The oldest that can be read.
         horizon: Timestamp,
     },
-    /// The leader can't tell whether what was read without locks still holds. Nothing was done, and locks stay: have it
-    /// [compared](ReadOp::Changed) under locks, and commit again.
+    /// The leader cannot validate the read set from memory. Nothing was committed, and the locks stay. The gateway must
+    /// [compare](ReadOp::Changed) the reads under locks and commit again.
     #[error("reads have to be compared under locks")]
     Unproven,
     /// Queues are full; try again after a random delay.
@@ -678,16 +628,10 @@ pub enum ShardError {
     Overloaded,
     /// The shard can't make this timestamp safe, for it lies too far in the future.
     #[error("timestamp {at} is in the future")]
-    InFuture {
-        /// Asked for.
-        at: Timestamp,
-    },
+    InFuture { at: Timestamp },
     /// The node can't bound its clock, or its disk failed.
     #[error("node is not fit to serve: {reason:?}")]
-    Unfit {
-        /// Why.
-        reason: UnfitReason,
-    },
+    Unfit { reason: UnfitReason },
 }
 
 /// Why a transaction was aborted.
@@ -695,9 +639,8 @@ pub enum ShardError {
 pub enum AbortReason {
     /// An older transaction needed a lock.
     Wounded {
-        /// Which.
         by: TxnId,
-        /// The key that it needed, or the first one of the span. Not known where it met the writes of a load.
+        /// The contended key, or the start of the span. `None` for a conflict with a load's hidden writes.
         key: Option<Key>,
     },
     /// The locks are gone: the leader changed, the shard split, or the gateway was silent for too long.
@@ -706,16 +649,16 @@ pub enum AbortReason {
     WouldDeadlock,
     /// No timestamp lies in the window (lease end, schema bound).
     NoTimestamp,
-    /// Somebody who found no outcome decided so.
+    /// Recovery found no outcome and logged an abort.
     ByRecovery,
-    /// What it has read has changed.
+    /// A row that the transaction read has changed.
     Changed,
 }
 
 /// Why a node serves nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UnfitReason {
-    /// TrueTime is unsure.
+    /// TrueTime cannot bound the clock's error.
     Clock,
     /// A write to the log failed.
     Disk,

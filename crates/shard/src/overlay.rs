@@ -1,17 +1,18 @@
-//! What is proposed and not applied yet, for those who lock it next (docs/decisions/0024).
+//! The overlay: writes that are proposed but not applied, for the next holders of their locks (docs/decisions/0024).
 //!
 //! ```text
 //!   Commit of one shard --proposed--> locks released, writes in the overlay --applied--> in the data engine
 //!                                        |
-//!                                        +-- a later transaction locks a key of it: reads it here, and is a *dependant*
+//!                                        +-- a later transaction locks and reads such a key: it is a *dependant*
 //! ```
-//! A dependant logs behind what it depends on, in the same log, so that it can't take effect alone (see the epochs of
-//! `apply.rs`). What it wants answered without logging anything here waits until what it depends on is applied. Locking
-//! scans wait likewise, so that pages need not be merged; SKIP LOCKED takes such rows for locked.
+//! A dependant's entry follows the commit that it read in the same log, so it cannot take effect without that commit
+//! (see `epoch.rs`). If a dependant ends or votes without an entry, its request waits until the commit is applied.
+//! Locking scans also wait, which saves merging pages with the overlay. SKIP LOCKED treats rows in the overlay as
+//! locked.
 //!
 //! Reads without locks never look here (I-8).
 //!
-//! Invariants: every key's slot is in flight; of several slots that write a key it has the greatest.
+//! Invariant: each key maps to the last released slot that writes it, and that slot is in flight.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -24,8 +25,8 @@ use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::{AbortReason, ReadMode, ReadOp, Request, RequestId, ShardError, Write};
 
-/// A commit with more writes keeps its locks until it is applied: rows that many want are written by few at a time, and
-/// a load should not fill the overlay.
+/// A commit with more writes keeps its locks until it is applied. Hot rows are written by small transactions, and a
+/// load should not fill the overlay.
 pub(crate) const RELEASED_WRITES_MAX: usize = 64;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,7 +42,7 @@ pub(crate) struct Overlay {
 }
 
 impl Overlay {
-    /// The writes of a slot are no longer locked.
+    /// Adds the writes of a proposed commit.
     pub(crate) fn add(&mut self, slot: Slot, writes: &[Write]) {
         for write in writes {
             let version = Version { slot, value: write.value.clone() };
@@ -54,7 +55,7 @@ impl Overlay {
         }
     }
 
-    /// The data engine has what a slot wrote.
+    /// Removes the writes of an applied slot, unless a later slot has replaced them.
     pub(crate) fn applied(&mut self, slot: Slot, writes: &[Write]) {
         if self.newest.is_empty() {
             return;
@@ -70,7 +71,7 @@ impl Overlay {
         self.newest.is_empty()
     }
 
-    /// The keys of the span that are here.
+    /// The overlay's keys within `span`, with their slots.
     fn keys_in<'a>(&'a self, span: &Span) -> impl Iterator<Item = (&'a Key, Slot)> + use<'a> {
         let end = span.end.clone().map_or(Bound::Unbounded, Bound::Excluded);
         let bounds = (Bound::Included(span.start.clone()), end);
@@ -85,7 +86,7 @@ impl Overlay {
     }
 }
 
-/// A request that waits until what its transaction depends on is applied.
+/// A request that waits until slot `after` is applied.
 #[derive(Debug)]
 pub(crate) struct Dependant {
     after: Slot,
@@ -94,7 +95,8 @@ pub(crate) struct Dependant {
 }
 
 impl Replica {
-    /// A commit of one shard was proposed: its locks go at the end of the step, and its writes are here from now on.
+    /// Adds a proposed single-shard commit to the overlay. Its locks are released at the end of the step (life of a
+    /// write, step 5).
     pub(crate) fn release_at_proposal(&mut self, txn: TxnId, slot: Slot) {
         let leader = self.leader_mut();
         let flight = leader.in_flight.get(&slot).expect("it was just proposed");
@@ -102,15 +104,15 @@ impl Replica {
         leader.released.push(txn);
     }
 
-    /// Releases the locks of what was proposed, which may let others be proposed: theirs go in the next round, so that a
-    /// queue of any length is worked off without recursion. True when there was something to do.
+    /// Releases the locks of proposed commits, and returns `true` if there were any. That may unblock further commits.
+    /// The caller loops over those, so a long queue causes no recursion.
     pub(crate) fn release_locks(&mut self, cx: &mut Step<'_>) -> bool {
         let Some(leader) = self.leader.as_mut() else { return false };
         let released = std::mem::take(&mut leader.released);
         for txn in &released {
             let Some(leader) = self.leader.as_mut() else { return false };
             let mut events = Vec::new();
-            // A statement that nobody waited for any more, and whose cancellation has not come yet, may still wait.
+            // A cancelled statement's request may still be waiting, if the cancellation has not arrived.
             for ticket in leader.locks.release(*txn, &mut events) {
                 leader.lock_waits.remove(&ticket);
                 cx.abort(RequestId(ticket.0), AbortReason::LocksLost);
@@ -120,7 +122,7 @@ impl Replica {
         !released.is_empty()
     }
 
-    /// A locking read that has its locks.
+    /// Serves a read that holds its locks. Point reads take values from the overlay; a scan that overlaps it waits.
     pub(crate) fn read_locked(&mut self, id: RequestId, work: Work, cx: &mut Step<'_>) {
         let Work::Read { txn, mode, wait, ops, skip } = work else { unreachable!("the caller matched") };
         let leader = self.leader_mut();
@@ -151,7 +153,7 @@ impl Replica {
         self.serve_locked(id, txn.id, ops, (values, newest), skip, cx);
     }
 
-    /// The keys of the overlay that a read with SKIP LOCKED passes over.
+    /// The overlay's keys that a SKIP LOCKED read must skip.
     pub(crate) fn overlaid_keys(&mut self, ops: &[ReadOp]) -> Vec<Key> {
         let overlay = &self.leader_mut().overlay;
         let mut keys = Vec::new();
@@ -169,8 +171,8 @@ impl Replica {
         keys
     }
 
-    /// Where a request has to wait for: it ends a transaction, or votes for it, without an entry of its own that would stand
-    /// behind what the transaction depends on.
+    /// The slot that a request must wait for, if any. That applies if its transaction read from the overlay, and now
+    /// ends or votes without a log entry of its own.
     pub(crate) fn depends_on(&self, request: &Request) -> Option<Slot> {
         let txn = match request {
             Request::EndReads { txn } => txn,
@@ -201,7 +203,7 @@ impl Replica {
         leader.dependants.push(dependant);
     }
 
-    /// Takes up again what waited for slots that are applied. True when there was something to do.
+    /// Retries the requests whose slots are now applied. Returns `true` if there were any.
     pub(crate) fn retry_dependants(&mut self, cx: &mut Step<'_>) -> bool {
         let confirmed = self.state.confirmed;
         let Some(leader) = self.leader.as_mut() else { return false };

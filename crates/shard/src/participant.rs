@@ -1,18 +1,19 @@
-//! Two-phase commit at a participant: prepare, vote, resolve, and recovery when nobody resolves.
+//! Two-phase commit at a participant: prepare, vote, resolve, and recovery if no outcome arrives.
 //!
 //! ```text
 //!   Prepare --locks--> prepare_ts assigned, record proposed --applied--> vote [prepare_ts, max_ts]
 //!                                                              |  silence: AskOutcome, with doubling pauses
 //!   Resolve --> outcome proposed --applied (after(s))--> versions visible, locks released, Done
 //! ```
-//! The vote's upper bound keeps the promise within what this leader can keep: read locks die with its lease, so a
-//! transaction that read here may commit only below the end that the lease has when the record is proposed. Written keys
-//! are in the record, and the next leader locks them again before it serves. A vote over writes is what the record says and
-//! nothing else: in a commit of one round it counts as soon as it is durable, whoever reads it.
+//! Read locks are lost with the leader's lease. A transaction that read here may therefore commit only below the lease
+//! end at the time of the proposal, and the vote's upper bound says so. Write locks survive: the next leader restores
+//! them from the record before it serves. A written shard's vote depends on its record alone, because in a one-round
+//! commit it counts as soon as the record is durable.
 //!
-//! A shard that was only read votes without logging. It may forget the vote once no timestamp at or below the vote's
-//! upper bound can be assigned here: from then on no writer can slip below the transaction. Where the floor does not see to that,
-//! because the bound has passed, `read_at` does: others may have locked what the transaction has proved before it had ended.
+//! A shard that was only read votes without logging. It may forget the vote once it can assign no timestamp at or below
+//! the vote's upper bound, since no writer can then commit below the transaction. Either the floor has reached the
+//! bound, or the bound is in the past. In the second case `read_at` is raised, because a writer that locked a validated
+//! key earlier could otherwise get a backdated timestamp.
 
 use meridian_locks::{Acquired, Discipline, LockTable, Mode, Need, Target, Ticket};
 use meridian_types::{Key, Span, Timestamp, TxnId};
@@ -24,7 +25,7 @@ use crate::replica::{Replica, Step};
 use crate::timestamp::Unassignable;
 use crate::{AbortReason, Outcome, Recovery, Request, RequestId, Response, ShardError, Vote};
 
-/// Takes the locks of a prepare record after a change of leader, when the table holds nothing but such locks.
+/// Restores a prepare record's locks at a new leader. The table holds only such locks then, so they cannot conflict.
 pub(crate) fn lock_again(locks: &mut LockTable, record: &PrepareRecord, spans: Vec<Span>) {
     let point = |w: &crate::Write| Need { target: Target::Point(w.key.clone()), mode: Mode::Certify };
     let mut needs: Vec<Need> = record.writes.iter().map(point).collect();
@@ -84,7 +85,7 @@ impl Replica {
         }
     }
 
-    /// Where a record may commit: locks of keys that it does not write are kept by the present lease alone.
+    /// Caps `max_ts` below the end of the lease if the transaction has read locks, which no later leader restores.
     fn bound_by_read_locks(&mut self, txn: &TxnId, max_ts: Timestamp, cx: &Step<'_>) -> Timestamp {
         let has_reads = self.leader_mut().txns.get(txn).expect("it was admitted").has_reads;
         if !has_reads {
@@ -100,7 +101,7 @@ impl Replica {
         let phase = self.leader_mut().txns.get(&txn).expect("who votes is registered").phase;
         match (phase, record) {
             (Phase::Prepared, Some(vote)) => cx.reply(id, Ok(Response::Voted(vote))),
-            // A late copy of the request: the outcome is emitted already and answers it once the data engine has it.
+            // A late duplicate. The outcome is being applied, and `on_resolved` answers the request.
             (Phase::Prepared, None) => self.leader_mut().wait_for(txn, id, Await::Vote),
             (Phase::Voted { until }, _) => self.vote_for_reads(id, txn, until, max_ts, cx),
             (phase, _) => unreachable!("{txn} votes in phase {phase:?}"),
@@ -129,7 +130,7 @@ impl Replica {
         cx.reply(id, Ok(Response::Voted(vote)));
     }
 
-    /// A prepare record is applied.
+    /// Sends the vote once the prepare record is applied, and resumes the requests that waited for it.
     pub(crate) fn on_prepared(&mut self, txn: TxnId, cx: &mut Step<'_>) {
         let leader = self.leader_mut();
         let Some(state) = leader.txns.get_mut(&txn) else { return };
@@ -186,7 +187,7 @@ impl Replica {
                     let raised = self.raise_floor(s, cx.now);
                     let passed = cx.now.tt.is_some_and(|tt| tt.after(s));
                     if !raised && !passed {
-                        // The promise of the vote must outlive the locks; let the gateway tell again.
+                        // Keep the locks until no writer can commit at or below `s`. The gateway retries.
                         return cx.reply(id, Err(ShardError::Overloaded));
                     }
                     if !raised {
@@ -196,8 +197,8 @@ impl Replica {
                 self.drop_txn(txn, cx);
                 cx.reply(id, Ok(Response::Done));
             }
-            // A split waits for what is prepared, so whoever has the key now has had the record, if there was one. Whoever
-            // has not must not say that all is done (I-9): the coordinator's record may go by that word.
+            // Only the shard that holds the key may acknowledge, because the coordinator then forgets the outcome
+            // (I-9). Splits wait for prepared transactions, so an unresolved record is always at that shard.
             None if key.is_some_and(|key| !self.state.descriptor.span.contains(key.as_bytes())) => {
                 let descriptor = self.state.descriptor.clone();
                 cx.reply(id, Err(ShardError::WrongShard { descriptor }));
@@ -207,7 +208,7 @@ impl Replica {
     }
 
     fn propose_resolve(&mut self, txn: TxnId, outcome: Outcome, cx: &mut Step<'_>) {
-        // What can't be proposed at the moment is told again by the recovery timer, or by the gateway.
+        // Refusing is safe: the gateway or the recovery timer sends the outcome again.
         if !self.can_propose() || self.leader_mut().frozen.is_some() {
             self.leader_mut().resolving.remove(&txn);
             let refused = ShardError::Overloaded;
@@ -257,7 +258,7 @@ impl Replica {
         self.leader_mut().recovery.insert(txn, timer);
     }
 
-    /// Asks for, or tells, the outcomes that are due.
+    /// Emits recovery work for each transaction whose timer is due, with exponential back-off.
     pub(crate) fn recover_undecided(&mut self, cx: &mut Step<'_>) {
         let now = cx.now.mono;
         let pause_max = self.config.recovery_pause_max;

@@ -1,21 +1,21 @@
-//! Reads: under locks, strong without locks, and at a timestamp on any replica; and the doing of them.
+//! Admission and execution of reads: locking, strong, and at a timestamp (the shard's part in the life of a read).
 //!
-//! A read is let go only when its result can't change any more; then it is served outside of the replica's lock.
+//! A read is admitted once its result can no longer change. The driver then executes it outside the replica's lock.
 //!
 //! ```text
 //!   mode      where     at                       waits for
 //!   Locking   leader    newest                   locks
 //!   Strong    leader    greatest applied commit  prepared transactions on its keys (their commit may be answered
 //!                                                already), commits in flight on its keys that have their timestamps
-//!   At(t)     leader    t, floor raised to it    prepared ones that may commit at or below t, commits in flight likewise
+//!   At(t)     leader    t, floor raised to it    prepared transactions and commits in flight, at or below t
 //!   At(t)     follower  t                        closed >= t, and all of it applied that is at or below t; prepared
 //!                                                ones likewise
 //! ```
 //! **I-8** Reads at `t` see exactly the transactions with `s <= t`.
 //!
-//! A strong read could pass over a commit in flight, since nobody was told of that. But another one, elsewhere, may have a greater
-//! timestamp and be answered already. Whoever began after that answer would see the second without the first, and a read of
-//! the past the first without the second: no order of all three exists (I-7; docs/decisions/0032).
+//! A strong read waits for a commit A in flight, although A is not acknowledged yet. The reason: a commit B at another
+//! shard may have a greater timestamp and be acknowledged already. A client would then see B without A, while a read of
+//! the past sees A without B. No serial order allows both (I-7; docs/decisions/0032).
 
 use bytes::Bytes;
 use meridian_locks::{Need, Target, Tried};
@@ -31,17 +31,17 @@ use crate::{
     ClosedTimestamp, Now, ReadOp, ReadResult, RequestId, Response, Serve, ShardError, TxnRef, WaitPolicy,
 };
 
-/// Closed timestamps that wait for their slots. More are merged into the last: an apply that lags this far behind gains
-/// nothing from finer steps.
+/// Most closed timestamps that can wait for their slots. A further one replaces the last: a replica that lags this far
+/// gains nothing from finer steps.
 const CLOSINGS_MAX: usize = 16;
 
-/// A leader that did not answer a question for a closed timestamp is asked again after this time.
+/// Resend interval of an unanswered `CloseTimestamp`.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// When a read without locks sees the data.
+/// The timestamp of a lock-free read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum At {
-    /// At the present, with all that got a timestamp up to this one, at which the read came.
+    /// A strong read, with its arrival time. It must see all commits with timestamps up to that time.
     Present(Timestamp),
     Exactly(Timestamp),
 }
@@ -53,11 +53,11 @@ pub(crate) struct WaitingRead {
     pub(crate) ops: Vec<ReadOp>,
     pub(crate) at: At,
     pub(crate) deadline: Timestamp,
-    /// It waits for something that no input announces (a lease), so it looks again after a while.
+    /// Retry on a timer: the read waits for a condition that no input signals, such as a lease.
     pub(crate) polls: bool,
 }
 
-/// The latest question to the leader.
+/// The latest `CloseTimestamp` request to the leader.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asked {
     at: Timestamp,
@@ -67,9 +67,9 @@ pub(crate) struct Asked {
 enum Verdict {
     Serve(Timestamp),
     Wait,
-    /// Wait, and look again without being told.
+    /// Wait, and retry on a timer.
     Poll,
-    /// Wait for the leader to close this.
+    /// Ask the leader to close this timestamp, and wait.
     Ask(Timestamp),
     Refuse(ShardError),
 }
@@ -86,8 +86,8 @@ pub(crate) fn ops_inside(ops: &[ReadOp], span: &Span) -> bool {
 }
 
 impl Replica {
-    /// The timestamp at which a strong read of `ops` may be done at once, straight from the data engine: the path of a
-    /// point read that meets nobody. It allocates nothing. `None` means: send it as a request.
+    /// Fast path of an uncontended strong read, without allocation. Returns the timestamp at which the driver may read
+    /// `ops` now, or `None` if it must submit a request.
     pub fn try_strong_read(&mut self, ops: &[ReadOp], now: Now) -> Option<Timestamp> {
         if !ops_inside(ops, &self.state.descriptor.span) {
             return None;
@@ -107,13 +107,13 @@ impl Replica {
         if !leader.serving || self.leads_sealed() {
             return Verdict::Poll;
         }
-        // Nothing was committed between the newest commit and a horizon above it, and below that one nothing can be read.
+        // Reads below the horizon are refused. If it is above the newest commit, it shows the same rows.
         let t = self.state.shown.max(self.state.gc_horizon);
         assert!(t <= leader.floor, "a later commit could get {t} or less");
-        // The closed timestamp may be ahead of this clock, and a follower may have shown a commit below it that is still in
-        // flight here.
+        // The closed timestamp may be ahead of this clock, and a follower may have shown a commit below it that is
+        // still in flight here.
         let seen = if self.config.has(Planted::PassOverInFlight) { t } else { t.max(came) };
-        // What is closed further ahead has been shown nowhere.
+        // A timestamp closed ahead of the clock is capped: no replica shows a future commit.
         let seen = seen.max(leader.closed.min(now.latest()));
         if self.is_blocked(ops, seen, Timestamp::MAX) {
             return Verdict::Wait;
@@ -124,14 +124,13 @@ impl Replica {
         Verdict::Serve(t)
     }
 
-    /// Which versions a read at `at` that was just let go does not see; `None` where it sees all. Chunks in flight may lie below `at` and be
-    /// applied before the read is done.
+    /// The marks that hide versions from a read just admitted at `at`; `None` if nothing is hidden. Chunks in flight
+    /// count too: they may lie below `at` and be applied during the read.
     pub fn marks_at(&self, at: Timestamp) -> Option<std::sync::Arc<meridian_mvcc::Marks>> {
         if self.is_hiding() { Some(self.state.marks.all()) } else { self.state.marks.at(at) }
     }
 
-    /// True when something that may yet commit at or below `t` touches `ops`. Of prepared transactions those count that
-    /// prepared at or below `prepared_by`.
+    /// True if `ops` overlap a proposal in flight at or below `t`, or a transaction prepared at or below `prepared_by`.
     pub(crate) fn is_blocked(&self, ops: &[ReadOp], t: Timestamp, prepared_by: Timestamp) -> bool {
         if !self.config.has(Planted::ReadBelowPrepared)
             && ops.iter().any(|op| self.state.prepared_blocks(op, prepared_by))
@@ -162,7 +161,7 @@ impl Replica {
         }
     }
 
-    /// Looks again at every read that waits.
+    /// Retries all waiting reads.
     pub(crate) fn retry_reads(&mut self, cx: &mut Step<'_>) {
         if self.reads.is_empty() {
             return;
@@ -174,7 +173,7 @@ impl Replica {
         }
     }
 
-    /// Serves or refuses the read, or gives it back.
+    /// Admits or refuses the read. Returns it if it must keep waiting.
     fn try_read(&mut self, mut read: WaitingRead, cx: &mut Step<'_>) -> Option<WaitingRead> {
         if !ops_inside(&read.ops, &self.state.descriptor.span) {
             let descriptor = self.state.descriptor.clone();
@@ -250,7 +249,7 @@ impl Replica {
         cx.out.close_requests.push(at);
     }
 
-    /// A leader closed a timestamp.
+    /// Records a closed timestamp from the leader. It counts once its slot is applied.
     pub(crate) fn learn_closed(&mut self, closed: ClosedTimestamp) {
         let newest = self.closings.last().map_or(self.closed, |c| c.closed);
         if closed.closed <= newest {
@@ -263,7 +262,7 @@ impl Replica {
         self.ripen_closings();
     }
 
-    /// Takes up the closed timestamps whose slots are applied.
+    /// Advances safe time to the newest closed timestamp whose slot is applied.
     pub(crate) fn ripen_closings(&mut self) {
         let confirmed = self.state.confirmed;
         let ripe = self.closings.iter().rposition(|c| c.through <= confirmed);
@@ -284,7 +283,7 @@ impl Replica {
         }
     }
 
-    /// A locking read that holds its locks; `overlay` has what is newer than the data engine, by position in `ops`.
+    /// Admits a read that holds its locks. `overlay` has the values that the data engine lacks, by position in `ops`.
     pub(crate) fn serve_locked(
         &mut self,
         id: RequestId,
@@ -325,7 +324,7 @@ impl Replica {
                 || look().expect("the data engine can be read").is_some_and(|seen| seen.since > since);
             is_forgotten || (since < Timestamp::MAX && is_newer())
         };
-        // What is in flight counts as locked.
+        // Rows in the overlay count as locked.
         let mut skip = self.overlaid_keys(&ops);
         for op in &ops {
             match op {
@@ -369,13 +368,13 @@ impl Replica {
                         rest = page.resume;
                     }
                 }
-                // Whoever skips rows does not ask for those that stay.
+                // These operations are not used with SKIP LOCKED.
                 ReadOp::Changed { .. } | ReadOp::Changes { .. } | ReadOp::Digest { .. } => {}
             }
         }
         self.note_locks(&txn.id, cx);
         self.serve_locked(id, txn.id, ops, (Vec::new(), Timestamp::ZERO), skip, cx);
-        // A load may hide rows that are not locked before the read is done.
+        // A load may write hidden versions of unlocked rows while the read runs.
         let serve = cx.out.serve.last_mut().expect("it was just pushed");
         serve.marks = Some(self.state.marks.for_txn(&txn.id));
     }
@@ -390,11 +389,11 @@ impl Replica {
     }
 }
 
-/// From so many reads in one request on, they share a cursor.
+/// A request with at least this many reads shares one cursor among them.
 const ROWS_AT_ONCE: usize = 4;
 
-/// From so many reads in one request on, it is worth a look whether there is anything at all between the least and the
-/// greatest key: a load into an empty range asks for nothing but rows that are not there.
+/// A request with at least this many point reads first checks whether their whole key range is empty. That is the usual
+/// case for the uniqueness checks of a load.
 const LOOK_BETWEEN: usize = 32;
 
 /// True when all reads are of single keys, and no version of any row lies between them.
@@ -409,8 +408,8 @@ fn is_nothing_between(reader: &dyn Reader, ops: &[ReadOp]) -> Result<bool, Stora
     meridian_mvcc::is_empty(reader, &Span::new(least.clone(), Some(greatest.next())))
 }
 
-/// Does a read that a replica let go. Called by the driver, outside of the replica's lock, on a reader that shows at
-/// least what was confirmed then.
+/// Executes an admitted read. The driver calls this outside the replica's lock. `reader` must show at least the slots
+/// that were confirmed at admission.
 pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageError> {
     let mut results = Vec::with_capacity(serve.ops.len());
     let mut newest = serve.newest;
@@ -439,7 +438,7 @@ pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageErro
     Ok(Response::Read { results, read_ts, registration: serve.registration })
 }
 
-/// What pages in memory answer to a read without locks, if anything. A scan that they can't answer may add to them.
+/// Serves a lock-free read through the page cache, if possible. A scan that misses may add a page.
 fn serve_kept(
     kept: &mut KeptRows<'_>,
     serve: &Serve,
@@ -453,7 +452,7 @@ fn serve_kept(
                 kept.scan(&ScanOptions { span, at, reverse, limit_rows, limit_bytes, marks })?;
             Some(ReadResult::Rows { rows, resume })
         }
-        // Scrubs are there to look at the files.
+        // These bypass the cache. A scrub, for one, must check the stored files.
         ReadOp::Digest { .. } | ReadOp::Changed { .. } | ReadOp::Changes { .. } => None,
     })
 }

@@ -1,13 +1,14 @@
-//! What this leader's commits have written lately, by which a commit proves its reads (docs/decisions/0041), and by which those who
-//! follow changes find them (docs/decisions/0052).
+//! The keys recently written at this leader. They speed up read validation (docs/decisions/0041) and change streams
+//! (docs/decisions/0052).
 //!
 //! ```text
-//!   Commit(writes, reads of r) --its writes are locked--> has anything of the reads a version above r? --> s is assigned in the same step
+//!   Commit(writes, reads at r) --> lock the writes --> check: no read key written above r --> assign s (same step)
 //! ```
-//! So no version lies in (r, s], and every later one is above s: nothing is locked for the reads, and nothing is held.
+//! If the check passes, the read keys have no version in (r, s], and all later versions are above s. The reads
+//! therefore need no locks.
 //!
-//! Invariant: every version above `since` that is proposed or applied here, of a transaction that is not only prepared, is listed by
-//! its key with the greatest timestamp that the key has got.
+//! Invariant: for every commit above `since` that is proposed or applied here, each written key is listed with its
+//! greatest timestamp. Transactions that are only prepared are not listed.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -18,18 +19,18 @@ use crate::planted::Planted;
 use crate::replica::Replica;
 use crate::{ReadOp, ReadSet, Write};
 
-/// So many keys are remembered.
+/// Most keys tracked. Beyond that, the older half is dropped.
 const KEYS_MAX: usize = 16_384;
 
-/// So many of them are looked at for one commit: a millisecond's work.
+/// Most keys examined for one commit: about a millisecond of work.
 const LOOKED_AT_MAX: usize = 4_096;
 
-/// What is known of reads.
+/// The result of validating a read set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Proof {
     Holds,
     Changed,
-    /// They have to be locked and compared with what is stored.
+    /// The reads must be locked and compared with the stored versions.
     Unknown,
 }
 
@@ -40,12 +41,12 @@ pub(crate) struct Recent {
 }
 
 impl Recent {
-    /// Of a leader that knows nothing of what came at or before `since`.
+    /// An empty history that covers the commits above `since`.
     pub(crate) fn new(since: Timestamp) -> Self {
         Recent { by_key: BTreeMap::new(), since }
     }
 
-    /// These writes have got a timestamp.
+    /// Records writes that commit at `at`.
     pub(crate) fn wrote(&mut self, writes: &[Write], at: Timestamp) {
         for write in writes {
             let newest = self.by_key.entry(write.key.clone()).or_default();
@@ -56,7 +57,7 @@ impl Recent {
         }
     }
 
-    /// Something got a timestamp whose keys are not known here.
+    /// Drops the history up to `at`. Older snapshots can no longer be validated from it.
     pub(crate) fn lose(&mut self, at: Timestamp) {
         self.since = self.since.max(at);
         self.by_key.retain(|_, newest| *newest > at);
@@ -119,7 +120,7 @@ impl Replica {
         keys.collect()
     }
 
-    /// Whether what a commit has read still holds. Its timestamp has to be assigned in the same step.
+    /// Validates a commit's read set. The caller must assign the commit timestamp in the same step.
     pub(crate) fn prove(&mut self, reads: &ReadSet) -> Proof {
         if reads.spans.is_empty() || self.config.has(Planted::BelieveReads) {
             return Proof::Holds;
@@ -131,7 +132,7 @@ impl Replica {
         if proof != Proof::Holds {
             return proof;
         }
-        // What is prepared, or about to be, has no commit timestamp yet.
+        // Prepared and preparing transactions have no commit timestamp yet, so `recent` lacks them.
         let op = |span: &Span| ReadOp::Changed { span: span.clone(), since: reads.since };
         let ops: Vec<ReadOp> = reads.spans.iter().map(op).collect();
         let waits = !self.config.has(Planted::PassOverPrepared)

@@ -29,16 +29,16 @@ use crate::{
     ShardDescriptor, ShardError, UnfitReason,
 };
 
-/// How often a leader looks for silent transactions and due recoveries, while there is anything to look at.
+/// How often a leader with open transactions checks for expired ones and for due recoveries.
 const SCAN_PAUSE: Duration = Duration::from_millis(250);
-/// How soon something that waits for an uncertain clock, a lease or room in the pipeline is tried again.
+/// Retry interval for work that waits for a bounded clock, a lease, or room in the Paxos pipeline.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// A log that the data engine has keeps no more than this, however few entries that are: it is in memory, and a load writes a
-/// megabyte with each.
+/// Most bytes of log kept after the data engine has made them durable. The log is held in memory, and a load's entries
+/// take a megabyte each.
 pub(crate) const LOG_BYTES_MAX: usize = 48 << 20;
 
-/// The surroundings of one step.
+/// The time, the data reader and the outputs of one step.
 pub(crate) struct Step<'a> {
     pub(crate) now: Now,
     pub(crate) reader: &'a dyn Reader,
@@ -70,10 +70,11 @@ pub struct Replica {
     pub(crate) reads: Vec<WaitingRead>,
     /// Closed timestamps whose `through` is not applied yet, ascending.
     pub(crate) closings: Vec<ClosedTimestamp>,
-    /// Reads at or below are safe here, prepared transactions aside, by what a leader closed.
+    /// The greatest closed timestamp whose slot is applied. Reads at or below it wait only for prepared transactions.
     pub(crate) closed: Timestamp,
     pub(crate) asked: Option<Asked>,
-    /// How far ahead of its clock it closes timestamps while it leads; zero for most shards. See [`Replica::close_ahead`].
+    /// How far ahead of its clock it closes timestamps while it leads; zero for most shards. See
+    /// [`Replica::close_ahead`].
     pub(crate) ahead: Duration,
     data_durable: Slot,
     /// When a replica that lacks its data asks for it again.
@@ -117,8 +118,8 @@ impl Replica {
         }
     }
 
-    /// Takes one input. Appends to `out`, which the driver drains between steps. `reader` must show at least what was
-    /// confirmed by [`Input::Applied`].
+    /// Handles one input. Appends to `out`, which the driver drains between steps. `reader` must show at least the
+    /// slots confirmed by [`Input::Applied`].
     pub fn step(&mut self, input: Input, now: Now, reader: &dyn Reader, out: &mut Outputs) {
         self.last_now = now;
         let mut cx = Step { now, reader, out };
@@ -196,7 +197,7 @@ impl Replica {
         self.paxos_out.proposed.first().copied()
     }
 
-    /// A proposal of which no version comes.
+    /// Proposes a command that reads need not wait for while it is in flight.
     pub(crate) fn propose_plain(&mut self, command: Command, cx: &mut Step<'_>) -> Slot {
         self.propose(command, InFlight::default(), cx)
     }
@@ -219,7 +220,7 @@ impl Replica {
             self.advance_merge(cx);
             self.advance_hand_over(cx);
             self.answer_change(cx);
-            // Each may give the other something to do.
+            // Released locks can unblock dependent requests, and the reverse.
             while self.release_locks(cx) || self.retry_dependants(cx) {}
             self.retry_reads(cx);
             if self.role_changes.is_empty() {
@@ -240,7 +241,7 @@ impl Replica {
         };
         self.state.emit(cx.now.tt, bugs, cx.reader, &mut emitted);
         if self.state.awaits.is_some() && awaited.is_none() {
-            // Mostly the neighbour is ready, or will be in a moment.
+            // Do not ask for a snapshot yet: the neighbour is usually ready soon.
             self.ask_data_at = cx.now.mono + DATA_PAUSE;
         }
         cx.out.apply.append(&mut emitted.apply);
@@ -263,7 +264,7 @@ impl Replica {
         }
     }
 
-    /// Answers everybody who waits for this leader, and drops its volatile state.
+    /// Fails the requests that wait at this leader, and drops its volatile state.
     fn lose_leadership(&mut self, successor: Option<NodeId>, cx: &mut Step<'_>) {
         let Some(leader) = self.leader.take() else { return };
         self.keep_overlay(&leader);
@@ -298,8 +299,8 @@ impl Replica {
         }
     }
 
-    /// A leader begins with an entry of its own, behind all that may have been chosen before; when that is applied it takes
-    /// up the prepared transactions and serves.
+    /// Brings a new leader into service. It proposes a `Lead` entry after all entries of earlier leaders. Once that is
+    /// applied, it restores the locks of prepared transactions and starts serving.
     fn become_ready(&mut self, cx: &mut Step<'_>) {
         if self.leader.as_ref().is_some_and(|l| !l.has_begun) && self.can_propose() {
             let slot = self.propose_plain(Command::Lead, cx);
@@ -342,7 +343,7 @@ impl Replica {
         let stalled = std::mem::take(&mut leader.stalled);
         self.take_up_seal(cx);
         if !hidden.is_empty() {
-            // What loads write from now on comes later in the log, and stays.
+            // Propose the rollbacks before serving, so that they cannot drop new chunks of loads.
             self.roll_back_orphans(cx);
         }
         for (id, request, _) in stalled {
@@ -350,7 +351,7 @@ impl Replica {
         }
     }
 
-    /// The data engine has everything up to `slot`.
+    /// Handles the entries up to `slot`, which the data engine now holds.
     fn applied(&mut self, slot: Slot, cx: &mut Step<'_>) {
         while let Some((slot, effect)) = self.state.confirm_next(slot) {
             if effect == Effect::Membership && self.is_removed() {
@@ -367,7 +368,7 @@ impl Replica {
                 } else if effect == Effect::Hidden {
                     self.on_hidden(slot, cx);
                 } else {
-                    // A chunk whose mark was dropped before it.
+                    // A chunk has no effect if its mark was dropped first.
                     leader.hiding.remove(&slot);
                     self.on_effect(effect, cx);
                 }
@@ -396,7 +397,7 @@ impl Replica {
         }
     }
 
-    /// Tries again what could not be proposed.
+    /// Retries work that could not be proposed earlier.
     fn retry(&mut self, cx: &mut Step<'_>) {
         self.roll_back_orphans(cx);
         let Some(leader) = self.leader.as_mut() else { return };
@@ -412,7 +413,7 @@ impl Replica {
         }
     }
 
-    /// What a request needs of this replica before it can be looked at.
+    /// Checks that this replica can serve a request (disk, clock, leadership, readiness), then dispatches it.
     pub(crate) fn request(&mut self, id: RequestId, request: Request, cx: &mut Step<'_>) {
         if self.failed {
             return cx.reply(id, Err(ShardError::Unfit { reason: UnfitReason::Disk }));
@@ -593,13 +594,13 @@ impl Replica {
         self.ripen_closings();
     }
 
-    /// The moment of the oscillator at which an [`Input::Tick`] is due; earlier ones do no harm.
+    /// The monotonic time at which the next [`Input::Tick`] is due. Earlier ticks are harmless.
     pub fn next_wake(&self) -> Option<Timestamp> {
         let mono = self.last_now.mono;
         let gate = self.state.gated().filter(|_| !self.is_distrusted).and_then(|s| match self.last_now.tt {
-            // TrueTime's lower bound grows with the oscillator, up to its drift; being a little late beats being early.
+            // Add a margin for clock drift: waking before the gate opens costs a second tick.
             Some(tt) if !tt.after(s) => Some(mono + s.next().since(tt.earliest()) + Duration::from_micros(5)),
-            // What is still there after a step waits for the data engine, whose answer is a step.
+            // The gate is open, so the entry waits for the data engine. `Input::Applied` resumes it.
             Some(_) => None,
             None => Some(mono + RETRY_PAUSE),
         });

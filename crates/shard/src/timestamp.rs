@@ -1,12 +1,12 @@
 //! Timestamps: assignment, and the floor that orders assignments, reads and closed timestamps.
 //!
 //! **I-5** A leader assigns timestamps only inside its lease, each greater than every one assigned before in the group.
-//! Within one leader the floor does it: it is at or above every timestamp assigned, closed or read at. Between leaders
-//! the leases do it: they are disjoint (I-4), a leader starts above the start of its lease, and stays below the end.
+//! Within one leadership the floor ensures this: it is at or above every timestamp that was assigned, closed or read
+//! at. Across leaders the leases ensure it, because they are disjoint (I-4).
 //!
-//! A commit timestamp is also at or above `TT.now().latest` of a moment after the transaction began (Spanner, section 4.1.2, the
-//! Start rule), so together with commit wait I-7 holds. That moment is not when the commit arrived, as in the paper, but when the
-//! transaction was done with all but its end: so the wait is over, or nearly, when the client says COMMIT
+//! A commit timestamp is also at or above `TT.now().latest` of some moment after the transaction began (the Start rule;
+//! Spanner, section 4.1.2). With commit wait, that gives I-7. The paper uses the arrival of the commit request. We use
+//! the end of the transaction's last read or write, so commit wait is often over when the client sends COMMIT
 //! (docs/decisions/0033).
 
 use meridian_types::{Duration, Timestamp, TxnId, limits};
@@ -19,10 +19,10 @@ use crate::{ClosedTimestamp, Now};
 /// would make later commits wait for it.
 pub(crate) const FUTURE_MAX: Duration = Duration::from_millis(1_000);
 
-/// A commit is at most so much older than its request: outcomes expire by their timestamps.
+/// Limit on backdating a commit, because outcome records expire by their timestamps.
 const DONE_BEFORE_MAX: Duration = Duration::from_millis(1_000);
 
-/// The most that timestamps are closed ahead of the clock. They stay inside the lease, which is extended well before.
+/// Limit on closing timestamps ahead of the clock. It is below the renewal margin, so they stay inside the lease.
 pub(crate) const AHEAD_MAX: Duration = Duration::from_millis(1_000);
 
 const _: () = assert!(AHEAD_MAX.as_nanos() < limits::LEASE_RENEW_BELOW.as_nanos());
@@ -37,9 +37,9 @@ pub(crate) enum Unassignable {
 }
 
 impl Replica {
-    /// From when on a transaction that has its locks was done with all but its end, by the latest that clocks say. The gateway
-    /// tells a moment; locks that were granted here may be later ones, and so may strong reads, which have not seen what
-    /// it is about to write: whoever was answered before those must stay before it.
+    /// The lower bound for a commit or prepare timestamp: the latest of the gateway's `since`, the transaction's last
+    /// lock grant here, and the last strong read here. That read did not see this transaction's writes, so every commit
+    /// acknowledged before the read must be ordered before this one.
     pub(crate) fn done_at(&self, txn: &TxnId, since: Timestamp, now: Now) -> Timestamp {
         let leader = self.leader.as_ref().expect("the caller made sure that this replica leads");
         let locked_at = leader.txns.get(txn).expect("it was admitted").locked_at;
@@ -47,7 +47,8 @@ impl Replica {
         done_at.clamp(now.latest().saturating_sub(DONE_BEFORE_MAX), now.latest())
     }
 
-    /// A fresh timestamp at or above `low`, which is what I-7 asks for, and at or below `max`.
+    /// Assigns a new timestamp in `low..=max`, above the floor and inside the lease. The caller chooses `low` to
+    /// satisfy I-7.
     pub(crate) fn assign(
         &mut self,
         low: Timestamp,
@@ -75,7 +76,7 @@ impl Replica {
     /// Promises that no later commit is at or below `t`. False when the lease or a freeze does not allow that (yet).
     pub(crate) fn raise_floor(&mut self, t: Timestamp, now: Now) -> bool {
         let Some(leadership) = self.paxos.leadership(now) else { return false };
-        // A later leader of a sealed shard begins with a floor that the left neighbour knows nothing of.
+        // The left neighbour knows only the seal's floor, even if a later leader here has a higher one.
         if self.state.seal.is_some_and(|seal| t > seal.floor) {
             return false;
         }
@@ -90,9 +91,9 @@ impl Replica {
         true
     }
 
-    /// While this replica leads, it closes timestamps so far ahead of its clock, a second at most. Commits get greater ones
-    /// and are shown when those have passed, so that every replica knows beforehand all that a strong read at its own clock has
-    /// to see (docs/decisions/0051). Such a shard never rests.
+    /// Makes this leader close timestamps `by` ahead of its clock, at most one second. Commits then get future
+    /// timestamps, and become visible when those pass. Every replica can thus serve strong reads without asking the
+    /// leader (docs/decisions/0051). Such a shard never rests.
     pub fn close_ahead(&mut self, by: Duration) {
         self.ahead = by.min(AHEAD_MAX);
     }
@@ -102,8 +103,7 @@ impl Replica {
         self.ahead
     }
 
-    /// The closed timestamp for the periodic broadcast to followers; `None` on any other replica than a leader that
-    /// serves.
+    /// Closes a timestamp for the periodic broadcast to followers. `None` unless this replica is a serving leader.
     pub fn closed_for_broadcast(&mut self, now: Now) -> Option<ClosedTimestamp> {
         let tt = now.tt?;
         let at = match self.ahead {

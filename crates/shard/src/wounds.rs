@@ -13,7 +13,7 @@ const WOUNDS_MAX: usize = 256;
 pub(crate) struct Wounds(VecDeque<(TxnId, AbortReason)>);
 
 impl Wounds {
-    /// A transaction has lost its locks.
+    /// Remembers why a transaction was aborted, if it was wounded.
     pub(crate) fn note(&mut self, txn: TxnId, reason: &AbortReason) {
         if matches!(reason, AbortReason::Wounded { .. }) {
             self.0.truncate(WOUNDS_MAX - 1);

@@ -2,7 +2,7 @@
 
 use crate::Duration;
 
-/// The lease of a leader (DESIGN section 3). The paper has 10 s; 3 s loses less time when a leader dies, and renewals
+/// The lease of a leader. The paper has 10 s; 3 s loses less time when a leader dies, and renewals
 /// are cheap because they are coalesced.
 pub const LEASE: Duration = Duration::from_secs(3);
 

@@ -1,4 +1,4 @@
-//! Schema changes while gateways write: an index on the values comes and goes (DESIGN section 6, decision 14).
+//! Schema changes while gateways write: an index on the values comes and goes (decision 14).
 //!
 //! ```text
 //!   no index --T1--> write-only --backfill at S > T1--> --T2--> public --T3--> no index
