@@ -48,7 +48,9 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod request;
 mod segments;
 mod table;
 
-pub use table::{Acquired, Discipline, Event, LockTable, LockView, Mode, Need, Target, Ticket, Tried};
+pub use request::{Acquired, Discipline, Event, LockView, Mode, Need, Target, Ticket, Tried};
+pub use table::LockTable;

@@ -13,7 +13,7 @@ use std::ops::Bound;
 use meridian_types::{Key, Span, TxnId};
 use smallvec::SmallVec;
 
-use crate::Mode;
+use crate::request::Mode;
 
 /// The holders of a point or a segment, in no particular order; a transaction appears at most once.
 pub(crate) type Holders = SmallVec<[(TxnId, Mode); 2]>;

@@ -1,135 +1,16 @@
 //! The lock table's state, and the operations that acquire and release locks.
 
+mod conflicts;
+mod queues;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use meridian_types::{Key, Span, TxnId};
-use smallvec::SmallVec;
 
+use self::conflicts::Obstacle;
+use crate::request::{Acquired, Discipline, Event, LockView, Mode, Need, Target, Ticket, Tried};
 use crate::segments::{Holders, Segments, add_holder, remove_holder};
-
-/// Lock modes, from weakest to strongest. Each mode includes the weaker ones.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-pub enum Mode {
-    /// For read validation. Blocks commits to the keys, but not exclusive locks.
-    Proof,
-    /// For reads; compatible with itself.
-    Shared,
-    /// For a read that precedes a write.
-    Exclusive,
-    /// For a write that is being committed or prepared; conflicts with every mode.
-    Certify,
-}
-
-impl Mode {
-    fn conflicts(self, other: Mode) -> bool {
-        match self.min(other) {
-            Mode::Proof => self.max(other) == Mode::Certify,
-            Mode::Shared => self.max(other) != Mode::Shared,
-            Mode::Exclusive | Mode::Certify => true,
-        }
-    }
-}
-
-/// Identifies a request. Unique among the waiting requests.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-pub struct Ticket(pub u64);
-
-/// What is locked.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Target {
-    /// One key.
-    Point(Key),
-    /// Every key of a span, existing or not.
-    Span(Span),
-}
-
-/// One lock of a request.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Need {
-    pub target: Target,
-    pub mode: Mode,
-}
-
-impl Need {
-    /// The key in whose queue this need waits. `Proof` and `Certify` needs do not queue: they can be grantable while
-    /// the front of the queue is not.
-    fn queue(&self) -> Option<&Key> {
-        match (&self.target, self.mode) {
-            (Target::Point(key), Mode::Shared | Mode::Exclusive) => Some(key),
-            _ => None,
-        }
-    }
-}
-
-/// How a request handles a conflict. The crate documentation has the full table.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Discipline {
-    /// Wounds the younger, waits for the older.
-    WoundWait,
-    /// Neither waits nor wounds.
-    NoWait,
-    /// Never waits for an unpinned holder, because the requester may already be prepared at another shard. A grant pins
-    /// the requester.
-    Prepare,
-}
-
-/// The answer to a request.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Acquired {
-    /// Every lock is held.
-    Granted,
-    /// The request is queued. An [`Event`] will report its ticket.
-    Waiting,
-    /// Not free ([`Discipline::NoWait`]).
-    WouldBlock,
-    /// An older unpinned transaction is in the way ([`Discipline::Prepare`]).
-    WouldDeadlock,
-}
-
-/// A side effect of an operation on a waiting request or on another transaction.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Event {
-    /// A ticket that waited holds all its locks.
-    Granted(Ticket),
-    /// A ticket that waited would wait for an older unpinned holder ([`Discipline::Prepare`]).
-    WouldDeadlock(Ticket),
-    /// A waiting request was dropped because its transaction was pinned, and may take no more locks. The gateway had
-    /// already given up on it.
-    Outlived(Ticket),
-    /// A transaction lost all its locks, and its tickets will never be granted.
-    Wounded {
-        /// The victim.
-        txn: TxnId,
-        /// The older transaction.
-        by: TxnId,
-        /// The key that was needed, or the first one of the span.
-        key: Key,
-        /// The victim's waiting requests.
-        tickets: Vec<Ticket>,
-    },
-}
-
-/// What [`LockTable::try_point`] has found.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Tried {
-    /// The lock was held already.
-    Held,
-    /// The lock was newly granted.
-    Taken,
-    /// The lock was not granted, and the table is unchanged.
-    Refused,
-}
-
-/// A held or awaited lock, for status pages.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LockView {
-    pub span: Span,
-    pub txn: TxnId,
-    pub mode: Mode,
-    /// False for a waiter.
-    pub granted: bool,
-}
 
 /// Most released keys that may stay in [`Owner::points`] before the list is compacted.
 const STALE_MAX: usize = 1 << 18;
@@ -160,15 +41,6 @@ impl Waiter {
 
 /// Waiters in order of age.
 type WaiterKey = (TxnId, Ticket);
-
-/// What stands in the way of one need.
-#[derive(Debug)]
-enum Obstacle {
-    None,
-    Wound(SmallVec<[TxnId; 4]>),
-    Wait,
-    Deadlock,
-}
 
 /// The lock table.
 #[derive(Default, Debug)]
@@ -283,13 +155,6 @@ impl LockTable {
         Acquired::Granted
     }
 
-    fn nudge_preparing(&self, txn: TxnId, target: &Target, work: &mut BTreeSet<WaiterKey>) {
-        let hit = |key: &&WaiterKey| {
-            txn.is_older_than(&key.0) && overlaps(&self.waiters[*key].need().target, target)
-        };
-        work.extend(self.preparing.iter().filter(|k| self.waiters.contains_key(*k)).filter(hit));
-    }
-
     /// Marks a transaction as committing or prepared: it can no longer be wounded or take locks.
     pub fn pin(&mut self, txn: TxnId, events: &mut Vec<Event>) {
         let mut work = BTreeSet::new();
@@ -380,12 +245,6 @@ impl LockTable {
         }
     }
 
-    /// True if the need upgrades the transaction's own exclusive lock to `Certify`. Only `Proof` locks can block that:
-    /// all other waiters are waiting for this transaction anyway.
-    fn certifies(&self, txn: &TxnId, need: &Need) -> bool {
-        need.mode == Mode::Certify && self.holds(txn, &need.target, Mode::Exclusive)
-    }
-
     /// True when a lock that `txn` does not hold itself conflicts with the need: SKIP LOCKED leaves such a row out.
     pub fn is_blocked(&self, txn: &TxnId, need: &Need) -> bool {
         !matches!(self.obstacle(txn, need, Discipline::NoWait), Obstacle::None)
@@ -453,91 +312,6 @@ impl LockTable {
             .flatten()
     }
 
-    /// Applies the wound-wait rules to the holders and the older waiters that conflict with `need`.
-    fn obstacle(&self, txn: &TxnId, need: &Need, discipline: Discipline) -> Obstacle {
-        if self.holds(txn, &need.target, need.mode) {
-            return Obstacle::None;
-        }
-        let mut verdict =
-            Verdict { discipline, requester: txn, wounds: SmallVec::new(), wait: false, deadlock: false };
-        match &need.target {
-            Target::Point(key) => {
-                let at = self.points.get(key).into_iter().chain(self.segments.at(key).map(|s| &s.holders));
-                at.for_each(|holders| self.judge(holders, need.mode, &mut verdict));
-            }
-            Target::Span(span) => {
-                let points = self.points_in(span).map(|(_, h)| h);
-                let all = points.chain(self.segments.overlapping(span).map(|(_, s)| &s.holders));
-                all.for_each(|holders| self.judge(holders, need.mode, &mut verdict));
-            }
-        }
-        if !verdict.deadlock {
-            self.judge_waiters(txn, need, &mut verdict);
-        }
-        verdict.into_obstacle()
-    }
-
-    fn judge(&self, holders: &Holders, mode: Mode, verdict: &mut Verdict<'_>) {
-        for (holder, held) in holders {
-            if holder == verdict.requester || !held.conflicts(mode) {
-                continue;
-            }
-            let pinned = self.owners.get(holder).is_some_and(|o| o.pinned);
-            if pinned || verdict.discipline == Discipline::NoWait {
-                verdict.wait = true;
-            } else if verdict.requester.is_older_than(holder) {
-                if !verdict.wounds.contains(holder) {
-                    verdict.wounds.push(*holder);
-                }
-            } else if verdict.discipline == Discipline::Prepare {
-                verdict.deadlock = true;
-            } else {
-                verdict.wait = true;
-            }
-        }
-    }
-
-    fn judge_waiters(&self, txn: &TxnId, need: &Need, verdict: &mut Verdict<'_>) {
-        if self.waiters.is_empty() {
-            return;
-        }
-        let older = (Bound::Unbounded, Bound::Excluded((*txn, Ticket(0))));
-        let certifies = self.certifies(txn, need);
-        let mut judge = |key: &WaiterKey| {
-            let waiter = &self.waiters[key];
-            let mode = waiter.need().mode;
-            let is_rival = if certifies { mode == Mode::Proof } else { mode.conflicts(need.mode) };
-            if is_rival && overlaps(&waiter.need().target, &need.target) {
-                let may_queue =
-                    verdict.discipline != Discipline::Prepare || waiter.discipline == Discipline::Prepare;
-                if may_queue {
-                    verdict.wait = true;
-                } else {
-                    verdict.deadlock = true;
-                }
-            }
-            verdict.deadlock || (verdict.wait && verdict.discipline != Discipline::Prepare)
-        };
-        if self.waiting_widely.range(older).any(&mut judge) {
-            return;
-        }
-        match &need.target {
-            // Point queues hold only shared and exclusive waiters, which block neither of these.
-            _ if certifies || need.mode == Mode::Proof => {}
-            Target::Point(key) => {
-                if let Some(queue) = self.waiting_points.get(key) {
-                    queue.range(older).any(&mut judge);
-                }
-            }
-            Target::Span(span) if !span.is_empty() => {
-                let upper = span.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-                let queues = self.waiting_points.range::<Key, _>((Bound::Included(&span.start), upper));
-                queues.flat_map(|(_, queue)| queue.range(older)).any(judge);
-            }
-            Target::Span(_) => {}
-        }
-    }
-
     fn hold(&mut self, txn: TxnId, need: &Need) {
         if self.holds(&txn, &need.target, need.mode) {
             return;
@@ -557,109 +331,6 @@ impl LockTable {
                 owner.spans.push(span.clone());
             }
         }
-    }
-
-    /// Grants a waiter's needs in order. If one is blocked, queues the waiter for it.
-    fn attempt(
-        &mut self,
-        key: WaiterKey,
-        work: &mut BTreeSet<WaiterKey>,
-        events: &mut Vec<Event>,
-    ) -> Acquired {
-        let (txn, ticket) = key;
-        let mut waiter = self.waiters.remove(&key).expect("a waiter is attempted only while it waits");
-        while waiter.next < waiter.needs.len() {
-            match self.obstacle(&txn, waiter.need(), waiter.discipline) {
-                Obstacle::None => {}
-                Obstacle::Wound(victims) => {
-                    for victim in victims {
-                        let tickets = self.drop_owner(victim, work);
-                        let (Target::Point(key) | Target::Span(Span { start: key, .. })) =
-                            &waiter.need().target;
-                        events.push(Event::Wounded { txn: victim, by: txn, key: key.clone(), tickets });
-                    }
-                }
-                Obstacle::Wait => {
-                    let need = waiter.need().clone();
-                    self.index(key, &need);
-                    self.nudge_preparing(txn, &need.target, work);
-                    if waiter.discipline == Discipline::Prepare {
-                        self.preparing.insert(key);
-                    }
-                    self.waiters.insert(key, waiter);
-                    return Acquired::Waiting;
-                }
-                Obstacle::Deadlock => {
-                    self.tickets.remove(&ticket);
-                    return Acquired::WouldDeadlock;
-                }
-            }
-            self.hold(txn, waiter.need());
-            self.nudge_preparing(txn, &waiter.need().target, work);
-            waiter.next += 1;
-        }
-        self.tickets.remove(&ticket);
-        if waiter.discipline == Discipline::Prepare {
-            self.pin_owner(txn, work, events);
-        }
-        Acquired::Granted
-    }
-
-    fn index(&mut self, key: WaiterKey, need: &Need) {
-        match need.queue() {
-            Some(point) => {
-                self.waiting_points.entry(point.clone()).or_default().insert(key);
-            }
-            None => {
-                self.waiting_widely.insert(key);
-            }
-        }
-    }
-
-    fn unindex(&mut self, key: WaiterKey, need: &Need) {
-        self.preparing.remove(&key);
-        match need.queue() {
-            Some(point) => {
-                if let Some(queue) = self.waiting_points.get_mut(point) {
-                    queue.remove(&key);
-                    if queue.is_empty() {
-                        self.waiting_points.remove(point);
-                    }
-                }
-            }
-            None => {
-                self.waiting_widely.remove(&key);
-            }
-        }
-    }
-
-    /// Retries the waiters that a release may have helped, the oldest first.
-    fn settle(&mut self, mut work: BTreeSet<WaiterKey>, events: &mut Vec<Event>) {
-        while let Some(key) = work.pop_first() {
-            let Some(waiter) = self.waiters.get(&key) else { continue };
-            let need = waiter.need().clone();
-            self.unindex(key, &need);
-            match self.attempt(key, &mut work, events) {
-                Acquired::Granted => events.push(Event::Granted(key.1)),
-                Acquired::WouldDeadlock => {
-                    self.candidates(&need.target, &mut work);
-                    events.push(Event::WouldDeadlock(key.1));
-                }
-                Acquired::Waiting => {}
-                Acquired::WouldBlock => unreachable!("a waiter may wait"),
-            }
-        }
-    }
-
-    /// Removes a waiter; those behind it are retried.
-    fn dequeue(&mut self, key: WaiterKey, work: &mut BTreeSet<WaiterKey>) {
-        if let Some(waiter) = self.waiters.remove(&key) {
-            self.tickets.remove(&key.1);
-            let need = waiter.need().clone();
-            self.unindex(key, &need);
-            self.candidates(&need.target, work);
-        }
-        work.remove(&key);
     }
 
     /// Removes a transaction from every index, and retries those that it may have kept waiting.
@@ -690,45 +361,6 @@ impl LockTable {
             work.remove(key);
         }
         mine.into_iter().map(|(_, ticket)| ticket).collect()
-    }
-
-    /// Adds to `work` the waiters that a release of `target` may unblock. In a key's queue only the front qualifies: a
-    /// conflicting older waiter blocks the rest, whether it keeps waiting or gets the lock.
-    fn candidates(&self, target: &Target, work: &mut BTreeSet<WaiterKey>) {
-        let front = |queue: &BTreeSet<WaiterKey>, work: &mut BTreeSet<WaiterKey>| {
-            let first = queue.first().map(|key| key.0);
-            let mut exclusive: Option<TxnId> = None;
-            for key in queue {
-                if exclusive.is_some_and(|txn| txn != key.0) {
-                    break;
-                }
-                let is_exclusive = self.waiters[key].need().mode == Mode::Exclusive;
-                if !is_exclusive || first == Some(key.0) {
-                    work.insert(*key);
-                }
-                if is_exclusive {
-                    exclusive = Some(key.0);
-                }
-            }
-        };
-        for key in self.waiting_widely.iter().chain(&self.preparing) {
-            if overlaps(&self.waiters[key].need().target, target) {
-                work.insert(*key);
-            }
-        }
-        match target {
-            Target::Point(point) => {
-                if let Some(queue) = self.waiting_points.get(point) {
-                    front(queue, work);
-                }
-            }
-            Target::Span(span) if !span.is_empty() => {
-                let upper = span.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-                let queues = self.waiting_points.range::<Key, _>((Bound::Included(&span.start), upper));
-                queues.for_each(|(_, queue)| front(queue, work));
-            }
-            Target::Span(_) => {}
-        }
     }
 
     /// Checks the invariants listed in the crate documentation.
@@ -770,35 +402,5 @@ fn assert_compatible(holders: &[(TxnId, Mode)]) {
         for (b, other) in &holders[i + 1..] {
             assert!(a == b || !mode.conflicts(*other), "{a} and {b} hold conflicting locks");
         }
-    }
-}
-
-struct Verdict<'a> {
-    discipline: Discipline,
-    requester: &'a TxnId,
-    wounds: SmallVec<[TxnId; 4]>,
-    wait: bool,
-    deadlock: bool,
-}
-
-impl Verdict<'_> {
-    fn into_obstacle(self) -> Obstacle {
-        if self.deadlock {
-            Obstacle::Deadlock
-        } else if self.wait {
-            Obstacle::Wait
-        } else if self.wounds.is_empty() {
-            Obstacle::None
-        } else {
-            Obstacle::Wound(self.wounds)
-        }
-    }
-}
-
-fn overlaps(a: &Target, b: &Target) -> bool {
-    match (a, b) {
-        (Target::Point(a), Target::Point(b)) => a == b,
-        (Target::Point(p), Target::Span(s)) | (Target::Span(s), Target::Point(p)) => s.contains(p.as_bytes()),
-        (Target::Span(a), Target::Span(b)) => a.overlaps(b),
     }
 }

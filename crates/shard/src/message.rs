@@ -28,12 +28,15 @@
 //! ```
 //! A transaction whose written keys all lie in one shard, and which read no other, sends `Commit` alone.
 
+mod error;
+mod read;
+
 use bytes::Bytes;
 use meridian_paxos::MemberKind;
-use meridian_types::{
-    Ballot, ChangePosition, ChangesPage, Duration, GroupId, Key, KeyValues, NodeId, Slot, Span, Timestamp,
-    TxnId,
-};
+use meridian_types::{Ballot, Duration, GroupId, Key, NodeId, Slot, Span, Timestamp, TxnId};
+
+pub use error::{AbortReason, ShardError, UnfitReason};
+pub use read::{Digest, LockMode, ReadMode, ReadOp, ReadResult, WaitPolicy};
 
 /// A shard's key span and replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -65,140 +68,6 @@ pub struct TxnRef {
     pub id: TxnId,
     /// The registration that this shard answered earlier, `None` at the first contact.
     pub registration: Option<Registration>,
-}
-
-/// How strong a lock is.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-pub enum LockMode {
-    /// For reads; compatible with itself.
-    Shared,
-    /// For writes, and for reads that precede one.
-    Exclusive,
-}
-
-/// What to do when a lock is not free.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum WaitPolicy {
-    /// Wound-wait: wound younger holders, wait for older ones.
-    #[default]
-    Wait,
-    /// Answer [`ShardError::WouldBlock`] (SELECT ... FOR UPDATE NOWAIT).
-    NoWait,
-    /// Leave locked rows out of the result (SKIP LOCKED).
-    SkipLocked {
-        /// For point reads: lock at most this many free rows, and skip the rest.
-        most: u32,
-        /// For point reads: also skip rows that changed after this timestamp.
-        since: Timestamp,
-    },
-}
-
-impl WaitPolicy {
-    /// Skips locked rows only.
-    pub const SKIP_LOCKED: WaitPolicy = WaitPolicy::SkipLocked { most: u32::MAX, since: Timestamp::MAX };
-}
-
-/// How a read is isolated.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ReadMode {
-    /// Under two-phase locking, at the leader, the newest version.
-    Locking { txn: TxnRef, mode: LockMode, wait: WaitPolicy },
-    /// Lock-free at the leader, at a timestamp of its choice that is at or above every transaction answered before
-    /// the request. Only when one shard holds all that the statement reads.
-    Strong,
-    /// Lock-free at any replica whose safe time reaches this timestamp; waits for it, asking the leader if needed.
-    At(Timestamp),
-}
-
-/// One read of a request.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ReadOp {
-    /// One key.
-    Get(Key),
-    /// A page of a span. Under locking, the part of the span up to the end of the page is locked.
-    Scan {
-        span: Span,
-        /// Descending order.
-        reverse: bool,
-        /// At most this many rows; see `limits::SCAN_PAGE_ROWS`.
-        limit_rows: usize,
-        /// Stop once this many bytes are collected (at least one row is returned).
-        limit_bytes: usize,
-    },
-    /// Checks whether the span has changed since an earlier read at `since`. A locking read locks the whole span, so
-    /// that the answer stays true (docs/decisions/0041).
-    Changed {
-        span: Span,
-        /// The timestamp of the earlier read.
-        since: Timestamp,
-    },
-    /// The changes committed to a span between two positions. A leader tracks recently written keys, and reads only
-    /// those if it can.
-    Changes {
-        span: Span,
-        /// Exclusive lower bound.
-        after: ChangePosition,
-        /// Inclusive upper bound; not above the timestamp of the read.
-        end: ChangePosition,
-        /// Size limit of the reply. A single change may exceed it.
-        max_bytes: usize,
-    },
-    /// A checksum of the first rows of a span, for comparing replicas.
-    Digest {
-        span: Span,
-        /// The digest ends with the row that reaches this size.
-        limit_bytes: usize,
-    },
-}
-
-/// A checksum over part of a span. Equal replicas give equal digests.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Digest {
-    /// CRC-32C of the length-prefixed keys and values.
-    pub checksum: u32,
-    /// How many rows it covers.
-    pub rows: u64,
-    /// The size of their keys and values.
-    pub bytes: u64,
-    /// The first row that it does not cover.
-    pub rest: Option<Key>,
-}
-
-impl ReadOp {
-    /// The span that is read; `None` for a point read.
-    pub(crate) fn span(&self) -> Option<&Span> {
-        match self {
-            ReadOp::Get(_) => None,
-            ReadOp::Scan { span, .. }
-            | ReadOp::Changed { span, .. }
-            | ReadOp::Changes { span, .. }
-            | ReadOp::Digest { span, .. } => Some(span),
-        }
-    }
-}
-
-/// What one read found.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ReadResult {
-    /// For [`ReadOp::Get`].
-    Value(Option<Bytes>),
-    /// For [`ReadOp::Scan`]: rows in the order asked for, and what is left of the span.
-    Rows {
-        rows: KeyValues,
-        /// The rest, `None` when the scan is complete.
-        resume: Option<Span>,
-    },
-    /// For [`ReadOp::Changed`].
-    Changed(bool),
-    /// For [`ReadOp::Digest`].
-    Digest(Digest),
-    /// For [`ReadOp::Changes`]: the first changes of the keys before `rest`.
-    Changes {
-        /// In the order of changes.
-        page: ChangesPage,
-        /// Keys that were not looked at.
-        rest: Option<Span>,
-    },
 }
 
 /// One buffered write.
@@ -566,100 +435,4 @@ pub enum Response {
     },
     /// To everything else.
     Done,
-}
-
-/// Why a shard did not do what it was asked. A variant exists where some caller reacts differently.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum ShardError {
-    /// Not the leader (any more), or its lease is in doubt. Ask `leader`.
-    #[error("replica does not lead group {group}")]
-    NotLeader {
-        group: GroupId,
-        /// The probable leader.
-        leader: Option<NodeId>,
-    },
-    /// The keys are not (all) in this shard. The descriptor corrects the caller's map.
-    #[error("keys are outside of shard {}", .descriptor.group)]
-    WrongShard {
-        /// The current descriptor.
-        descriptor: ShardDescriptor,
-    },
-    /// The change rests on an older generation of the shard: write this descriptor into the shard map, and ask again.
-    #[error("shard {} has changed since", .descriptor.group)]
-    Outdated {
-        /// The current descriptor.
-        descriptor: ShardDescriptor,
-    },
-    /// No replica of this group lives here.
-    #[error("no replica of group {group} lives on this node")]
-    UnknownGroup { group: GroupId },
-    /// The transaction must be tried again (keeping its age).
-    #[error("transaction aborted: {reason:?}")]
-    Aborted { reason: AbortReason },
-    /// A lock is held and the policy is not to wait.
-    #[error("lock not available")]
-    WouldBlock,
-    /// The gateway cancelled the lock wait.
-    #[error("lock timeout")]
-    LockTimeout,
-    /// The transaction is decided already, differently from what the request wants (a late commit after an abort).
-    #[error("transaction is already decided")]
-    AlreadyDecided { outcome: Outcome },
-    /// The commit was proposed and then leadership was lost: ask for the outcome.
-    #[error("outcome is not known")]
-    OutcomeUnknown,
-    /// The membership change is not allowed. It would add a voter that was not a read-only replica first, remove the
-    /// leader or the last voter, take the data from a member, or let witnesses alone form a quorum.
-    #[error("members can't be changed so")]
-    UnsoundChange,
-    /// The timestamp is below the garbage-collection horizon.
-    #[error("timestamp {at} is below the garbage-collection horizon {horizon}")]
-    BelowHorizon {
-        at: Timestamp,
-        /// The oldest that can be read.
-        horizon: Timestamp,
-    },
-    /// The leader cannot validate the read set from memory. Nothing was committed, and the locks stay. The gateway must
-    /// [compare](ReadOp::Changed) the reads under locks and commit again.
-    #[error("reads have to be compared under locks")]
-    Unproven,
-    /// Queues are full; try again after a random delay.
-    #[error("shard is overloaded")]
-    Overloaded,
-    /// The shard can't make this timestamp safe, for it lies too far in the future.
-    #[error("timestamp {at} is in the future")]
-    InFuture { at: Timestamp },
-    /// The node can't bound its clock, or its disk failed.
-    #[error("node is not fit to serve: {reason:?}")]
-    Unfit { reason: UnfitReason },
-}
-
-/// Why a transaction was aborted.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum AbortReason {
-    /// An older transaction needed a lock.
-    Wounded {
-        by: TxnId,
-        /// The contended key, or the start of the span. `None` for a conflict with a load's hidden writes.
-        key: Option<Key>,
-    },
-    /// The locks are gone: the leader changed, the shard split, or the gateway was silent for too long.
-    LocksLost,
-    /// While preparing, a lock was held by an older unprepared transaction.
-    WouldDeadlock,
-    /// No timestamp lies in the window (lease end, schema bound).
-    NoTimestamp,
-    /// Recovery found no outcome and logged an abort.
-    ByRecovery,
-    /// A row that the transaction read has changed.
-    Changed,
-}
-
-/// Why a node serves nothing.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum UnfitReason {
-    /// TrueTime cannot bound the clock's error.
-    Clock,
-    /// A write to the log failed.
-    Disk,
 }

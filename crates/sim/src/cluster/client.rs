@@ -13,11 +13,13 @@
 //! It goes by what shards tell it, as the gateway of the product does: where a transaction has read is asked at its end
 //! whether its locks stand, whoever has the keys by then. The map of the shards only says whom to ask first.
 
+mod calls;
 mod ending;
 mod levels;
 mod load;
 mod plain;
 mod reads;
+mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,9 +36,6 @@ use super::Stats;
 use super::checker::{Known, Observed, Op};
 use super::planted::SchemaBug;
 use super::schema::{Change, Gateway, Mail, Maintenance};
-
-const CALL_TIMEOUT: Duration = Duration::from_millis(250);
-const ATTEMPTS_MAX: u32 = 5;
 
 /// Where a call goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -136,32 +135,6 @@ struct Call {
     is_refused: bool,
     /// An earlier copy may have been.
     is_doubtful: bool,
-}
-
-impl Call {
-    /// What is asked of locks that are held concerns the shard that has granted them, whoever has the key by now.
-    fn is_bound(&self) -> bool {
-        match &self.request {
-            Request::Read { mode: ReadMode::Locking { txn, .. }, .. }
-            | Request::Hide { txn, .. }
-            | Request::OpenMark { txn, .. }
-            | Request::HideFile { txn, .. }
-            | Request::Withdraw { txn, .. }
-            | Request::Commit { txn, .. }
-            | Request::Prepare { txn, .. }
-            | Request::Decide { txn, .. } => txn.registration.is_some(),
-            Request::Resolve { key, .. } => key.is_none(),
-            _ => false,
-        }
-    }
-
-    /// The shard to send it to again.
-    fn group_now(&self, w: &World<'_>) -> GroupId {
-        // A merged shard must not get two parts of one transaction. The gateway of the product never sends a part elsewhere.
-        let is_part =
-            w.has_merged && matches!(self.request, Request::Prepare { .. } | Request::Decide { .. });
-        if self.is_bound() || is_part { self.group } else { w.group_of(&self.key) }
-    }
 }
 
 #[derive(Clone, Debug)]
@@ -338,44 +311,6 @@ impl Client {
         }
     }
 
-    fn call(&mut self, key: &Key, request: Request, route: Route, w: &mut World<'_>) -> u64 {
-        self.call_group(w.group_of(key), key, request, route, w)
-    }
-
-    fn call_group(
-        &mut self,
-        group: GroupId,
-        key: &Key,
-        request: Request,
-        route: Route,
-        w: &mut World<'_>,
-    ) -> u64 {
-        *w.next_call += 1;
-        let call = *w.next_call;
-        w.outbox.push((call, group, route, request.clone()));
-        let due = w.now + CALL_TIMEOUT;
-        self.calls.insert(
-            call,
-            Call {
-                key: key.clone(),
-                group,
-                request,
-                attempts: 1,
-                route,
-                due,
-                is_refused: false,
-                is_doubtful: false,
-            },
-        );
-        w.sleep(CALL_TIMEOUT);
-        call
-    }
-
-    fn fire_and_forget(group: GroupId, request: Request, w: &mut World<'_>) {
-        *w.next_call += 1;
-        w.outbox.push((*w.next_call, group, Route::Leader, request));
-    }
-
     fn idle(&mut self, w: &mut World<'_>) {
         self.calls.clear();
         let pause = Duration::from_micros(w.rng.below(w.pause.as_micros().max(1)));
@@ -415,112 +350,6 @@ impl Client {
         if let Some(due) = due {
             w.sleep(due.since(w.now));
         }
-    }
-
-    fn begin(&mut self, w: &mut World<'_>) {
-        let Some(tt) = w.tt.filter(|_| !w.is_over) else {
-            if !w.is_over {
-                self.idle(w);
-            }
-            return;
-        };
-        if self.read_past_entry(w) {
-            return;
-        }
-        match w.rng.below(10) {
-            0..=5 => self.begin_txn(w),
-            6 | 7 => {
-                self.begin_reads(None, true, 1, Route::Leader, w);
-            }
-            8 => {
-                let count = 1 + w.rng.below(3);
-                self.begin_reads(Some(tt.latest()), true, count, Route::Leader, w);
-            }
-            _ => {
-                let is_present = w.rng.chance(1, 3);
-                let staleness = Duration::from_micros(w.rng.below(150_000));
-                let at = if is_present { tt.latest() } else { tt.earliest().saturating_sub(staleness) };
-                let count = 1 + w.rng.below(3);
-                self.begin_reads(Some(at), is_present, count, Route::Any, w);
-            }
-        }
-    }
-
-    fn random_keys(count: u64, w: &mut World<'_>) -> Vec<Key> {
-        let mut keys = BTreeSet::new();
-        for _ in 0..count {
-            // Half of the accesses meet on four keys.
-            let n = if w.rng.chance(1, 2) { w.rng.below(4) * w.keys / 4 } else { w.rng.below(w.keys) };
-            keys.insert(key(n));
-        }
-        keys.into_iter().collect()
-    }
-
-    fn begin_txn(&mut self, w: &mut World<'_>) {
-        let guard = if w.has_schema { self.schema.guard(w) } else { None };
-        if w.has_schema && guard.is_none() {
-            return self.idle(w);
-        }
-        let has_index = guard.as_ref().is_some_and(|g| Maintenance::of(g.snapshot()).is_some());
-        self.seq += 1;
-        let count = 1 + w.rng.below(3);
-        let mut steps: Vec<Access> = Vec::new();
-        for (i, key) in Self::random_keys(count, w).into_iter().enumerate() {
-            let value = format!("{}.{}.{i}", self.index, self.seq);
-            let write = w.rng.chance(3, 4).then(|| Bytes::from(value.into_bytes()));
-            let read = match w.rng.below(4) {
-                // The entry of what it replaces has to go.
-                _ if write.is_some() && has_index => Some(LockMode::Exclusive),
-                0 if write.is_some() => None,
-                0 | 1 => Some(LockMode::Shared),
-                _ => Some(LockMode::Exclusive),
-            };
-            let is_plain = read.is_none_or(|mode| mode == LockMode::Shared) && w.rng.chance(1, 2);
-            let plain = is_plain.then(|| Self::plain_span(&key, w));
-            steps.push(Access { key, read, plain, write });
-        }
-        if steps.iter().all(|s| s.write.is_none()) {
-            let value = format!("{}.{}.w", self.index, self.seq);
-            steps[0].write = Some(Bytes::from(value.into_bytes()));
-            if has_index {
-                steps[0].read = Some(LockMode::Exclusive);
-                steps[0].plain = None;
-            }
-        }
-        let weak = levels::Weak::of(u64::from(self.index) + self.seq).filter(|_| w.has_levels);
-        if weak.is_some() {
-            // Nobody overwrites at these levels what is not locked.
-            steps.iter_mut().filter(|s| s.write.is_some()).for_each(|s| s.read = Some(LockMode::Exclusive));
-        }
-        let id = TxnId { first_start: w.now, node: NodeId::new(100 + self.index), seq: self.seq };
-        self.state = State::Txn(Box::new(Txn {
-            id,
-            begin: w.now,
-            steps,
-            at: 0,
-            registrations: BTreeMap::new(),
-            reads: Vec::new(),
-            snapshot: None,
-            noted: Vec::new(),
-            proves: None,
-            weak,
-            patience: None,
-            unanswered: BTreeSet::new(),
-            stage: Stage::Reading,
-            participants: BTreeMap::new(),
-            logged: Vec::new(),
-            coordinator: None,
-            window: Vote::ANY,
-            since: w.latest(),
-            is_one_round: false,
-            is_doubtful: false,
-            is_recorded: false,
-            outcome: None,
-            load: load::Load::default(),
-            guard,
-            permit: None,
-        }));
-        self.next_read(w);
     }
 
     fn txn(&mut self) -> &mut Txn {
@@ -645,114 +474,6 @@ impl Client {
         if let Known::Committed(s) = known {
             self.note_entry(s);
         }
-    }
-
-    fn timed_out(&mut self, id: u64, w: &mut World<'_>) {
-        let Some(call) = self.calls.get_mut(&id) else { return };
-        call.attempts += 1;
-        call.due = w.now + CALL_TIMEOUT;
-        call.is_doubtful |= !std::mem::take(&mut call.is_refused);
-        if call.attempts <= ATTEMPTS_MAX {
-            let group = call.group_now(w);
-            call.group = group;
-            if call.route != Route::Any {
-                call.route = Route::Leader;
-            }
-            w.outbox.push((id, group, call.route, call.request.clone()));
-            if let State::Txn(txn) = &mut self.state {
-                txn.is_doubtful |= matches!(txn.stage, Stage::Committing | Stage::Deciding);
-            }
-            return;
-        }
-        self.calls.remove(&id);
-        match &mut self.state {
-            State::Idle(_) => {}
-            State::Reads(_) => self.idle(w),
-            State::Txn(txn) => match txn.stage {
-                Stage::Committing | Stage::Deciding => self.ask_outcome(w),
-                Stage::Staging => self.settle(Stage::Withdrawing, Outcome::Aborted, w),
-                Stage::Asking | Stage::Withdrawing => {
-                    self.record(Known::Unknown, w);
-                    self.idle(w);
-                }
-                Stage::Settling | Stage::Resolving => self.idle(w),
-                Stage::Reading
-                | Stage::Thinking(_)
-                | Stage::Comparing
-                | Stage::Hiding
-                | Stage::Preparing
-                | Stage::Dawdling(_) => self.abort(w),
-                Stage::Passing { .. } => panic!("all have voted, so that no call is open"),
-            },
-        }
-    }
-
-    /// An answer arrived.
-    pub(super) fn answer(&mut self, id: u64, answer: Result<Response, ShardError>, w: &mut World<'_>) {
-        if w.has_schema {
-            if self.schema.answer(id, &answer, w) {
-                return;
-            }
-            if self.change.as_mut().is_some_and(|change| change.answer(id, &answer, w)) {
-                return self.end_change(w);
-            }
-        }
-        let Some(call) = self.calls.get(&id).cloned() else { return };
-        if let Err(error) = &answer
-            && self.tries_again(id, &call, error, w)
-        {
-            return;
-        }
-        self.calls.remove(&id);
-        match &self.state {
-            State::Idle(_) => {}
-            State::Reads(_) => self.on_read(&call, answer, w),
-            State::Txn(txn) => match txn.stage {
-                Stage::Reading if matches!(call.request, Request::Read { mode: ReadMode::At(_), .. }) => {
-                    self.on_plain(&call, answer, w);
-                }
-                Stage::Reading => self.on_locked(&call, answer, w),
-                Stage::Comparing => self.on_compared(&call, answer, w),
-                Stage::Hiding => self.on_hidden(&call, answer, w),
-                Stage::Committing | Stage::Deciding => self.on_decided(answer, w),
-                Stage::Preparing | Stage::Staging => self.on_vote(&call, answer, w),
-                Stage::Settling | Stage::Withdrawing => self.on_settled(answer, w),
-                Stage::Asking => self.on_outcome(answer, w),
-                Stage::Resolving => self.on_resolved(w),
-                Stage::Thinking(_) | Stage::Dawdling(_) | Stage::Passing { .. } => {}
-            },
-        }
-    }
-
-    /// Redirects and refusals that are worth another attempt.
-    fn tries_again(&mut self, id: u64, call: &Call, error: &ShardError, w: &mut World<'_>) -> bool {
-        let route = match error {
-            ShardError::NotLeader { leader: Some(node), .. } => Route::Node(*node),
-            ShardError::NotLeader { leader: None, .. } => Route::Any,
-            ShardError::Overloaded | ShardError::Unfit { .. } | ShardError::UnknownGroup { .. } => Route::Any,
-            // A locking read is made anew, for the shard that has the key now.
-            ShardError::WrongShard { .. }
-                if matches!(call.request, Request::Read { mode: ReadMode::Locking { .. }, .. }) =>
-            {
-                return false;
-            }
-            ShardError::WrongShard { .. } if call.is_bound() => return false,
-            ShardError::WrongShard { .. } => Route::Leader,
-            // Its record may be in the log, and then the next leader votes.
-            ShardError::OutcomeUnknown if matches!(call.request, Request::Prepare { .. }) => Route::Any,
-            _ => return false,
-        };
-        if call.attempts >= ATTEMPTS_MAX {
-            return false;
-        }
-        let call = self.calls.get_mut(&id).expect("the caller looked it up");
-        call.is_refused = !matches!(error, ShardError::OutcomeUnknown);
-        // The next timeout sends it, to whom this error points.
-        call.route = route;
-        call.due = w.now + Duration::from_micros(2_000 + w.rng.below(20_000));
-        let pause = call.due.since(w.now);
-        w.sleep(pause);
-        true
     }
 
     fn on_locked(&mut self, call: &Call, answer: Result<Response, ShardError>, w: &mut World<'_>) {

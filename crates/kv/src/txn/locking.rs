@@ -1,0 +1,170 @@
+//! Locking reads of a read-write transaction: requests to the leaders, and the registrations in their replies.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use meridian_kv_api::{KvError, LockWait, Locking, ReadLock};
+use meridian_rpc::CallError;
+use meridian_shard::{
+    LockMode, ReadMode, ReadOp, ReadResult, Registration, Request, Response, TxnRef, WaitPolicy,
+};
+use meridian_types::{Key, Timestamp};
+use tokio::time::Instant;
+
+use super::Txn;
+use crate::call::{Failure, Resend, Tries, error_of, is_final, unexpected};
+use crate::gateway::Core;
+use crate::patience::Patience;
+use crate::read::{self, Reader, value_of};
+use crate::router::Shard;
+
+impl Txn {
+    fn mode(&self, locking: Locking, registration: Option<Registration>) -> ReadMode {
+        let mode = match locking.lock {
+            ReadLock::None | ReadLock::Shared => LockMode::Shared,
+            ReadLock::Exclusive => LockMode::Exclusive,
+        };
+        let wait = match locking.wait {
+            LockWait::Wait => WaitPolicy::Wait,
+            LockWait::NoWait => WaitPolicy::NoWait,
+            LockWait::SkipLocked => WaitPolicy::SKIP_LOCKED,
+        };
+        ReadMode::Locking { txn: TxnRef { id: self.open_id(), registration }, mode, wait }
+    }
+
+    /// Records the registration in a reply to a locking read. Returns the results and an upper bound of their
+    /// timestamps.
+    fn accept(&self, shard: &Shard, response: Response) -> Result<(Vec<ReadResult>, Timestamp), KvError> {
+        self.live.traffic.note(shard.group(), shard.leader() != Some(self.core.node), &response);
+        match response {
+            Response::Read { results, registration: Some(registration), read_ts } => {
+                let mut state = self.live.state.lock();
+                state.bounds.since = self.core.latest();
+                state.register(shard.group(), registration)?;
+                Ok((results, read_ts))
+            }
+            other => Err(unexpected("a locking read", &other)),
+        }
+    }
+
+    /// Fast path of a locking point read when the shard and its leader are cached. It boxes no future and allocates
+    /// only the request. Returns `None` if the caller must take the general path.
+    async fn get_quickly(
+        &self,
+        key: &Key,
+        locking: Locking,
+    ) -> Option<Result<(Option<Bytes>, Timestamp), KvError>> {
+        let shard = self.core.router.shard(key)?;
+        let node = shard.leader()?;
+        let (registration, patience) = match self.open() {
+            Ok(mut state) => (state.touch(&shard), self.patience(&state)),
+            Err(error) => return Some(Err(error)),
+        };
+        let mode = self.mode(locking, registration);
+        let request = Request::Read { mode, ops: vec![ReadOp::Get(key.clone())] };
+        let asked = Instant::now();
+        let answer = self.core.call(node, shard.group(), request, &patience).await;
+        self.live.waited.note_locks(asked.elapsed());
+        let response = match answer.expect("nothing stops a read but its caller") {
+            Ok(response) => response,
+            Err(CallError::Shard(error)) if is_final(&error) => return Some(Err(error_of(error))),
+            Err(_) => return None,
+        };
+        let value = self.accept(&shard, response).and_then(|(mut results, newest)| match results.pop() {
+            Some(result) if results.is_empty() => Ok((value_of(result)?, newest)),
+            other => Err(unexpected("Get", &other)),
+        });
+        Some(value)
+    }
+
+    /// Locks and reads one key at its leader (life of a write, step 3).
+    pub(super) async fn get_stored(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
+        if let Some(result) = self.get_quickly(&key, locking).await {
+            let (value, newest) = self.note(result)?;
+            self.meet(newest, locking).await?;
+            return Ok(value);
+        }
+        let reader = LockingReader::new(self, locking);
+        let keys = [key];
+        let values = Box::pin(read::points(&reader, &keys)).await;
+        let value = self.note(values.map(|mut values| values.pop().expect("one key has one value")))?;
+        self.meet(reader.newest(), locking).await?;
+        Ok(value)
+    }
+}
+
+/// A transaction together with how one of its reads locks.
+pub(crate) struct LockingReader<'a> {
+    txn: &'a Txn,
+    locking: Locking,
+    /// For SKIP LOCKED: the most rows to lock, and the timestamp at which they were found.
+    free: Option<(u32, Timestamp)>,
+    /// The read validates the read set, so cancelling the commit interrupts it.
+    is_end: bool,
+    /// The greatest row timestamp read so far, in nanoseconds.
+    newest: AtomicU64,
+}
+
+impl<'a> LockingReader<'a> {
+    pub(super) fn new(txn: &'a Txn, locking: Locking) -> Self {
+        LockingReader { txn, locking, free: None, is_end: false, newest: AtomicU64::new(0) }
+    }
+
+    /// A SKIP LOCKED reader that locks at most `most` rows, which were found at `since`.
+    pub(super) fn skipping(txn: &'a Txn, locking: Locking, most: u32, since: Timestamp) -> Self {
+        LockingReader { free: Some((most, since)), ..LockingReader::new(txn, locking) }
+    }
+
+    /// A reader that locks the read set for validation.
+    pub(crate) fn prover(txn: &'a Txn) -> Self {
+        LockingReader { is_end: true, ..LockingReader::new(txn, Locking::SHARED) }
+    }
+
+    pub(super) fn newest(&self) -> Timestamp {
+        Timestamp::from_nanos(self.newest.load(Ordering::Relaxed))
+    }
+}
+
+impl Reader for LockingReader<'_> {
+    fn core(&self) -> &Core {
+        &self.txn.core
+    }
+
+    fn before_round(&self, _is_one_shard: bool) -> Result<(), KvError> {
+        Ok(())
+    }
+
+    async fn read_shard(
+        &self,
+        shard: &Arc<Shard>,
+        ops: Vec<ReadOp>,
+        _is_point: bool,
+        tries: &mut Tries,
+    ) -> Result<Vec<ReadResult>, Failure> {
+        let registration = {
+            let mut state = self.txn.open().map_err(Failure::GaveUp)?;
+            tries.patience = match self.is_end {
+                true => Patience { locks: None, ..self.txn.commit_patience(&state) },
+                false => self.txn.patience(&state),
+            };
+            state.touch(shard)
+        };
+        let mut mode = self.txn.mode(self.locking, registration);
+        if let (Some((most, since)), ReadMode::Locking { wait, .. }) = (self.free, &mut mode) {
+            *wait = WaitPolicy::SkipLocked { most, since };
+        }
+        // Resending is safe: locking under the same registration is idempotent.
+        let make = || Request::Read { mode, ops: ops.clone() };
+        let asked = Instant::now();
+        let response = self.txn.core.ask(shard, tries, Resend::Always, &make).await;
+        // Validation counts as commit time, not as lock wait.
+        if !self.is_end {
+            self.txn.live.waited.note_locks(asked.elapsed());
+        }
+        let response = response?;
+        let (results, newest) = self.txn.accept(shard, response).map_err(Failure::GaveUp)?;
+        self.newest.fetch_max(newest.as_nanos(), Ordering::Relaxed);
+        Ok(results)
+    }
+}

@@ -1,0 +1,399 @@
+//! The operations of [`KvTxn`] for read-write transactions: reads under the write buffer, writes, and commit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use meridian_kv_api::{
+    FragmentPage, KvError, KvTxn, KvWrite, Loading, LockWait, Locking, NewRows, Reads, Savepoint, ScanPage,
+    ScanRequest, Stretch, Traffic, Waits, WriteBuffer,
+};
+use meridian_shard::ReadSet;
+use meridian_types::{Key, Span, Timestamp, TxnId};
+
+use super::{LockingReader, Phase, Txn};
+use crate::commit::Bounds;
+use crate::limits::{CHUNK_BYTES, HELD_BYTES_MAX};
+use crate::plain::CHANGED;
+use crate::read;
+
+impl Txn {
+    /// The transaction's own write of `key`, if that answers the read. NOWAIT and SKIP LOCKED reads must still ask the
+    /// shard, to detect other lock holders.
+    fn own_write(&self, key: &Key, locking: Locking) -> Result<Option<Option<Bytes>>, KvError> {
+        let state = self.live.state.lock();
+        state.check_open()?;
+        if locking.wait != LockWait::Wait {
+            return Ok(None);
+        }
+        Ok(state.buffer.get(key).cloned())
+    }
+
+    /// Reports an aborted commit as stopped if it was cancelled, so that the caller does not retry it.
+    fn unless_stopped<T>(&self, result: Result<T, KvError>) -> Result<T, KvError> {
+        match result {
+            Err(KvError::Retry { .. }) if self.live.stop.is_said() => Err(KvError::Stopped),
+            result => result,
+        }
+    }
+
+    /// Commits a large transaction whose writes are hidden at the shards.
+    async fn commit_load(&self) -> Result<Timestamp, KvError> {
+        self.hide_buffer().await?;
+        let (sent, bounds, patience) = {
+            let mut state = self.live.state.lock();
+            state.check_open()?;
+            state.phase = Phase::Ended;
+            let patience = self.commit_patience(&state);
+            (state.load.parts(&state.touched), state.bounds, patience)
+        };
+        let result = self.core.commit_sent(self.open_id(), sent, bounds, &patience).await;
+        self.unlist();
+        self.unless_stopped(result)
+    }
+}
+
+#[async_trait]
+impl KvTxn for Txn {
+    fn id(&self) -> Option<TxnId> {
+        self.id.map(|begun| self.live.id(begun))
+    }
+
+    fn read_timestamp(&self) -> Option<Timestamp> {
+        self.live.state.lock().view.lasting()
+    }
+
+    fn begin_statement(&self) {
+        self.live.state.lock().view.begin_statement();
+    }
+
+    fn begin_again(&self) -> bool {
+        let mut state = self.live.state.lock();
+        state.phase == Phase::Open && state.view.begin_again()
+    }
+
+    async fn refresh(&self) -> Result<bool, KvError> {
+        let mode = {
+            let mut state = self.live.state.lock();
+            if state.view.is_movable() {
+                return Ok(true);
+            }
+            state.view.mode()
+        };
+        Ok(mode == Reads::Proved && self.move_up().await?)
+    }
+
+    async fn get(&self, key: Key, mut locking: Locking) -> Result<Option<Bytes>, KvError> {
+        if let Some(value) = self.own_write(&key, locking)? {
+            return Ok(value);
+        }
+        if self.reads_plainly(locking) {
+            if let Some(value) = self.get_plainly(&key, locking).await? {
+                return Ok(self.live.state.lock().buffer.get(&key).cloned().unwrap_or(value));
+            }
+            locking = Box::pin(self.lock_plainly(locking)).await?;
+        }
+        if locking.wait == LockWait::Wait {
+            return self.get_stored(key, locking).await;
+        }
+        let stored = self.get_stored(key.clone(), locking).await?;
+        Ok(self.live.state.lock().buffer.get(&key).cloned().unwrap_or(stored))
+    }
+
+    async fn lock_free(
+        &self,
+        keys: Vec<Key>,
+        locking: Locking,
+        most: usize,
+    ) -> Result<Vec<Option<Bytes>>, KvError> {
+        let since = self.live.state.lock().view.skimmed();
+        let most = u32::try_from(most).unwrap_or(u32::MAX);
+        let locking = Locking { wait: LockWait::SkipLocked, ..locking };
+        let reader = LockingReader::skipping(self, locking, most, since);
+        let mut values = self.note(read::points(&reader, &keys).await)?;
+        self.meet(reader.newest(), locking).await?;
+        let state = self.live.state.lock();
+        for (key, value) in keys.iter().zip(&mut values).filter(|(_, value)| value.is_some()) {
+            if let Some(own) = state.buffer.get(key) {
+                value.clone_from(own);
+            }
+        }
+        Ok(values)
+    }
+
+    async fn multi_get(&self, keys: Vec<Key>, mut locking: Locking) -> Result<Vec<Option<Bytes>>, KvError> {
+        let mut values = vec![None; keys.len()];
+        let mut positions = Vec::new();
+        let mut stored = Vec::new();
+        for (i, key) in keys.into_iter().enumerate() {
+            match self.own_write(&key, locking)? {
+                Some(value) => values[i] = value,
+                None => {
+                    positions.push(i);
+                    stored.push(key);
+                }
+            }
+        }
+        if stored.is_empty() {
+            return Ok(values);
+        }
+        let plain = match self.reads_plainly(locking) {
+            true => self.multi_get_plainly(&stored, locking).await?,
+            false => None,
+        };
+        let read = match plain {
+            Some(read) => read,
+            None => {
+                locking = Box::pin(self.lock_plainly(locking)).await?;
+                let reader = LockingReader::new(self, locking);
+                let read = self.note(read::points(&reader, &stored).await)?;
+                self.meet(reader.newest(), locking).await?;
+                read
+            }
+        };
+        let state = self.live.state.lock();
+        for ((i, key), value) in positions.into_iter().zip(&stored).zip(read) {
+            values[i] = state.buffer.get(key).cloned().unwrap_or(value);
+        }
+        Ok(values)
+    }
+
+    async fn scan(&self, mut request: ScanRequest) -> Result<ScanPage, KvError> {
+        let plain = match self.reads_plainly(request.locking) {
+            true => self.scan_plainly(&request).await?,
+            false => None,
+        };
+        let page = match plain {
+            Some(page) => page,
+            None => {
+                request.locking = Box::pin(self.lock_plainly(request.locking)).await?;
+                let reader = LockingReader::new(self, request.locking);
+                let page = self.note(read::page(&reader, &request).await)?;
+                self.meet(reader.newest(), request.locking).await?;
+                page
+            }
+        };
+        let state = self.live.state.lock();
+        Ok(state.buffer.overlay(page, &request.span, request.reverse, request.limit))
+    }
+
+    async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
+        if self.reads_plainly(locking)
+            && let Some(pages) = self.scan_many_plainly(&spans, locking).await?
+        {
+            let state = self.live.state.lock();
+            let overlaid = |(page, span)| state.buffer.overlay(page, span, false, usize::MAX);
+            return Ok(pages.into_iter().zip(&spans).map(overlaid).collect());
+        }
+        meridian_kv_api::scan_each(self, spans, locking).await
+    }
+
+    fn stretches(&self, span: Span) -> Vec<Stretch> {
+        self.core.stretches(span)
+    }
+
+    async fn run_fragment(&self, request: ScanRequest, fragment: Bytes) -> Option<FragmentPage> {
+        self.run_fragment_plainly(request, fragment).await
+    }
+
+    async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {
+        {
+            let mut state = self.open()?;
+            state.load.check_whole()?;
+            // Life of a write, step 4. Advance `since`, because the write may be planned on a schema version that took
+            // effect after the last read.
+            state.bounds.since = self.core.latest();
+            state.view.wrote();
+            state.buffer.write(writes)?;
+            if state.buffer.bytes() <= HELD_BYTES_MAX {
+                return Ok(());
+            }
+        }
+        Box::pin(self.hide_buffer()).await
+    }
+
+    async fn begin_load(self: Arc<Self>, rows: NewRows) -> Result<Loading, KvError> {
+        self.load_rows(rows).await
+    }
+
+    fn savepoint(&self) -> Savepoint {
+        let mut state = self.live.state.lock();
+        let mark = state.buffer.savepoint();
+        state.load.savepoint(mark)
+    }
+
+    fn release(&self, savepoint: Savepoint) {
+        self.live.state.lock().load.release(savepoint);
+    }
+
+    async fn rollback_to(&self, savepoint: Savepoint) -> Result<(), KvError> {
+        self.return_to(savepoint).await
+    }
+
+    fn limit_commit_timestamp(&self, max: Timestamp) {
+        let mut state = self.live.state.lock();
+        state.bounds.max = state.bounds.max.min(max);
+    }
+
+    fn raise_commit_timestamp(&self, min: Timestamp) {
+        let mut state = self.live.state.lock();
+        state.bounds.min = state.bounds.min.max(min);
+    }
+
+    fn set_lock_timeout(&self, timeout: Option<Duration>) {
+        self.live.state.lock().lock_timeout = timeout;
+    }
+
+    fn leave_locks(&self, on: bool) {
+        self.live.state.lock().view.leave_locks(on);
+    }
+
+    fn limit_bytes(&self, max: usize) {
+        self.live.state.lock().buffer.limit_bytes(max);
+    }
+
+    fn stop_commit(&self) {
+        self.live.stop.say();
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.live.state.lock().buffer.held_bytes()
+    }
+
+    fn written_bytes(&self) -> usize {
+        self.live.state.lock().buffer.bytes()
+    }
+
+    async fn send_ahead(&self) -> Result<(), KvError> {
+        if self.live.state.lock().load.is_begun() {
+            return self.hide_buffer().await;
+        }
+        if self.live.state.lock().buffer.bytes() <= CHUNK_BYTES {
+            return Ok(());
+        }
+        Box::pin(self.prove()).await?;
+        let (buffer, touched, patience) = {
+            let mut state = self.open()?;
+            state.phase = Phase::Sent;
+            (std::mem::take(&mut state.buffer), state.touched.clone(), self.patience(&state))
+        };
+        let sent = self.core.send_ahead(self.open_id(), buffer, touched, &patience).await;
+        let mut state = self.live.state.lock();
+        match sent {
+            Ok(sent) => {
+                state.sent = Some(sent);
+                Ok(())
+            }
+            Err(error) => {
+                state.phase = Phase::Dead(error.clone());
+                Err(error)
+            }
+        }
+    }
+
+    async fn commit(&self) -> Result<Option<Timestamp>, KvError> {
+        self.live.state.lock().load.check_whole()?;
+        let mut reads = ReadSet::default();
+        if self.has_read_old() {
+            match self.note(Box::pin(self.move_up()).await) {
+                Ok(true) => {}
+                ended => {
+                    self.abandon();
+                    return self.unless_stopped(ended.and(Err(CHANGED)));
+                }
+            }
+        }
+        if self.has_to_prove() {
+            reads = self.reads_beside_writes().unwrap_or_default();
+            if let Err(error) = Box::pin(self.prove()).await {
+                self.abandon();
+                return self.unless_stopped(Err(error));
+            }
+        }
+        let unproved = {
+            let mut state = self.live.state.lock();
+            state.bounds.above = state.view.at();
+            let is_weak = matches!(state.view.mode(), Reads::Snapshot | Reads::Statement);
+            let writes = !state.buffer.is_empty() || state.load.is_begun() || state.sent.is_some();
+            (is_weak && writes && state.bounds.above > Timestamp::ZERO)
+                .then(|| (state.bounds.above, self.commit_patience(&state)))
+        };
+        if let Some((above, patience)) = unproved {
+            // The commit must be above the snapshot, which a written shard may never have seen.
+            patience.unless_stopped(self.core.wait_past(above)).await?;
+        }
+        if self.live.state.lock().load.is_begun() {
+            return self.commit_load().await.map(Some);
+        }
+        let sent = {
+            let mut state = self.live.state.lock();
+            let sent = state.sent.take();
+            if sent.is_some() {
+                state.phase = Phase::Ended;
+            }
+            sent.map(|sent| (sent, state.bounds, self.commit_patience(&state)))
+        };
+        if let Some((sent, bounds, patience)) = sent {
+            let result = self.core.commit_sent(self.open_id(), sent, bounds, &patience).await;
+            self.unlist();
+            return self.unless_stopped(result).map(Some);
+        }
+        let (buffer, touched, bounds, patience) = {
+            let mut state = self.live.state.lock();
+            state.check_open()?;
+            state.phase = Phase::Ended;
+            // The shards stay in the state until the outcome is known, so that heartbeats go on.
+            let patience = self.commit_patience(&state);
+            (std::mem::take(&mut state.buffer), state.touched.clone(), state.bounds, patience)
+        };
+        if buffer.is_empty() && touched.is_empty() {
+            self.unlist();
+            return Ok(None);
+        }
+        let begun = self.core.now().ok();
+        let result = self.core.commit(self.open_id(), buffer, touched, bounds, reads, &patience).await;
+        if let (Some(begun), Ok(Some(commit_ts))) = (begun, &result) {
+            self.live.waited.note_whole(commit_ts.since(begun.earliest()).into());
+        }
+        self.unlist();
+        self.unless_stopped(result)
+    }
+
+    fn take_traffic(&self) -> Traffic {
+        Traffic { locks: self.live.waited.locks(), ..self.live.traffic.take() }
+    }
+
+    fn take_waits(&self) -> Waits {
+        self.live.waited.take()
+    }
+
+    async fn rollback(&self) {
+        self.abandon();
+    }
+
+    async fn rollback_confirmed(&self) -> Result<(), KvError> {
+        let (touched, patience) = {
+            let mut state = self.live.state.lock();
+            match &state.phase {
+                Phase::Open => {}
+                Phase::Dead(error) => return Err(error.clone()),
+                // The commit has started or the transaction has ended.
+                Phase::Sent | Phase::Ended => return Ok(()),
+            }
+            state.phase = Phase::Ended;
+            state.buffer = WriteBuffer::new();
+            (state.touched.clone(), self.commit_patience(&state))
+        };
+        let ended = match touched.is_empty() {
+            true => Ok(None),
+            false => {
+                let nothing = WriteBuffer::new();
+                let (id, reads) = (self.open_id(), ReadSet::default());
+                self.core.commit(id, nothing, touched, Bounds::NONE, reads, &patience).await
+            }
+        };
+        self.unlist();
+        self.unless_stopped(ended.map(|_| ()))
+    }
+}

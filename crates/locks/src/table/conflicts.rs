@@ -1,0 +1,134 @@
+//! The wound-wait rules: whether a request is granted, waits, wounds or fails.
+
+use std::ops::Bound;
+
+use meridian_types::{Key, TxnId};
+use smallvec::SmallVec;
+
+use super::{LockTable, WaiterKey};
+use crate::request::{Discipline, Mode, Need, Target, Ticket, overlaps};
+use crate::segments::Holders;
+
+/// What stands in the way of one need.
+#[derive(Debug)]
+pub(super) enum Obstacle {
+    None,
+    Wound(SmallVec<[TxnId; 4]>),
+    Wait,
+    Deadlock,
+}
+
+struct Verdict<'a> {
+    discipline: Discipline,
+    requester: &'a TxnId,
+    wounds: SmallVec<[TxnId; 4]>,
+    wait: bool,
+    deadlock: bool,
+}
+
+impl Verdict<'_> {
+    fn into_obstacle(self) -> Obstacle {
+        if self.deadlock {
+            Obstacle::Deadlock
+        } else if self.wait {
+            Obstacle::Wait
+        } else if self.wounds.is_empty() {
+            Obstacle::None
+        } else {
+            Obstacle::Wound(self.wounds)
+        }
+    }
+}
+
+impl LockTable {
+    /// Applies the wound-wait rules to the holders and the older waiters that conflict with `need`.
+    pub(super) fn obstacle(&self, txn: &TxnId, need: &Need, discipline: Discipline) -> Obstacle {
+        if self.holds(txn, &need.target, need.mode) {
+            return Obstacle::None;
+        }
+        let mut verdict =
+            Verdict { discipline, requester: txn, wounds: SmallVec::new(), wait: false, deadlock: false };
+        match &need.target {
+            Target::Point(key) => {
+                let at = self.points.get(key).into_iter().chain(self.segments.at(key).map(|s| &s.holders));
+                at.for_each(|holders| self.judge(holders, need.mode, &mut verdict));
+            }
+            Target::Span(span) => {
+                let points = self.points_in(span).map(|(_, h)| h);
+                let all = points.chain(self.segments.overlapping(span).map(|(_, s)| &s.holders));
+                all.for_each(|holders| self.judge(holders, need.mode, &mut verdict));
+            }
+        }
+        if !verdict.deadlock {
+            self.judge_waiters(txn, need, &mut verdict);
+        }
+        verdict.into_obstacle()
+    }
+
+    /// True if the need upgrades the transaction's own exclusive lock to `Certify`. Only `Proof` locks can block that:
+    /// all other waiters are waiting for this transaction anyway.
+    pub(super) fn certifies(&self, txn: &TxnId, need: &Need) -> bool {
+        need.mode == Mode::Certify && self.holds(txn, &need.target, Mode::Exclusive)
+    }
+
+    fn judge(&self, holders: &Holders, mode: Mode, verdict: &mut Verdict<'_>) {
+        for (holder, held) in holders {
+            if holder == verdict.requester || !held.conflicts(mode) {
+                continue;
+            }
+            let pinned = self.owners.get(holder).is_some_and(|o| o.pinned);
+            if pinned || verdict.discipline == Discipline::NoWait {
+                verdict.wait = true;
+            } else if verdict.requester.is_older_than(holder) {
+                if !verdict.wounds.contains(holder) {
+                    verdict.wounds.push(*holder);
+                }
+            } else if verdict.discipline == Discipline::Prepare {
+                verdict.deadlock = true;
+            } else {
+                verdict.wait = true;
+            }
+        }
+    }
+
+    fn judge_waiters(&self, txn: &TxnId, need: &Need, verdict: &mut Verdict<'_>) {
+        if self.waiters.is_empty() {
+            return;
+        }
+        let older = (Bound::Unbounded, Bound::Excluded((*txn, Ticket(0))));
+        let certifies = self.certifies(txn, need);
+        let mut judge = |key: &WaiterKey| {
+            let waiter = &self.waiters[key];
+            let mode = waiter.need().mode;
+            let is_rival = if certifies { mode == Mode::Proof } else { mode.conflicts(need.mode) };
+            if is_rival && overlaps(&waiter.need().target, &need.target) {
+                let may_queue =
+                    verdict.discipline != Discipline::Prepare || waiter.discipline == Discipline::Prepare;
+                if may_queue {
+                    verdict.wait = true;
+                } else {
+                    verdict.deadlock = true;
+                }
+            }
+            verdict.deadlock || (verdict.wait && verdict.discipline != Discipline::Prepare)
+        };
+        if self.waiting_widely.range(older).any(&mut judge) {
+            return;
+        }
+        match &need.target {
+            // Point queues hold only shared and exclusive waiters, which block neither of these.
+            _ if certifies || need.mode == Mode::Proof => {}
+            Target::Point(key) => {
+                if let Some(queue) = self.waiting_points.get(key) {
+                    queue.range(older).any(&mut judge);
+                }
+            }
+            Target::Span(span) if !span.is_empty() => {
+                let upper = span.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+                let queues = self.waiting_points.range::<Key, _>((Bound::Included(&span.start), upper));
+                queues.flat_map(|(_, queue)| queue.range(older)).any(judge);
+            }
+            Target::Span(_) => {}
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Waiting requests: their queues, and their retries after a release.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use meridian_types::{Key, Span, TxnId};
+
+use super::conflicts::Obstacle;
+use super::{LockTable, WaiterKey};
+use crate::request::{Acquired, Discipline, Event, Mode, Need, Target, overlaps};
+
+impl LockTable {
+    /// Grants a waiter's needs in order. If one is blocked, queues the waiter for it.
+    pub(super) fn attempt(
+        &mut self,
+        key: WaiterKey,
+        work: &mut BTreeSet<WaiterKey>,
+        events: &mut Vec<Event>,
+    ) -> Acquired {
+        let (txn, ticket) = key;
+        let mut waiter = self.waiters.remove(&key).expect("a waiter is attempted only while it waits");
+        while waiter.next < waiter.needs.len() {
+            match self.obstacle(&txn, waiter.need(), waiter.discipline) {
+                Obstacle::None => {}
+                Obstacle::Wound(victims) => {
+                    for victim in victims {
+                        let tickets = self.drop_owner(victim, work);
+                        let (Target::Point(key) | Target::Span(Span { start: key, .. })) =
+                            &waiter.need().target;
+                        events.push(Event::Wounded { txn: victim, by: txn, key: key.clone(), tickets });
+                    }
+                }
+                Obstacle::Wait => {
+                    let need = waiter.need().clone();
+                    self.index(key, &need);
+                    self.nudge_preparing(txn, &need.target, work);
+                    if waiter.discipline == Discipline::Prepare {
+                        self.preparing.insert(key);
+                    }
+                    self.waiters.insert(key, waiter);
+                    return Acquired::Waiting;
+                }
+                Obstacle::Deadlock => {
+                    self.tickets.remove(&ticket);
+                    return Acquired::WouldDeadlock;
+                }
+            }
+            self.hold(txn, waiter.need());
+            self.nudge_preparing(txn, &waiter.need().target, work);
+            waiter.next += 1;
+        }
+        self.tickets.remove(&ticket);
+        if waiter.discipline == Discipline::Prepare {
+            self.pin_owner(txn, work, events);
+        }
+        Acquired::Granted
+    }
+
+    fn index(&mut self, key: WaiterKey, need: &Need) {
+        match need.queue() {
+            Some(point) => {
+                self.waiting_points.entry(point.clone()).or_default().insert(key);
+            }
+            None => {
+                self.waiting_widely.insert(key);
+            }
+        }
+    }
+
+    fn unindex(&mut self, key: WaiterKey, need: &Need) {
+        self.preparing.remove(&key);
+        match need.queue() {
+            Some(point) => {
+                if let Some(queue) = self.waiting_points.get_mut(point) {
+                    queue.remove(&key);
+                    if queue.is_empty() {
+                        self.waiting_points.remove(point);
+                    }
+                }
+            }
+            None => {
+                self.waiting_widely.remove(&key);
+            }
+        }
+    }
+
+    /// Retries the waiters that a release may have helped, the oldest first.
+    pub(super) fn settle(&mut self, mut work: BTreeSet<WaiterKey>, events: &mut Vec<Event>) {
+        while let Some(key) = work.pop_first() {
+            let Some(waiter) = self.waiters.get(&key) else { continue };
+            let need = waiter.need().clone();
+            self.unindex(key, &need);
+            match self.attempt(key, &mut work, events) {
+                Acquired::Granted => events.push(Event::Granted(key.1)),
+                Acquired::WouldDeadlock => {
+                    self.candidates(&need.target, &mut work);
+                    events.push(Event::WouldDeadlock(key.1));
+                }
+                Acquired::Waiting => {}
+                Acquired::WouldBlock => unreachable!("a waiter may wait"),
+            }
+        }
+    }
+
+    /// Removes a waiter; those behind it are retried.
+    pub(super) fn dequeue(&mut self, key: WaiterKey, work: &mut BTreeSet<WaiterKey>) {
+        if let Some(waiter) = self.waiters.remove(&key) {
+            self.tickets.remove(&key.1);
+            let need = waiter.need().clone();
+            self.unindex(key, &need);
+            self.candidates(&need.target, work);
+        }
+        work.remove(&key);
+    }
+
+    pub(super) fn nudge_preparing(&self, txn: TxnId, target: &Target, work: &mut BTreeSet<WaiterKey>) {
+        let hit = |key: &&WaiterKey| {
+            txn.is_older_than(&key.0) && overlaps(&self.waiters[*key].need().target, target)
+        };
+        work.extend(self.preparing.iter().filter(|k| self.waiters.contains_key(*k)).filter(hit));
+    }
+
+    /// Adds to `work` the waiters that a release of `target` may unblock. In a key's queue only the front qualifies: a
+    /// conflicting older waiter blocks the rest, whether it keeps waiting or gets the lock.
+    pub(super) fn candidates(&self, target: &Target, work: &mut BTreeSet<WaiterKey>) {
+        let front = |queue: &BTreeSet<WaiterKey>, work: &mut BTreeSet<WaiterKey>| {
+            let first = queue.first().map(|key| key.0);
+            let mut exclusive: Option<TxnId> = None;
+            for key in queue {
+                if exclusive.is_some_and(|txn| txn != key.0) {
+                    break;
+                }
+                let is_exclusive = self.waiters[key].need().mode == Mode::Exclusive;
+                if !is_exclusive || first == Some(key.0) {
+                    work.insert(*key);
+                }
+                if is_exclusive {
+                    exclusive = Some(key.0);
+                }
+            }
+        };
+        for key in self.waiting_widely.iter().chain(&self.preparing) {
+            if overlaps(&self.waiters[key].need().target, target) {
+                work.insert(*key);
+            }
+        }
+        match target {
+            Target::Point(point) => {
+                if let Some(queue) = self.waiting_points.get(point) {
+                    front(queue, work);
+                }
+            }
+            Target::Span(span) if !span.is_empty() => {
+                let upper = span.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+                let queues = self.waiting_points.range::<Key, _>((Bound::Included(&span.start), upper));
+                queues.for_each(|(_, queue)| front(queue, work));
+            }
+            Target::Span(_) => {}
+        }
+    }
+}

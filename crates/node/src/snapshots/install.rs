@@ -1,0 +1,130 @@
+//! Installation of a complete snapshot: reserves its spans, replaces the data, and creates the replicas.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use meridian_rpc::peer::SnapshotPart;
+use meridian_shard::Input;
+use meridian_storage::{Durability, StorageError, WriteBatch};
+use meridian_types::{GroupId, Slot, Span};
+
+use super::Receiving;
+use crate::cell::{Cell, Phase};
+use crate::inner::Inner;
+use crate::{log_store, snapshot_rows};
+
+/// Reserves a snapshot's spans during its installation. Dropping it lets other installations, or the node's shutdown,
+/// proceed.
+pub(crate) struct Installing {
+    pub(super) inner: Arc<Inner>,
+    group: GroupId,
+}
+
+impl Drop for Installing {
+    fn drop(&mut self) {
+        self.inner.snapshots.installing.lock().remove(&self.group);
+    }
+}
+
+impl Inner {
+    /// Reserves a snapshot's spans. `None` if they overlap a running installation.
+    pub(super) fn claim(self: &Arc<Self>, complete: &Receiving) -> Option<Installing> {
+        let spans = complete.groups().into_iter().map(|(_, span)| span).collect();
+        self.claim_spans(complete.main.descriptor.group, spans)
+    }
+
+    /// Reserves spans for a replica that is about to be created here.
+    pub(crate) fn claim_spans(self: &Arc<Self>, group: GroupId, spans: Vec<Span>) -> Option<Installing> {
+        let mut installing = self.snapshots.installing.lock();
+        if installing.values().flatten().any(|taken| spans.iter().any(|span| span.overlaps(taken))) {
+            return None;
+        }
+        installing.insert(group, spans);
+        Some(Installing { inner: self.clone(), group })
+    }
+
+    /// Installs a complete snapshot. Returns `false` if it is no longer needed.
+    pub(super) async fn install(self: &Arc<Self>, snapshot: &Receiving) -> Result<bool, StorageError> {
+        let (group, applied) = (snapshot.main.descriptor.group, snapshot.main.applied);
+        // Remove absorbed replicas only now that all rows are here: they may be among the last copies.
+        self.remove_outlived(&snapshot.main.descriptor).await;
+        // A concurrent split may create this replica, so look up its cell after checking the span.
+        let is_free = self.is_free(&snapshot.main, group);
+        let existing = self.cell(group);
+        let mut erase = snapshot.groups();
+        if let Some(cell) = &existing {
+            // After a merge the snapshot's span is wider than the replica's.
+            let span = &snapshot.main.descriptor.span;
+            let is_free = is_free && !self.erasing.lock().values().any(|erasing| erasing.overlaps(span));
+            let Some(span) = is_free.then(|| self.close_for(cell, snapshot)).flatten() else {
+                snapshot_rows::discard(&*self.data, group)?;
+                return Ok(false);
+            };
+            erase.push((group, span));
+            // Queued batches are older than the snapshot and must be written before it.
+            self.until(|| cell.core.lock().applies_queued == 0).await;
+        } else if snapshot.had.is_some() || !is_free || !self.may_begin(&snapshot.main.descriptor)? {
+            // Since the offer, the replica was removed or another one has taken the span.
+            snapshot_rows::discard(&*self.data, group)?;
+            return Ok(false);
+        }
+        if self.is_stopped() {
+            return Ok(false);
+        }
+        // Wait for running reads. No new ones start in `Phase::Installing`.
+        existing.iter().for_each(|cell| drop(cell.data.write()));
+        let write = |batch: &WriteBatch| {
+            self.note_deleted(batch);
+            let write = || self.data.write_kept(batch, Durability::Buffered);
+            self.rooms.wait(|| self.is_stopped(), write)
+        };
+        snapshot_rows::install(&*self.data, group, &erase, &write)?;
+        self.rooms.discarded.store(true, Ordering::Release);
+        self.counters.snapshots_installed.add(1);
+        match existing {
+            Some(cell) => {
+                let mut core = cell.core.lock();
+                if core.phase == Phase::Installing {
+                    core.phase = Phase::Serving;
+                    core.applied = applied;
+                }
+                drop(core);
+                self.step(&cell, Input::SnapshotInstalled { applied });
+            }
+            None => self.begin_with(&snapshot.main)?,
+        }
+        snapshot.heirs.iter().try_for_each(|heir| self.begin_with(heir))?;
+        Ok(true)
+    }
+
+    /// Stops a replica from serving during the installation, and returns its span. `None` if the snapshot no longer
+    /// applies, or the replica is not serving.
+    fn close_for(&self, cell: &Cell, snapshot: &Receiving) -> Option<Span> {
+        let mut core = cell.core.lock();
+        let has_it = !core.replica.wants_snapshot(&snapshot.main.descriptor, snapshot.main.applied);
+        let span = core.replica.descriptor().span.clone();
+        // A split applied since the offer has already created the replicas that the snapshot carries.
+        let has_split = snapshot.had.as_ref() != Some(&span);
+        if core.phase != Phase::Serving || has_it || has_split {
+            return None;
+        }
+        core.phase = Phase::Installing;
+        Some(span)
+    }
+
+    /// Creates a replica, whose rows are in place.
+    fn begin_with(self: &Arc<Self>, part: &SnapshotPart) -> Result<(), StorageError> {
+        let group = part.descriptor.group;
+        self.truncate_log(group, part.applied)?;
+        let cell = self.load(group)?.expect("a snapshot holds the group's state");
+        self.insert(&cell);
+        Ok(())
+    }
+
+    /// A replica that begins with a snapshot has no log below it.
+    fn truncate_log(&self, group: GroupId, applied: Slot) -> Result<(), StorageError> {
+        let mut batch = WriteBatch::new();
+        log_store::push(&mut batch, group, vec![meridian_paxos::Persist::Truncate(applied)]);
+        self.rooms.wait(|| self.is_stopped(), || self.log.write_kept(&batch, Durability::Synced))
+    }
+}

@@ -1,0 +1,241 @@
+//! The receiver of a snapshot: accepts or refuses the offer, and stores the chunks.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use meridian_rpc::peer::{PeerMessage, SnapshotBeside, SnapshotPart, SnapshotRow, SnapshotVerdict};
+use meridian_shard::Replica;
+use meridian_storage::{Room, StorageError};
+use meridian_types::{GroupId, NodeId};
+
+use super::{PATIENCE, Receiving};
+use crate::background::Hurry;
+use crate::cell::{Cell, Core};
+use crate::inner::Inner;
+use crate::merges::ABSORBED;
+use crate::{log_store, snapshot_rows};
+
+/// Least time between two reports of the same unknown group.
+const REPORT_INTERVAL_NS: u64 = 1_000_000_000;
+
+/// Most groups whose last report is remembered.
+const REPORTS_MAX: usize = 4_096;
+
+impl Inner {
+    /// Discards incoming streams that have been silent for [`PATIENCE`].
+    pub(crate) fn give_up_silent_streams(self: &Arc<Self>) {
+        let now = self.clock.mono();
+        let is_silent = |stream: &Receiving| now.since(stream.heard) > PATIENCE.into();
+        let mut receiving = self.snapshots.receiving.lock();
+        for (group, _) in receiving.extract_if(.., |_, stream| is_silent(stream)) {
+            self.discard(group);
+        }
+    }
+
+    /// Deletes the chunks received for a group. Returns `false` on a disk error.
+    fn discard(self: &Arc<Self>, group: GroupId) -> bool {
+        let discarded = snapshot_rows::discard(&*self.data, group);
+        discarded.inspect_err(|error| self.disk_failed(error)).is_ok()
+    }
+
+    /// Tells a peer that it talks to a replica that is not here. It will offer a snapshot, unless a split that has not
+    /// been applied yet creates the replica first.
+    pub(crate) fn report_unknown(&self, to: NodeId, group: GroupId) {
+        let now = self.clock.mono().as_nanos();
+        let mut reported = self.snapshots.reported.lock();
+        if reported.get(&group).is_some_and(|at| now.saturating_sub(*at) < REPORT_INTERVAL_NS) {
+            return;
+        }
+        if reported.len() >= REPORTS_MAX {
+            reported.clear();
+        }
+        reported.insert(group, now);
+        drop(reported);
+        match log_store::removed_at(&*self.log, group) {
+            Ok(ABSORBED) => self.send(to, PeerMessage::NotMember { group, generation: ABSORBED }),
+            _ => self.send(to, PeerMessage::UnknownGroup { group }),
+        }
+    }
+
+    fn reply(&self, to: NodeId, id: u64, verdict: SnapshotVerdict) {
+        self.send(to, PeerMessage::SnapshotReply { id, verdict });
+    }
+
+    fn refuse(&self, to: NodeId, id: u64) {
+        self.counters.snapshots_refused.add(1);
+        self.reply(to, id, SnapshotVerdict::Refused);
+    }
+
+    pub(crate) fn on_snapshot_offer(
+        self: &Arc<Self>,
+        from: NodeId,
+        id: u64,
+        main: SnapshotPart,
+        beside: Option<SnapshotBeside>,
+        bytes: u64,
+    ) {
+        let group = main.descriptor.group;
+        if !self.wants(&main) {
+            return self.refuse(from, id);
+        }
+        let heard = self.clock.mono();
+        if let Some(stream) = self.snapshots.receiving.lock().get_mut(&group)
+            && (stream.from, stream.id) == (from, id)
+            && stream.main == main
+        {
+            stream.heard = heard;
+            return self.reply(from, id, SnapshotVerdict::Received(stream.next));
+        }
+        if !self.rooms.holds_snapshot(bytes) {
+            tracing::debug!(group = group.get(), bytes, "no room for a snapshot");
+            return self.refuse(from, id);
+        }
+        let had = self.cell(group).map(|cell| cell.core.lock().replica.descriptor().span.clone());
+        let mut heirs = Vec::new();
+        if let Some(had) = had.as_ref().filter(|had| !main.descriptor.span.contains_span(had)) {
+            let Some(beside) = beside.filter(|beside| beside.span == *had) else {
+                return self.reply(from, id, SnapshotVerdict::Narrows(had.clone()));
+            };
+            heirs = beside.parts;
+            let is_inside = |part: &SnapshotPart| {
+                let span = &part.descriptor.span;
+                had.contains_span(span) && !span.overlaps(&main.descriptor.span) && self.covers_log(part)
+            };
+            if !heirs.iter().all(|part| is_inside(part) && self.is_free(part, group) && self.may_come(part)) {
+                return self.refuse(from, id);
+            }
+        }
+        let mut receiving = self.snapshots.receiving.lock();
+        // Another stream of the group may have completed since the check above, and be using its chunks.
+        let is_installing = self.snapshots.installing.lock().contains_key(&group);
+        if is_installing || !self.discard(group) {
+            return self.refuse(from, id);
+        }
+        receiving.insert(group, Receiving { from, id, main, heirs, had, next: 0, heard });
+        self.reply(from, id, SnapshotVerdict::Received(0));
+    }
+
+    /// False if a replica created from this snapshot would lack entries that the local log has truncated. That can
+    /// happen if the node lost its data but kept its log. It accepted those entries, and must not forget them (I-3).
+    fn covers_log(&self, part: &SnapshotPart) -> bool {
+        let group = part.descriptor.group;
+        match log_store::truncated(&*self.log, group) {
+            Ok(truncated) => self.cell(group).is_some() || truncated <= part.applied,
+            Err(_) => false,
+        }
+    }
+
+    fn wants(self: &Arc<Self>, main: &SnapshotPart) -> bool {
+        let group = main.descriptor.group;
+        let is_installing = self.snapshots.installing.lock().contains_key(&group);
+        let is_behind = |core: &Core| core.replica.wants_snapshot(&main.descriptor, main.applied);
+        !is_installing
+            && !self.is_disk_failed()
+            && self.covers_log(main)
+            && self.is_free_but(main, group, |replica| replica.is_outlived_by(&main.descriptor))
+            && match self.cell(group) {
+                Some(cell) => is_behind(&cell.core.lock()),
+                None => self.may_come(main),
+            }
+    }
+
+    /// False if a removal forbids creating this replica here; see `removal`.
+    fn may_come(self: &Arc<Self>, part: &SnapshotPart) -> bool {
+        match self.may_begin(&part.descriptor) {
+            Ok(may_begin) => may_begin,
+            Err(error) => {
+                self.disk_failed(&error);
+                false
+            }
+        }
+    }
+
+    /// True if this node is a member, and no local replica other than `group`'s holds, or is about to hold, part of the
+    /// span.
+    pub(super) fn is_free(&self, part: &SnapshotPart, group: GroupId) -> bool {
+        self.is_free_but(part, group, |_| false)
+    }
+
+    /// Like [`Inner::is_free`], but ignores the replicas for which `goes` returns `true`.
+    fn is_free_but(&self, part: &SnapshotPart, group: GroupId, goes: impl Fn(&Replica) -> bool) -> bool {
+        let span = &part.descriptor.span;
+        let is_member = part.descriptor.replicas.iter().any(|(node, _)| *node == self.node);
+        let has_some = |cell: &Cell| {
+            let core = cell.core.lock();
+            core.replica.descriptor().span.overlaps(span) && !goes(&core.replica)
+        };
+        let is_had = || self.cells().iter().any(|cell| cell.group != group && has_some(cell));
+        let is_coming = || self.coming.lock().values().any(|coming| coming.overlaps(span));
+        // A split moves a span from the parent's cell to `coming`, then to the child's cell. Checking in the same order
+        // cannot miss it.
+        is_member && !is_had() && !is_coming() && !is_had()
+    }
+
+    pub(crate) fn on_snapshot_chunk(
+        self: &Arc<Self>,
+        from: NodeId,
+        id: u64,
+        group: GroupId,
+        sequence: u32,
+        rows: &[SnapshotRow],
+        last: bool,
+    ) {
+        let mut receiving = self.snapshots.receiving.lock();
+        let Some(stream) = receiving.get_mut(&group).filter(|r| r.from == from && r.id == id) else {
+            return self.refuse(from, id);
+        };
+        if stream.next != sequence {
+            // A chunk was lost or repeated in a reconnection. The sender's next offer finds the position.
+            return;
+        }
+        if !snapshot_rows::are_sound(rows, &stream.groups()) {
+            receiving.remove(&group);
+            return self.refuse(from, id);
+        }
+        let kept = match self.rooms.room() {
+            Room::Ample | Room::Short => snapshot_rows::keep_chunk(&*self.data, group, sequence, rows),
+            Room::Scarce | Room::Full => {
+                Err(StorageError::NoSpace { detail: "the disk is nearly full".to_owned() })
+            }
+        };
+        if let Err(error) = kept {
+            receiving.remove(&group);
+            if matches!(error, StorageError::NoSpace { .. }) {
+                // Not a disk failure: free the space, and let the sender offer the snapshot again.
+                tracing::warn!(group = group.get(), %error, "no room for a snapshot");
+                self.discard(group);
+                self.rooms.discarded.store(true, Ordering::Release);
+            } else {
+                self.disk_failed(&error);
+            }
+            return self.refuse(from, id);
+        }
+        stream.next += 1;
+        stream.heard = self.clock.mono();
+        if !last {
+            let next = stream.next;
+            return self.reply(from, id, SnapshotVerdict::Received(next));
+        }
+        let complete = receiving.remove(&group).expect("its last chunk was just taken");
+        // Reserve the spans under the lock, before another stream of the group can start.
+        let Some(installing) = self.claim(&complete) else {
+            self.discard(group);
+            return self.refuse(from, id);
+        };
+        drop(receiving);
+        // Ends with the installation, which is bounded by the size of a shard.
+        self.in_background(format!("install-{group}"), Hurry::Some, async move {
+            let inner = installing.inner.clone();
+            let is_installed = inner.install(&complete).await.unwrap_or_else(|error| {
+                inner.disk_failed(&error);
+                false
+            });
+            drop(installing);
+            if is_installed {
+                inner.reply(complete.from, complete.id, SnapshotVerdict::Installed);
+            } else {
+                inner.refuse(complete.from, complete.id);
+            }
+        });
+    }
+}

@@ -1,0 +1,286 @@
+//! The sender of a snapshot: offers it, streams its chunks, and resumes after a broken connection.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use meridian_keys::version;
+use meridian_paxos::MemberKind;
+use meridian_rpc::peer::{PeerMessage, SnapshotBeside, SnapshotPart, SnapshotRow, SnapshotVerdict};
+use meridian_storage::{Engine, Family, Reader, StorageError};
+use meridian_types::{GroupId, NodeId, Span};
+use tokio::sync::mpsc;
+
+use super::{Heard, PATIENCE, Sending, place_of};
+use crate::background::Hurry;
+use crate::inner::Inner;
+use crate::node::groups;
+use crate::snapshot_rows::{Chunks, Contents, Place};
+
+/// Most unacknowledged chunks: 4 MiB, which fills a link of 100 ms at 40 MB/s.
+const WINDOW: u32 = 16;
+
+/// Streams that one node sends at a time.
+const STREAMS_MAX: usize = 4;
+
+/// Poll interval while the sender waits for a reconnection.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Poll interval while the sender waits for a witness's snapshot to be settled.
+const SETTLED_PAUSE: Duration = Duration::from_millis(5);
+
+/// Why a stream ended without an installed snapshot.
+#[derive(Debug, thiserror::Error)]
+enum StreamError {
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error("receiver does not want it")]
+    Refused,
+    #[error("receiver is gone or silent")]
+    Lost,
+    #[error("no replica of the group lives here any more")]
+    NoReplica,
+    #[error("other snapshots are being put in place here")]
+    Busy,
+    #[error("the replica here has no data")]
+    NoData,
+    #[error("voters lack what the witness would drop")]
+    Unsettled,
+}
+
+impl Inner {
+    pub(crate) fn on_unknown_group(self: &Arc<Self>, from: NodeId, group: GroupId) {
+        let Some(cell) = self.cell(group) else { return };
+        // Followers send a snapshot too: the group may need the new replica to elect a leader. If the peer was removed
+        // earlier, it accepts only a descriptor newer than the removal.
+        let core = cell.core.lock();
+        let is_member = core.replica.descriptor().replicas.iter().any(|(node, _)| *node == from);
+        drop(core);
+        if is_member {
+            self.start_snapshot(group, from);
+        }
+    }
+
+    /// Streams a snapshot of `group` to `to`, unless one is under way.
+    pub(crate) fn start_snapshot(self: &Arc<Self>, group: GroupId, to: NodeId) {
+        if self.is_stopped() || self.cell(group).is_some_and(|cell| cell.core.lock().replica.is_distrusted())
+        {
+            return;
+        }
+        let id = self.next_call.fetch_add(1, Ordering::Relaxed);
+        // Bounded by the chunks under way.
+        let (sender, heard) = mpsc::unbounded_channel();
+        {
+            let mut sending = self.snapshots.sending.lock();
+            let is_under_way = sending.values().any(|s| s.to == to && s.group == group);
+            if is_under_way || sending.len() >= STREAMS_MAX {
+                return;
+            }
+            sending.insert(id, Sending { to, group, heard: sender });
+        }
+        let inner = self.clone();
+        // Ends when the peer is lost for too long or the node stops.
+        self.in_background(format!("snapshot-{group}-{to}"), Hurry::Some, async move {
+            match inner.stream(id, group, to, heard).await {
+                Ok(()) => inner.counters.snapshots_sent.add(1),
+                Err(error) => {
+                    tracing::info!(group = group.get(), to = to.get(), %error, "snapshot not installed");
+                }
+            }
+            inner.snapshots.sending.lock().remove(&id);
+        });
+    }
+
+    async fn stream(
+        &self,
+        id: u64,
+        group: GroupId,
+        to: NodeId,
+        mut heard: Hearing,
+    ) -> Result<(), StreamError> {
+        let (snapshot, is_quiet) = {
+            let installing = self.snapshots.installing.lock();
+            (self.data.snapshot(), installing.is_empty())
+        };
+        let main = part_of(&*snapshot, group)?.ok_or(StreamError::NoReplica)?;
+        let mut parts = vec![Contents::of(&*snapshot, &main, to)?];
+        self.until_settled(&main, to).await?;
+        let mut beside = None;
+        let bytes = |parts: &[Contents]| parts.iter().map(|part| part.approximate_bytes(&*self.data)).sum();
+        let mut size = bytes(&parts);
+        self.offer(to, id, main.clone(), None, size);
+        // Start positions of the chunks that may have to be resent: the first, and the unacknowledged ones.
+        let mut begins: BTreeMap<u32, Place> = BTreeMap::from([(0, Place::default())]);
+        let mut received = match hear(&mut heard).await? {
+            Heard::Reply(SnapshotVerdict::Received(next)) => next,
+            Heard::Reply(SnapshotVerdict::Narrows(_)) if !is_quiet => return Err(StreamError::Busy),
+            Heard::Reply(SnapshotVerdict::Narrows(span)) => {
+                let heirs = heirs(&*snapshot, group, &span, to)?;
+                for heir in &heirs {
+                    parts.push(Contents::of(&*snapshot, heir, to)?);
+                }
+                beside = Some(SnapshotBeside { span, parts: heirs });
+                size = bytes(&parts);
+                self.offer(to, id, main.clone(), beside.clone(), size);
+                0
+            }
+            Heard::Reply(SnapshotVerdict::Refused) => return Err(StreamError::Refused),
+            Heard::Reply(SnapshotVerdict::Installed) | Heard::PeerLost => return Err(StreamError::Lost),
+        };
+        let mut chunks = Chunks::new(&*snapshot, parts);
+        let is_paced = self.snapshots.pace.lock().holds_back(&main.descriptor, to);
+        let mut sequence = 0;
+        let mut is_waiting = beside.is_some();
+        loop {
+            let is_open = !is_waiting && sequence - received < WINDOW;
+            let begin = chunks.at.clone();
+            if is_open && let Some((rows, last)) = chunks.next()? {
+                if is_paced {
+                    self.keep_pace(&rows).await;
+                }
+                begins.insert(sequence, begin);
+                self.send(to, PeerMessage::SnapshotChunk { id, group, sequence, rows, last });
+                sequence += 1;
+                continue;
+            }
+            match hear(&mut heard).await? {
+                Heard::Reply(SnapshotVerdict::Received(next)) if is_waiting => {
+                    is_waiting = false;
+                    chunks.at = begins.get(&next).ok_or(StreamError::Lost)?.clone();
+                    (sequence, received) = (next, next);
+                }
+                Heard::Reply(SnapshotVerdict::Received(next)) => {
+                    received = received.max(next);
+                    begins.retain(|sequence, _| *sequence == 0 || *sequence >= received);
+                }
+                Heard::Reply(SnapshotVerdict::Installed) => return Ok(()),
+                Heard::Reply(SnapshotVerdict::Refused | SnapshotVerdict::Narrows(_)) => {
+                    return Err(StreamError::Refused);
+                }
+                Heard::PeerLost => {
+                    self.connected(to).await?;
+                    // Drop the events of the old connection.
+                    while heard.try_recv().is_ok() {}
+                    self.counters.snapshots_resumed.add(1);
+                    is_waiting = true;
+                    self.offer(to, id, main.clone(), beside.clone(), size);
+                }
+            }
+        }
+    }
+
+    async fn keep_pace(&self, rows: &[SnapshotRow]) {
+        let bytes = rows.iter().map(|row| row.key.len() + row.value.len()).sum();
+        let delay = self.snapshots.pace.lock().delay(bytes, self.clock.mono());
+        if delay > meridian_types::Duration::ZERO {
+            tokio::time::sleep(delay.into()).await;
+        }
+    }
+
+    /// If the receiver is a witness, waits until the snapshot's slot is settled. An existing witness would refuse it
+    /// before that, because it must keep the entries that a voter may lack.
+    async fn until_settled(&self, main: &SnapshotPart, to: NodeId) -> Result<(), StreamError> {
+        if !main.descriptor.replicas.contains(&(to, MemberKind::Witness)) {
+            return Ok(());
+        }
+        let begun = self.clock.mono();
+        loop {
+            let cell = self.cell(main.descriptor.group).ok_or(StreamError::NoReplica)?;
+            let (settled, leads) = {
+                let core = cell.core.lock();
+                (core.replica.settled(), core.is_leading)
+            };
+            if settled >= main.applied || !leads {
+                return Ok(());
+            }
+            if self.is_stopped() || self.clock.mono().since(begun) > PATIENCE.into() {
+                return Err(StreamError::Unsettled);
+            }
+            tokio::time::sleep(SETTLED_PAUSE).await;
+        }
+    }
+
+    /// Waits until there is a connection again.
+    async fn connected(&self, to: NodeId) -> Result<(), StreamError> {
+        let begun = self.clock.mono();
+        while !self.transport.is_live(to) {
+            if self.is_stopped() || self.clock.mono().since(begun) > PATIENCE.into() {
+                return Err(StreamError::Lost);
+            }
+            tokio::time::sleep(RECONNECT_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    fn offer(&self, to: NodeId, id: u64, main: SnapshotPart, beside: Option<SnapshotBeside>, bytes: u64) {
+        let SnapshotPart { descriptor, applied } = main;
+        self.send(to, PeerMessage::SnapshotOffer { id, descriptor, applied, beside, bytes });
+    }
+
+    pub(crate) fn on_snapshot_reply(&self, from: NodeId, id: u64, verdict: SnapshotVerdict) {
+        let sending = self.snapshots.sending.lock();
+        if let Some(stream) = sending.get(&id).filter(|s| s.to == from) {
+            // The stream may have ended meanwhile.
+            stream.heard.send(Heard::Reply(verdict)).ok();
+        }
+    }
+}
+
+type Hearing = mpsc::UnboundedReceiver<Heard>;
+
+async fn hear(heard: &mut Hearing) -> Result<Heard, StreamError> {
+    let next = tokio::time::timeout(PATIENCE, heard.recv()).await;
+    next.ok().flatten().ok_or(StreamError::Lost)
+}
+
+impl Contents {
+    /// The size on the sender's disk.
+    fn approximate_bytes(&self, engine: &dyn Engine) -> u64 {
+        match self {
+            Contents::Rows(_, span) => engine.approximate_bytes(Family::Data, &version::versions_in(span)),
+            Contents::Given(_) => 0,
+        }
+    }
+
+    /// The contents to send to `to`: the group's rows, or only its position if `to` holds no data. Fails if the local
+    /// replica has no data.
+    fn of(reader: &dyn Reader, part: &SnapshotPart, to: NodeId) -> Result<Contents, StreamError> {
+        let (group, span) = place_of(part);
+        let has_data = |(node, kind): &(NodeId, MemberKind)| *node == to && kind.holds_data();
+        let recovered = meridian_shard::recover(reader, group)?;
+        match (part.descriptor.replicas.iter().any(has_data), recovered.is_some_and(|r| r.holds_data)) {
+            (_, false) => Err(StreamError::NoData),
+            (true, true) => Ok(Contents::Rows(group, span)),
+            (false, true) => {
+                let row =
+                    |(family, key, value): (Family, _, _)| SnapshotRow { family: family as u32, key, value };
+                let rows = meridian_shard::dataless_rows(reader, group)?;
+                Ok(Contents::Given(rows.into_iter().map(row).collect()))
+            }
+        }
+    }
+}
+
+fn part_of(reader: &dyn Reader, group: GroupId) -> Result<Option<SnapshotPart>, StorageError> {
+    let recovered = meridian_shard::recover(reader, group)?;
+    Ok(recovered.map(|r| SnapshotPart { descriptor: r.descriptor, applied: r.applied }))
+}
+
+/// The other local groups that lie within `span` and have `to` as a member.
+fn heirs(
+    reader: &dyn Reader,
+    group: GroupId,
+    span: &Span,
+    to: NodeId,
+) -> Result<Vec<SnapshotPart>, StorageError> {
+    let mut found = Vec::new();
+    for other in groups(reader)?.into_iter().filter(|other| *other != group) {
+        let Some(part) = part_of(reader, other)? else { continue };
+        let is_member = part.descriptor.replicas.iter().any(|(node, _)| *node == to);
+        if is_member && span.contains_span(&part.descriptor.span) {
+            found.push(part);
+        }
+    }
+    Ok(found)
+}

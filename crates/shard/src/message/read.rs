@@ -1,0 +1,140 @@
+//! The parts of a read request and of its response.
+
+use bytes::Bytes;
+use meridian_types::{ChangePosition, ChangesPage, Key, KeyValues, Span, Timestamp};
+
+use super::TxnRef;
+
+/// How strong a lock is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
+pub enum LockMode {
+    /// For reads; compatible with itself.
+    Shared,
+    /// For writes, and for reads that precede one.
+    Exclusive,
+}
+
+/// What to do when a lock is not free.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum WaitPolicy {
+    /// Wound-wait: wound younger holders, wait for older ones.
+    #[default]
+    Wait,
+    /// Answer [`ShardError::WouldBlock`](super::ShardError::WouldBlock) (SELECT ... FOR UPDATE NOWAIT).
+    NoWait,
+    /// Leave locked rows out of the result (SKIP LOCKED).
+    SkipLocked {
+        /// For point reads: lock at most this many free rows, and skip the rest.
+        most: u32,
+        /// For point reads: also skip rows that changed after this timestamp.
+        since: Timestamp,
+    },
+}
+
+impl WaitPolicy {
+    /// Skips locked rows only.
+    pub const SKIP_LOCKED: WaitPolicy = WaitPolicy::SkipLocked { most: u32::MAX, since: Timestamp::MAX };
+}
+
+/// How a read is isolated.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReadMode {
+    /// Under two-phase locking, at the leader, the newest version.
+    Locking { txn: TxnRef, mode: LockMode, wait: WaitPolicy },
+    /// Lock-free at the leader, at a timestamp of its choice that is at or above every transaction answered before
+    /// the request. Only when one shard holds all that the statement reads.
+    Strong,
+    /// Lock-free at any replica whose safe time reaches this timestamp; waits for it, asking the leader if needed.
+    At(Timestamp),
+}
+
+/// One read of a request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ReadOp {
+    /// One key.
+    Get(Key),
+    /// A page of a span. Under locking, the part of the span up to the end of the page is locked.
+    Scan {
+        span: Span,
+        /// Descending order.
+        reverse: bool,
+        /// At most this many rows; see `limits::SCAN_PAGE_ROWS`.
+        limit_rows: usize,
+        /// Stop once this many bytes are collected (at least one row is returned).
+        limit_bytes: usize,
+    },
+    /// Checks whether the span has changed since an earlier read at `since`. A locking read locks the whole span, so
+    /// that the answer stays true (docs/decisions/0041).
+    Changed {
+        span: Span,
+        /// The timestamp of the earlier read.
+        since: Timestamp,
+    },
+    /// The changes committed to a span between two positions. A leader tracks recently written keys, and reads only
+    /// those if it can.
+    Changes {
+        span: Span,
+        /// Exclusive lower bound.
+        after: ChangePosition,
+        /// Inclusive upper bound; not above the timestamp of the read.
+        end: ChangePosition,
+        /// Size limit of the reply. A single change may exceed it.
+        max_bytes: usize,
+    },
+    /// A checksum of the first rows of a span, for comparing replicas.
+    Digest {
+        span: Span,
+        /// The digest ends with the row that reaches this size.
+        limit_bytes: usize,
+    },
+}
+
+impl ReadOp {
+    /// The span that is read; `None` for a point read.
+    pub(crate) fn span(&self) -> Option<&Span> {
+        match self {
+            ReadOp::Get(_) => None,
+            ReadOp::Scan { span, .. }
+            | ReadOp::Changed { span, .. }
+            | ReadOp::Changes { span, .. }
+            | ReadOp::Digest { span, .. } => Some(span),
+        }
+    }
+}
+
+/// A checksum over part of a span. Equal replicas give equal digests.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Digest {
+    /// CRC-32C of the length-prefixed keys and values.
+    pub checksum: u32,
+    /// How many rows it covers.
+    pub rows: u64,
+    /// The size of their keys and values.
+    pub bytes: u64,
+    /// The first row that it does not cover.
+    pub rest: Option<Key>,
+}
+
+/// What one read found.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ReadResult {
+    /// For [`ReadOp::Get`].
+    Value(Option<Bytes>),
+    /// For [`ReadOp::Scan`]: rows in the order asked for, and what is left of the span.
+    Rows {
+        rows: KeyValues,
+        /// The rest, `None` when the scan is complete.
+        resume: Option<Span>,
+    },
+    /// For [`ReadOp::Changed`].
+    Changed(bool),
+    /// For [`ReadOp::Digest`].
+    Digest(Digest),
+    /// For [`ReadOp::Changes`]: the first changes of the keys before `rest`.
+    Changes {
+        /// In the order of changes.
+        page: ChangesPage,
+        /// Keys that were not looked at.
+        rest: Option<Span>,
+    },
+}
