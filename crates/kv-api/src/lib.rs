@@ -33,7 +33,7 @@ pub use fragment::{FragmentPage, FragmentRequest, Stretch};
 pub use memory::{MemoryClock, MemoryKv};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
 pub use usage::{Usage, Use};
-pub use view::{Met, View};
+pub use view::{ReadCheck, View};
 
 use std::pin::Pin;
 use std::sync::Arc;

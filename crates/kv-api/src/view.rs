@@ -16,17 +16,17 @@ use meridian_types::{Span, Timestamp};
 use crate::{KvError, Newer, Reads, SpanSet};
 
 /// Most spans in a read set. Beyond that, neighbours are merged, which can cause false conflicts but misses none.
-const NOTED_MAX: usize = 4096;
+const READ_SET_SPANS_MAX: usize = 4096;
 
 /// What the transaction must do after a locking read, which may have returned a row newer than its snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Met {
+pub enum ReadCheck {
     /// Nothing: the read is consistent with the isolation level.
-    Fits,
+    Valid,
     /// Check that the read set is unchanged, and advance the snapshot.
-    Compare,
-    Statement,
-    Transaction,
+    Revalidate,
+    RestartStatement,
+    RestartTransaction,
 }
 
 /// The plain reads of one transaction.
@@ -40,11 +40,11 @@ pub struct View {
     is_old: bool,
     /// The current statement also reads the rows that it will write without locks.
     leaves_locks: bool,
-    noted: SpanSet,
+    read_set: SpanSet,
     /// The newest version that was read under a lock.
     newest: Timestamp,
     /// Snapshot of the current statement's SKIP LOCKED reads; never older than the statement.
-    skimmed: Option<Timestamp>,
+    skip_locked_at: Option<Timestamp>,
     /// No read of an earlier statement ties the transaction to its snapshot.
     is_fresh: bool,
     /// The current statement has written.
@@ -69,12 +69,12 @@ impl View {
         self.is_fresh = match self.mode {
             Reads::Statement => true,
             Reads::Snapshot => self.at.is_none(),
-            Reads::Locked | Reads::Proved => self.noted.is_empty(),
+            Reads::Locked | Reads::Proved => self.read_set.is_empty(),
         };
         if self.is_fresh {
             self.at = None;
         }
-        self.skimmed = None;
+        self.skip_locked_at = None;
         self.has_written = false;
         self.is_outdated = false;
     }
@@ -96,22 +96,26 @@ impl View {
     }
 
     /// The snapshot in which a SKIP LOCKED read looks for candidate rows.
-    pub fn skim(
+    pub fn skip_locked_snapshot(
         &mut self,
         latest: impl FnOnce() -> Result<Timestamp, KvError>,
     ) -> Result<Timestamp, KvError> {
         if matches!(self.mode, Reads::Snapshot | Reads::Statement) {
             return Ok(self.snapshot(latest)?.expect("these levels read snapshots"));
         }
-        if self.skimmed.is_none() {
-            self.skimmed = Some(latest()?.max(self.newest));
+        if self.skip_locked_at.is_none() {
+            self.skip_locked_at = Some(latest()?.max(self.newest));
         }
-        Ok(self.skimmed.expect("it was just chosen"))
+        Ok(self.skip_locked_at.expect("it was just chosen"))
     }
 
     /// The timestamp at which the SKIP LOCKED candidates were read.
-    pub fn skimmed(&self) -> Timestamp {
-        let at = if matches!(self.mode, Reads::Snapshot | Reads::Statement) { self.at } else { self.skimmed };
+    pub fn skip_locked_at(&self) -> Timestamp {
+        let at = if matches!(self.mode, Reads::Snapshot | Reads::Statement) {
+            self.at
+        } else {
+            self.skip_locked_at
+        };
         at.unwrap_or(Timestamp::MAX)
     }
 
@@ -123,39 +127,39 @@ impl View {
             return false;
         }
         if self.mode == Reads::Proved {
-            self.noted.insert(span);
-            if self.noted.len() > NOTED_MAX {
-                self.noted.coarsen();
+            self.read_set.insert(span);
+            if self.read_set.len() > READ_SET_SPANS_MAX {
+                self.read_set.coarsen();
             }
         }
         true
     }
 
     /// Checks a locking read against the snapshot. `newest` bounds the timestamps of the rows that it returned.
-    pub fn meet(&mut self, newest: Timestamp, newer: Newer) -> Met {
+    pub fn check_locked_read(&mut self, newest: Timestamp, newer: Newer) -> ReadCheck {
         self.newest = self.newest.max(newest);
         if self.at.is_none_or(|at| newest <= at) {
-            return Met::Fits;
+            return ReadCheck::Valid;
         }
         match self.mode {
-            Reads::Proved if !self.noted.is_empty() => Met::Compare,
+            Reads::Proved if !self.read_set.is_empty() => ReadCheck::Revalidate,
             Reads::Proved => {
                 self.at = None;
-                Met::Fits
+                ReadCheck::Valid
             }
-            Reads::Snapshot if newer != Newer::Fits => self.outdate(),
-            Reads::Statement if newer == Newer::Conflicts => self.outdate(),
-            Reads::Locked | Reads::Snapshot | Reads::Statement => Met::Fits,
+            Reads::Snapshot if newer != Newer::Fits => self.invalidate(),
+            Reads::Statement if newer == Newer::Conflicts => self.invalidate(),
+            Reads::Locked | Reads::Snapshot | Reads::Statement => ReadCheck::Valid,
         }
     }
 
     /// Handles stale reads. Restarting the statement is enough if it made all of the reads and has not written.
-    pub fn outdate(&mut self) -> Met {
+    pub fn invalidate(&mut self) -> ReadCheck {
         if !self.is_fresh || self.has_written {
-            return Met::Transaction;
+            return ReadCheck::RestartTransaction;
         }
         self.is_outdated = true;
-        Met::Statement
+        ReadCheck::RestartStatement
     }
 
     /// If the current statement must be restarted, clears the snapshot and the read set, and returns `true`.
@@ -164,7 +168,7 @@ impl View {
             return false;
         }
         self.at = None;
-        self.noted = SpanSet::default();
+        self.read_set = SpanSet::default();
         self.begin_statement();
         true
     }
@@ -176,15 +180,15 @@ impl View {
 
     /// The inputs for advancing the snapshot: its timestamp, the read set, and the target timestamp.
     pub fn to_compare(&self, latest: Timestamp) -> Option<(Timestamp, SpanSet, Timestamp)> {
-        let at = self.at.filter(|_| !self.noted.is_empty())?;
-        Some((at, self.noted.clone(), latest.max(self.newest).max(at)))
+        let at = self.at.filter(|_| !self.read_set.is_empty())?;
+        Some((at, self.read_set.clone(), latest.max(self.newest).max(at)))
     }
 
     /// Advances the snapshot after `compared` was found unchanged between `from` and `to`. Returns `false` if the
     /// snapshot or the read set changed during the comparison.
     #[must_use]
-    pub fn move_up(&mut self, from: Timestamp, to: Timestamp, compared: &SpanSet) -> bool {
-        let is_all = self.at == Some(from) && self.noted.iter().eq(compared.iter());
+    pub fn advance_snapshot(&mut self, from: Timestamp, to: Timestamp, compared: &SpanSet) -> bool {
+        let is_all = self.at == Some(from) && self.read_set.iter().eq(compared.iter());
         if is_all {
             self.at = Some(to);
             self.is_old = false;
@@ -194,11 +198,11 @@ impl View {
 
     /// Takes the read set for validation. Under [`Reads::Proved`] all later reads lock.
     pub fn take(&mut self) -> Option<(Timestamp, SpanSet)> {
-        let noted = std::mem::take(&mut self.noted);
+        let read_set = std::mem::take(&mut self.read_set);
         if self.mode == Reads::Proved {
             self.mode = Reads::Locked;
         }
-        self.at.filter(|_| !noted.is_empty()).map(|at| (at, noted))
+        self.at.filter(|_| !read_set.is_empty()).map(|at| (at, read_set))
     }
 
     /// See [`KvTxn::leave_locks`](crate::KvTxn::leave_locks).
@@ -213,24 +217,24 @@ impl View {
 
     /// True if rows were read at a snapshot older than the transaction. They need validation even without writes.
     pub fn is_old(&self) -> bool {
-        self.is_old && !self.noted.is_empty()
+        self.is_old && !self.read_set.is_empty()
     }
 
     /// The read set that the commit must validate.
-    pub fn noted(&self) -> &SpanSet {
-        &self.noted
+    pub fn read_set(&self) -> &SpanSet {
+        &self.read_set
     }
 
-    pub fn has_noted(&self) -> bool {
-        !self.noted.is_empty()
+    pub fn has_read_set(&self) -> bool {
+        !self.read_set.is_empty()
     }
 
     /// The snapshot timestamp, if it also binds later statements.
-    pub fn lasting(&self) -> Option<Timestamp> {
+    pub fn fixed_snapshot(&self) -> Option<Timestamp> {
         match self.mode {
             Reads::Locked | Reads::Statement => None,
             Reads::Snapshot => self.at,
-            Reads::Proved => self.at.filter(|_| !self.noted.is_empty()),
+            Reads::Proved => self.at.filter(|_| !self.read_set.is_empty()),
         }
     }
 
@@ -245,7 +249,7 @@ impl View {
             Reads::Locked | Reads::Statement => true,
             Reads::Snapshot => self.at.is_none(),
             Reads::Proved => {
-                if self.noted.is_empty() {
+                if self.read_set.is_empty() {
                     self.at = None;
                 }
                 self.at.is_none()
@@ -287,14 +291,14 @@ mod tests {
     #[test]
     fn a_newer_row_moves_the_snapshot_where_the_commit_proves() {
         let mut view = view(Reads::Proved);
-        assert_eq!(view.meet(ts(5), Newer::Counts), Met::Fits);
+        assert_eq!(view.check_locked_read(ts(5), Newer::Counts), ReadCheck::Valid);
         assert_eq!(read(&mut view, 3), Some(ts(5)), "never below what was seen under a lock");
-        assert_eq!(view.meet(ts(5), Newer::Counts), Met::Fits);
-        assert_eq!(view.meet(ts(8), Newer::Counts), Met::Compare);
+        assert_eq!(view.check_locked_read(ts(5), Newer::Counts), ReadCheck::Valid);
+        assert_eq!(view.check_locked_read(ts(8), Newer::Counts), ReadCheck::Revalidate);
         let (from, spans, to) = view.to_compare(ts(7)).unwrap();
         assert_eq!((from, to), (ts(5), ts(8)));
-        assert!(view.move_up(from, to, &spans));
-        assert_eq!(view.meet(ts(8), Newer::Counts), Met::Fits);
+        assert!(view.advance_snapshot(from, to, &spans));
+        assert_eq!(view.check_locked_read(ts(8), Newer::Counts), ReadCheck::Valid);
         assert!(!view.note(from, point("b")), "what was read before the move is read again");
     }
 
@@ -303,19 +307,19 @@ mod tests {
         for mode in [Reads::Proved, Reads::Snapshot, Reads::Statement] {
             let mut view = view(mode);
             read(&mut view, 3);
-            assert_eq!(view.outdate(), Met::Statement, "{mode:?}");
+            assert_eq!(view.invalidate(), ReadCheck::RestartStatement, "{mode:?}");
             assert!(view.begin_again());
             assert_eq!(read(&mut view, 9), Some(ts(9)));
             view.begin_statement();
             read(&mut view, 20);
             let again = mode == Reads::Statement;
-            assert_eq!(view.outdate() == Met::Statement, again, "{mode:?}");
+            assert_eq!(view.invalidate() == ReadCheck::RestartStatement, again, "{mode:?}");
             assert_eq!(view.begin_again(), again);
         }
         let mut view = view(Reads::Statement);
         read(&mut view, 3);
         view.wrote();
-        assert_eq!(view.outdate(), Met::Transaction, "its writes would be made twice");
+        assert_eq!(view.invalidate(), ReadCheck::RestartTransaction, "its writes would be made twice");
     }
 
     #[test]
@@ -323,11 +327,11 @@ mod tests {
         for mode in [Reads::Snapshot, Reads::Statement] {
             let mut view = view(mode);
             read(&mut view, 3);
-            assert_eq!(view.meet(ts(8), Newer::Fits), Met::Fits);
-            assert_eq!(view.meet(ts(2), Newer::Conflicts), Met::Fits, "this one is not");
-            let by_key = if mode == Reads::Snapshot { Met::Statement } else { Met::Fits };
-            assert_eq!(view.meet(ts(8), Newer::Counts), by_key);
-            assert_eq!(view.meet(ts(8), Newer::Conflicts), Met::Statement);
+            assert_eq!(view.check_locked_read(ts(8), Newer::Fits), ReadCheck::Valid);
+            assert_eq!(view.check_locked_read(ts(2), Newer::Conflicts), ReadCheck::Valid, "this one is not");
+            let by_key = if mode == Reads::Snapshot { ReadCheck::RestartStatement } else { ReadCheck::Valid };
+            assert_eq!(view.check_locked_read(ts(8), Newer::Counts), by_key);
+            assert_eq!(view.check_locked_read(ts(8), Newer::Conflicts), ReadCheck::RestartStatement);
         }
     }
 
@@ -335,8 +339,8 @@ mod tests {
     fn what_is_taken_for_the_proof_is_read_under_locks_from_then_on() {
         let mut view = view(Reads::Proved);
         read(&mut view, 3);
-        let (at, noted) = view.take().unwrap();
-        assert_eq!((at, noted.len()), (ts(3), 1));
+        let (at, read_set) = view.take().unwrap();
+        assert_eq!((at, read_set.len()), (ts(3), 1));
         assert_eq!(read(&mut view, 9), None);
         assert!(view.take().is_none());
     }
@@ -345,9 +349,12 @@ mod tests {
     fn those_who_skip_locked_rows_look_at_the_present() {
         let mut view = view(Reads::Proved);
         read(&mut view, 3);
-        assert_eq!(view.skim(|| Ok(ts(9))).unwrap(), ts(9));
-        assert_eq!((view.skim(|| Ok(ts(12))).unwrap(), view.skimmed()), (ts(9), ts(9)));
+        assert_eq!(view.skip_locked_snapshot(|| Ok(ts(9))).unwrap(), ts(9));
+        assert_eq!(
+            (view.skip_locked_snapshot(|| Ok(ts(12))).unwrap(), view.skip_locked_at()),
+            (ts(9), ts(9))
+        );
         view.begin_statement();
-        assert_eq!(view.skim(|| Ok(ts(12))).unwrap(), ts(12));
+        assert_eq!(view.skip_locked_snapshot(|| Ok(ts(12))).unwrap(), ts(12));
     }
 }

@@ -31,10 +31,10 @@ use tokio::time::Instant;
 use crate::gateway::Core;
 use crate::limits;
 use crate::meta::{ROOT_GROUP, Wanted};
-use crate::news::News;
-use crate::patience::Patience;
 use crate::planted::Planted;
 use crate::router::Shard;
+use crate::shard_update::ShardUpdate;
+use crate::wait_limits::WaitLimits;
 
 /// Why a shard did not answer what it was asked.
 #[derive(Debug)]
@@ -50,13 +50,13 @@ pub(crate) enum Failure {
 }
 
 /// The result of one round of a leader search.
-enum Found {
+enum SearchResult {
     Leader(NodeId),
     /// No node that was asked has a replica.
     NoReplica,
     /// Some nodes have no replica, and none of the others leads.
-    Fewer,
-    Nothing,
+    SomeMissing,
+    NoLeader,
 }
 
 /// Whether a request may be sent again after a connection broke.
@@ -151,7 +151,7 @@ pub(crate) struct Tries {
     count: u32,
     /// When a leader first refused the request because of its disk.
     no_room: Option<Instant>,
-    pub(crate) patience: Patience,
+    pub(crate) wait_limits: WaitLimits,
 }
 
 impl Tries {
@@ -160,11 +160,11 @@ impl Tries {
     }
 
     pub(crate) fn within(within: Duration) -> Self {
-        Tries { within, failing: None, count: 0, no_room: None, patience: Patience::default() }
+        Tries { within, failing: None, count: 0, no_room: None, wait_limits: WaitLimits::default() }
     }
 
-    pub(crate) fn with(patience: &Patience) -> Self {
-        Tries { patience: patience.clone(), ..Tries::new() }
+    pub(crate) fn with(wait_limits: &WaitLimits) -> Self {
+        Tries { wait_limits: wait_limits.clone(), ..Tries::new() }
     }
 
     /// Backs off exponentially, or fails once the time limit is reached.
@@ -181,7 +181,7 @@ impl Tries {
     ) -> Result<T, KvError> {
         let now = Instant::now();
         let (began, _) = *self.failing.get_or_insert((now, now));
-        let other = self.patience.unless_stopped(other);
+        let other = self.wait_limits.unless_stopped(other);
         let done = tokio::time::timeout_at(began + self.within, other).await;
         done.unwrap_or_else(|_| Err(KvError::Unavailable { detail: detail.into() }))
     }
@@ -192,7 +192,7 @@ impl Tries {
         if now - *self.no_room.get_or_insert(now) >= limits::ROOM_PATIENCE {
             return Err(KvError::DiskFull);
         }
-        self.patience.unless_stopped(tokio::time::sleep(core.jitter(limits::OVERLOAD_PAUSE))).await
+        self.wait_limits.unless_stopped(tokio::time::sleep(core.jitter(limits::OVERLOAD_PAUSE))).await
     }
 
     async fn pause_for(&mut self, core: &Core, pause: Duration, detail: &'static str) -> Result<(), KvError> {
@@ -207,7 +207,7 @@ impl Tries {
         if now - began >= self.within {
             return Err(KvError::Unavailable { detail: detail.into() });
         }
-        self.patience.unless_stopped(tokio::time::sleep(core.jitter(pause))).await
+        self.wait_limits.unless_stopped(tokio::time::sleep(core.jitter(pause))).await
     }
 }
 
@@ -219,7 +219,7 @@ impl Core {
         node: NodeId,
         group: GroupId,
         request: Request,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Option<Result<Response, CallError>> {
         let mut pending = match self.client.call(node, group, request) {
             Call::Ready(answer) => {
@@ -227,16 +227,16 @@ impl Core {
             }
             pending => pending,
         };
-        let mut cancel_at = patience.locks.map(|(_, timeout)| Instant::now() + timeout);
+        let mut cancel_at = wait_limits.locks.map(|(_, timeout)| Instant::now() + timeout);
         loop {
             let check_at = Instant::now() + limits::LIVENESS_CHECK;
             tokio::select! {
                 biased;
                 answer = &mut pending => return Some(answer),
-                () = patience.stopped() => return None,
+                () = wait_limits.stopped() => return None,
                 () = tokio::time::sleep_until(cancel_at.map_or(check_at, |at| at.min(check_at))) => {}
             }
-            if let Some((id, timeout)) = patience.locks
+            if let Some((id, timeout)) = wait_limits.locks
                 && cancel_at.is_some_and(|at| at <= Instant::now())
             {
                 // The original request gets the reply. Repeat the cancellation later, in case the request has not
@@ -257,7 +257,7 @@ impl Core {
         group: GroupId,
         request: Request,
     ) -> Result<Response, CallError> {
-        let answer = self.call(node, group, request, &Patience::default()).await;
+        let answer = self.call(node, group, request, &WaitLimits::default()).await;
         answer.expect("nothing ends a patient call but its answer")
     }
 
@@ -281,10 +281,10 @@ impl Core {
     ) -> Result<Response, Failure> {
         let (mut redirects, mut lost) = (0, 0);
         loop {
-            tries.patience.check().map_err(Failure::GaveUp)?;
+            tries.wait_limits.check().map_err(Failure::GaveUp)?;
             let node = self.leader_or_guess(shard);
             let asked = Instant::now();
-            let Some(answer) = self.call(node, shard.group(), make(), &tries.patience).await else {
+            let Some(answer) = self.call(node, shard.group(), make(), &tries.wait_limits).await else {
                 return Err(match resend {
                     Resend::IfRefused => Failure::Unanswered,
                     Resend::Always => Failure::GaveUp(KvError::Stopped),
@@ -331,8 +331,8 @@ impl Core {
                     redirects = 0;
                 }
                 ShardError::WrongShard { .. } => {
-                    let news = News::of_refusal(&error).expect("it brings a descriptor");
-                    self.router.learn_moved(shard, &news);
+                    let update = ShardUpdate::of_refusal(&error).expect("it brings a descriptor");
+                    self.router.learn_moved(shard, &update);
                     return Err(Failure::Moved);
                 }
                 ShardError::Overloaded => {
@@ -384,12 +384,12 @@ impl Core {
         while shard.leader().is_none() {
             let found = self.ask_members(shard).await;
             match found {
-                Found::Leader(leader) => {
+                SearchResult::Leader(leader) => {
                     shard.set_leader(leader);
                     self.refresh_if_unknown(shard, leader);
                     return Ok(());
                 }
-                Found::NoReplica => {
+                SearchResult::NoReplica => {
                     self.router.forget(shard);
                     // A map written by an older release may be several changes behind, so ask all nodes.
                     if shard.group() != ROOT_GROUP && !self.has(Planted::AskOldMembers) {
@@ -400,7 +400,7 @@ impl Core {
                     tries.pause(self, detail).await.map_err(Failure::GaveUp)?;
                     return Err(Failure::Moved);
                 }
-                Found::Fewer | Found::Nothing => {}
+                SearchResult::SomeMissing | SearchResult::NoLeader => {}
             }
             let may_have_moved = shard.group() != ROOT_GROUP && !self.has(Planted::AskOldMembers);
             if may_have_moved && read_map_at <= Instant::now() {
@@ -410,9 +410,10 @@ impl Core {
                     return Err(Failure::Moved);
                 }
                 // The shard may have been merged away without an update of the map. With one member down, that yields
-                // `Fewer` instead of `NoReplica`.
+                // `SomeMissing` instead of `NoReplica`.
                 let wanted = Wanted::Key(&shard.descriptor.span.start);
-                if matches!(found, Found::Fewer) && self.repair(wanted, &shard.descriptor).await {
+                if matches!(found, SearchResult::SomeMissing) && self.repair(wanted, &shard.descriptor).await
+                {
                     return Err(Failure::Moved);
                 }
                 read_map_at = Instant::now() + limits::READ_MAP_EVERY;
@@ -423,13 +424,13 @@ impl Core {
     }
 
     /// Probes all members at once, then the leaders that they name.
-    async fn ask_members(&self, shard: &Shard) -> Found {
+    async fn ask_members(&self, shard: &Shard) -> SearchResult {
         let mut asked: BTreeSet<NodeId> = self.router.candidates(shard).into_iter().collect();
         let mut probes: FuturesUnordered<_> = asked.iter().map(|node| self.probe(*node, shard)).collect();
         let mut unknown = 0;
         while let Some((node, answer)) = probes.next().await {
             match answer {
-                Ok(()) => return Found::Leader(node),
+                Ok(()) => return SearchResult::Leader(node),
                 Err(CallError::Shard(ShardError::UnknownGroup { .. })) => unknown += 1,
                 Err(CallError::Shard(ShardError::NotLeader { leader: Some(leader), .. }))
                     if !self.has(Planted::AskOldMembers) && asked.insert(leader) =>
@@ -440,9 +441,9 @@ impl Core {
             }
         }
         match unknown {
-            _ if unknown == asked.len() => Found::NoReplica,
-            0 => Found::Nothing,
-            _ => Found::Fewer,
+            _ if unknown == asked.len() => SearchResult::NoReplica,
+            0 => SearchResult::NoLeader,
+            _ => SearchResult::SomeMissing,
         }
     }
 

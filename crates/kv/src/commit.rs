@@ -27,10 +27,10 @@ use meridian_types::{Key, Span, Timestamp, TxnId};
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Core;
 use crate::limits::{CHUNK_BYTES, OUTCOME_WITHIN, STAGES_IN_FLIGHT};
-use crate::patience::Patience;
 use crate::router::Shard;
 use crate::two_phase::TwoPhase;
 use crate::txn::Touched;
+use crate::wait_limits::WaitLimits;
 
 /// Constraints on the commit timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -112,7 +112,7 @@ impl Core {
         id: TxnId,
         buffer: WriteBuffer,
         touched: impl IntoIterator<Item = Touched>,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Sent, KvError> {
         let (read, unanswered): (Vec<_>, Vec<_>) =
             touched.into_iter().partition(|t| t.registration.is_some());
@@ -122,7 +122,7 @@ impl Core {
             // Record the shard first, so that it gets the rollback if this future is dropped.
             self.live.touch(id, part.touched());
         }
-        try_join_all(parts.iter_mut().map(|part| self.stage(id, part, patience))).await?;
+        try_join_all(parts.iter_mut().map(|part| self.stage(id, part, wait_limits))).await?;
         Ok(Sent { parts, unanswered })
     }
 
@@ -132,10 +132,10 @@ impl Core {
         id: TxnId,
         sent: Sent,
         bounds: Bounds,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Timestamp, KvError> {
         let Sent { mut parts, unanswered } = sent;
-        let result = self.commit_parts(id, &mut parts, bounds, patience).await;
+        let result = self.commit_parts(id, &mut parts, bounds, wait_limits).await;
         let result = result.map_err(|failure| self.give_up(id, &parts, failure));
         self.roll_back(id, unanswered);
         result
@@ -149,25 +149,25 @@ impl Core {
         touched: impl IntoIterator<Item = Touched>,
         bounds: Bounds,
         reads: ReadSet,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Option<Timestamp>, KvError> {
         let (read, unanswered): (Vec<_>, Vec<_>) =
             touched.into_iter().partition(|t| t.registration.is_some());
         let result = if buffer.is_empty() {
-            self.end_reads(id, &read, patience).await.map(|()| None)
+            self.end_reads(id, &read, wait_limits).await.map(|()| None)
         } else {
             let writes = buffer.into_writes().map(|(key, value)| Write { key, value }).collect();
-            self.commit_writes(id, writes, &read, (bounds, reads), patience).await.map(Some)
+            self.commit_writes(id, writes, &read, (bounds, reads), wait_limits).await.map(Some)
         };
         self.roll_back(id, unanswered);
         result
     }
 
-    async fn end_reads(&self, id: TxnId, read: &[Touched], patience: &Patience) -> Result<(), KvError> {
+    async fn end_reads(&self, id: TxnId, read: &[Touched], wait_limits: &WaitLimits) -> Result<(), KvError> {
         let asks = read.iter().map(|Touched { shard, registration }| async {
             let txn = TxnRef { id, registration: *registration };
             let make = || Request::EndReads { txn };
-            match self.ask(shard, &mut Tries::with(patience), Resend::Always, &make).await {
+            match self.ask(shard, &mut Tries::with(wait_limits), Resend::Always, &make).await {
                 Ok(_) => Ok(()),
                 Err(failure) => Err(KvError::from(failure)),
             }
@@ -185,11 +185,11 @@ impl Core {
         mut writes: Vec<Write>,
         read: &[Touched],
         (bounds, reads): (Bounds, ReadSet),
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Timestamp, KvError> {
-        let mut tries = Tries::with(patience);
+        let mut tries = Tries::with(wait_limits);
         loop {
-            let parts = patience.unless_stopped(self.parts(writes, read, &mut tries)).await;
+            let parts = wait_limits.unless_stopped(self.parts(writes, read, &mut tries)).await;
             let mut parts = match parts {
                 Ok(Ok(parts)) => parts,
                 Ok(Err(error)) | Err(error) => {
@@ -206,7 +206,7 @@ impl Core {
                     return Err(KvError::Retry { reason: RetryReason::Changed });
                 }
             }
-            match (self.commit_parts(id, &mut parts, bounds, patience).await, &mut parts[..]) {
+            match (self.commit_parts(id, &mut parts, bounds, wait_limits).await, &mut parts[..]) {
                 (Ok(commit_ts), _) => return Ok(commit_ts),
                 // The transaction held no locks at this shard, so the writes can be routed again.
                 (Err(Failure::Moved), [part]) if part.staged == 0 && part.registration.is_none() => {
@@ -224,16 +224,16 @@ impl Core {
         id: TxnId,
         parts: &mut Vec<Part>,
         bounds: Bounds,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Timestamp, Failure> {
         // `Commit` cannot carry a lower bound for the timestamp; only `Decide` can.
         if let [part] = &mut parts[..]
             && bounds.min == Timestamp::ZERO
         {
-            return self.commit_one(id, part, bounds, patience).await;
+            return self.commit_one(id, part, bounds, wait_limits).await;
         }
         let parts = std::mem::take(parts);
-        let two_phase = TwoPhase::new(Arc::clone(self), id, parts, bounds, patience.clone());
+        let two_phase = TwoPhase::new(Arc::clone(self), id, parts, bounds, wait_limits.clone());
         // Finish even if the client disconnects: a prepared participant blocks other transactions until recovery.
         self.detached(two_phase.run()).await.map_err(Failure::GaveUp)
     }
@@ -289,9 +289,9 @@ impl Core {
         id: TxnId,
         part: &mut Part,
         bounds: Bounds,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Timestamp, Failure> {
-        self.stage(id, part, patience).await?;
+        self.stage(id, part, wait_limits).await?;
         let answer = loop {
             let make = || Request::Commit {
                 txn: part.txn(id),
@@ -301,28 +301,35 @@ impl Core {
                 since: bounds.since,
                 reads: part.reads.clone(),
             };
-            let mut tries = Tries::with(patience);
+            let mut tries = Tries::with(wait_limits);
             match self.ask(&part.shard, &mut tries, Resend::IfRefused, &make).await {
-                Err(Failure::Refused(ShardError::Unproven)) => self.compare_reads(id, part, patience).await?,
+                Err(Failure::Refused(ShardError::Unproven)) => {
+                    self.compare_reads(id, part, wait_limits).await?
+                }
                 answer => break answer,
             }
         };
         if let Ok(Response::Committed { waited, .. }) = &answer {
-            patience.note_commit_wait(*waited);
+            wait_limits.note_commit_wait(*waited);
         }
         let key = part.key.as_ref().expect("a shard that commits alone was written");
         self.committed(id, key, answer).await
     }
 
     /// Locks and validates the read set after the leader answered `Unproven`.
-    async fn compare_reads(&self, id: TxnId, part: &mut Part, patience: &Patience) -> Result<(), Failure> {
+    async fn compare_reads(
+        &self,
+        id: TxnId,
+        part: &mut Part,
+        wait_limits: &WaitLimits,
+    ) -> Result<(), Failure> {
         let ReadSet { since, spans } = std::mem::take(&mut part.reads);
         let ops: Vec<ReadOp> = spans.into_iter().map(|span| ReadOp::Changed { span, since }).collect();
         let (txn, mode, wait) = (part.txn(id), LockMode::Shared, WaitPolicy::Wait);
         let make = || Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops: ops.clone() };
-        let patience = Patience { locks: None, ..patience.clone() };
+        let wait_limits = WaitLimits { locks: None, ..wait_limits.clone() };
         let changed = Failure::GaveUp(KvError::Retry { reason: RetryReason::Changed });
-        match self.ask(&part.shard, &mut Tries::with(&patience), Resend::Always, &make).await? {
+        match self.ask(&part.shard, &mut Tries::with(&wait_limits), Resend::Always, &make).await? {
             Response::Read { results, registration: Some(registration), .. }
                 if part.registration.is_none_or(|known| known == registration)
                     && results.iter().all(|result| *result == ReadResult::Changed(false)) =>
@@ -386,7 +393,12 @@ impl Core {
 
     /// Replicates a big part's writes ahead of its commit, all but the last chunk of them. The first chunk goes alone
     /// where the shard does not know the transaction yet, since its answer has the registration for the others.
-    pub(crate) async fn stage(&self, id: TxnId, part: &mut Part, patience: &Patience) -> Result<(), Failure> {
+    pub(crate) async fn stage(
+        &self,
+        id: TxnId,
+        part: &mut Part,
+        wait_limits: &WaitLimits,
+    ) -> Result<(), Failure> {
         if !part.is_big() || part.staged > 0 {
             return Ok(());
         }
@@ -399,12 +411,12 @@ impl Core {
         if part.registration.is_none()
             && let Some((writes, chunk)) = chunks.next()
         {
-            part.registration = Some(self.stage_chunk(id, part, chunk, writes, patience).await?);
+            part.registration = Some(self.stage_chunk(id, part, chunk, writes, wait_limits).await?);
         }
         // Start heartbeats for this shard: if its locks expire, the staged chunks are lost too.
         self.live.touch(id, part.touched());
         let part = &*part;
-        let staged = chunks.map(|(writes, chunk)| self.stage_chunk(id, part, chunk, writes, patience));
+        let staged = chunks.map(|(writes, chunk)| self.stage_chunk(id, part, chunk, writes, wait_limits));
         let staged = stream::iter(staged);
         staged.buffer_unordered(STAGES_IN_FLIGHT).try_for_each(|_| async { Ok(()) }).await
     }
@@ -415,13 +427,13 @@ impl Core {
         part: &Part,
         chunk: u32,
         writes: Vec<Write>,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Registration, Failure> {
         let (first, last) = (writes.first(), writes.last());
         let (first, last) = first.zip(last).expect("a chunk has writes");
         let lock = Span::new(first.key.clone(), Some(last.key.next()));
         let make = || Request::Stage { txn: part.txn(id), chunk, lock: lock.clone(), writes: writes.clone() };
-        match self.ask(&part.shard, &mut Tries::with(patience), Resend::Always, &make).await? {
+        match self.ask(&part.shard, &mut Tries::with(wait_limits), Resend::Always, &make).await? {
             Response::Staged { registration }
                 if part.registration.is_none_or(|known| known == registration) =>
             {

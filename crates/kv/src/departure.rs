@@ -20,10 +20,10 @@ use meridian_types::{NodeId, Timestamp};
 use serde_json::{Value, json};
 
 use crate::admin::ClusterAdmin;
+use crate::annotations::{self, Annotation};
 use crate::membership::{has_spare_vote, kind_of, refuse, votes};
 use crate::meta::ROOT_GROUP;
 use crate::nodes;
-use crate::notes::{self, Note};
 use crate::planted::Planted;
 use crate::relocation::Ending;
 
@@ -43,7 +43,7 @@ fn still_leaving(note: Option<Value>, now: Timestamp) -> BTreeMap<u32, u64> {
 }
 
 /// Where a replica goes when its node is decommissioned.
-enum Way {
+enum Departure {
     To(NodeId),
     /// No node can take it, and the shard is as safe without it.
     Dropped,
@@ -51,21 +51,21 @@ enum Way {
 
 /// Picks the destination of the replica on `node`; `None` if the shard needs the replica and none of `nodes` can take
 /// it.
-fn way(
+fn plan_departure(
     shard: &ShardDescriptor,
     node: NodeId,
     nodes: &[NodeInfo],
     loads: &BTreeMap<NodeId, usize>,
-) -> Option<Way> {
+) -> Option<Departure> {
     let kind = kind_of(shard, node)?;
     if let Some(to) = destination(shard, node, nodes, loads) {
-        return Some(Way::To(to));
+        return Some(Departure::To(to));
     }
     if !kind.votes() || has_spare_vote(shard) {
-        return Some(Way::Dropped);
+        return Some(Departure::Dropped);
     }
     let learner = if kind.holds_data() { MemberKind::ReadOnly } else { MemberKind::Observer };
-    nodes.iter().find(|n| n.is_live && kind_of(shard, n.node) == Some(learner)).map(|n| Way::To(n.node))
+    nodes.iter().find(|n| n.is_live && kind_of(shard, n.node) == Some(learner)).map(|n| Departure::To(n.node))
 }
 
 /// Where a replica that leaves `node` goes; `None` where every live node has one of the shard.
@@ -94,7 +94,7 @@ impl ClusterAdmin {
         if self.gateway.core.has(Planted::ForgetLeaving) {
             return Ok(BTreeSet::new());
         }
-        let note = notes::get(&self.gateway, Note::Leaving, ROOT_GROUP).await?;
+        let note = annotations::get(&self.gateway, Annotation::Leaving, ROOT_GROUP).await?;
         let noted = still_leaving(note, self.gateway.core.now()?.earliest());
         let mut leaving = nodes::gone(&self.gateway).await?;
         leaving.extend(noted.into_keys().map(NodeId::new));
@@ -103,7 +103,7 @@ impl ClusterAdmin {
 
     /// Notes that a node is leaving for so long from now.
     async fn note_leaving(&self, node: NodeId, time: Duration) -> Result<(), KvError> {
-        let (key, now) = (Note::Leaving.key(ROOT_GROUP), self.gateway.core.now()?.earliest());
+        let (key, now) = (Annotation::Leaving.key(ROOT_GROUP), self.gateway.core.now()?.earliest());
         let change = |stored: Vec<Option<Bytes>>| {
             let note = stored.iter().flatten().find_map(|row| serde_json::from_slice(row).ok());
             let mut all = still_leaving(note, now);
@@ -159,8 +159,8 @@ impl ClusterAdmin {
         let mut first = None;
         for shard in &shards {
             let group = shard.group.get();
-            if let Some(way) = way(shard, node, &nodes, &loads) {
-                first.get_or_insert((shard, way));
+            if let Some(departure) = plan_departure(shard, node, &nodes, &loads) {
+                first.get_or_insert((shard, departure));
             } else if self.finish_move(group).await? || self.has_changed(shard).await? {
                 return Ok(shards.len());
             } else {
@@ -171,14 +171,14 @@ impl ClusterAdmin {
                 ));
             }
         }
-        let Some((shard, way)) = first else { return Ok(0) };
+        let Some((shard, departure)) = first else { return Ok(0) };
         let group = shard.group.get();
         // The destination was chosen for members that were about to change.
         if self.finish_move(group).await? {
             return Ok(shards.len());
         }
-        match way {
-            Way::To(to) => {
+        match departure {
+            Departure::To(to) => {
                 if let Ending::Refused(reason) = self.relocate(group, node, to).await? {
                     tracing::info!(
                         group,
@@ -189,7 +189,7 @@ impl ClusterAdmin {
                     return Ok(shards.len());
                 }
             }
-            Way::Dropped => match self.remove_surplus(group, node, votes(shard) - 1).await {
+            Departure::Dropped => match self.remove_surplus(group, node, votes(shard) - 1).await {
                 Err(_) if self.has_changed(shard).await? => return Ok(shards.len()),
                 removed => removed?,
             },

@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
 use crate::gateway::Core;
-use crate::patience::Stop;
 use crate::router::Shard;
 use crate::traffic::Counter;
 use crate::txn::{Touched, TxnState};
+use crate::wait_limits::Stop;
 use crate::waits::Waited;
 
 /// A power of two, so that the shard of an id is a mask. Begins and ends of transactions on different cores should

@@ -36,6 +36,7 @@
 mod admin;
 mod admission;
 mod ahead;
+mod annotations;
 mod call;
 mod changes;
 mod commit;
@@ -52,11 +53,8 @@ mod membership;
 mod merge;
 mod meta;
 pub mod moves;
-mod news;
 pub mod nodes;
-mod notes;
 mod one_round;
-mod patience;
 mod plain;
 mod planted;
 mod read;
@@ -66,6 +64,7 @@ mod repair;
 mod rescue;
 mod router;
 mod scrub;
+mod shard_update;
 mod snapshot;
 mod split;
 #[cfg(test)]
@@ -73,6 +72,7 @@ mod tests;
 mod traffic;
 mod two_phase;
 mod txn;
+mod wait_limits;
 mod waits;
 
 pub use admin::{ClusterAdmin, NodeAdmin, NodeLoad, NodeReport};

@@ -41,8 +41,8 @@ use crate::commit::{Part, Sent, cut};
 use crate::fill::sorted;
 use crate::gateway::Core;
 use crate::limits::{BACKGROUND_WITHIN, STAGES_IN_FLIGHT};
-use crate::patience::Patience;
 use crate::txn::{Touched, Txn};
+use crate::wait_limits::WaitLimits;
 
 /// Where a savepoint lies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -87,14 +87,14 @@ enum Hidden {
     /// The keys of these writes are elsewhere. All others are hidden.
     Moved(Vec<Write>),
     /// A key that had to be new is not.
-    Met,
+    ReadCheck,
 }
 
 impl Hidden {
     /// The end of two chunks together.
     fn and(self, other: Hidden) -> Hidden {
         match (self, other) {
-            (Hidden::Met, _) | (_, Hidden::Met) => Hidden::Met,
+            (Hidden::ReadCheck, _) | (_, Hidden::ReadCheck) => Hidden::ReadCheck,
             (Hidden::All, one) | (one, Hidden::All) => one,
             (Hidden::Moved(mut writes), Hidden::Moved(more)) => {
                 writes.extend(more);
@@ -139,7 +139,7 @@ impl Load {
 impl Txn {
     /// Brings all writes that are held to the shards.
     pub(crate) async fn hide_buffer(&self) -> Result<(), KvError> {
-        let (layers, first, patience) = {
+        let (layers, first, wait_limits) = {
             let mut state = self.open()?;
             state.load.is_torn = true;
             let held = state.load.savepoints.iter().filter_map(|place| match place {
@@ -147,11 +147,11 @@ impl Txn {
                 Place::Hidden(_) => None,
             });
             let marks: Vec<Savepoint> = held.collect();
-            (state.buffer.layers(&marks), state.load.layer, self.patience(&state))
+            (state.buffer.layers(&marks), state.load.layer, self.wait_limits(&state))
         };
         for (writes, layer) in layers.into_iter().zip(first..) {
             let writes = writes.into_iter().map(|KvWrite { key, value }| Write { key, value }).collect();
-            self.note(self.hide_layer(layer, writes, Keys::Any, &patience).await)?;
+            self.note(self.hide_layer(layer, writes, Keys::Any, &wait_limits).await)?;
         }
         let mut state = self.open()?;
         let mut below = first;
@@ -177,7 +177,7 @@ impl Txn {
             return Ok(Box::pin(std::future::ready(Ok(false))));
         }
         self.hide_buffer().await?;
-        let (layer, patience) = {
+        let (layer, wait_limits) = {
             let mut state = self.open()?;
             state.load.check_whole()?;
             state
@@ -187,10 +187,10 @@ impl Txn {
             state.view.wrote();
             state.load.is_loading = true;
             state.load.layer += 1;
-            (state.load.layer - 1, self.patience(&state))
+            (state.load.layer - 1, self.wait_limits(&state))
         };
         Ok(Box::pin(async move {
-            let is_written = self.note(self.hide_rows(layer, rows, &patience).await)?;
+            let is_written = self.note(self.hide_rows(layer, rows, &wait_limits).await)?;
             if !is_written {
                 self.withdraw(layer..layer + 1).await?;
             }
@@ -200,12 +200,12 @@ impl Txn {
     }
 
     /// False where some of the rows are not new.
-    async fn hide_rows(&self, layer: u32, rows: NewRows, patience: &Patience) -> Result<bool, KvError> {
+    async fn hide_rows(&self, layer: u32, rows: NewRows, wait_limits: &WaitLimits) -> Result<bool, KvError> {
         for (pairs, keys) in [(rows.unique, Keys::New), (rows.others, Keys::OfNewRows)] {
             let count: usize = pairs.iter().map(KeyValues::len).sum();
             let pairs = sorted(pairs).await;
             let writes = pairs.shared().map(|(key, value)| Write { key, value: Some(value) }).collect();
-            if pairs.len() < count || !self.hide_layer(layer, writes, keys, patience).await? {
+            if pairs.len() < count || !self.hide_layer(layer, writes, keys, wait_limits).await? {
                 return Ok(false);
             }
         }
@@ -218,10 +218,10 @@ impl Txn {
         layer: u32,
         mut writes: Vec<Write>,
         keys: Keys,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<bool, KvError> {
         let (core, id) = (self.core(), self.open_id());
-        let mut tries = Tries::with(patience);
+        let mut tries = Tries::with(wait_limits);
         while !writes.is_empty() {
             let touched = self.open()?.touched.clone();
             let parts = core.parts(std::mem::take(&mut writes), &touched, &mut tries).await?;
@@ -234,14 +234,14 @@ impl Txn {
             let hidden = join_all(parts.map(|part| {
                 // Before it is asked: should nobody wait for the answer, it is told of the end.
                 core.live.touch(id, part.touched());
-                self.hide_part(layer, part, keys, patience)
+                self.hide_part(layer, part, keys, wait_limits)
             }));
             let mut is_met = false;
             for hidden in hidden.await {
                 match hidden.map_err(KvError::from)? {
                     Hidden::All => {}
                     Hidden::Moved(moved) => writes.extend(moved),
-                    Hidden::Met => is_met = true,
+                    Hidden::ReadCheck => is_met = true,
                 }
             }
             if is_met {
@@ -262,22 +262,22 @@ impl Txn {
         layer: u32,
         mut part: Part,
         keys: Keys,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Hidden, Failure> {
         if keys != Keys::Any {
-            Box::pin(self.hide_files(layer, &mut part, patience)).await?;
+            Box::pin(self.hide_files(layer, &mut part, wait_limits)).await?;
         }
         let Part { shard, mut registration, writes, .. } = part;
         let group = shard.group();
         let hide = |registration, (writes, chunk): (Vec<Write>, u32)| {
             let part = Part::new(shard.clone(), registration);
             async move {
-                match self.hide_checked(&part, (layer, chunk), &writes, keys, patience).await {
+                match self.hide_checked(&part, (layer, chunk), &writes, keys, wait_limits).await {
                     Ok(Some(given)) => {
                         self.note_hidden(group, given, &writes[0].key, &writes)?;
                         Ok((Hidden::All, Some(given)))
                     }
-                    Ok(None) => Ok((Hidden::Met, None)),
+                    Ok(None) => Ok((Hidden::ReadCheck, None)),
                     Err(Failure::Moved) => Ok((Hidden::Moved(writes), None)),
                     Err(failure) => Err(failure),
                 }
@@ -322,10 +322,10 @@ impl Txn {
         place: (u32, u32),
         writes: &[Write],
         keys: Keys,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Option<Registration>, Failure> {
         let hide =
-            |into_void| self.core().hide_chunk(self.open_id(), part, place, (writes, into_void), patience);
+            |into_void| self.core().hide_chunk(self.open_id(), part, place, (writes, into_void), wait_limits);
         match hide(keys == Keys::New).await {
             Err(Failure::Refused(ShardError::WouldBlock)) => {}
             hidden => return hidden.map(Some),
@@ -368,15 +368,15 @@ impl Txn {
     }
 
     async fn withdraw(&self, layers: Range<u32>) -> Result<(), KvError> {
-        let (touched, patience) = {
+        let (touched, wait_limits) = {
             let state = self.open()?;
             let touched = state.touched.iter().filter(|t| state.load.keys.contains_key(&t.shard.group()));
-            (touched.cloned().collect::<Vec<_>>(), self.patience(&state))
+            (touched.cloned().collect::<Vec<_>>(), self.wait_limits(&state))
         };
         let withdrawn = touched.iter().map(|Touched { shard, registration }| async {
             let txn = TxnRef { id: self.open_id(), registration: *registration };
             let make = || Request::Withdraw { txn, layers: layers.clone() };
-            match self.core().ask(shard, &mut Tries::with(&patience), Resend::Always, &make).await {
+            match self.core().ask(shard, &mut Tries::with(&wait_limits), Resend::Always, &make).await {
                 Ok(_) => Ok(()),
                 Err(failure) => Err(KvError::from(failure)),
             }
@@ -390,11 +390,11 @@ impl Core {
     async fn ask_for_load(
         &self,
         part: &Part,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
         make: &(dyn Fn() -> Request + Sync),
     ) -> Result<Response, Failure> {
         let mut tries = Tries::within(BACKGROUND_WITHIN);
-        tries.patience = patience.clone();
+        tries.wait_limits = wait_limits.clone();
         self.ask(&part.shard, &mut tries, Resend::Always, make).await
     }
 
@@ -404,10 +404,10 @@ impl Core {
         part: &Part,
         (layer, chunk): (u32, u32),
         (writes, into_void): (&[Write], bool),
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Registration, Failure> {
         let make = || Request::Hide { txn: part.txn(id), chunk, layer, writes: writes.to_vec(), into_void };
-        match self.ask_for_load(part, patience, &make).await? {
+        match self.ask_for_load(part, wait_limits, &make).await? {
             Response::Staged { registration }
                 if part.registration.is_none_or(|known| known == registration) =>
             {

@@ -16,9 +16,9 @@ use meridian_types::{GroupId, NodeId};
 
 use crate::admin::{ClusterAdmin, newest};
 use crate::call::{Failure, Resend, Tries, unexpected};
-use crate::news::News;
 use crate::rescue::VOTERS;
 use crate::router::Shard;
+use crate::shard_update::ShardUpdate;
 
 /// How long a new voter may take to get the data. Whoever asked for it may give up earlier, and ask again.
 pub(crate) const CATCH_UP_WITHIN: Duration = Duration::from_secs(3_600);
@@ -163,9 +163,9 @@ impl ClusterAdmin {
         let make = || Request::ChangeReplica { node, kind, generation };
         match core.ask(shard, tries, Resend::Always, &make).await {
             Ok(response @ Response::Changed { .. }) => {
-                let news = News::of_response(response);
-                self.gateway.publish(&news).await?;
-                core.router.learn_all(&news);
+                let updates = ShardUpdate::of_response(response);
+                self.gateway.publish(&updates).await?;
+                core.router.learn_all(&updates);
                 return Ok(true);
             }
             Ok(other) => return Err(unexpected("ChangeReplica", &other)),
@@ -180,8 +180,8 @@ impl ClusterAdmin {
             }
             Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
                 // The author of an earlier change did not get to the map.
-                let news: Vec<News> = News::of_refusal(&error).into_iter().collect();
-                self.gateway.publish(&news).await?;
+                let updates: Vec<ShardUpdate> = ShardUpdate::of_refusal(&error).into_iter().collect();
+                self.gateway.publish(&updates).await?;
             }
             Err(Failure::Moved | Failure::Unanswered | Failure::Refused(ShardError::OutcomeUnknown)) => {}
             Err(failure) => return Err(failure.into()),

@@ -1,4 +1,4 @@
-//! Merging two neighbours, and the notes that say which borders may go (docs/decisions/0055).
+//! Merging two neighbours, and the annotations that say which borders may go (docs/decisions/0055).
 //!
 //! ```text
 //!   the right shard's replicas move to the left one's nodes
@@ -17,13 +17,13 @@ use meridian_shard::{Request, Response, ShardDescriptor, ShardError};
 use meridian_types::{GroupId, Key, NodeId};
 
 use crate::admin::ClusterAdmin;
+use crate::annotations::{self, Annotation};
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Gateway;
 use crate::membership::votes;
 use crate::meta::ROOT_GROUP;
-use crate::news::News;
-use crate::notes::{self, Note};
 use crate::router::Shard;
+use crate::shard_update::ShardUpdate;
 
 /// A merge that was refused so often is given up. Each attempt holds up the right shard's clients.
 const ATTEMPTS_MAX: u32 = 3;
@@ -55,13 +55,14 @@ impl Gateway {
             }
         };
         let Response::Merge { is_absorbed, .. } = answer else { return Err(unexpected("Absorb", &answer)) };
-        let mut news = News::of_response(answer);
+        let mut updates = ShardUpdate::of_response(answer);
         if !is_absorbed {
             let (shard, make) = (Shard::new(right.clone(), None), || Request::Unseal { left_generation });
-            news.extend(News::of_response(core.ask(&shard, &mut tries, Resend::Always, &make).await?));
+            updates
+                .extend(ShardUpdate::of_response(core.ask(&shard, &mut tries, Resend::Always, &make).await?));
         }
-        core.router.learn_all(&news);
-        self.publish(&news).await
+        core.router.learn_all(&updates);
+        self.publish(&updates).await
     }
 }
 
@@ -73,7 +74,7 @@ impl ClusterAdmin {
         loop {
             let right = self.gateway.mapped_shard(key, &mut tries).await?;
             if let Some(group) = sealed.filter(|group| *group != right.group()) {
-                return notes::remove(&self.gateway, Note::Automatic, group).await;
+                return annotations::remove(&self.gateway, Annotation::Automatic, group).await;
             }
             if right.descriptor.span.start != *key {
                 return Ok(());
@@ -104,7 +105,7 @@ impl ClusterAdmin {
                     self.await_decision(&right.descriptor).await?;
                 }
                 Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
-                    core.router.learn_all(News::of_refusal(&error).as_slice());
+                    core.router.learn_all(ShardUpdate::of_refusal(&error).as_slice());
                     tries.pause(core, "two shards can't be merged").await?;
                 }
                 Err(Failure::Moved) => tries.pause(core, "two shards can't be merged").await?,
@@ -178,7 +179,7 @@ impl ClusterAdmin {
     pub async fn split_by_itself(&self, key: Key) -> Result<(), KvError> {
         let group = async {
             let group = self.new_group().await?;
-            notes::put(&self.gateway, Note::Automatic, group, &true.into()).await?;
+            annotations::put(&self.gateway, Annotation::Automatic, group, &true.into()).await?;
             Ok(group)
         };
         self.gateway.split_at(key, group).await.map(drop)
@@ -187,7 +188,7 @@ impl ClusterAdmin {
     /// Splits a shard for a user. The border stays, also where the cluster had made it before.
     pub(crate) async fn split_for_good(&self, key: Key) -> Result<(), KvError> {
         match self.gateway.split_at(key, self.new_group()).await? {
-            Some(existing) => notes::remove(&self.gateway, Note::Automatic, existing).await,
+            Some(existing) => annotations::remove(&self.gateway, Annotation::Automatic, existing).await,
             None => Ok(()),
         }
     }
@@ -197,6 +198,6 @@ impl ClusterAdmin {
     /// # Errors
     /// The system shard can't be read.
     pub async fn is_automatic(&self, group: GroupId) -> Result<bool, KvError> {
-        Ok(notes::get(&self.gateway, Note::Automatic, group).await?.is_some())
+        Ok(annotations::get(&self.gateway, Annotation::Automatic, group).await?.is_some())
     }
 }

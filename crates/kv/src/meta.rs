@@ -15,8 +15,8 @@ use meridian_types::{GroupId, Key, NodeId, Span, limits::SCAN_PAGE_BYTES};
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Core;
 use crate::limits::META_PAGE_ROWS;
-use crate::news::News;
 use crate::router::{Route, Router};
+use crate::shard_update::ShardUpdate;
 
 /// The group that holds the shard map.
 pub const ROOT_GROUP: GroupId = GroupId::new(1);
@@ -188,14 +188,14 @@ impl Core {
             return Ok(());
         }
         let page = self.meta_page(wanted.records(), META_PAGE_ROWS, tries).await?;
-        let first = page.first().map(News::descriptor).filter(|first| wanted.is_held_by(&first.span));
+        let first = page.first().map(ShardUpdate::descriptor).filter(|first| wanted.is_held_by(&first.span));
         if first.is_none() && wanted.is_held_by(&root.descriptor.span) {
             // A cluster whose map is not written yet consists of the root shard.
             self.router.assume_root();
             return Ok(());
         }
-        for news in &page {
-            self.router.learn(news);
+        for update in &page {
+            self.router.learn(update);
         }
         if wanted.cached(&self.router).is_some() {
             return Ok(());
@@ -220,7 +220,7 @@ impl Core {
     }
 
     /// The shard of a key by the map, as its leader has it.
-    pub(crate) async fn mapped(&self, key: &Key, tries: &mut Tries) -> Result<Option<News>, KvError> {
+    pub(crate) async fn mapped(&self, key: &Key, tries: &mut Tries) -> Result<Option<ShardUpdate>, KvError> {
         let wanted = Wanted::Key(key);
         let first = self.meta_page(wanted.records(), 1, tries).await?.into_iter().next();
         Ok(first.filter(|first| wanted.is_held_by(&first.descriptor().span)))
@@ -232,7 +232,7 @@ impl Core {
         span: Span,
         limit_rows: usize,
         tries: &mut Tries,
-    ) -> Result<Vec<News>, KvError> {
+    ) -> Result<Vec<ShardUpdate>, KvError> {
         let limit_bytes = SCAN_PAGE_BYTES;
         let op = ReadOp::Scan { span, reverse: false, limit_rows, limit_bytes };
         let make = || Request::Read { mode: ReadMode::Strong, ops: vec![op.clone()] };
@@ -242,7 +242,7 @@ impl Core {
                 Ok(Response::Read { results, .. }) => {
                     return match results.into_iter().next() {
                         Some(ReadResult::Rows { rows, .. }) => {
-                            rows.iter().map(|(_, value)| News::of_record(value)).collect()
+                            rows.iter().map(|(_, value)| ShardUpdate::of_record(value)).collect()
                         }
                         other => Err(unexpected("Read of the shard map", &other)),
                     };

@@ -62,7 +62,7 @@ impl TwoPhase {
 
     /// Runs until the outcome can be reported to the client.
     pub(crate) async fn run_in_one_round(self) -> Result<Timestamp, KvError> {
-        let (core, patience) = (Arc::clone(&self.core), self.patience.clone());
+        let (core, wait_limits) = (Arc::clone(&self.core), self.wait_limits.clone());
         let ended = match self.ask_readers().await {
             Ok(bounds) => self.ask_writers(bounds).await,
             Err(failure) => Err(failure),
@@ -71,7 +71,7 @@ impl TwoPhase {
             Ok(commit_ts) => {
                 core.background(self.settle(commit_ts));
                 if let Ok(now) = core.now() {
-                    patience.note_commit_wait(commit_ts.since(now.earliest()));
+                    wait_limits.note_commit_wait(commit_ts.since(now.earliest()));
                 }
                 core.wait_past(commit_ts).await;
                 Ok(commit_ts)
@@ -125,7 +125,7 @@ impl TwoPhase {
         resend: Resend,
         make: &(dyn Fn() -> Request + Sync),
     ) -> Result<Vote, Failure> {
-        match self.core.ask(&part.shard, &mut Tries::with(&self.patience), resend, make).await? {
+        match self.core.ask(&part.shard, &mut Tries::with(&self.wait_limits), resend, make).await? {
             Response::Voted(vote) => Ok(vote),
             other => Err(Failure::GaveUp(unexpected("Prepare", &other))),
         }

@@ -10,8 +10,8 @@
 
 use bytes::Bytes;
 use meridian_kv_api::{
-    FragmentPage, KvError, KvTxn, LockWait, Locking, Met, Newer, ReadLock, Reads, RetryReason, ScanPage,
-    ScanRequest, View, covered,
+    FragmentPage, KvError, KvTxn, LockWait, Locking, Newer, ReadCheck, ReadLock, Reads, RetryReason,
+    ScanPage, ScanRequest, View, covered,
 };
 use meridian_shard::ReadSet;
 use meridian_types::{Key, Span, Timestamp};
@@ -41,7 +41,7 @@ impl Txn {
         let latest = || Ok(self.core().now()?.latest());
         let view: &mut View = &mut state.view;
         let at = match locking.wait {
-            LockWait::SkipLocked => Some(view.skim(latest)?),
+            LockWait::SkipLocked => Some(view.skip_locked_snapshot(latest)?),
             LockWait::Wait | LockWait::NoWait => view.snapshot(latest)?,
         };
         Ok(at.map(|at| (at, Snapshot::new_at(self, at))))
@@ -134,7 +134,7 @@ impl Txn {
         if locking.lock != ReadLock::None {
             return Ok(locking);
         }
-        self.prove().await?;
+        self.validate_reads().await?;
         // Under snapshot isolation the read must not return rows newer than the snapshot.
         let is_one = self.live().state.lock().view.mode() == Reads::Snapshot;
         let newer = if is_one { Newer::Counts } else { Newer::Fits };
@@ -142,33 +142,33 @@ impl Txn {
     }
 
     /// Checks a locking read against the snapshot. `newest` bounds the timestamps of the rows that it returned.
-    pub(crate) async fn meet(&self, newest: Timestamp, locking: Locking) -> Result<(), KvError> {
-        let met = self.live().state.lock().view.meet(newest, locking.newer);
-        if met == Met::Fits { Ok(()) } else { Box::pin(self.meet_newer(met)).await }
+    pub(crate) async fn check_locked_read(&self, newest: Timestamp, locking: Locking) -> Result<(), KvError> {
+        let check = self.live().state.lock().view.check_locked_read(newest, locking.newer);
+        if check == ReadCheck::Valid { Ok(()) } else { Box::pin(self.handle_newer_row(check)).await }
     }
 
-    async fn meet_newer(&self, mut met: Met) -> Result<(), KvError> {
-        if met == Met::Compare {
-            if self.move_up().await? {
+    async fn handle_newer_row(&self, mut check: ReadCheck) -> Result<(), KvError> {
+        if check == ReadCheck::Revalidate {
+            if self.advance_snapshot().await? {
                 return Ok(());
             }
-            met = self.live().state.lock().view.outdate();
+            check = self.live().state.lock().view.invalidate();
         }
-        if met == Met::Statement { Err(CHANGED) } else { self.note(Err(CHANGED)) }
+        if check == ReadCheck::RestartStatement { Err(CHANGED) } else { self.note(Err(CHANGED)) }
     }
 
     /// Advances the snapshot to the present. Returns `false` if a row in the read set has changed.
-    pub(crate) async fn move_up(&self) -> Result<bool, KvError> {
+    pub(crate) async fn advance_snapshot(&self) -> Result<bool, KvError> {
         loop {
             let latest = self.core().now()?.latest();
-            let Some((from, noted, to)) = self.live().state.lock().view.to_compare(latest) else {
+            let Some((from, read_set, to)) = self.live().state.lock().view.to_compare(latest) else {
                 return Ok(true);
             };
             let present = Snapshot::new_at(self, to);
-            if !read::is_unchanged(&present, noted.iter().collect(), from).await? {
+            if !read::is_unchanged(&present, read_set.iter().collect(), from).await? {
                 return Ok(false);
             }
-            if self.live().state.lock().view.move_up(from, to, &noted) {
+            if self.live().state.lock().view.advance_snapshot(from, to, &read_set) {
                 return Ok(true);
             }
         }
@@ -178,11 +178,11 @@ impl Txn {
     ///
     /// # Errors
     /// [`KvError::Retry`] if a row has changed.
-    pub(crate) async fn prove(&self) -> Result<(), KvError> {
+    pub(crate) async fn validate_reads(&self) -> Result<(), KvError> {
         let taken = self.live().state.lock().view.take();
-        let Some((at, noted)) = taken else { return Ok(()) };
-        let prover = LockingReader::prover(self);
-        let unchanged = read::is_unchanged(&prover, noted.iter().collect(), at).await;
+        let Some((at, read_set)) = taken else { return Ok(()) };
+        let validator = LockingReader::validator(self);
+        let unchanged = read::is_unchanged(&validator, read_set.iter().collect(), at).await;
         self.note(unchanged.and_then(|unchanged| if unchanged { Ok(()) } else { Err(CHANGED) }))
     }
 
@@ -198,12 +198,12 @@ impl Txn {
         let span = &shard.descriptor.span;
         let is_one = state.buffer.iter().all(|(key, _)| span.contains(key.as_bytes()))
             && state.touched.iter().all(|touched| touched.shard.group() == shard.group())
-            && state.view.noted().iter().all(|noted| span.contains_span(&noted));
+            && state.view.read_set().iter().all(|read_set| span.contains_span(&read_set));
         if !is_one {
             return None;
         }
-        let (since, noted) = state.view.take()?;
-        Some(ReadSet { since, spans: noted.iter().collect() })
+        let (since, read_set) = state.view.take()?;
+        Some(ReadSet { since, spans: read_set.iter().collect() })
     }
 
     /// True if the transaction wrote nothing, and read at a snapshot older than its start.
@@ -213,10 +213,10 @@ impl Txn {
     }
 
     /// True if the transaction has both writes and a read set.
-    pub(crate) fn has_to_prove(&self) -> bool {
+    pub(crate) fn needs_validation(&self) -> bool {
         let state = self.live().state.lock();
         state.check_open().is_ok()
             && (!state.buffer.is_empty() || state.load.is_begun())
-            && state.view.has_noted()
+            && state.view.has_read_set()
     }
 }

@@ -20,9 +20,9 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::admin::ClusterAdmin;
+use crate::annotations::{self, Annotation};
 use crate::call::Tries;
 use crate::membership::{CATCH_UP_WITHIN, has_spare_vote, kind_of, refuse, votes};
-use crate::notes::{self, Note};
 use crate::planted::Planted;
 use crate::repair::Attempts;
 
@@ -168,13 +168,13 @@ impl ClusterAdmin {
     }
 
     async fn planned(&self, group: u64) -> Result<Option<Plan>, KvError> {
-        let note = notes::get(&self.gateway, Note::Move, GroupId::new(group)).await?;
+        let note = annotations::get(&self.gateway, Annotation::Move, GroupId::new(group)).await?;
         Ok(note.as_ref().and_then(Plan::decode))
     }
 
     /// The plan that the shard has, which is this move's if it had none.
     async fn plan(&self, group: u64, from: NodeId, to: NodeId) -> Result<Result<Plan, Ending>, KvError> {
-        let key = Note::Move.key(GroupId::new(group));
+        let key = Annotation::Move.key(GroupId::new(group));
         let mut attempts = Attempts::of(&self.gateway);
         loop {
             let txn = attempts.begin();
@@ -249,7 +249,7 @@ impl ClusterAdmin {
                 Err(error) => break Err(error),
             }
         };
-        let key = Note::Move.key(GroupId::new(group));
+        let key = Annotation::Move.key(GroupId::new(group));
         let delete = |stored: Vec<Option<Bytes>>| {
             let is_same = Plan::of_row(stored.first().and_then(Option::as_ref)) == Some(plan);
             Ok(is_same.then(|| KvWrite { key: key.clone(), value: None }).into_iter().collect())

@@ -17,8 +17,8 @@ use meridian_types::{GroupId, Key, NodeId, Span, TxnId};
 use crate::call::Tries;
 use crate::gateway::{Core, Gateway};
 use crate::meta::{Wanted, decode_descriptor, encode_descriptor};
-use crate::news::{Claim, News, settle};
 use crate::planted::Planted;
+use crate::shard_update::{Claim, ShardUpdate, settle};
 
 /// A transaction that is tried until it succeeds.
 pub(crate) struct Attempts<'a> {
@@ -97,9 +97,9 @@ async fn claims_in(txn: &dyn KvTxn, span: &Span) -> Result<Vec<Claim<ShardDescri
 }
 
 /// Merges updates with the records of the shard map.
-async fn settle_in_map(txn: &dyn KvTxn, news: &ShardDescriptor) -> Result<(), KvError> {
-    let known = claims_in(txn, &news.span).await?;
-    let settled = settle(known.clone(), news);
+async fn settle_in_map(txn: &dyn KvTxn, update: &ShardDescriptor) -> Result<(), KvError> {
+    let known = claims_in(txn, &update.span).await?;
+    let settled = settle(known.clone(), update);
     let key = |claim: &Claim<_>| SystemKey::Meta { end: claim.span.end.clone() }.encode();
     let is_gone = |old: &&Claim<_>| settled.iter().all(|new| new.span.end != old.span.end);
     let gone = known.iter().filter(is_gone).map(|old| KvWrite { key: key(old), value: None });
@@ -113,13 +113,13 @@ async fn settle_in_map(txn: &dyn KvTxn, news: &ShardDescriptor) -> Result<(), Kv
 
 impl Gateway {
     /// Writes descriptors into the shard map, unless it has newer ones.
-    pub(crate) async fn publish(&self, news: &[News]) -> Result<(), KvError> {
+    pub(crate) async fn publish(&self, updates: &[ShardUpdate]) -> Result<(), KvError> {
         let mut attempts = Attempts::of(self);
         loop {
             let txn = attempts.begin();
             let settled = async {
-                for news in news {
-                    settle_in_map(&*txn, news.descriptor()).await?;
+                for update in updates {
+                    settle_in_map(&*txn, update.descriptor()).await?;
                 }
                 Ok(())
             };
@@ -203,23 +203,23 @@ impl Core {
         let Some(admin) = self.admin.get() else { return false };
         let held =
             join_all(nodes.into_iter().map(|node| admin.replicas_within(node, stale.span.clone()))).await;
-        let mut newest: BTreeMap<GroupId, News> = BTreeMap::new();
-        for news in held.into_iter().flatten().flatten().map(News::of_replica) {
-            let descriptor = news.descriptor();
+        let mut newest: BTreeMap<GroupId, ShardUpdate> = BTreeMap::new();
+        for update in held.into_iter().flatten().flatten().map(ShardUpdate::of_replica) {
+            let descriptor = update.descriptor();
             let known = newest.get(&descriptor.group).map(|known| known.descriptor().generation);
             if descriptor.span.overlaps(&stale.span) && known.is_none_or(|g| g < descriptor.generation) {
-                newest.insert(descriptor.group, news);
+                newest.insert(descriptor.group, update);
             }
         }
-        let is_newer = |news: &News| news.descriptor().generation > stale.generation;
+        let is_newer = |update: &ShardUpdate| update.descriptor().generation > stale.generation;
         let is_found = newest.values().any(|n| wanted.is_held_by(&n.descriptor().span) && is_newer(n));
-        for news in newest.values() {
-            self.router.learn(news);
+        for update in newest.values() {
+            self.router.learn(update);
         }
         if is_found && let Some(core) = self.me.upgrade() {
-            let news: Vec<News> = newest.into_values().filter(is_newer).collect();
+            let updates: Vec<ShardUpdate> = newest.into_values().filter(is_newer).collect();
             self.background(async move {
-                if let Err(error) = (Gateway { core }).publish(&news).await {
+                if let Err(error) = (Gateway { core }).publish(&updates).await {
                     tracing::warn!(%error, "the shard map could not be repaired; the next lookup tries again");
                 }
             });

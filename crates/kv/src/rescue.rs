@@ -20,12 +20,12 @@ use meridian_shard::{ReplicaStatus, Request, ShardDescriptor};
 use meridian_types::{GroupId, Key, NodeId, Slot, Span, Timestamp};
 
 use crate::admin::{ClusterAdmin, decode_counter};
+use crate::annotations::{self, Annotation};
 use crate::call::Tries;
 use crate::departure::destination;
 use crate::meta::ROOT_GROUP;
-use crate::news::News;
 use crate::nodes;
-use crate::notes::{self, Note};
+use crate::shard_update::ShardUpdate;
 
 /// The lost nodes may have given out generations and groups that no survivor has heard of. Both go on so much further.
 const LEAP: u64 = 10_000;
@@ -147,7 +147,9 @@ impl ClusterAdmin {
             return refuse("no voter of the shard map is left: restore a backup into a new cluster".into());
         }
         let is_unfinished = async || {
-            Ok::<_, KvError>(notes::get(&self.gateway, Note::Recovered, ROOT_GROUP).await?.is_some())
+            Ok::<_, KvError>(
+                annotations::get(&self.gateway, Annotation::Recovered, ROOT_GROUP).await?.is_some(),
+            )
         };
         if plan.rescues.is_empty() && !is_unfinished().await? {
             let mut lines = plan.words(Timestamp::ZERO);
@@ -199,9 +201,9 @@ impl ClusterAdmin {
         for shard in &shards {
             let (_, status) =
                 replicas.iter().find(|(_, status)| status.descriptor == **shard).expect("it came from there");
-            self.gateway.publish(&[News::of_replica(status.clone())]).await?;
+            self.gateway.publish(&[ShardUpdate::of_replica(status.clone())]).await?;
         }
-        notes::put(&self.gateway, Note::Recovered, ROOT_GROUP, &true.into()).await?;
+        annotations::put(&self.gateway, Annotation::Recovered, ROOT_GROUP, &true.into()).await?;
         if plan.rescues.iter().any(|rescue| rescue.shard.group == ROOT_GROUP) {
             self.skip_groups().await?;
         }
@@ -254,7 +256,7 @@ impl ClusterAdmin {
     /// # Errors
     /// The system shard can't be read.
     pub async fn is_recovering(&self) -> Result<bool, KvError> {
-        Ok(notes::get(&self.gateway, Note::Recovered, ROOT_GROUP).await?.is_some())
+        Ok(annotations::get(&self.gateway, Annotation::Recovered, ROOT_GROUP).await?.is_some())
     }
 
     /// After a recovery, gives shards with fewer than [`VOTERS`] voters more of them, as far as there are nodes.
@@ -289,7 +291,11 @@ impl ClusterAdmin {
                 *loads.entry(to).or_default() += 1;
             }
         }
-        if is_done { notes::remove(&self.gateway, Note::Recovered, ROOT_GROUP).await } else { Ok(()) }
+        if is_done {
+            annotations::remove(&self.gateway, Annotation::Recovered, ROOT_GROUP).await
+        } else {
+            Ok(())
+        }
     }
 }
 

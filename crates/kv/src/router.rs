@@ -5,7 +5,7 @@
 //! descriptor of a greater generation claims the rest.
 //!
 //! Invariants: pieces do not overlap; where two descriptors claim a key, the one of the greater generation has it
-//! ([`crate::news`]).
+//! ([`crate::shard_update`]).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -19,7 +19,7 @@ use parking_lot::RwLock;
 
 use crate::limits::CACHED_PIECES_MAX;
 use crate::meta::ROOT_GROUP;
-use crate::news::{Claim, Claimant, News, settle};
+use crate::shard_update::{Claim, Claimant, ShardUpdate, settle};
 
 /// A shard as the gateway knows it.
 #[derive(Debug)]
@@ -186,18 +186,18 @@ impl Router {
     }
 
     /// Caches a descriptor. Returns `false` if a newer one of the same group is already cached.
-    pub(crate) fn learn(&self, news: &News) -> bool {
-        self.learn_root(news.descriptor());
-        self.take_in(news.descriptor())
+    pub(crate) fn learn(&self, update: &ShardUpdate) -> bool {
+        self.learn_root(update.descriptor());
+        self.insert(update.descriptor())
     }
 
-    pub(crate) fn learn_all(&self, news: &[News]) {
-        for news in news {
-            self.learn(news);
+    pub(crate) fn learn_all(&self, updates: &[ShardUpdate]) {
+        for update in updates {
+            self.learn(update);
         }
     }
 
-    fn take_in(&self, descriptor: &ShardDescriptor) -> bool {
+    fn insert(&self, descriptor: &ShardDescriptor) -> bool {
         let mut pieces = self.pieces.write();
         if pieces.len() > CACHED_PIECES_MAX {
             pieces.clear();
@@ -239,12 +239,12 @@ impl Router {
     /// Caches the root shard's descriptor, even if it is only the bootstrap guess.
     pub(crate) fn assume_root(&self) {
         let root = self.root();
-        self.take_in(&root.descriptor);
+        self.insert(&root.descriptor);
     }
 
     /// [`crate::planted::Planted::LearnRefused`]: caches a stale descriptor as if it were the newest.
     pub(crate) fn mislearn(&self, descriptor: &ShardDescriptor) {
-        self.take_in(&ShardDescriptor { generation: u64::MAX, ..descriptor.clone() });
+        self.insert(&ShardDescriptor { generation: u64::MAX, ..descriptor.clone() });
     }
 
     fn learn_root(&self, descriptor: &ShardDescriptor) {
@@ -258,10 +258,10 @@ impl Router {
     }
 
     /// Handles `WrongShard`: caches the descriptor in the reply and drops the group's older pieces.
-    pub(crate) fn learn_moved(&self, asked: &Shard, news: &News) {
-        let descriptor = news.descriptor();
-        let is_news = self.learn(news) && descriptor.generation > asked.descriptor.generation;
-        if !is_news {
+    pub(crate) fn learn_moved(&self, asked: &Shard, update: &ShardUpdate) {
+        let descriptor = update.descriptor();
+        let is_newer = self.learn(update) && descriptor.generation > asked.descriptor.generation;
+        if !is_newer {
             // The reply does not correct the route, so force a new lookup in the shard map.
             return self.forget(asked);
         }
@@ -290,7 +290,7 @@ impl Piece {
 mod tests {
     use super::*;
 
-    fn descriptor(group: u64, generation: u64, start: &str, end: Option<&str>) -> News {
+    fn descriptor(group: u64, generation: u64, start: &str, end: Option<&str>) -> ShardUpdate {
         let key = |s: &str| Key::copy_from(s.as_bytes());
         let span = Span::new(key(start), end.map(key));
         let replicas = vec![(NodeId::new(1), MemberKind::Voter)];
@@ -312,7 +312,7 @@ mod tests {
     fn the_newer_descriptor_wins_whatever_the_order() {
         let (parent, left, right) =
             (descriptor(2, 5, "a", None), descriptor(2, 6, "a", Some("m")), descriptor(3, 6, "m", None));
-        let orders: [([&News; 3], &str); 4] = [
+        let orders: [([&ShardUpdate; 3], &str); 4] = [
             ([&parent, &left, &right], "2[a,m) 3[m,~)"),
             ([&parent, &right, &left], "2[a,m) 3[m,~)"),
             ([&right, &parent, &left], "2[a,m) 3[m,~)"),

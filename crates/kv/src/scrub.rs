@@ -20,8 +20,8 @@ use meridian_types::{GroupId, Key, NodeId, Span, Timestamp};
 use serde_json::{Value, json};
 
 use crate::admin::ClusterAdmin;
+use crate::annotations::{self, Annotation};
 use crate::call::{Tries, error_of, unexpected};
-use crate::notes::{self, Note};
 
 /// Rows of so many bytes are one request: about a page of a scan, so that no replica's thread is held for long.
 const STEP_BYTES: usize = 256 << 10;
@@ -50,7 +50,7 @@ struct Pass<'a> {
     admin: &'a ClusterAdmin,
     shard: &'a ShardDescriptor,
     /// How long a replica may refuse to answer.
-    patience: Duration,
+    wait_limits: Duration,
     at: Timestamp,
     rows: u64,
     bytes: u64,
@@ -72,7 +72,7 @@ fn odd_ones(digests: &Digests) -> Vec<NodeId> {
 
 impl Pass<'_> {
     async fn digest(&self, node: NodeId, op: &ReadOp) -> Result<(NodeId, Digest), KvError> {
-        let (core, mut tries) = (&self.admin.gateway.core, Tries::within(self.patience));
+        let (core, mut tries) = (&self.admin.gateway.core, Tries::within(self.wait_limits));
         loop {
             let request = Request::Read { mode: ReadMode::At(self.at), ops: vec![op.clone()] };
             match core.call_patiently(node, self.shard.group, request).await {
@@ -191,15 +191,16 @@ impl ClusterAdmin {
     /// [`KvError::Unavailable`] where a replica does not answer, or the shard changes meanwhile.
     pub async fn scrub_shard(&self, shard: &ShardDescriptor, rate: u64) -> Result<bool, KvError> {
         let (gateway, group) = (&self.gateway, shard.group);
-        let mut info = decode(group, &notes::get(gateway, Note::Scrub, group).await?.unwrap_or_default());
+        let mut info =
+            decode(group, &annotations::get(gateway, Annotation::Scrub, group).await?.unwrap_or_default());
         let mut rebuilt = 0;
         loop {
-            let patience = if rebuilt == 0 { crate::limits::GIVE_UP_AFTER } else { REBUILT_WITHIN };
+            let wait_limits = if rebuilt == 0 { crate::limits::GIVE_UP_AFTER } else { REBUILT_WITHIN };
             let begun = gateway.core.now()?.latest();
-            let mut pass = Pass { admin: self, shard, patience, at: begun, rows: 0, bytes: 0 };
+            let mut pass = Pass { admin: self, shard, wait_limits, at: begun, rows: 0, bytes: 0 };
             let Some(Difference { keys, digests }) = pass.compare(rate).await? else {
                 (info.proved, info.rows, info.bytes) = (Some(begun), pass.rows, pass.bytes);
-                notes::put(gateway, Note::Scrub, group, &encode(&info)).await?;
+                annotations::put(gateway, Annotation::Scrub, group, &encode(&info)).await?;
                 return Ok(rebuilt == 0);
             };
             let odd = odd_ones(&digests);
@@ -212,7 +213,7 @@ impl ClusterAdmin {
                 self.rebuild(shard, &odd).await?;
                 rebuilt += 1;
             }
-            notes::put(gateway, Note::Scrub, group, &encode(&info)).await?;
+            annotations::put(gateway, Annotation::Scrub, group, &encode(&info)).await?;
             if !is_mendable {
                 return Ok(false);
             }
@@ -244,15 +245,15 @@ impl ClusterAdmin {
     /// # Errors
     /// The system shard can't be read.
     pub async fn scrub_notes(&self) -> Result<BTreeMap<GroupId, ScrubInfo>, KvError> {
-        let all = notes::all(&self.gateway, Note::Scrub).await?;
+        let all = annotations::all(&self.gateway, Annotation::Scrub).await?;
         Ok(all.into_iter().map(|(group, note)| (group, decode(group, &note))).collect())
     }
 
     /// One entry for each shard in the map.
     pub(crate) async fn scrub_infos(&self) -> Result<Vec<ScrubInfo>, KvError> {
-        let mut notes = self.scrub_notes().await?;
+        let mut annotations = self.scrub_notes().await?;
         let info = |shard: ShardDescriptor| {
-            notes.remove(&shard.group).unwrap_or_else(|| decode(shard.group, &Value::Null))
+            annotations.remove(&shard.group).unwrap_or_else(|| decode(shard.group, &Value::Null))
         };
         Ok(self.whole_map().await?.into_iter().map(info).collect())
     }

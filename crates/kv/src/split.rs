@@ -16,8 +16,8 @@ use meridian_types::{GroupId, Key};
 
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Gateway;
-use crate::news::News;
 use crate::router::Shard;
+use crate::shard_update::ShardUpdate;
 
 impl Gateway {
     /// Makes `key` the first key of a shard. Where it was so already, returns that shard's group. `new_group` is called once,
@@ -46,7 +46,7 @@ impl Gateway {
             let make = || Request::Split { at: key.clone(), new_group, generation };
             match self.core.ask(&shard, &mut tries, Resend::IfRefused, &make).await {
                 Ok(response @ Response::Split { .. }) => {
-                    let halves = News::of_response(response);
+                    let halves = ShardUpdate::of_response(response);
                     self.core.router.learn_all(&halves);
                     return self.publish(&halves).await.map(|()| None);
                 }
@@ -56,8 +56,8 @@ impl Gateway {
                     return Err(KvError::Unavailable { detail: detail.into() });
                 }
                 Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
-                    if let Some(news) = News::of_refusal(&error) {
-                        self.core.router.learn(&news);
+                    if let Some(update) = ShardUpdate::of_refusal(&error) {
+                        self.core.router.learn(&update);
                     }
                     tries.pause(&self.core, "a shard can't be split").await?;
                 }
@@ -79,8 +79,8 @@ impl Gateway {
                 Some(mapped) if mapped.descriptor().generation > shard.descriptor.generation => {
                     self.core.router.learn(&mapped);
                 }
-                _ => match News::of_cached(&shard) {
-                    Some(news) => self.publish(&[news]).await?,
+                _ => match ShardUpdate::of_cached(&shard) {
+                    Some(update) => self.publish(&[update]).await?,
                     // The map is not written yet.
                     None => tries.pause(&self.core, "the shard map has no shard for a key").await?,
                 },

@@ -31,7 +31,7 @@ use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::commit::{Bounds, Part};
 use crate::gateway::Core;
 use crate::limits::BACKGROUND_WITHIN;
-use crate::patience::Patience;
+use crate::wait_limits::WaitLimits;
 
 /// Builds a shard's `Prepare`. `participants` is empty except for the coordinator of a one-round commit.
 pub(crate) fn prepare_request(
@@ -61,7 +61,7 @@ pub(crate) struct TwoPhase {
     pub(crate) outcome_key: Key,
     pub(crate) others: Vec<Part>,
     pub(crate) bounds: Bounds,
-    pub(crate) patience: Patience,
+    pub(crate) wait_limits: WaitLimits,
 }
 
 impl TwoPhase {
@@ -72,13 +72,13 @@ impl TwoPhase {
         id: TxnId,
         mut parts: Vec<Part>,
         bounds: Bounds,
-        patience: Patience,
+        wait_limits: WaitLimits,
     ) -> Self {
         let rank = |part: &Part| (part.key.is_some(), part.shard.leader() == Some(core.node), part.bytes);
         let best = (0..parts.len()).rev().max_by_key(|i| rank(&parts[*i])).expect("a transaction has parts");
         let coordinator = parts.remove(best);
         let outcome_key = coordinator.key.clone().expect("a transaction that wrote has a written part");
-        TwoPhase { core, id, coordinator, outcome_key, others: parts, bounds, patience }
+        TwoPhase { core, id, coordinator, outcome_key, others: parts, bounds, wait_limits }
     }
 
     /// Runs until the decision. The participants are told in the background.
@@ -112,12 +112,12 @@ impl TwoPhase {
     async fn prepare(&mut self) -> Result<Vote, Failure> {
         let (core, id, coordinator) = (&self.core, self.id, &self.outcome_key);
         let bounds = self.bounds;
-        let patience = &self.patience;
+        let wait_limits = &self.wait_limits;
         let votes = try_join_all(self.others.iter_mut().map(|part| async move {
-            core.stage(id, part, patience).await?;
+            core.stage(id, part, wait_limits).await?;
             let make = || prepare_request(id, part, coordinator, bounds, &[]);
             loop {
-                match core.ask(&part.shard, &mut Tries::with(patience), Resend::Always, &make).await {
+                match core.ask(&part.shard, &mut Tries::with(wait_limits), Resend::Always, &make).await {
                     Ok(Response::Voted(vote)) => return Ok(vote),
                     Ok(other) => return Err(Failure::GaveUp(unexpected("Prepare", &other))),
                     // The leader changed. Resend: if the record reached the log, the new leader votes from it.
@@ -126,7 +126,7 @@ impl TwoPhase {
                 }
             }
         }));
-        let (votes, ()) = futures::try_join!(votes, core.stage(id, &mut self.coordinator, patience))?;
+        let (votes, ()) = futures::try_join!(votes, core.stage(id, &mut self.coordinator, wait_limits))?;
         let own = Vote { prepare_ts: bounds.min, max_ts: bounds.max };
         let window = votes.into_iter().fold(own, Vote::and);
         if window.prepare_ts > window.max_ts {
@@ -145,10 +145,10 @@ impl TwoPhase {
             window,
             participants: participants.clone(),
         };
-        let mut tries = Tries::with(&self.patience);
+        let mut tries = Tries::with(&self.wait_limits);
         let answer = self.core.ask(&self.coordinator.shard, &mut tries, Resend::IfRefused, &make).await;
         if let Ok(Response::Committed { waited, .. }) = &answer {
-            self.patience.note_commit_wait(*waited);
+            self.wait_limits.note_commit_wait(*waited);
         }
         let commit_ts = self.core.committed(self.id, &self.outcome_key, answer).await?;
         assert!(

@@ -26,8 +26,8 @@ use crate::commit::{Bounds, Sent};
 use crate::gateway::Core;
 use crate::heartbeat::LiveTxn;
 use crate::load::Load;
-use crate::patience::Patience;
 use crate::router::Shard;
+use crate::wait_limits::WaitLimits;
 
 pub(crate) use locking::LockingReader;
 
@@ -184,14 +184,14 @@ impl Txn {
     }
 
     /// Wait limits for a read: the lock timeout.
-    pub(crate) fn patience(&self, state: &TxnState) -> Patience {
+    pub(crate) fn wait_limits(&self, state: &TxnState) -> WaitLimits {
         let locks = state.lock_timeout.map(|timeout| (self.open_id(), timeout));
-        Patience { locks, commit: None }
+        WaitLimits { locks, commit: None }
     }
 
     /// Wait limits for a commit: the lock timeout and cancellation.
-    fn commit_patience(&self, state: &TxnState) -> Patience {
-        Patience { commit: Some(Arc::clone(&self.live)), ..self.patience(state) }
+    fn commit_wait_limits(&self, state: &TxnState) -> WaitLimits {
+        WaitLimits { commit: Some(Arc::clone(&self.live)), ..self.wait_limits(state) }
     }
 
     /// Marks the transaction dead if `result` demands a retry.

@@ -53,7 +53,7 @@ pub struct LockTable {
     /// Per-key queues of the waiters for shared and exclusive point locks.
     waiting_points: BTreeMap<Key, BTreeSet<WaiterKey>>,
     /// All other waiters: for spans, or in mode `Proof` or `Certify`.
-    waiting_widely: BTreeSet<WaiterKey>,
+    waiting_unqueued: BTreeSet<WaiterKey>,
     /// Waiters under [`Discipline::Prepare`]. They must not wait for an unpinned transaction, so they are checked again
     /// when an older one takes or queues for an overlapping lock.
     preparing: BTreeSet<WaiterKey>,
@@ -149,7 +149,7 @@ impl LockTable {
         let mut work = BTreeSet::new();
         for need in needs {
             self.hold(txn, need);
-            self.nudge_preparing(txn, &need.target, &mut work);
+            self.recheck_preparing(txn, &need.target, &mut work);
         }
         self.settle(work, events);
         Acquired::Granted
@@ -391,7 +391,7 @@ impl LockTable {
             );
         }
         let indexed =
-            self.waiting_points.values().map(BTreeSet::len).sum::<usize>() + self.waiting_widely.len();
+            self.waiting_points.values().map(BTreeSet::len).sum::<usize>() + self.waiting_unqueued.len();
         assert_eq!(indexed, self.waiters.len(), "every waiter is indexed exactly once");
         assert!(self.segments.is_empty() || !self.owners.is_empty(), "segments without owners");
     }

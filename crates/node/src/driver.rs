@@ -69,7 +69,7 @@ pub(crate) struct Effects {
 }
 
 /// The state of a request after its first step.
-pub(crate) enum Begun {
+pub(crate) enum RequestState {
     Ready(Result<Response, ShardError>),
     /// The reply will go to the [`Waiter`].
     Waiting(RequestId),
@@ -138,34 +138,36 @@ impl Inner {
         mut request: Request,
         from: NodeId,
         waiter: impl FnOnce() -> Waiter,
-    ) -> Begun {
+    ) -> RequestState {
         self.look_after_writes();
         if self.rooms.is_saving(cell.group) && adds_rows(&request) {
-            return Begun::Ready(Err(ShardError::Unfit { reason: UnfitReason::Disk }));
+            return RequestState::Ready(Err(ShardError::Unfit { reason: UnfitReason::Disk }));
         }
         if self.backlog.is_full() && adds_data(&request) {
             self.counters.requests_pushed_back.add(1);
-            return Begun::Ready(Err(ShardError::Overloaded));
+            return RequestState::Ready(Err(ShardError::Overloaded));
         }
         let id = RequestId(self.next_request());
         let mut effects = Effects::default();
         let mut core = cell.core.lock();
         match core.phase {
             Phase::Serving if core.waiters.len() >= WAITERS_MAX => {
-                return Begun::Ready(Err(ShardError::Overloaded));
+                return RequestState::Ready(Err(ShardError::Overloaded));
             }
             Phase::Serving => {}
             Phase::Installing => {
-                return Begun::Ready(Err(ShardError::NotLeader { group: cell.group, leader: None }));
+                return RequestState::Ready(Err(ShardError::NotLeader { group: cell.group, leader: None }));
             }
-            Phase::Stopped => return Begun::Ready(Err(ShardError::UnknownGroup { group: cell.group })),
+            Phase::Stopped => {
+                return RequestState::Ready(Err(ShardError::UnknownGroup { group: cell.group }));
+            }
         }
         let settles = matches!(request, Request::Settle { .. } | Request::Abandon { unread: true, .. });
         if core.is_leading && settles {
             core.waiters.insert(id, waiter());
             drop(core);
             self.place_files(cell, id, request);
-            return Begun::Waiting(id);
+            return RequestState::Waiting(id);
         }
         if core.is_leading && is_for_clients(&request) {
             core.demand.note(from);
@@ -186,7 +188,7 @@ impl Inner {
             let answer = self.read(cell, &Serve::at(id, ops, at, marks));
             drop(guard);
             self.counters.ready_answers.add(1);
-            return Begun::Ready(answer);
+            return RequestState::Ready(answer);
         }
         self.drive(cell, &mut core, Input::Request { id, request }, Some(id), &mut effects);
         let own = effects.own.take();
@@ -206,10 +208,10 @@ impl Inner {
                 drop(guard);
                 answer
             }
-            (None, None) => return Begun::Waiting(id),
+            (None, None) => return RequestState::Waiting(id),
         };
         self.counters.ready_answers.add(1);
-        Begun::Ready(answer)
+        RequestState::Ready(answer)
     }
 
     /// Steps the replica with `input`, then with each input that follows at once, such as `Applied`.
@@ -423,7 +425,7 @@ impl Inner {
             }
             ShardError::Unfit { reason: UnfitReason::Disk }
         })?;
-        read.heed_horizon(answer, Timestamp::from_nanos(cell.horizon.load(Ordering::Acquire)))
+        read.check_horizon(answer, Timestamp::from_nanos(cell.horizon.load(Ordering::Acquire)))
     }
 
     /// Sends a reply. It is dropped if the waiter is gone.

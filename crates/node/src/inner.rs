@@ -41,7 +41,7 @@ pub trait RecoveryHandler: Send + Sync {
 }
 
 /// What to do with the reply to a remote call.
-pub(crate) enum Then {
+pub(crate) enum OnReply {
     /// Pass it to the waiting caller.
     Tell(oneshot::Sender<Result<Response, CallError>>),
     /// Feed it to this group as a closed timestamp.
@@ -51,13 +51,13 @@ pub(crate) enum Then {
 /// A call to another node that has no answer yet.
 pub(crate) struct Outgoing {
     pub(crate) node: NodeId,
-    pub(crate) then: Then,
+    pub(crate) then: OnReply,
 }
 
 impl Outgoing {
     /// True if the caller has stopped waiting.
     pub(crate) fn is_forgotten(&self) -> bool {
-        matches!(&self.then, Then::Tell(sender) if sender.is_closed())
+        matches!(&self.then, OnReply::Tell(sender) if sender.is_closed())
     }
 }
 

@@ -12,8 +12,8 @@ use tokio::sync::oneshot;
 
 use crate::backlog::lighten;
 use crate::cell::{Cell, Waiter};
-use crate::driver::Begun;
-use crate::inner::{Inner, Outgoing, Then};
+use crate::driver::RequestState;
+use crate::inner::{Inner, OnReply, Outgoing};
 
 impl Inner {
     /// A call to a replica on this node: a step on the caller's thread.
@@ -29,8 +29,8 @@ impl Inner {
             Waiter::Local(sender)
         });
         match begun {
-            Begun::Ready(answer) => Call::Ready(Some(answer.map_err(Into::into))),
-            Begun::Waiting(_) => {
+            RequestState::Ready(answer) => Call::Ready(Some(answer.map_err(Into::into))),
+            RequestState::Waiting(_) => {
                 Call::Pending { node: self.node, answer: receiver.expect("a waiter was asked for") }
             }
         }
@@ -42,7 +42,7 @@ impl Inner {
         let id = self.next_call.fetch_add(1, Ordering::Relaxed);
         let (sender, answer) = oneshot::channel();
         // Before the send: the answer may come before it returns.
-        self.outgoing.lock().insert(id, Outgoing { node, then: Then::Tell(sender) });
+        self.outgoing.lock().insert(id, Outgoing { node, then: OnReply::Tell(sender) });
         let trace = meridian_trace::current();
         let error = match self.transport.send(node, PeerMessage::Call { id, group, request, trace }) {
             Ok(()) => return Call::Pending { node, answer },
@@ -56,7 +56,7 @@ impl Inner {
     /// Asks the leader to close a timestamp that a reader here waits for. No answer is no harm: the replica asks again.
     pub(crate) fn ask_to_close(&self, leader: NodeId, group: GroupId, at: Timestamp) {
         let id = self.next_call.fetch_add(1, Ordering::Relaxed);
-        self.outgoing.lock().insert(id, Outgoing { node: leader, then: Then::Close(group) });
+        self.outgoing.lock().insert(id, Outgoing { node: leader, then: OnReply::Close(group) });
         let message = PeerMessage::Call { id, group, request: Request::CloseTimestamp { at }, trace: None };
         if self.transport.send(leader, message).is_err() {
             self.outgoing.lock().remove(&id);
@@ -81,8 +81,8 @@ impl Inner {
         // Noted before it can be answered by another thread.
         let begun = self.request(&cell, request, peer, || Waiter::Remote { peer, call });
         match begun {
-            Begun::Ready(result) => self.send(peer, PeerMessage::Answer { id: call, result }),
-            Begun::Waiting(id) => {
+            RequestState::Ready(result) => self.send(peer, PeerMessage::Answer { id: call, result }),
+            RequestState::Waiting(id) => {
                 self.remote_calls.lock().insert((peer, call), (group, id));
                 // It may have been answered meanwhile; then nobody else removes the note.
                 if !cell.core.lock().waiters.contains_key(&id) {
@@ -139,8 +139,8 @@ impl Inner {
                 let waiting = self.outgoing.lock().remove(&id);
                 match waiting.map(|w| w.then) {
                     // Whoever asked may be gone.
-                    Some(Then::Tell(sender)) => drop(sender.send(result.map_err(Into::into))),
-                    Some(Then::Close(group)) => self.close_here(group, result),
+                    Some(OnReply::Tell(sender)) => drop(sender.send(result.map_err(Into::into))),
+                    Some(OnReply::Close(group)) => self.close_here(group, result),
                     None => {}
                 }
             }

@@ -11,9 +11,9 @@
 //! will create the new one when it applies the split. Snapshots with overlapping spans are never installed at the same
 //! time.
 //!
-//! A stream survives a broken connection for [`PATIENCE`]. The sender repeats the offer with the same id, the receiver
-//! names the next chunk that it needs, and the sender resumes from the same engine snapshot. A receiver that has
-//! restarted gets the stream from the beginning.
+//! A stream survives a broken connection for [`STREAM_TIMEOUT`]. The sender repeats the offer with the same id, the
+//! receiver names the next chunk that it needs, and the sender resumes from the same engine snapshot. A receiver that
+//! has restarted gets the stream from the beginning.
 //!
 //! A snapshot may skip over a split. The receiver's replica would then shrink without creating the other half's
 //! replica. If a majority did that, the new group would never have a quorum. So the receiver replies with its span, the
@@ -50,10 +50,10 @@ use tokio::sync::mpsc;
 use crate::pace::Pace;
 
 /// A stream is dropped after this much silence. Installing a large shard takes seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
+const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An input of the task that sends a stream.
-enum Heard {
+enum StreamEvent {
     Reply(SnapshotVerdict),
     /// The connection broke.
     PeerLost,
@@ -62,7 +62,7 @@ enum Heard {
 struct Sending {
     to: NodeId,
     group: GroupId,
-    heard: mpsc::UnboundedSender<Heard>,
+    events: mpsc::UnboundedSender<StreamEvent>,
 }
 
 struct Receiving {
@@ -75,7 +75,7 @@ struct Receiving {
     had: Option<Span>,
     next: u32,
     /// The monotonic time of the sender's last message.
-    heard: Timestamp,
+    last_heard: Timestamp,
 }
 
 impl Receiving {
@@ -105,7 +105,7 @@ impl Snapshots {
     pub(crate) fn peer_lost(&self, peer: NodeId) {
         for stream in self.sending.lock().values().filter(|s| s.to == peer) {
             // The stream may have ended meanwhile.
-            stream.heard.send(Heard::PeerLost).ok();
+            stream.events.send(StreamEvent::PeerLost).ok();
         }
     }
 

@@ -274,7 +274,7 @@ impl Replica {
         let (core, role) = self.parts();
         let is_canvass = lease.is_some_and(|l| l.length.as_nanos() == 0);
         match role {
-            Role::Follower(follower) if is_canvass => follower.encouraged(from, ballot),
+            Role::Follower(follower) if is_canvass => follower.count_canvass_vote(from, ballot),
             Role::Candidate(candidate) if !is_canvass && candidate.ballot == ballot => {
                 let lease_end = lease.map_or(Timestamp::ZERO, |l| l.leader_earliest + l.length);
                 candidate.promised(core, from, accepted, Promised { chosen, lease_end });

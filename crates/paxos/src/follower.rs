@@ -35,7 +35,7 @@ impl Follower {
                 None => self.start_canvass(core, now, out),
             }
         } else {
-            core.ask_anybody(out);
+            core.catch_up_from_any(out);
             core.await_leader(now);
         }
     }
@@ -57,7 +57,7 @@ impl Follower {
     }
 
     /// Counts a positive reply to the canvass.
-    pub(crate) fn encouraged(&mut self, from: NodeId, ballot: Ballot) {
+    pub(crate) fn count_canvass_vote(&mut self, from: NodeId, ballot: Ballot) {
         if let Some(canvass) = &mut self.canvass
             && canvass.ballot == ballot
         {
@@ -81,7 +81,7 @@ impl Follower {
 
 impl Core {
     /// Asks a voting member for chosen entries. The choice is random, because some members may be gone.
-    fn ask_anybody(&mut self, out: &mut Outputs) {
+    fn catch_up_from_any(&mut self, out: &mut Outputs) {
         let me = self.node();
         let others = self.membership.voting().filter(|n| *n != me).count() as u64;
         if others == 0 {

@@ -178,7 +178,7 @@ impl Log {
     }
 
     /// Through which slot entries have to go so that the others take so many bytes at most.
-    pub(crate) fn too_much(&self, bytes_max: usize) -> Slot {
+    pub(crate) fn truncation_point(&self, bytes_max: usize) -> Slot {
         let (mut left, mut through) = (self.bytes, self.truncated);
         for (slot, entry) in &self.entries {
             if left <= bytes_max {
@@ -240,11 +240,11 @@ mod tests {
             log.choose_next();
         }
         let each = log.bytes() / 4;
-        assert_eq!(log.too_much(4 * each), Slot::ZERO);
-        assert_eq!(log.too_much(4 * each - 1), Slot::new(1));
-        assert_eq!(log.too_much(each), Slot::new(3));
+        assert_eq!(log.truncation_point(4 * each), Slot::ZERO);
+        assert_eq!(log.truncation_point(4 * each - 1), Slot::new(1));
+        assert_eq!(log.truncation_point(each), Slot::new(3));
         log.truncate(Slot::new(3));
-        assert_eq!((log.bytes(), log.too_much(each)), (each, Slot::new(3)));
+        assert_eq!((log.bytes(), log.truncation_point(each)), (each, Slot::new(3)));
         log.check_invariants();
     }
 }

@@ -292,7 +292,7 @@ impl Replica {
 
     /// The slot through which the log must be truncated to fit into `bytes_max`.
     pub fn too_much_log(&self, bytes_max: usize) -> Slot {
-        self.core.log.too_much(bytes_max)
+        self.core.log.truncation_point(bytes_max)
     }
 
     /// The highest ballot promised.

@@ -19,13 +19,13 @@ use crate::errors::protocol_violation;
 use crate::frames::FrameError;
 use crate::input::Input;
 use crate::sink::WireSink;
-use crate::streaming::{Over, stream};
+use crate::streaming::{StreamEnd, stream};
 
 /// How long a running statement gets to stop after its session is terminated.
 pub(crate) const STOP_WITHIN: Duration = Duration::from_secs(2);
 
 /// Called with the session's network settings at the start, and whenever they change.
-pub(crate) type Follow = Box<dyn Fn(NetworkSettings) + Send + Sync>;
+pub(crate) type OnNetworkChange = Box<dyn Fn(NetworkSettings) + Send + Sync>;
 
 /// What the connection expects next.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,7 +65,7 @@ where
     let mut shutdown = pin!(shutdown.fuse());
     let mut terminated = pin!(cancel.terminated().fuse());
     let mut closes = false;
-    exchange.rest();
+    exchange.begin_idle();
     loop {
         if cancel.is_terminated() || (closes && exchange.is_between_transactions()) {
             exchange.sink.fatal(&cancel.termination()).await;
@@ -73,8 +73,8 @@ where
         }
         if exchange.mode == Mode::Streaming {
             match stream(input, exchange, &mut shutdown).await {
-                Over::Stream | Over::Session => continue,
-                Over::Connection(ending) => return ending,
+                StreamEnd::Stream | StreamEnd::Session => continue,
+                StreamEnd::Connection(ending) => return ending,
             }
         }
         input.set_page(exchange.sink.page());
@@ -113,7 +113,7 @@ where
             }
         };
         exchange.idle = None;
-        let patience = exchange.network.check_interval;
+        let check_interval = exchange.network.check_interval;
         exchange.sync_follows = input.has_next(b'S');
         let request = pin!(exchange.handle(message));
         let mut step = pin!(supervisor.request(request));
@@ -124,7 +124,7 @@ where
                 tokio::select! {
                     biased;
                     next = &mut step => next,
-                    () = lost(input, patience) => {
+                    () = lost(input, check_interval) => {
                         cancel.terminate();
                         let _stopped = tokio::time::timeout(STOP_WITHIN, &mut step).await;
                         return Ending::Torn;
@@ -152,9 +152,9 @@ pub(crate) enum Ending {
     Torn,
 }
 
-async fn lost<R: AsyncRead + Unpin>(input: &mut Input<R>, patience: Option<Duration>) {
-    match patience {
-        Some(patience) => input.lost(patience).await,
+async fn lost<R: AsyncRead + Unpin>(input: &mut Input<R>, check_interval: Option<Duration>) {
+    match check_interval {
+        Some(check_interval) => input.lost(check_interval).await,
         None => std::future::pending().await,
     }
 }
@@ -169,7 +169,7 @@ pub(crate) struct Exchange<'s, W> {
     idle: Option<(Instant, SqlError)>,
     /// The settings last passed to the callback.
     network: NetworkSettings,
-    follow: Follow,
+    on_network_change: OnNetworkChange,
     /// The next buffered message is Sync. Most clients send it together with Execute.
     sync_follows: bool,
 }
@@ -178,9 +178,13 @@ impl<'s, W> Exchange<'s, W>
 where
     W: AsyncWrite + Unpin + Send,
 {
-    pub(crate) fn new(sink: WireSink<W>, session: &'s mut Session, follow: Follow) -> Self {
+    pub(crate) fn new(
+        sink: WireSink<W>,
+        session: &'s mut Session,
+        on_network_change: OnNetworkChange,
+    ) -> Self {
         let network = session.network();
-        follow(network);
+        on_network_change(network);
         let cancel = session.cancel_handle();
         Exchange {
             sink,
@@ -189,7 +193,7 @@ where
             mode: Mode::Normal,
             idle: None,
             network,
-            follow,
+            on_network_change,
             sync_follows: false,
         }
     }
@@ -471,7 +475,7 @@ where
             return Next::Close;
         }
         self.sink.ready(self.session.status());
-        self.rest();
+        self.begin_idle();
         if self.flush_failed().await { Next::Close } else { Next::Continue }
     }
 
@@ -492,13 +496,13 @@ where
     }
 
     /// Starts the idle timeout and applies changed network settings, before waiting for the client.
-    fn rest(&mut self) {
+    fn begin_idle(&mut self) {
         self.session.time_transaction();
         self.idle = self.session.idle_timeout().map(|(timeout, error)| (Instant::now() + timeout, error));
         let network = self.session.network();
         if network != self.network {
             self.network = network;
-            (self.follow)(network);
+            (self.on_network_change)(network);
         }
     }
 }

@@ -22,7 +22,7 @@ use tracing::{debug, info, warn};
 
 use crate::auth;
 use crate::cancel::CancelRegistry;
-use crate::connection::{Ending, Exchange, Follow, serve};
+use crate::connection::{Ending, Exchange, OnNetworkChange, serve};
 use crate::encode;
 use crate::hba::{AccessRules, Client, Method};
 use crate::input::{Input, hang_up};
@@ -80,7 +80,7 @@ pub trait SqlStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     fn halves(self) -> (Self::Reader, Self::Writer);
 
     /// Takes what the session's settings say of the connection, at its beginning and whenever they change.
-    fn follow(&self) -> Follow {
+    fn follow(&self) -> OnNetworkChange {
         Box::new(|_| {})
     }
 }
@@ -93,7 +93,7 @@ impl SqlStream for ClientSocket {
         self.halves()
     }
 
-    fn follow(&self) -> Follow {
+    fn follow(&self) -> OnNetworkChange {
         let wishes = self.wishes();
         Box::new(move |settings| wishes.set(settings))
     }
@@ -402,7 +402,7 @@ impl Shared {
         mut sink: WireSink<W>,
         peer: SocketAddr,
         mut params: SessionParams,
-        follow: Follow,
+        follow: OnNetworkChange,
     ) where
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin + Send,

@@ -13,7 +13,7 @@ use crate::frames::FrameError;
 use crate::input::Input;
 
 /// Why a stream is over.
-pub(crate) enum Over {
+pub(crate) enum StreamEnd {
     /// The client may send statements again.
     Stream,
     /// The session is to end.
@@ -22,7 +22,7 @@ pub(crate) enum Over {
 }
 
 /// What the client has said.
-enum Said {
+enum ClientRequest {
     Nothing,
     /// It wants no more.
     Done,
@@ -35,7 +35,7 @@ pub(crate) async fn stream<R, W>(
     input: &mut Input<R>,
     exchange: &mut Exchange<'_, W>,
     mut shutdown: impl Future<Output = ()> + Unpin,
-) -> Over
+) -> StreamEnd
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin + Send,
@@ -43,15 +43,15 @@ where
     let cancel = exchange.cancel_handle();
     loop {
         match hear(input, exchange) {
-            Ok(Said::Nothing) => {}
-            Ok(Said::Done) => {
+            Ok(ClientRequest::Nothing) => {}
+            Ok(ClientRequest::Done) => {
                 let ended = exchange.end_stream(None).await;
-                return if ended { Over::Stream } else { Over::Connection(Ending::Whole) };
+                return if ended { StreamEnd::Stream } else { StreamEnd::Connection(Ending::Whole) };
             }
-            Ok(Said::Farewell) => return Over::Connection(Ending::Whole),
+            Ok(ClientRequest::Farewell) => return StreamEnd::Connection(Ending::Whole),
             Err(error) => {
                 let ended = exchange.end_stream(Some(error)).await;
-                return if ended { Over::Stream } else { Over::Connection(Ending::Whole) };
+                return if ended { StreamEnd::Stream } else { StreamEnd::Connection(Ending::Whole) };
             }
         }
         let rest = {
@@ -62,50 +62,50 @@ where
                 () = cancel.terminated() => match tokio::time::timeout(STOP_WITHIN, &mut step).await {
                     Ok(rest) => rest,
                     // The client does not read.
-                    Err(_) => return Over::Connection(Ending::Torn),
+                    Err(_) => return StreamEnd::Connection(Ending::Torn),
                 },
             }
         };
         match rest {
             Ok(Some(Duration::ZERO)) => {
                 if input.more().now_or_never() == Some(false) {
-                    return Over::Connection(Ending::Whole);
+                    return StreamEnd::Connection(Ending::Whole);
                 }
             }
             Ok(Some(rest)) => tokio::select! {
                 biased;
-                () = cancel.terminated() => return Over::Session,
+                () = cancel.terminated() => return StreamEnd::Session,
                 () = &mut shutdown => {
                     cancel.terminate();
-                    return Over::Session;
+                    return StreamEnd::Session;
                 }
                 is_there = input.more() => if !is_there {
-                    return Over::Connection(Ending::Whole);
+                    return StreamEnd::Connection(Ending::Whole);
                 },
                 () = tokio::time::sleep(rest) => {}
             },
-            Ok(None) => return Over::Connection(Ending::Torn),
-            Err(_) if cancel.is_terminated() => return Over::Session,
+            Ok(None) => return StreamEnd::Connection(Ending::Torn),
+            Err(_) if cancel.is_terminated() => return StreamEnd::Session,
             Err(error) => {
                 let ended = exchange.end_stream(Some(error)).await;
-                return if ended { Over::Stream } else { Over::Connection(Ending::Whole) };
+                return if ended { StreamEnd::Stream } else { StreamEnd::Connection(Ending::Whole) };
             }
         }
     }
 }
 
 /// Takes in all messages that have come.
-fn hear<R, W>(input: &mut Input<R>, exchange: &mut Exchange<'_, W>) -> Result<Said, SqlError>
+fn hear<R, W>(input: &mut Input<R>, exchange: &mut Exchange<'_, W>) -> Result<ClientRequest, SqlError>
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin + Send,
 {
     loop {
         match input.next() {
-            Ok(None) => return Ok(Said::Nothing),
+            Ok(None) => return Ok(ClientRequest::Nothing),
             Ok(Some(Message::CopyData(data))) => exchange.heed_subscriber(&data.data)?,
-            Ok(Some(Message::CopyDone(_) | Message::CopyFail(_))) => return Ok(Said::Done),
-            Ok(Some(Message::Terminate(_))) => return Ok(Said::Farewell),
+            Ok(Some(Message::CopyDone(_) | Message::CopyFail(_))) => return Ok(ClientRequest::Done),
+            Ok(Some(Message::Terminate(_))) => return Ok(ClientRequest::Farewell),
             Ok(Some(Message::Flush(_) | Message::Sync(_))) => {}
             Ok(Some(_)) => {
                 return Err(protocol_violation("unexpected message type during a stream of changes"));

@@ -60,7 +60,7 @@ impl Replica {
             return cx.reply(id, Err(ShardError::WrongShard { descriptor }));
         }
         if self.is_beside_split(&work) {
-            return self.put_off(id, work, deadline, cx);
+            return self.defer(id, work, deadline, cx);
         }
         if matches!(self.admit(id, &work, cx), Admission::Done) {
             return;
@@ -68,7 +68,7 @@ impl Replica {
         let txn = work.txn().id;
         let leader = self.leader_mut();
         if leader.is_draining() && !matches!(work, Work::Read { .. }) {
-            return self.put_off(id, work, deadline, cx);
+            return self.defer(id, work, deadline, cx);
         }
         let (Needs { lacking: needs, takes }, discipline) = match self.needs(&work) {
             Some(needs) => needs,
@@ -121,7 +121,7 @@ impl Replica {
             return Admission::Done;
         }
         let leader = self.leader_mut();
-        if leader.stands(&txn) || (forgets && leader.txns.contains_key(&txn.id)) {
+        if leader.is_registered(&txn) || (forgets && leader.txns.contains_key(&txn.id)) {
             let state = leader.txns.get_mut(&txn.id).expect("it stands");
             state.last_heard = cx.now.mono;
             return match (state.phase, work) {
@@ -184,7 +184,7 @@ impl Replica {
         };
         let txn = work.txn();
         let leader = self.leader_mut();
-        let is_proven = txn.registration.is_some() && leader.stands(&txn);
+        let is_proven = txn.registration.is_some() && leader.is_registered(&txn);
         let is_open = leader.txns.get(&txn.id).is_none_or(|t| t.phase == Phase::Active);
         if is_proven || !is_open {
             return false;
@@ -291,10 +291,10 @@ impl Replica {
     /// Continues a request that holds all its locks.
     pub(crate) fn proceed(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
         if !matches!(work, Work::Read { .. }) && (!self.can_propose() || self.leader_mut().is_draining()) {
-            return self.put_off(id, work, deadline, cx);
+            return self.defer(id, work, deadline, cx);
         }
         match self.load_in_the_way(&work, cx) {
-            Some(load) if self.has_file_under_way(&load) => return self.put_off(id, work, deadline, cx),
+            Some(load) if self.has_file_under_way(&load) => return self.defer(id, work, deadline, cx),
             Some(load) => return self.meet_load(load, id, work, deadline, cx),
             None => {}
         }
@@ -363,7 +363,7 @@ impl Replica {
             }
             Err(Unassignable::Later) => {
                 let work = Work::Commit { txn, writes, staged_chunks, max_ts, since, reads };
-                self.put_off(id, work, deadline, cx);
+                self.defer(id, work, deadline, cx);
             }
             Err(Unassignable::Never) => {
                 self.drop_txn(txn.id, cx);
@@ -408,7 +408,7 @@ impl Replica {
     }
 
     /// Queues work that cannot be proposed yet, for a retry.
-    pub(crate) fn put_off(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
+    pub(crate) fn defer(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
         let max = self.config.waiters_max;
         let leader = self.leader_mut();
         if leader.retry.len() >= max {
@@ -423,7 +423,7 @@ impl Replica {
         let leader = self.leader_mut();
         // A duplicate of the request may have been proposed, and then decides the outcome.
         let active = leader.txns.get(&txn.id).is_some_and(|t| t.phase == Phase::Active);
-        if active && leader.stands(&txn) {
+        if active && leader.is_registered(&txn) {
             self.drop_txn(txn.id, cx);
             cx.abort(id, AbortReason::NoTimestamp);
         } else {
@@ -471,7 +471,7 @@ impl Replica {
     fn granted(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
         let txn = work.txn();
         let leader = self.leader_mut();
-        if !leader.stands(&txn) {
+        if !leader.is_registered(&txn) {
             return cx.abort(id, leader.wounds.reason(txn.id));
         }
         if leader.txns.get(&txn.id).is_some_and(|t| t.phase == Phase::Active) {
@@ -588,7 +588,7 @@ impl Replica {
     pub(crate) fn end_reads(&mut self, id: RequestId, txn: TxnRef, cx: &mut Step<'_>) {
         let leader = self.leader_mut();
         let active = leader.txns.get(&txn.id).is_some_and(|t| t.phase == Phase::Active);
-        if leader.stands(&txn) && active {
+        if leader.is_registered(&txn) && active {
             self.drop_txn(txn.id, cx);
             cx.reply(id, Ok(Response::Done));
         } else {

@@ -53,7 +53,7 @@ impl Replica {
             }
             Err(Unassignable::Later) => {
                 let work = Work::Decide { txn, writes, staged_chunks, window, participants };
-                self.put_off(id, work, deadline, cx);
+                self.defer(id, work, deadline, cx);
             }
             Err(Unassignable::Never) => {
                 self.drop_txn(txn.id, cx);

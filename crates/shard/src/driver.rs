@@ -127,7 +127,7 @@ impl Serve {
     ///
     /// # Errors
     /// [`ShardError::BelowHorizon`] if versions that the read needed may have been collected.
-    pub fn heed_horizon(&self, mut answer: Response, horizon: Timestamp) -> Result<Response, ShardError> {
+    pub fn check_horizon(&self, mut answer: Response, horizon: Timestamp) -> Result<Response, ShardError> {
         let at = self.oldest();
         if at < horizon {
             return Err(ShardError::BelowHorizon { at, horizon });

@@ -377,7 +377,7 @@ impl Leader {
     }
 
     /// True if the transaction is registered here, and the request's registration, if it has one, matches.
-    pub(crate) fn stands(&self, txn: &TxnRef) -> bool {
+    pub(crate) fn is_registered(&self, txn: &TxnRef) -> bool {
         match (self.registration(&txn.id), txn.registration) {
             (Some(current), Some(known)) => current == known,
             (Some(_), None) => true,

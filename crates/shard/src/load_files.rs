@@ -43,7 +43,7 @@ impl Replica {
             FileStep::Open { layer } => {
                 // Above the present, too: fills have come as far as that.
                 let Ok(mark) = self.assign(cx.now.latest(), Timestamp::MAX, cx) else {
-                    return self.put_off(id, Work::File { txn, chunk, keys, step }, deadline, cx);
+                    return self.defer(id, Work::File { txn, chunk, keys, step }, deadline, cx);
                 };
                 (Keys::ToCome(keys.clone(), mark), Command::OpenMark { txn: txn.id, layer, mark, keys })
             }

@@ -100,7 +100,7 @@ impl Replica {
         }
         // Above the present, too: fills have come as far as that.
         let Ok(at) = self.assign(cx.now.latest(), Timestamp::MAX, cx) else {
-            return self.put_off(id, Work::Hide { txn, chunk, layer, writes, into_void }, deadline, cx);
+            return self.defer(id, Work::Hide { txn, chunk, layer, writes, into_void }, deadline, cx);
         };
         let load = self.load_of(&txn.id);
         load.mark.take_if(|(other, _)| *other != layer);
@@ -202,7 +202,7 @@ impl Replica {
     pub(crate) fn withdraw(&mut self, id: RequestId, txn: TxnRef, layers: Range<u32>, cx: &mut Step<'_>) {
         let leader = self.leader_mut();
         let active = leader.txns.get(&txn.id).is_some_and(|t| t.phase == Phase::Active);
-        if !leader.stands(&txn) || !active {
+        if !leader.is_registered(&txn) || !active {
             return cx.abort(id, AbortReason::LocksLost);
         }
         if !self.can_propose() || self.leader_mut().is_draining() {

@@ -224,9 +224,9 @@ impl MarkTable {
 
     /// How far the horizon may rise at most.
     pub(crate) fn bound(&self, mut horizon: Timestamp) -> Timestamp {
-        let stands = |mark: &Mark, horizon| !matches!(mark.fate, Fate::Shown(s) if s <= horizon);
+        let is_registered = |mark: &Mark, horizon| !matches!(mark.fate, Fate::Shown(s) if s <= horizon);
         while !self.bugs.collects_hidden
-            && let Some((at, _)) = self.all.range(..=horizon).find(|(_, mark)| stands(mark, horizon))
+            && let Some((at, _)) = self.all.range(..=horizon).find(|(_, mark)| is_registered(mark, horizon))
         {
             horizon = at.prev();
         }

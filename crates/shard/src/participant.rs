@@ -26,7 +26,7 @@ use crate::timestamp::Unassignable;
 use crate::{AbortReason, Outcome, Recovery, Request, RequestId, Response, ShardError, Vote};
 
 /// Restores a prepare record's locks at a new leader. The table holds only such locks then, so they cannot conflict.
-pub(crate) fn lock_again(locks: &mut LockTable, record: &PrepareRecord, spans: Vec<Span>) {
+pub(crate) fn restore_locks(locks: &mut LockTable, record: &PrepareRecord, spans: Vec<Span>) {
     let point = |w: &crate::Write| Need { target: Target::Point(w.key.clone()), mode: Mode::Certify };
     let mut needs: Vec<Need> = record.writes.iter().map(point).collect();
     needs.extend(spans.into_iter().map(|s| Need { target: Target::Span(s), mode: Mode::Certify }));
@@ -76,7 +76,7 @@ impl Replica {
             Err(Unassignable::Later) => {
                 let work =
                     Work::Prepare { txn, writes, staged_chunks, coordinator, max_ts, since, participants };
-                self.put_off(id, work, deadline, cx);
+                self.defer(id, work, deadline, cx);
             }
             Err(Unassignable::Never) => {
                 self.drop_txn(txn.id, cx);

@@ -59,7 +59,7 @@ pub(crate) struct WaitingRead {
 
 /// The latest `CloseTimestamp` request to the leader.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct CloseRequest {
     at: Timestamp,
     again: Timestamp,
 }
@@ -245,7 +245,7 @@ impl Replica {
         if self.asked.is_some_and(|asked| asked.at >= at && asked.again > now) {
             return;
         }
-        self.asked = Some(Asked { at, again: now + ASK_AGAIN });
+        self.asked = Some(CloseRequest { at, again: now + ASK_AGAIN });
         cx.out.close_requests.push(at);
     }
 
@@ -259,11 +259,11 @@ impl Replica {
             self.closings.pop();
         }
         self.closings.push(closed);
-        self.ripen_closings();
+        self.advance_closed();
     }
 
     /// Advances safe time to the newest closed timestamp whose slot is applied.
-    pub(crate) fn ripen_closings(&mut self) {
+    pub(crate) fn advance_closed(&mut self) {
         let confirmed = self.state.confirmed;
         let ripe = self.closings.iter().rposition(|c| c.through <= confirmed);
         if let Some(ripe) = ripe {

@@ -21,7 +21,7 @@ use crate::leader::{InFlight, Leader, Phase, Timer};
 use crate::membership::DATA_PAUSE;
 use crate::merge::Merging;
 use crate::planted::Planted;
-use crate::reads::{Asked, WaitingRead};
+use crate::reads::{CloseRequest, WaitingRead};
 use crate::recent::Recent;
 use crate::state::State;
 use crate::{
@@ -72,7 +72,7 @@ pub struct Replica {
     pub(crate) closings: Vec<ClosedTimestamp>,
     /// The greatest closed timestamp whose slot is applied. Reads at or below it wait only for prepared transactions.
     pub(crate) closed: Timestamp,
-    pub(crate) asked: Option<Asked>,
+    pub(crate) asked: Option<CloseRequest>,
     /// How far ahead of its clock it closes timestamps while it leads; zero for most shards. See
     /// [`Replica::close_ahead`].
     pub(crate) ahead: Duration,
@@ -327,7 +327,7 @@ impl Replica {
             }
             let spans: Vec<Span> =
                 self.state.staged.get(txn).into_iter().flat_map(|c| c.values().cloned()).collect();
-            crate::participant::lock_again(&mut leader.locks, &prepared.record, spans);
+            crate::participant::restore_locks(&mut leader.locks, &prepared.record, spans);
         }
         let hidden: std::collections::BTreeSet<_> = self.state.marks.locking().map(|mark| mark.txn).collect();
         let staged = self.state.staged.keys().filter(|txn| !hidden.contains(txn));
@@ -374,7 +374,7 @@ impl Replica {
                 }
             }
         }
-        self.ripen_closings();
+        self.advance_closed();
         self.paxos(paxos::Input::Applied(slot), cx);
     }
 
@@ -591,7 +591,7 @@ impl Replica {
         self.is_distrusted = false;
         self.paxos.set_holds_data(self.state.holds_data);
         self.paxos(paxos::Input::SnapshotInstalled { applied, membership }, cx);
-        self.ripen_closings();
+        self.advance_closed();
     }
 
     /// The monotonic time at which the next [`Input::Tick`] is due. Earlier ticks are harmless.

@@ -126,7 +126,7 @@ impl Replica {
         let deadline = cx.now.mono + self.config.stall_patience;
         let any = !strangers.is_empty();
         for (ticket, work) in strangers {
-            self.put_off(RequestId(ticket.0), work, deadline, cx);
+            self.defer(RequestId(ticket.0), work, deadline, cx);
         }
         self.on_lock_events(events, cx);
         any

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::memory::{Inner, State};
 use crate::{
-    KvError, KvTxn, KvWrite, LockWait, Locking, Met, ReadLock, Reads, RetryReason, Savepoint, ScanPage,
+    KvError, KvTxn, KvWrite, LockWait, Locking, ReadCheck, ReadLock, Reads, RetryReason, Savepoint, ScanPage,
     ScanRequest, View, WriteBuffer,
 };
 
@@ -112,7 +112,11 @@ impl MemoryTxn {
         let now = state.now();
         let mut local = self.local.lock();
         let skims = locking.wait == LockWait::SkipLocked;
-        let at = if skims { Some(local.view.skim(|| Ok(now))?) } else { local.view.snapshot(|| Ok(now))? };
+        let at = if skims {
+            Some(local.view.skip_locked_snapshot(|| Ok(now))?)
+        } else {
+            local.view.snapshot(|| Ok(now))?
+        };
         let Some(at) = at else { return Ok(None) };
         if at < state.horizon {
             return Err(KvError::SnapshotTooOld { at, horizon: state.horizon });
@@ -123,16 +127,27 @@ impl MemoryTxn {
     }
 
     /// Something was read under a lock, of which nothing is newer than `newest`.
-    fn meet(&self, state: &mut State, newest: Timestamp, locking: Locking) -> Result<(), KvError> {
+    fn check_locked_read(
+        &self,
+        state: &mut State,
+        newest: Timestamp,
+        locking: Locking,
+    ) -> Result<(), KvError> {
         let mut local = self.local.lock();
-        let mut met = local.view.meet(newest, locking.newer);
-        if met == Met::Compare {
-            met = if state.moves_up(&mut local.view) { Met::Fits } else { local.view.outdate() };
+        let mut check = local.view.check_locked_read(newest, locking.newer);
+        if check == ReadCheck::Revalidate {
+            check = if state.advance_snapshot(&mut local.view) {
+                ReadCheck::Valid
+            } else {
+                local.view.invalidate()
+            };
         }
-        match met {
-            Met::Fits => return Ok(()),
-            Met::Statement => {}
-            Met::Compare | Met::Transaction => drop(state.wound(self.id, RetryReason::Changed)),
+        match check {
+            ReadCheck::Valid => return Ok(()),
+            ReadCheck::RestartStatement => {}
+            ReadCheck::Revalidate | ReadCheck::RestartTransaction => {
+                state.wound(self.id, RetryReason::Changed);
+            }
         }
         Err(KvError::Retry { reason: RetryReason::Changed })
     }
@@ -148,7 +163,7 @@ impl MemoryTxn {
             None => Ok(None),
             Some(false) => Ok(Some(None)),
             Some(true) => {
-                self.meet(state, state.newest(&span), locking)?;
+                self.check_locked_read(state, state.newest(&span), locking)?;
                 Ok(Some(state.read(key, Timestamp::MAX)))
             }
         })
@@ -172,7 +187,7 @@ impl MemoryTxn {
         if self.acquire(state, &read, request.locking)?.is_none() {
             return Ok(None);
         }
-        self.meet(state, state.newest(&read), request.locking)?;
+        self.check_locked_read(state, state.newest(&read), request.locking)?;
         Ok(Some(page))
     }
 
@@ -190,8 +205,8 @@ impl MemoryTxn {
                 return Ok(None);
             }
         }
-        if let Some((at, noted)) = local.view.take()
-            && noted.iter().any(|span| state.newest(&span) > at)
+        if let Some((at, read_set)) = local.view.take()
+            && read_set.iter().any(|span| state.newest(&span) > at)
         {
             return Err(KvError::Retry { reason: RetryReason::Changed });
         }
@@ -222,9 +237,9 @@ impl MemoryTxn {
 
 impl State {
     /// Moves a snapshot to the present, if what was read at it is still the same.
-    fn moves_up(&mut self, view: &mut View) -> bool {
-        let Some((from, noted, to)) = view.to_compare(self.now()) else { return true };
-        noted.iter().all(|span| self.newest(&span) <= from) && view.move_up(from, to, &noted)
+    fn advance_snapshot(&mut self, view: &mut View) -> bool {
+        let Some((from, read_set, to)) = view.to_compare(self.now()) else { return true };
+        read_set.iter().all(|span| self.newest(&span) <= from) && view.advance_snapshot(from, to, &read_set)
     }
 
     fn check_open(&self, id: TxnId) -> Result<(), KvError> {
@@ -270,7 +285,7 @@ impl KvTxn for MemoryTxn {
     }
 
     fn read_timestamp(&self) -> Option<Timestamp> {
-        self.local.lock().view.lasting()
+        self.local.lock().view.fixed_snapshot()
     }
 
     fn begin_statement(&self) {
@@ -284,7 +299,7 @@ impl KvTxn for MemoryTxn {
     async fn refresh(&self) -> Result<bool, KvError> {
         let mut state = self.inner.lock();
         let view = &mut self.local.lock().view;
-        Ok(view.is_movable() || (view.mode() == Reads::Proved && state.moves_up(view)))
+        Ok(view.is_movable() || (view.mode() == Reads::Proved && state.advance_snapshot(view)))
     }
 
     async fn get(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
@@ -313,7 +328,7 @@ impl KvTxn for MemoryTxn {
         locking: Locking,
         most: usize,
     ) -> Result<Vec<Option<Bytes>>, KvError> {
-        let since = self.local.lock().view.skimmed();
+        let since = self.local.lock().view.skip_locked_at();
         let locking = Locking { wait: LockWait::SkipLocked, ..locking.locked() };
         let mut found = 0;
         let mut values = Vec::with_capacity(keys.len());

@@ -16,8 +16,8 @@ use meridian_types::Span;
 use crate::call::{Failure, unexpected};
 use crate::commit::Part;
 use crate::limits::LOAD_FILES_FROM;
-use crate::patience::Patience;
 use crate::txn::Txn;
+use crate::wait_limits::WaitLimits;
 
 /// Takes the writes of the first index off a list that is in order.
 fn take_index(writes: &mut Vec<Write>) -> Option<Vec<Write>> {
@@ -37,7 +37,7 @@ impl Txn {
         &self,
         layer: u32,
         part: &mut Part,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<(), Failure> {
         let mut left = std::mem::take(&mut part.writes);
         while let Some(writes) = take_index(&mut left) {
@@ -46,7 +46,7 @@ impl Txn {
                 continue;
             }
             let writes = Arc::new(writes);
-            let hidden = self.hide_index(layer, part, &writes, patience).await?;
+            let hidden = self.hide_index(layer, part, &writes, wait_limits).await?;
             part.writes.extend_from_slice(&writes[hidden..]);
         }
         Ok(())
@@ -58,12 +58,12 @@ impl Txn {
         layer: u32,
         part: &mut Part,
         writes: &Arc<Vec<Write>>,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<usize, Failure> {
         let (id, group, first) = (self.open_id(), part.shard.group(), &writes[0].key);
         let (txn, chunk) = (part.txn(id), self.number_chunks(1));
         let open = || Request::OpenMark { txn, chunk, layer, keys: span_of(writes) };
-        let (registration, mark) = match self.offer(part, patience, &open).await? {
+        let (registration, mark) = match self.offer(part, wait_limits, &open).await? {
             Some(Response::MarkOpened { registration, mark }) => (registration, mark),
             Some(other) => return Err(Failure::GaveUp(unexpected("OpenMark", &other))),
             None => return Ok(0),
@@ -76,7 +76,7 @@ impl Txn {
             let (txn, chunk, writes) = (part.txn(id), self.number_chunks(1), &writes[file.pairs]);
             let hide =
                 || Request::HideFile { txn, chunk, mark, keys: span_of(writes), file: file.bytes.clone() };
-            match self.offer(part, patience, &hide).await? {
+            match self.offer(part, wait_limits, &hide).await? {
                 Some(Response::Staged { registration }) => {
                     self.note_hidden(group, registration, first, writes)?
                 }
@@ -92,10 +92,10 @@ impl Txn {
     async fn offer(
         &self,
         part: &Part,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
         make: &(dyn Fn() -> Request + Sync),
     ) -> Result<Option<Response>, Failure> {
-        match self.core().ask_for_load(part, patience, make).await {
+        match self.core().ask_for_load(part, wait_limits, make).await {
             Err(Failure::Refused(ShardError::WouldBlock) | Failure::Moved) => Ok(None),
             answer => answer.map(Some),
         }

@@ -15,9 +15,9 @@ use tokio::time::Instant;
 use super::Txn;
 use crate::call::{Failure, Resend, Tries, error_of, is_final, unexpected};
 use crate::gateway::Core;
-use crate::patience::Patience;
 use crate::read::{self, Reader, value_of};
 use crate::router::Shard;
+use crate::wait_limits::WaitLimits;
 
 impl Txn {
     fn mode(&self, locking: Locking, registration: Option<Registration>) -> ReadMode {
@@ -57,14 +57,14 @@ impl Txn {
     ) -> Option<Result<(Option<Bytes>, Timestamp), KvError>> {
         let shard = self.core.router.shard(key)?;
         let node = shard.leader()?;
-        let (registration, patience) = match self.open() {
-            Ok(mut state) => (state.touch(&shard), self.patience(&state)),
+        let (registration, wait_limits) = match self.open() {
+            Ok(mut state) => (state.touch(&shard), self.wait_limits(&state)),
             Err(error) => return Some(Err(error)),
         };
         let mode = self.mode(locking, registration);
         let request = Request::Read { mode, ops: vec![ReadOp::Get(key.clone())] };
         let asked = Instant::now();
-        let answer = self.core.call(node, shard.group(), request, &patience).await;
+        let answer = self.core.call(node, shard.group(), request, &wait_limits).await;
         self.live.waited.note_locks(asked.elapsed());
         let response = match answer.expect("nothing stops a read but its caller") {
             Ok(response) => response,
@@ -82,14 +82,14 @@ impl Txn {
     pub(super) async fn get_stored(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
         if let Some(result) = self.get_quickly(&key, locking).await {
             let (value, newest) = self.note(result)?;
-            self.meet(newest, locking).await?;
+            self.check_locked_read(newest, locking).await?;
             return Ok(value);
         }
         let reader = LockingReader::new(self, locking);
         let keys = [key];
         let values = Box::pin(read::points(&reader, &keys)).await;
         let value = self.note(values.map(|mut values| values.pop().expect("one key has one value")))?;
-        self.meet(reader.newest(), locking).await?;
+        self.check_locked_read(reader.newest(), locking).await?;
         Ok(value)
     }
 }
@@ -101,14 +101,14 @@ pub(crate) struct LockingReader<'a> {
     /// For SKIP LOCKED: the most rows to lock, and the timestamp at which they were found.
     free: Option<(u32, Timestamp)>,
     /// The read validates the read set, so cancelling the commit interrupts it.
-    is_end: bool,
+    is_validation: bool,
     /// The greatest row timestamp read so far, in nanoseconds.
     newest: AtomicU64,
 }
 
 impl<'a> LockingReader<'a> {
     pub(super) fn new(txn: &'a Txn, locking: Locking) -> Self {
-        LockingReader { txn, locking, free: None, is_end: false, newest: AtomicU64::new(0) }
+        LockingReader { txn, locking, free: None, is_validation: false, newest: AtomicU64::new(0) }
     }
 
     /// A SKIP LOCKED reader that locks at most `most` rows, which were found at `since`.
@@ -117,8 +117,8 @@ impl<'a> LockingReader<'a> {
     }
 
     /// A reader that locks the read set for validation.
-    pub(crate) fn prover(txn: &'a Txn) -> Self {
-        LockingReader { is_end: true, ..LockingReader::new(txn, Locking::SHARED) }
+    pub(crate) fn validator(txn: &'a Txn) -> Self {
+        LockingReader { is_validation: true, ..LockingReader::new(txn, Locking::SHARED) }
     }
 
     pub(super) fn newest(&self) -> Timestamp {
@@ -144,9 +144,9 @@ impl Reader for LockingReader<'_> {
     ) -> Result<Vec<ReadResult>, Failure> {
         let registration = {
             let mut state = self.txn.open().map_err(Failure::GaveUp)?;
-            tries.patience = match self.is_end {
-                true => Patience { locks: None, ..self.txn.commit_patience(&state) },
-                false => self.txn.patience(&state),
+            tries.wait_limits = match self.is_validation {
+                true => WaitLimits { locks: None, ..self.txn.commit_wait_limits(&state) },
+                false => self.txn.wait_limits(&state),
             };
             state.touch(shard)
         };
@@ -159,7 +159,7 @@ impl Reader for LockingReader<'_> {
         let asked = Instant::now();
         let response = self.txn.core.ask(shard, tries, Resend::Always, &make).await;
         // Validation counts as commit time, not as lock wait.
-        if !self.is_end {
+        if !self.is_validation {
             self.txn.live.waited.note_locks(asked.elapsed());
         }
         let response = response?;

@@ -33,7 +33,7 @@ impl Txn {
     /// Reports an aborted commit as stopped if it was cancelled, so that the caller does not retry it.
     fn unless_stopped<T>(&self, result: Result<T, KvError>) -> Result<T, KvError> {
         match result {
-            Err(KvError::Retry { .. }) if self.live.stop.is_said() => Err(KvError::Stopped),
+            Err(KvError::Retry { .. }) if self.live.stop.is_requested() => Err(KvError::Stopped),
             result => result,
         }
     }
@@ -41,14 +41,14 @@ impl Txn {
     /// Commits a large transaction whose writes are hidden at the shards.
     async fn commit_load(&self) -> Result<Timestamp, KvError> {
         self.hide_buffer().await?;
-        let (sent, bounds, patience) = {
+        let (sent, bounds, wait_limits) = {
             let mut state = self.live.state.lock();
             state.check_open()?;
             state.phase = Phase::Ended;
-            let patience = self.commit_patience(&state);
-            (state.load.parts(&state.touched), state.bounds, patience)
+            let wait_limits = self.commit_wait_limits(&state);
+            (state.load.parts(&state.touched), state.bounds, wait_limits)
         };
-        let result = self.core.commit_sent(self.open_id(), sent, bounds, &patience).await;
+        let result = self.core.commit_sent(self.open_id(), sent, bounds, &wait_limits).await;
         self.unlist();
         self.unless_stopped(result)
     }
@@ -61,7 +61,7 @@ impl KvTxn for Txn {
     }
 
     fn read_timestamp(&self) -> Option<Timestamp> {
-        self.live.state.lock().view.lasting()
+        self.live.state.lock().view.fixed_snapshot()
     }
 
     fn begin_statement(&self) {
@@ -81,7 +81,7 @@ impl KvTxn for Txn {
             }
             state.view.mode()
         };
-        Ok(mode == Reads::Proved && self.move_up().await?)
+        Ok(mode == Reads::Proved && self.advance_snapshot().await?)
     }
 
     async fn get(&self, key: Key, mut locking: Locking) -> Result<Option<Bytes>, KvError> {
@@ -107,12 +107,12 @@ impl KvTxn for Txn {
         locking: Locking,
         most: usize,
     ) -> Result<Vec<Option<Bytes>>, KvError> {
-        let since = self.live.state.lock().view.skimmed();
+        let since = self.live.state.lock().view.skip_locked_at();
         let most = u32::try_from(most).unwrap_or(u32::MAX);
         let locking = Locking { wait: LockWait::SkipLocked, ..locking };
         let reader = LockingReader::skipping(self, locking, most, since);
         let mut values = self.note(read::points(&reader, &keys).await)?;
-        self.meet(reader.newest(), locking).await?;
+        self.check_locked_read(reader.newest(), locking).await?;
         let state = self.live.state.lock();
         for (key, value) in keys.iter().zip(&mut values).filter(|(_, value)| value.is_some()) {
             if let Some(own) = state.buffer.get(key) {
@@ -148,7 +148,7 @@ impl KvTxn for Txn {
                 locking = Box::pin(self.lock_plainly(locking)).await?;
                 let reader = LockingReader::new(self, locking);
                 let read = self.note(read::points(&reader, &stored).await)?;
-                self.meet(reader.newest(), locking).await?;
+                self.check_locked_read(reader.newest(), locking).await?;
                 read
             }
         };
@@ -170,7 +170,7 @@ impl KvTxn for Txn {
                 request.locking = Box::pin(self.lock_plainly(request.locking)).await?;
                 let reader = LockingReader::new(self, request.locking);
                 let page = self.note(read::page(&reader, &request).await)?;
-                self.meet(reader.newest(), request.locking).await?;
+                self.check_locked_read(reader.newest(), request.locking).await?;
                 page
             }
         };
@@ -254,7 +254,7 @@ impl KvTxn for Txn {
     }
 
     fn stop_commit(&self) {
-        self.live.stop.say();
+        self.live.stop.request();
     }
 
     fn held_bytes(&self) -> usize {
@@ -272,13 +272,13 @@ impl KvTxn for Txn {
         if self.live.state.lock().buffer.bytes() <= CHUNK_BYTES {
             return Ok(());
         }
-        Box::pin(self.prove()).await?;
-        let (buffer, touched, patience) = {
+        Box::pin(self.validate_reads()).await?;
+        let (buffer, touched, wait_limits) = {
             let mut state = self.open()?;
             state.phase = Phase::Sent;
-            (std::mem::take(&mut state.buffer), state.touched.clone(), self.patience(&state))
+            (std::mem::take(&mut state.buffer), state.touched.clone(), self.wait_limits(&state))
         };
-        let sent = self.core.send_ahead(self.open_id(), buffer, touched, &patience).await;
+        let sent = self.core.send_ahead(self.open_id(), buffer, touched, &wait_limits).await;
         let mut state = self.live.state.lock();
         match sent {
             Ok(sent) => {
@@ -296,7 +296,7 @@ impl KvTxn for Txn {
         self.live.state.lock().load.check_whole()?;
         let mut reads = ReadSet::default();
         if self.has_read_old() {
-            match self.note(Box::pin(self.move_up()).await) {
+            match self.note(Box::pin(self.advance_snapshot()).await) {
                 Ok(true) => {}
                 ended => {
                     self.abandon();
@@ -304,9 +304,9 @@ impl KvTxn for Txn {
                 }
             }
         }
-        if self.has_to_prove() {
+        if self.needs_validation() {
             reads = self.reads_beside_writes().unwrap_or_default();
-            if let Err(error) = Box::pin(self.prove()).await {
+            if let Err(error) = Box::pin(self.validate_reads()).await {
                 self.abandon();
                 return self.unless_stopped(Err(error));
             }
@@ -317,11 +317,11 @@ impl KvTxn for Txn {
             let is_weak = matches!(state.view.mode(), Reads::Snapshot | Reads::Statement);
             let writes = !state.buffer.is_empty() || state.load.is_begun() || state.sent.is_some();
             (is_weak && writes && state.bounds.above > Timestamp::ZERO)
-                .then(|| (state.bounds.above, self.commit_patience(&state)))
+                .then(|| (state.bounds.above, self.commit_wait_limits(&state)))
         };
-        if let Some((above, patience)) = unproved {
+        if let Some((above, wait_limits)) = unproved {
             // The commit must be above the snapshot, which a written shard may never have seen.
-            patience.unless_stopped(self.core.wait_past(above)).await?;
+            wait_limits.unless_stopped(self.core.wait_past(above)).await?;
         }
         if self.live.state.lock().load.is_begun() {
             return self.commit_load().await.map(Some);
@@ -332,27 +332,27 @@ impl KvTxn for Txn {
             if sent.is_some() {
                 state.phase = Phase::Ended;
             }
-            sent.map(|sent| (sent, state.bounds, self.commit_patience(&state)))
+            sent.map(|sent| (sent, state.bounds, self.commit_wait_limits(&state)))
         };
-        if let Some((sent, bounds, patience)) = sent {
-            let result = self.core.commit_sent(self.open_id(), sent, bounds, &patience).await;
+        if let Some((sent, bounds, wait_limits)) = sent {
+            let result = self.core.commit_sent(self.open_id(), sent, bounds, &wait_limits).await;
             self.unlist();
             return self.unless_stopped(result).map(Some);
         }
-        let (buffer, touched, bounds, patience) = {
+        let (buffer, touched, bounds, wait_limits) = {
             let mut state = self.live.state.lock();
             state.check_open()?;
             state.phase = Phase::Ended;
             // The shards stay in the state until the outcome is known, so that heartbeats go on.
-            let patience = self.commit_patience(&state);
-            (std::mem::take(&mut state.buffer), state.touched.clone(), state.bounds, patience)
+            let wait_limits = self.commit_wait_limits(&state);
+            (std::mem::take(&mut state.buffer), state.touched.clone(), state.bounds, wait_limits)
         };
         if buffer.is_empty() && touched.is_empty() {
             self.unlist();
             return Ok(None);
         }
         let begun = self.core.now().ok();
-        let result = self.core.commit(self.open_id(), buffer, touched, bounds, reads, &patience).await;
+        let result = self.core.commit(self.open_id(), buffer, touched, bounds, reads, &wait_limits).await;
         if let (Some(begun), Ok(Some(commit_ts))) = (begun, &result) {
             self.live.waited.note_whole(commit_ts.since(begun.earliest()).into());
         }
@@ -373,7 +373,7 @@ impl KvTxn for Txn {
     }
 
     async fn rollback_confirmed(&self) -> Result<(), KvError> {
-        let (touched, patience) = {
+        let (touched, wait_limits) = {
             let mut state = self.live.state.lock();
             match &state.phase {
                 Phase::Open => {}
@@ -383,14 +383,14 @@ impl KvTxn for Txn {
             }
             state.phase = Phase::Ended;
             state.buffer = WriteBuffer::new();
-            (state.touched.clone(), self.commit_patience(&state))
+            (state.touched.clone(), self.commit_wait_limits(&state))
         };
         let ended = match touched.is_empty() {
             true => Ok(None),
             false => {
                 let nothing = WriteBuffer::new();
                 let (id, reads) = (self.open_id(), ReadSet::default());
-                self.core.commit(id, nothing, touched, Bounds::NONE, reads, &patience).await
+                self.core.commit(id, nothing, touched, Bounds::NONE, reads, &wait_limits).await
             }
         };
         self.unlist();

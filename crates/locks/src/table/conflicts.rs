@@ -112,7 +112,7 @@ impl LockTable {
             }
             verdict.deadlock || (verdict.wait && verdict.discipline != Discipline::Prepare)
         };
-        if self.waiting_widely.range(older).any(&mut judge) {
+        if self.waiting_unqueued.range(older).any(&mut judge) {
             return;
         }
         match &need.target {

@@ -33,7 +33,7 @@ impl LockTable {
                 Obstacle::Wait => {
                     let need = waiter.need().clone();
                     self.index(key, &need);
-                    self.nudge_preparing(txn, &need.target, work);
+                    self.recheck_preparing(txn, &need.target, work);
                     if waiter.discipline == Discipline::Prepare {
                         self.preparing.insert(key);
                     }
@@ -46,7 +46,7 @@ impl LockTable {
                 }
             }
             self.hold(txn, waiter.need());
-            self.nudge_preparing(txn, &waiter.need().target, work);
+            self.recheck_preparing(txn, &waiter.need().target, work);
             waiter.next += 1;
         }
         self.tickets.remove(&ticket);
@@ -62,7 +62,7 @@ impl LockTable {
                 self.waiting_points.entry(point.clone()).or_default().insert(key);
             }
             None => {
-                self.waiting_widely.insert(key);
+                self.waiting_unqueued.insert(key);
             }
         }
     }
@@ -79,7 +79,7 @@ impl LockTable {
                 }
             }
             None => {
-                self.waiting_widely.remove(&key);
+                self.waiting_unqueued.remove(&key);
             }
         }
     }
@@ -113,7 +113,7 @@ impl LockTable {
         work.remove(&key);
     }
 
-    pub(super) fn nudge_preparing(&self, txn: TxnId, target: &Target, work: &mut BTreeSet<WaiterKey>) {
+    pub(super) fn recheck_preparing(&self, txn: TxnId, target: &Target, work: &mut BTreeSet<WaiterKey>) {
         let hit = |key: &&WaiterKey| {
             txn.is_older_than(&key.0) && overlaps(&self.waiters[*key].need().target, target)
         };
@@ -139,7 +139,7 @@ impl LockTable {
                 }
             }
         };
-        for key in self.waiting_widely.iter().chain(&self.preparing) {
+        for key in self.waiting_unqueued.iter().chain(&self.preparing) {
             if overlaps(&self.waiters[key].need().target, target) {
                 work.insert(*key);
             }

@@ -8,7 +8,7 @@ use meridian_shard::Replica;
 use meridian_storage::{Room, StorageError};
 use meridian_types::{GroupId, NodeId};
 
-use super::{PATIENCE, Receiving};
+use super::{Receiving, STREAM_TIMEOUT};
 use crate::background::Hurry;
 use crate::cell::{Cell, Core};
 use crate::inner::Inner;
@@ -22,10 +22,10 @@ const REPORT_INTERVAL_NS: u64 = 1_000_000_000;
 const REPORTS_MAX: usize = 4_096;
 
 impl Inner {
-    /// Discards incoming streams that have been silent for [`PATIENCE`].
+    /// Discards incoming streams that have been silent for [`STREAM_TIMEOUT`].
     pub(crate) fn give_up_silent_streams(self: &Arc<Self>) {
         let now = self.clock.mono();
-        let is_silent = |stream: &Receiving| now.since(stream.heard) > PATIENCE.into();
+        let is_silent = |stream: &Receiving| now.since(stream.last_heard) > STREAM_TIMEOUT.into();
         let mut receiving = self.snapshots.receiving.lock();
         for (group, _) in receiving.extract_if(.., |_, stream| is_silent(stream)) {
             self.discard(group);
@@ -78,12 +78,12 @@ impl Inner {
         if !self.wants(&main) {
             return self.refuse(from, id);
         }
-        let heard = self.clock.mono();
+        let last_heard = self.clock.mono();
         if let Some(stream) = self.snapshots.receiving.lock().get_mut(&group)
             && (stream.from, stream.id) == (from, id)
             && stream.main == main
         {
-            stream.heard = heard;
+            stream.last_heard = last_heard;
             return self.reply(from, id, SnapshotVerdict::Received(stream.next));
         }
         if !self.rooms.holds_snapshot(bytes) {
@@ -111,7 +111,7 @@ impl Inner {
         if is_installing || !self.discard(group) {
             return self.refuse(from, id);
         }
-        receiving.insert(group, Receiving { from, id, main, heirs, had, next: 0, heard });
+        receiving.insert(group, Receiving { from, id, main, heirs, had, next: 0, last_heard });
         self.reply(from, id, SnapshotVerdict::Received(0));
     }
 
@@ -211,7 +211,7 @@ impl Inner {
             return self.refuse(from, id);
         }
         stream.next += 1;
-        stream.heard = self.clock.mono();
+        stream.last_heard = self.clock.mono();
         if !last {
             let next = stream.next;
             return self.reply(from, id, SnapshotVerdict::Received(next));

@@ -12,7 +12,7 @@ use meridian_storage::{Engine, Family, Reader, StorageError};
 use meridian_types::{GroupId, NodeId, Span};
 use tokio::sync::mpsc;
 
-use super::{Heard, PATIENCE, Sending, place_of};
+use super::{STREAM_TIMEOUT, Sending, StreamEvent, place_of};
 use crate::background::Hurry;
 use crate::inner::Inner;
 use crate::node::groups;
@@ -70,19 +70,19 @@ impl Inner {
         }
         let id = self.next_call.fetch_add(1, Ordering::Relaxed);
         // Bounded by the chunks under way.
-        let (sender, heard) = mpsc::unbounded_channel();
+        let (sender, events) = mpsc::unbounded_channel();
         {
             let mut sending = self.snapshots.sending.lock();
             let is_under_way = sending.values().any(|s| s.to == to && s.group == group);
             if is_under_way || sending.len() >= STREAMS_MAX {
                 return;
             }
-            sending.insert(id, Sending { to, group, heard: sender });
+            sending.insert(id, Sending { to, group, events: sender });
         }
         let inner = self.clone();
         // Ends when the peer is lost for too long or the node stops.
         self.in_background(format!("snapshot-{group}-{to}"), Hurry::Some, async move {
-            match inner.stream(id, group, to, heard).await {
+            match inner.stream(id, group, to, events).await {
                 Ok(()) => inner.counters.snapshots_sent.add(1),
                 Err(error) => {
                     tracing::info!(group = group.get(), to = to.get(), %error, "snapshot not installed");
@@ -97,7 +97,7 @@ impl Inner {
         id: u64,
         group: GroupId,
         to: NodeId,
-        mut heard: Hearing,
+        mut events: StreamEvents,
     ) -> Result<(), StreamError> {
         let (snapshot, is_quiet) = {
             let installing = self.snapshots.installing.lock();
@@ -112,10 +112,10 @@ impl Inner {
         self.offer(to, id, main.clone(), None, size);
         // Start positions of the chunks that may have to be resent: the first, and the unacknowledged ones.
         let mut begins: BTreeMap<u32, Place> = BTreeMap::from([(0, Place::default())]);
-        let mut received = match hear(&mut heard).await? {
-            Heard::Reply(SnapshotVerdict::Received(next)) => next,
-            Heard::Reply(SnapshotVerdict::Narrows(_)) if !is_quiet => return Err(StreamError::Busy),
-            Heard::Reply(SnapshotVerdict::Narrows(span)) => {
+        let mut received = match next_event(&mut events).await? {
+            StreamEvent::Reply(SnapshotVerdict::Received(next)) => next,
+            StreamEvent::Reply(SnapshotVerdict::Narrows(_)) if !is_quiet => return Err(StreamError::Busy),
+            StreamEvent::Reply(SnapshotVerdict::Narrows(span)) => {
                 let heirs = heirs(&*snapshot, group, &span, to)?;
                 for heir in &heirs {
                     parts.push(Contents::of(&*snapshot, heir, to)?);
@@ -125,8 +125,10 @@ impl Inner {
                 self.offer(to, id, main.clone(), beside.clone(), size);
                 0
             }
-            Heard::Reply(SnapshotVerdict::Refused) => return Err(StreamError::Refused),
-            Heard::Reply(SnapshotVerdict::Installed) | Heard::PeerLost => return Err(StreamError::Lost),
+            StreamEvent::Reply(SnapshotVerdict::Refused) => return Err(StreamError::Refused),
+            StreamEvent::Reply(SnapshotVerdict::Installed) | StreamEvent::PeerLost => {
+                return Err(StreamError::Lost);
+            }
         };
         let mut chunks = Chunks::new(&*snapshot, parts);
         let is_paced = self.snapshots.pace.lock().holds_back(&main.descriptor, to);
@@ -144,24 +146,24 @@ impl Inner {
                 sequence += 1;
                 continue;
             }
-            match hear(&mut heard).await? {
-                Heard::Reply(SnapshotVerdict::Received(next)) if is_waiting => {
+            match next_event(&mut events).await? {
+                StreamEvent::Reply(SnapshotVerdict::Received(next)) if is_waiting => {
                     is_waiting = false;
                     chunks.at = begins.get(&next).ok_or(StreamError::Lost)?.clone();
                     (sequence, received) = (next, next);
                 }
-                Heard::Reply(SnapshotVerdict::Received(next)) => {
+                StreamEvent::Reply(SnapshotVerdict::Received(next)) => {
                     received = received.max(next);
                     begins.retain(|sequence, _| *sequence == 0 || *sequence >= received);
                 }
-                Heard::Reply(SnapshotVerdict::Installed) => return Ok(()),
-                Heard::Reply(SnapshotVerdict::Refused | SnapshotVerdict::Narrows(_)) => {
+                StreamEvent::Reply(SnapshotVerdict::Installed) => return Ok(()),
+                StreamEvent::Reply(SnapshotVerdict::Refused | SnapshotVerdict::Narrows(_)) => {
                     return Err(StreamError::Refused);
                 }
-                Heard::PeerLost => {
+                StreamEvent::PeerLost => {
                     self.connected(to).await?;
                     // Drop the events of the old connection.
-                    while heard.try_recv().is_ok() {}
+                    while events.try_recv().is_ok() {}
                     self.counters.snapshots_resumed.add(1);
                     is_waiting = true;
                     self.offer(to, id, main.clone(), beside.clone(), size);
@@ -194,7 +196,7 @@ impl Inner {
             if settled >= main.applied || !leads {
                 return Ok(());
             }
-            if self.is_stopped() || self.clock.mono().since(begun) > PATIENCE.into() {
+            if self.is_stopped() || self.clock.mono().since(begun) > STREAM_TIMEOUT.into() {
                 return Err(StreamError::Unsettled);
             }
             tokio::time::sleep(SETTLED_PAUSE).await;
@@ -205,7 +207,7 @@ impl Inner {
     async fn connected(&self, to: NodeId) -> Result<(), StreamError> {
         let begun = self.clock.mono();
         while !self.transport.is_live(to) {
-            if self.is_stopped() || self.clock.mono().since(begun) > PATIENCE.into() {
+            if self.is_stopped() || self.clock.mono().since(begun) > STREAM_TIMEOUT.into() {
                 return Err(StreamError::Lost);
             }
             tokio::time::sleep(RECONNECT_PAUSE).await;
@@ -222,15 +224,15 @@ impl Inner {
         let sending = self.snapshots.sending.lock();
         if let Some(stream) = sending.get(&id).filter(|s| s.to == from) {
             // The stream may have ended meanwhile.
-            stream.heard.send(Heard::Reply(verdict)).ok();
+            stream.events.send(StreamEvent::Reply(verdict)).ok();
         }
     }
 }
 
-type Hearing = mpsc::UnboundedReceiver<Heard>;
+type StreamEvents = mpsc::UnboundedReceiver<StreamEvent>;
 
-async fn hear(heard: &mut Hearing) -> Result<Heard, StreamError> {
-    let next = tokio::time::timeout(PATIENCE, heard.recv()).await;
+async fn next_event(events: &mut StreamEvents) -> Result<StreamEvent, StreamError> {
+    let next = tokio::time::timeout(STREAM_TIMEOUT, events.recv()).await;
     next.ok().flatten().ok_or(StreamError::Lost)
 }
 

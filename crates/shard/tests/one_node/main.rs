@@ -154,7 +154,7 @@ impl Shard {
             }
             for read in &out.serve {
                 let answer = serve(&self.engine, read).unwrap();
-                let answer = read.heed_horizon(answer, self.replica.gc_horizon());
+                let answer = read.check_horizon(answer, self.replica.gc_horizon());
                 assert!(self.answers.insert(read.id, answer).is_none(), "answered twice");
             }
             for (id, answer) in out.replies {

@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use meridian_catalog::{CatalogGuard, CommitPermit, IndexState};
-use meridian_kv_api::Met;
+use meridian_kv_api::ReadCheck;
 use meridian_shard::{
     LockMode, Outcome, ReadMode, ReadOp, ReadResult, ReadSet, Registration, Request, Response, ShardError,
     TxnRef, Vote, WaitPolicy, Write,
@@ -493,14 +493,14 @@ impl Client {
         }
         txn.since = w.latest();
         let writes = txn.steps[txn.at].write.is_some();
-        let met = txn.weak.as_mut().map(|weak| weak.lock(&call.key, newest, writes, w.overwrites));
-        match met {
-            None | Some(Met::Fits) => {}
-            Some(Met::Statement) => {
+        let check = txn.weak.as_mut().map(|weak| weak.lock(&call.key, newest, writes, w.overwrites));
+        match check {
+            None | Some(ReadCheck::Valid) => {}
+            Some(ReadCheck::RestartStatement) => {
                 w.stats.statements_again += 1;
                 return self.next_read(w);
             }
-            Some(Met::Transaction | Met::Compare) => return self.abort(w),
+            Some(ReadCheck::RestartTransaction | ReadCheck::Revalidate) => return self.abort(w),
         }
         let ReadResult::Value(value) = results.remove(0) else { panic!("a get found rows") };
         txn.reads.push((call.key.clone(), value));

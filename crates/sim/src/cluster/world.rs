@@ -285,7 +285,8 @@ impl Cluster {
                 let bug =
                     if is_locking { DriverBug::DateBelowHorizon } else { DriverBug::ReadPassedByHorizon };
                 let horizon = node.replicas[&group].replica.gc_horizon();
-                let answer = if self.has_bug(bug) { Ok(answer) } else { serve.heed_horizon(answer, horizon) };
+                let answer =
+                    if self.has_bug(bug) { Ok(answer) } else { serve.check_horizon(answer, horizon) };
                 self.reply(life.node, group, serve.id, answer);
             }
             Event::Erase { life, group } if self.lives(life) => self.erase(life.node, group),

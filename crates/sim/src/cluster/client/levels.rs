@@ -8,7 +8,7 @@
 //! The view is that of the product. Every plain read goes into the history as one of the present: it has to see what was answered
 //! before its snapshot was chosen. Nothing may come between the snapshot and the commit in rows that were found there and written.
 
-use meridian_kv_api::{Met, Newer, Reads, View};
+use meridian_kv_api::{Newer, ReadCheck, Reads, View};
 
 use super::*;
 
@@ -80,16 +80,16 @@ impl Weak {
     }
 
     /// A row is locked of which nothing is newer than `newest`.
-    pub(super) fn lock(&mut self, key: &Key, newest: Timestamp, writes: bool, overwrites: bool) -> Met {
+    pub(super) fn lock(&mut self, key: &Key, newest: Timestamp, writes: bool, overwrites: bool) -> ReadCheck {
         let newer = if self.has_found { Newer::Conflicts } else { Newer::Counts };
         let at = self.view.at();
-        let met = self.view.meet(newest, newer);
-        if met != Met::Fits && !overwrites {
-            if met == Met::Statement {
+        let check = self.view.check_locked_read(newest, newer);
+        if check != ReadCheck::Valid && !overwrites {
+            if check == ReadCheck::RestartStatement {
                 assert!(self.view.begin_again(), "the view said that the statement may be run again");
                 self.has_found = false;
             }
-            return met;
+            return check;
         }
         if writes {
             if at > Timestamp::ZERO && (self.has_found || self.is_one_snapshot) {
@@ -97,7 +97,7 @@ impl Weak {
             }
             self.view.wrote();
         }
-        Met::Fits
+        ReadCheck::Valid
     }
 
     /// The statement at hand is rolled back, and another one takes its place.

@@ -1,7 +1,7 @@
 //! Updates of the shard map, and the rule that merges them.
 //!
-//! A [`News`] can only be built from a shard's reply or from a committed read of the shard map. The type thus keeps
-//! guesses, such as the cluster's initial shards, out of the cache.
+//! A [`ShardUpdate`] can only be built from a shard's reply or from a committed read of the shard map. The type thus
+//! keeps guesses, such as the cluster's initial shards, out of the cache.
 //!
 //! Each split, merge or membership change gives a shard a generation above all earlier ones of its keys. Updates may
 //! therefore arrive in any order: in the cache and in the map, each key belongs to the claim with the greatest
@@ -16,40 +16,42 @@ use crate::router::Shard;
 
 /// A descriptor that came from the shard itself or from the shard map.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct News(ShardDescriptor);
+pub(crate) struct ShardUpdate(ShardDescriptor);
 
-impl News {
+impl ShardUpdate {
     /// A record of the shard map that was read in a transaction.
-    pub(crate) fn of_record(record: &[u8]) -> Result<News, KvError> {
-        decode_descriptor(record).map(News)
+    pub(crate) fn of_record(record: &[u8]) -> Result<ShardUpdate, KvError> {
+        decode_descriptor(record).map(ShardUpdate)
     }
 
     /// The descriptors in a reply; a split returns two.
-    pub(crate) fn of_response(response: Response) -> Vec<News> {
+    pub(crate) fn of_response(response: Response) -> Vec<ShardUpdate> {
         match response {
-            Response::Changed { descriptor } | Response::Merge { descriptor, .. } => vec![News(descriptor)],
-            Response::Split { left, right } => vec![News(left), News(right)],
+            Response::Changed { descriptor } | Response::Merge { descriptor, .. } => {
+                vec![ShardUpdate(descriptor)]
+            }
+            Response::Split { left, right } => vec![ShardUpdate(left), ShardUpdate(right)],
             _ => Vec::new(),
         }
     }
 
     /// The descriptor in an error, if it has one.
-    pub(crate) fn of_refusal(error: &ShardError) -> Option<News> {
+    pub(crate) fn of_refusal(error: &ShardError) -> Option<ShardUpdate> {
         match error {
             ShardError::WrongShard { descriptor } | ShardError::Outdated { descriptor } => {
-                Some(News(descriptor.clone()))
+                Some(ShardUpdate(descriptor.clone()))
             }
             _ => None,
         }
     }
 
-    pub(crate) fn of_replica(status: ReplicaStatus) -> News {
-        News(status.descriptor)
+    pub(crate) fn of_replica(status: ReplicaStatus) -> ShardUpdate {
+        ShardUpdate(status.descriptor)
     }
 
     /// A cached descriptor; `None` for the bootstrap guess of the root shard.
-    pub(crate) fn of_cached(shard: &Shard) -> Option<News> {
-        (shard.descriptor.generation > 0).then(|| News(shard.descriptor.clone()))
+    pub(crate) fn of_cached(shard: &Shard) -> Option<ShardUpdate> {
+        (shard.descriptor.generation > 0).then(|| ShardUpdate(shard.descriptor.clone()))
     }
 
     pub(crate) fn descriptor(&self) -> &ShardDescriptor {
@@ -58,9 +60,9 @@ impl News {
 }
 
 #[cfg(test)]
-impl From<ShardDescriptor> for News {
-    fn from(descriptor: ShardDescriptor) -> News {
-        News(descriptor)
+impl From<ShardDescriptor> for ShardUpdate {
+    fn from(descriptor: ShardDescriptor) -> ShardUpdate {
+        ShardUpdate(descriptor)
     }
 }
 
@@ -84,8 +86,8 @@ pub(crate) struct Claim<S> {
 
 /// Merges `update` into `claims`, which must be disjoint, ascending, and include every claim that overlaps it. Each key
 /// goes to the greater generation. On a tie the existing claim stays, since both are the same.
-pub(crate) fn settle<S: Claimant>(claims: Vec<Claim<S>>, news: &S) -> Vec<Claim<S>> {
-    let descriptor = news.descriptor();
+pub(crate) fn settle<S: Claimant>(claims: Vec<Claim<S>>, update: &S) -> Vec<Claim<S>> {
+    let descriptor = update.descriptor();
     let Span { start, end } = descriptor.span.clone();
     let mut settled = Vec::new();
     let mut push = |span: Span, shard: &S| {
@@ -98,7 +100,7 @@ pub(crate) fn settle<S: Claimant>(claims: Vec<Claim<S>>, news: &S) -> Vec<Claim<
     for Claim { span, shard } in claims {
         if shard.descriptor().generation >= descriptor.generation {
             if let Some(from) = free.take() {
-                push(Span::new(from, Some(span.start.clone())), news);
+                push(Span::new(from, Some(span.start.clone())), update);
             }
             free.clone_from(&span.end);
             push(span, &shard);
@@ -114,7 +116,7 @@ pub(crate) fn settle<S: Claimant>(claims: Vec<Claim<S>>, news: &S) -> Vec<Claim<
         }
     }
     if let Some(from) = free {
-        push(Span::new(from, end), news);
+        push(Span::new(from, end), update);
     }
     settled.sort_by(|a, b| a.span.start.cmp(&b.span.start));
     settled
@@ -132,9 +134,9 @@ mod tests {
     }
 
     /// All claims after the update is merged in.
-    fn learn(claims: &mut Vec<Claim<ShardDescriptor>>, news: &ShardDescriptor) {
-        let touched = claims.extract_if(.., |claim| claim.span.overlaps(&news.span)).collect();
-        claims.extend(settle(touched, news));
+    fn learn(claims: &mut Vec<Claim<ShardDescriptor>>, update: &ShardDescriptor) {
+        let touched = claims.extract_if(.., |claim| claim.span.overlaps(&update.span)).collect();
+        claims.extend(settle(touched, update));
         claims.sort_by(|a, b| a.span.start.cmp(&b.span.start));
     }
 
@@ -183,8 +185,8 @@ mod tests {
                 told.swap(i, rng.below(i as u64 + 1) as usize);
             }
             let mut claims = Vec::new();
-            for (i, news) in told.iter().enumerate() {
-                learn(&mut claims, news);
+            for (i, update) in told.iter().enumerate() {
+                learn(&mut claims, update);
                 for key in 0..32 {
                     let claimed = told[..=i].iter().filter(|d| d.span.contains(&[key]));
                     let newest = claimed.map(|d| (d.generation, d.group.get())).max();

@@ -21,24 +21,24 @@ use crate::heartbeat::LiveTxn;
 /// The cancellation flag of a commit. It is never reset.
 #[derive(Debug, Default)]
 pub(crate) struct Stop {
-    is_said: AtomicBool,
+    is_requested: AtomicBool,
     wake: Notify,
 }
 
 impl Stop {
-    pub(crate) fn say(&self) {
-        self.is_said.store(true, Ordering::Release);
+    pub(crate) fn request(&self) {
+        self.is_requested.store(true, Ordering::Release);
         self.wake.notify_waiters();
     }
 
-    pub(crate) fn is_said(&self) -> bool {
-        self.is_said.load(Ordering::Acquire)
+    pub(crate) fn is_requested(&self) -> bool {
+        self.is_requested.load(Ordering::Acquire)
     }
 
-    async fn said(&self) {
+    async fn requested(&self) {
         loop {
             let woken = self.wake.notified();
-            if self.is_said() {
+            if self.is_requested() {
                 return;
             }
             woken.await;
@@ -48,17 +48,17 @@ impl Stop {
 
 /// The conditions that end a request's wait early. The default has none.
 #[derive(Clone, Default)]
-pub(crate) struct Patience {
+pub(crate) struct WaitLimits {
     /// The transaction, and how long its requests wait for locks.
     pub(crate) locks: Option<(TxnId, Duration)>,
     /// The transaction whose [`Stop`] flag interrupts the wait.
     pub(crate) commit: Option<Arc<LiveTxn>>,
 }
 
-impl Patience {
+impl WaitLimits {
     /// Fails if the commit was cancelled.
     pub(crate) fn check(&self) -> Result<(), KvError> {
-        if self.commit.as_ref().is_some_and(|txn| txn.stop.is_said()) {
+        if self.commit.as_ref().is_some_and(|txn| txn.stop.is_requested()) {
             Err(KvError::Stopped)
         } else {
             Ok(())
@@ -75,7 +75,7 @@ impl Patience {
     /// Resolves when the commit is cancelled. Never resolves outside a commit.
     pub(crate) async fn stopped(&self) {
         match &self.commit {
-            Some(txn) => txn.stop.said().await,
+            Some(txn) => txn.stop.requested().await,
             None => std::future::pending().await,
         }
     }

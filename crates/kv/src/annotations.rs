@@ -15,7 +15,7 @@ const STRONG: ReadOnlyOptions = ReadOnlyOptions { bound: ReadBound::Strong, sing
 
 /// The kind of an annotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Note {
+pub(crate) enum Annotation {
     /// An automatic split created this group.
     Automatic,
     /// The result of the group's last scrub.
@@ -28,15 +28,15 @@ pub(crate) enum Note {
     Leaving,
 }
 
-impl Note {
+impl Annotation {
     /// Part of the stored key, so the names must not change.
     fn name(self) -> &'static str {
         match self {
-            Note::Automatic => "automatic",
-            Note::Scrub => "scrub",
-            Note::Recovered => "recovered",
-            Note::Move => "move",
-            Note::Leaving => "leaving",
+            Annotation::Automatic => "automatic",
+            Annotation::Scrub => "scrub",
+            Annotation::Recovered => "recovered",
+            Annotation::Move => "move",
+            Annotation::Leaving => "leaving",
         }
     }
 
@@ -45,18 +45,27 @@ impl Note {
     }
 }
 
-pub(crate) async fn get(gateway: &Gateway, note: Note, group: GroupId) -> Result<Option<Value>, KvError> {
-    let stored = gateway.begin_read_only(STRONG).get(note.key(group), Locking::SHARED).await?;
+pub(crate) async fn get(
+    gateway: &Gateway,
+    kind: Annotation,
+    group: GroupId,
+) -> Result<Option<Value>, KvError> {
+    let stored = gateway.begin_read_only(STRONG).get(kind.key(group), Locking::SHARED).await?;
     Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
 }
 
-pub(crate) async fn put(gateway: &Gateway, note: Note, group: GroupId, value: &Value) -> Result<(), KvError> {
-    let write = KvWrite { key: note.key(group), value: Some(Bytes::from(value.to_string())) };
-    gateway.update(vec![note.key(group)], |_| Ok(vec![write.clone()])).await
+pub(crate) async fn put(
+    gateway: &Gateway,
+    kind: Annotation,
+    group: GroupId,
+    value: &Value,
+) -> Result<(), KvError> {
+    let write = KvWrite { key: kind.key(group), value: Some(Bytes::from(value.to_string())) };
+    gateway.update(vec![kind.key(group)], |_| Ok(vec![write.clone()])).await
 }
 
-pub(crate) async fn remove(gateway: &Gateway, note: Note, group: GroupId) -> Result<(), KvError> {
-    let key = note.key(group);
+pub(crate) async fn remove(gateway: &Gateway, kind: Annotation, group: GroupId) -> Result<(), KvError> {
+    let key = kind.key(group);
     let change = |stored: Vec<Option<Bytes>>| {
         Ok(stored.iter().flatten().map(|_| KvWrite { key: key.clone(), value: None }).collect())
     };
@@ -64,10 +73,10 @@ pub(crate) async fn remove(gateway: &Gateway, note: Note, group: GroupId) -> Res
 }
 
 /// All annotations of one kind.
-pub(crate) async fn all(gateway: &Gateway, note: Note) -> Result<Vec<(GroupId, Value)>, KvError> {
+pub(crate) async fn all(gateway: &Gateway, kind: Annotation) -> Result<Vec<(GroupId, Value)>, KvError> {
     let read = |(key, value): (Key, Bytes)| {
         let Ok(SystemKey::Placement(name)) = SystemKey::decode(key.as_bytes()) else { return None };
-        let group = name.strip_prefix(note.name())?.strip_prefix('/')?.parse().ok()?;
+        let group = name.strip_prefix(kind.name())?.strip_prefix('/')?.parse().ok()?;
         Some((GroupId::new(group), serde_json::from_slice(&value).ok()?))
     };
     let (mut found, mut rest) = (Vec::new(), Some(SystemKey::all_placements()));
