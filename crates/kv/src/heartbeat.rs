@@ -1,8 +1,8 @@
 //! The open transactions of this gateway, and the heartbeats that keep their locks.
 //!
-//! A leader drops the locks of a transaction that is silent for `TXN_EXPIRY`. One task tells the leaders which
-//! transactions live, one message per shard. A transaction is passed over in the first round that sees it, so that
-//! short ones cost no message; its age is then between one and two rounds, well below the expiry.
+//! A leader drops the locks of a transaction that is silent for `TXN_EXPIRY`. One task sends the heartbeats, one
+//! message per shard and round. It skips a transaction the first time it sees it, so short transactions cost no
+//! message. The first heartbeat thus comes within two rounds, well before the expiry.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,8 +20,7 @@ use crate::txn::{Touched, TxnState};
 use crate::wait_limits::Stop;
 use crate::waits::Waited;
 
-/// A power of two, so that the shard of an id is a mask. Begins and ends of transactions on different cores should
-/// rarely meet in one mutex.
+/// Partitions of the registry, to reduce mutex contention between cores. A power of two.
 const STRIPES: usize = 16;
 
 /// The registry of open transactions by their sequence numbers, each with the id that it began with.
@@ -32,9 +31,9 @@ pub(crate) struct Live {
 
 type Stripe = Mutex<BTreeMap<u64, (TxnId, Arc<LiveTxn>)>>;
 
-/// What others may see of an open transaction.
+/// The part of an open transaction that background tasks share.
 pub(crate) struct LiveTxn {
-    /// The id that shards know it by, once its age is settled.
+    /// The id sent to shards, once the wound-wait age is fixed.
     pub(crate) aged: OnceLock<TxnId>,
     pub(crate) state: Mutex<TxnState>,
     pub(crate) stop: Stop,
@@ -74,7 +73,7 @@ impl Live {
         self.stripe(id).lock().remove(&id.seq);
     }
 
-    /// Adds a shard to those that are told of a transaction, if it is still open.
+    /// Adds a shard to an open transaction, so that it gets heartbeats and the rollback.
     pub(crate) fn touch(&self, id: TxnId, touched: Touched) {
         let txn = self.stripe(id).lock().get(&id.seq).cloned();
         if let Some((_, txn)) = txn {
@@ -100,7 +99,7 @@ impl Live {
         all
     }
 
-    /// Whom to tell of what in this round.
+    /// This round's heartbeats, by shard.
     fn due(&self) -> BTreeMap<GroupId, (Arc<Shard>, Vec<TxnId>)> {
         let mut due: BTreeMap<GroupId, (Arc<Shard>, Vec<TxnId>)> = BTreeMap::new();
         for stripe in &self.stripes {
@@ -131,8 +130,8 @@ pub(crate) async fn run(core: Weak<Core>) {
     }
 }
 
-/// One round. Answers are not waited for: a lost message is made good by the next round, and a shard that has lost the
-/// locks tells the transaction itself when it comes back.
+/// Sends one round without waiting for replies. The next round covers a lost message, and a transaction learns of lost
+/// locks with its next request.
 pub(crate) fn beat(core: &Core) {
     for (group, (shard, ids)) in core.live.due() {
         drop(core.client.call(core.leader_or_guess(&shard), group, Request::Heartbeat { ids }));

@@ -1,9 +1,10 @@
 //! The shard map in the system keyspace: one record per shard, keyed by the shard's end.
 //!
-//! All of the map lies in the root shard, group 1, which begins at the smallest key and is never split below the end
-//! of the map. It is found by asking the nodes, everything else from there. Records follow the truth, which is
-//! in the shards themselves: a split is done when the shard's log says so, and its records are written afterwards.
-//! In between, a lookup finds the parent's record, whose shard answers `WrongShard`; see `repair`.
+//! The whole map lies in the root shard, group 1, which starts at the smallest key and is never split within the map.
+//! The root shard is found by asking the nodes.
+//!
+//! The shards' logs are authoritative, and the map is updated after them. Just after a split, a lookup therefore finds
+//! the parent, which answers `WrongShard`; see `repair`.
 
 use bytes::{BufMut, Bytes};
 use meridian_keys::{SystemKey, meta_lookup_span, meta_span};
@@ -166,7 +167,7 @@ impl Core {
             if let Some(route) = wanted.cached(&self.router) {
                 return Ok(route);
             }
-            // A future on the heap keeps those of the cached case small.
+            // Boxed to keep the future small on a cache hit.
             Box::pin(self.look_up(wanted, tries)).await?;
         }
     }
@@ -207,8 +208,7 @@ impl Core {
         Ok(())
     }
 
-    /// True when the shard map, as its leader has it, knows the shard of a key better than `known` does. The cache has
-    /// it then.
+    /// Rereads a shard's record into the cache. Returns `true` if it is newer than `known`.
     pub(crate) async fn is_outdated(
         &self,
         known: &ShardDescriptor,
@@ -219,14 +219,14 @@ impl Core {
         Ok(mapped.descriptor().generation > known.generation)
     }
 
-    /// The shard of a key by the map, as its leader has it.
+    /// Looks up a key in the shard map, bypassing the cache.
     pub(crate) async fn mapped(&self, key: &Key, tries: &mut Tries) -> Result<Option<ShardUpdate>, KvError> {
         let wanted = Wanted::Key(key);
         let first = self.meta_page(wanted.records(), 1, tries).await?.into_iter().next();
         Ok(first.filter(|first| wanted.is_held_by(&first.descriptor().span)))
     }
 
-    /// One page of the shard map, as new as its leader has it.
+    /// A strong read of one page of the shard map.
     pub(crate) async fn meta_page(
         &self,
         span: Span,

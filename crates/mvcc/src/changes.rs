@@ -1,4 +1,4 @@
-//! Whether what a read has seen still holds.
+//! Read validation against the stored versions.
 
 use meridian_keys::version;
 use meridian_storage::{Cursor, Family, Reader, StorageError};
@@ -6,10 +6,9 @@ use meridian_types::{Span, Timestamp};
 
 use crate::{Marks, STEPS_BEFORE_SEEK, shown_since, split, split_stored};
 
-/// True when a read of the span at `at` might see another row, or another version of one, than a read at `since` did: some
-/// version, a tombstone included, is seen only from above `since` on, and at `at`.
+/// True if a version or tombstone in `span` became visible after `since`, and at or before `at`.
 ///
-/// What a transaction itself has hidden says nothing about others, and is passed over: its marks are shown from zero on.
+/// The transaction's own hidden versions are ignored. Their marks are shown from timestamp zero.
 pub fn has_changed<R: Reader + ?Sized>(
     reader: &R,
     span: &Span,
@@ -30,7 +29,7 @@ pub fn has_changed<R: Reader + ?Sized>(
         let shown = shown_since(mark, commit, marks).filter(|from| *from > Timestamp::ZERO && *from <= at);
         match shown {
             Some(from) if from > since => return Ok(true),
-            // Whatever lies beneath is older.
+            // The row's remaining versions are older.
             Some(_) => more = leave_row(&mut *cursor, &mut row)?,
             None => more = cursor.next()?,
         }

@@ -1,6 +1,6 @@
-//! Reads at a timestamp from [pages that a reader keeps](PageCache), and the keeping of them.
+//! Snapshot reads through the [`PageCache`].
 //!
-//! Not for reads under locks: these see their transaction's hidden versions, and need to know of each row when it came.
+//! Locking reads bypass the cache: they must see their transaction's hidden versions, and need each row's timestamp.
 
 use std::sync::Arc;
 
@@ -11,12 +11,12 @@ use meridian_types::{Key, KeyValues, Span, Timestamp};
 
 use crate::scan::{PageBuilder, ScanOptions, forward, scan};
 
-/// Reads of one timestamp.
+/// A reader of cached pages at one timestamp.
 pub struct KeptRows<'a> {
     reader: &'a dyn Reader,
     pages: &'a PageCache,
     at: Timestamp,
-    /// Keys that are asked for together mostly lie together.
+    /// The page used last. The keys of one request are usually close together.
     last: Option<Arc<KeptPage>>,
     row: Vec<u8>,
 }
@@ -40,16 +40,16 @@ impl<'a> KeptRows<'a> {
         self.last.as_deref()
     }
 
-    /// The value of a key, or that it has none; `None` where no page tells.
+    /// `None` if no cached page covers the key; `Some(None)` if the row does not exist.
     pub fn get(&mut self, key: &[u8]) -> Option<Option<Bytes>> {
         let rows = &self.page_of(key)?.rows;
         let at = rows.count_before(key);
         let found = (at < rows.len()).then(|| rows.get(at)).filter(|(found, _)| *found == key);
-        // A copy, since whoever asks may keep it for long.
+        // Copy the value, so that the caller does not keep the whole page alive.
         Some(found.map(|(_, value)| Bytes::copy_from_slice(value)))
     }
 
-    /// The rows that [`scan`] gives, or the first of them, and the rest of the span.
+    /// Like [`scan`], but the page may be shorter. Returns the rows and the rest of the span.
     pub fn scan(&mut self, options: &ScanOptions<'_>) -> Result<(KeyValues, Option<Span>), StorageError> {
         assert!(options.at == self.at, "kept rows are read at one timestamp");
         let span = options.span;
@@ -64,7 +64,7 @@ impl<'a> KeptRows<'a> {
         Ok((rows, end.map(|end| Span::new(end, span.end.clone())).filter(|rest| !rest.is_empty())))
     }
 
-    /// Reads a page from the engine, and keeps it if that is worth it. Returns its rows and where it ends.
+    /// Reads a page from the engine, and caches it if the cache admits it. Returns its rows and its end key.
     fn read(&self, options: &ScanOptions<'_>) -> Result<(KeyValues, Option<Key>), StorageError> {
         let mut versions = version::versions_in(options.span);
         let mut span = options.span.clone();
@@ -95,7 +95,7 @@ impl<'a> KeptRows<'a> {
     }
 }
 
-/// The rows of a page that a scan asks for, and the key up to which they are all.
+/// The rows of a cached page that a scan wants, and the key up to which they are complete.
 fn part_of(page: &KeptPage, options: &ScanOptions<'_>) -> (KeyValues, Option<Key>) {
     let span = options.span;
     let from = page.rows.slice(page.rows.count_before(span.start.as_bytes())..page.rows.len());

@@ -1,7 +1,7 @@
-//! Hidden versions: rows that a transaction has written and not yet committed, in their places among all others.
+//! Hidden versions: uncommitted writes of large transactions, stored among the committed versions.
 //!
-//! A hidden version lies at a timestamp of its writing and names a *mark*. What the mark says decides for all of its versions at
-//! once whether, and from when on, they can be seen:
+//! A hidden version is stored at the time of its write and refers to a *mark*. The mark's state decides the visibility
+//! of all its versions at once:
 //!
 //! ```text
 //!   stored       02 mark            a hidden tombstone          03 mark value          a hidden value
@@ -10,8 +10,8 @@
 //!                shown at 93 read at 95 sees the hidden version, at 92 "x"
 //!                settled     no mark any more: the version is like any other, and committed at 90
 //! ```
-//! Whoever keeps the marks sees to it that no version of the row comes between a hidden one and the time from which it is
-//! shown. So the order of versions by their timestamps is the order in which they can be seen.
+//! The shard ensures that the row gets no other version between a hidden one and the time at which it becomes visible.
+//! Versions therefore become visible in the order of their timestamps.
 
 use std::collections::BTreeMap;
 
@@ -22,13 +22,13 @@ use meridian_types::{Key, KeyValues, Span, Timestamp};
 
 use crate::{corrupt, split, split_stored};
 
-/// What a read knows of marks.
+/// The states of the marks, as of one read.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Marks {
-    /// From when on the versions of a mark are seen; `None` while they are not.
+    /// When each mark's versions became visible; `None` while they are hidden.
     pub shown: BTreeMap<Timestamp, Option<Timestamp>>,
-    /// The versions of marks up to here that are not named above are committed at their own timestamps. Those of later marks
-    /// came after the read was let go, and are not seen.
+    /// A mark up to here that is not in `shown` is committed, with each version at its own timestamp. Later unlisted
+    /// marks were created after the read was admitted, and stay hidden.
     pub settled: Timestamp,
 }
 
@@ -53,7 +53,7 @@ pub fn hide_version(
     hide_versions(batch, at, mark, std::iter::once((key, value)));
 }
 
-/// The same of many keys.
+/// Like [`hide_version`], for many keys.
 pub fn hide_versions<'a>(
     batch: &mut WriteBatch,
     at: Timestamp,
@@ -105,7 +105,7 @@ pub fn marks_of<R: Reader + ?Sized>(reader: &R, key: &[u8]) -> Result<Vec<Timest
 pub struct Hidden {
     /// Each with its key, its timestamp and its mark.
     pub versions: Vec<(Key, Timestamp, Timestamp)>,
-    /// What was not looked at.
+    /// The part of the span that was not scanned.
     pub rest: Option<Span>,
 }
 

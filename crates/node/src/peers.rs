@@ -1,4 +1,4 @@
-//! What other nodes send: replication, calls and answers.
+//! Calls to local and remote replicas, and the dispatch of incoming messages.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -41,7 +41,7 @@ impl Inner {
         self.counters.remote_calls.add(1);
         let id = self.next_call.fetch_add(1, Ordering::Relaxed);
         let (sender, answer) = oneshot::channel();
-        // Before the send: the answer may come before it returns.
+        // Register first: the reply may arrive before `send` returns.
         self.outgoing.lock().insert(id, Outgoing { node, then: OnReply::Tell(sender) });
         let trace = meridian_trace::current();
         let error = match self.transport.send(node, PeerMessage::Call { id, group, request, trace }) {
@@ -53,7 +53,7 @@ impl Inner {
         Call::Ready(Some(Err(error)))
     }
 
-    /// Asks the leader to close a timestamp that a reader here waits for. No answer is no harm: the replica asks again.
+    /// Asks the leader to close a timestamp for a local reader. If the request is lost, the replica asks again.
     pub(crate) fn ask_to_close(&self, leader: NodeId, group: GroupId, at: Timestamp) {
         let id = self.next_call.fetch_add(1, Ordering::Relaxed);
         self.outgoing.lock().insert(id, Outgoing { node: leader, then: OnReply::Close(group) });
@@ -78,13 +78,13 @@ impl Inner {
             let result = Err(ShardError::UnknownGroup { group });
             return self.send(peer, PeerMessage::Answer { id: call, result });
         };
-        // Noted before it can be answered by another thread.
+        // `request` registers the waiter under the replica's lock, before another thread can reply.
         let begun = self.request(&cell, request, peer, || Waiter::Remote { peer, call });
         match begun {
             RequestState::Ready(result) => self.send(peer, PeerMessage::Answer { id: call, result }),
             RequestState::Waiting(id) => {
                 self.remote_calls.lock().insert((peer, call), (group, id));
-                // It may have been answered meanwhile; then nobody else removes the note.
+                // If another thread has already replied, it missed this entry, so remove it here.
                 if !cell.core.lock().waiters.contains_key(&id) {
                     self.remote_calls.lock().remove(&(peer, call));
                 }
@@ -138,7 +138,7 @@ impl Inner {
             PeerMessage::Answer { id, result } => {
                 let waiting = self.outgoing.lock().remove(&id);
                 match waiting.map(|w| w.then) {
-                    // Whoever asked may be gone.
+                    // The caller may have stopped waiting.
                     Some(OnReply::Tell(sender)) => drop(sender.send(result.map_err(Into::into))),
                     Some(OnReply::Close(group)) => self.close_here(group, result),
                     None => {}
@@ -168,7 +168,7 @@ impl Inner {
     }
 }
 
-/// The transport's way into a node.
+/// The transport's callbacks into the node.
 pub(crate) struct Handler(pub(crate) Arc<Inner>);
 
 impl PeerHandler for Handler {

@@ -1,11 +1,11 @@
 //! Phase 1 and the first lease.
 //!
-//! A candidate wins when it has, for *every* membership between its chosen prefix and the end of the log that it
-//! adopts, promises and running lease votes of a quorum, its own durable ones included, and has learned everything that
-//! any of them knows as chosen.
+//! A candidate needs promises and running lease votes from a quorum of *every* membership between its chosen prefix and
+//! the end of the log that it adopts. Its own promise and vote must be durable. It must also have learned all entries
+//! that any of these voters knows as chosen.
 //!
-//! Why every membership: slots after a membership command were decided by quorums of that membership, which need not
-//! meet a quorum of the membership before the one before. A promise from each quorum on the way reveals the next.
+//! One quorum is not enough, because quorums of memberships two changes apart need not intersect. The promises of each
+//! quorum reveal the next membership.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::planted::Planted;
 use crate::replica::{Replica, Role};
 use crate::{Command, LeaseGrant, LeaseRequest, LogEntry, Membership, Message, Now, Outputs, PersistToken};
 
-/// A candidate asks again after this part of the retransmission interval, the first time.
+/// The first resend comes after the retransmission interval divided by this.
 const FIRST_RESEND_PART: u64 = 32;
 
 #[derive(Debug)]
@@ -34,8 +34,8 @@ pub(crate) struct Candidate {
     /// Set by a hand-over: the ballot whose votes are to be released.
     release: Option<Ballot>,
     resend_at: Timestamp,
-    /// Twice as long each time, up to the retransmission interval. Short at first: of a group that a split has made, its
-    /// other members may hear a moment later than this one.
+    /// Doubles up to the retransmission interval. It starts short, because after a split the other members may create
+    /// their replicas a moment later.
     resend_after: Duration,
     give_up_at: Timestamp,
 }
@@ -89,7 +89,7 @@ impl Candidate {
         self.own_lease_end
     }
 
-    /// What is to be proposed again: from the slot after `chosen` on, holes filled.
+    /// The entries to propose again after `chosen`, with no-ops in the holes.
     pub(crate) fn into_proposals(mut self, chosen: Slot) -> Vec<LogEntry> {
         let Some(last) = self.adopted.last_key_value().map(|(s, _)| *s) else { return Vec::new() };
         let slots = chosen.next().get()..=last.get();
@@ -131,8 +131,8 @@ impl Candidate {
         nodes
     }
 
-    /// Asks everybody whose promise or lease vote is missing. Sent after the own promise is durable, so that a ballot
-    /// is never used twice.
+    /// Sends Prepare to each voter whose promise or lease vote is missing. It leaves only once the candidate's own
+    /// promise is durable, so that no ballot is used twice.
     fn ask(&self, core: &Core, lease: LeaseRequest, now: Now, out: &mut Outputs) {
         for peer in self.voting(core) {
             if now.tt.is_some_and(|tt| tt.before(self.lease_end_of(peer))) {
@@ -212,7 +212,8 @@ impl Candidate {
 }
 
 impl Replica {
-    /// An operator, a bootstrap or a split asks. A group that has never promised anything has nobody to disturb.
+    /// Handles [`crate::Input::Campaign`]. A replica that has never promised anything skips the canvass, since a new
+    /// group has no leader to disturb.
     pub(crate) fn campaign_on_request(&mut self, now: Now, out: &mut Outputs) {
         let (core, role) = self.parts();
         let Role::Follower(follower) = role else { return };
@@ -247,7 +248,7 @@ impl Replica {
         *role = Role::Candidate(Box::new(candidate));
     }
 
-    /// Gives up, and frees whoever voted: the ballot has never led and never will.
+    /// Ends the campaign and releases its lease votes. That is safe because the ballot never led and never will.
     pub(crate) fn abandon(&mut self, now: Now, out: &mut Outputs) {
         let (core, role) = self.parts();
         let Role::Candidate(candidate) = role else { return };
@@ -281,7 +282,7 @@ impl Replica {
                 core.want(from, chosen, now, out);
                 self.try_establish(now, out);
             }
-            // Too late to help the election; the vote still carries the lease.
+            // The election is over, but the vote still counts towards the lease.
             Role::Leader(leader) if !is_canvass && leader.ballot == ballot => {
                 leader.voted(core, from, lease, now)
             }
@@ -308,8 +309,8 @@ impl Replica {
             Role::Candidate(candidate) if candidate.ballot == ballot && promised > ballot => {
                 self.abandon(now, out)
             }
-            // A member promised a higher ballot to a candidate that failed, and could never accept from this leader
-            // again. The lease is this node's, so nobody else can win: it raises its ballot.
+            // The member promised a higher ballot to a failed candidate, and now refuses this leader's accepts.
+            // Campaign with a higher ballot; the lease keeps other nodes from winning.
             Role::Leader(leader) if leader.ballot == ballot && promised > ballot => {
                 if leader.leads(from) && core.must_wait(now).is_none() {
                     self.campaign(now, out);

@@ -48,7 +48,7 @@ pub(crate) struct Log {
     truncated: Slot,
     chosen: Slot,
     entries: BTreeMap<Slot, LogEntry>,
-    /// Of all entries.
+    /// The total size of `entries`.
     bytes: usize,
 }
 
@@ -177,7 +177,7 @@ impl Log {
         self.bytes
     }
 
-    /// Through which slot entries have to go so that the others take so many bytes at most.
+    /// The slot through which the log must be truncated to fit into `bytes_max`.
     pub(crate) fn truncation_point(&self, bytes_max: usize) -> Slot {
         let (mut left, mut through) = (self.bytes, self.truncated);
         for (slot, entry) in &self.entries {
@@ -213,7 +213,7 @@ impl Log {
     }
 }
 
-/// I-2 at the place where it would be broken.
+/// Asserts I-2 where two entries meet in one slot.
 fn assert_same_command(held: &LogEntry, other: &LogEntry) {
     assert!(
         held.command == other.command,

@@ -1,27 +1,29 @@
 //! Which entries of the log have an effect.
 //!
-//! An epoch is the time of one leader. It begins with the leader's first entry, `Lead`, and ends with that of the next one,
-//! or with a no-op before, which fills a hole that a later leader found. What a leader proposed counts within its epoch.
+//! An epoch is one leader's part of the log. It begins with the leader's `Lead` entry. It ends at the next `Lead`, or
+//! earlier at a no-op, which fills a hole that a later leader found. A leader's entries take effect only within its
+//! epoch.
 //!
 //! ```text
 //!   Lead(L)  commit(L)  no-op  commit(L)  Lead(M)  commit(L)  commit(M)
 //!      |        counts     |      void       |        void       counts
 //!      +--- epoch of L ----+--- of nobody ---+--- epoch of M ...
 //! ```
-//! Why entries behind a hole do not count: what L proposed in the hole is lost, and what it proposed behind may rest on it
-//! (`overlay.rs`). None of it was answered, since a leader answers what it has applied, in the order of slots. Why
-//! whatever counts has all that it rests on: a leader serves nobody before its `Lead` is applied, and every slot from there
-//! to the entry holds what it proposed there itself. A hole would hold a no-op, and a successor's own entries stand behind
-//! that one's `Lead`.
+//! Entries after a hole are void because they may depend on the lost entry (`overlay.rs`). None of them was
+//! acknowledged: a leader replies only after applying, and applies in slot order.
+//!
+//! An entry that counts has all its dependencies. A leader serves only after its `Lead` is applied, and every slot from
+//! there to the entry holds that leader's own proposal. Anything else would be a no-op or follow another `Lead`, and
+//! both end the epoch.
 
 use meridian_types::Ballot;
 
-/// The epoch at a place of the log. [`Epoch::default`] is before every leader's.
+/// The epoch at a position in the log. [`Epoch::default`] precedes all leaders.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Epoch {
     /// The latest leader whose `Lead` is applied.
     pub leader: Ballot,
-    /// A hole came after it.
+    /// A no-op has followed that `Lead`.
     pub is_over: bool,
 }
 
@@ -30,7 +32,8 @@ impl Epoch {
         Epoch { leader, is_over: false }
     }
 
-    /// A no-op. Several in a row are one hole: the next leader may have the very next ballot.
+    /// Ends the epoch at a no-op. Repeating this must change nothing, because the next leader may have the very next
+    /// ballot.
     pub(crate) fn end(&mut self) {
         self.is_over = true;
     }

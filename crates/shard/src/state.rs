@@ -1,4 +1,4 @@
-//! The replicated state: what a replica knows as a function of its applied log (I-6), and how it is kept.
+//! The replicated state, which is a function of the applied log (I-6), and its layout in the data engine.
 //!
 //! ```text
 //!   family State   applied(group)      slot, greatest commit timestamp, floor, greatest decision, epoch: with
@@ -14,9 +14,9 @@
 //!   family Staged  staged(group, t, n) chunk n of an undecided transaction
 //!   family Data    versions
 //! ```
-//! Two positions move through the log. `emitted` is how far entries have become batches for the data engine; `confirmed`
-//! is how far the engine has them. What readers and clients see (`shown`, prepared transactions leaving the map,
-//! replies, released locks) follows `confirmed`.
+//! Two positions move through the log. `emitted` is how far entries have become batches for the data engine;
+//! `confirmed` is how far the engine has them. What readers and clients see (`shown`, prepared transactions leaving the
+//! map, replies, released locks) follows `confirmed`.
 //!
 //! Invariants: `confirmed <= emitted`; `shown <= last_commit`; every prepared key belongs to one transaction.
 
@@ -48,16 +48,15 @@ pub(crate) struct Prepared {
     pub(crate) resolved: Option<Slot>,
 }
 
-/// The state. See the module.
+/// The in-memory part of the replicated state.
 #[derive(Debug)]
 pub(crate) struct State {
     pub(crate) group: GroupId,
     pub(crate) descriptor: ShardDescriptor,
-    /// Whose state it is.
     me: NodeId,
     /// Data is applied here.
     pub(crate) holds_data: bool,
-    /// The next entry makes this a member with data, which it has not: only a snapshot helps.
+    /// The next entry makes this replica a member with data, but it has none. It needs a snapshot.
     pub(crate) lacks_data: bool,
     pub(crate) emitted: Slot,
     pub(crate) confirmed: Slot,
@@ -69,39 +68,41 @@ pub(crate) struct State {
     pub(crate) floor: Timestamp,
     /// Greatest timestamp of any decision, aborts included: the clock by which outcomes expire.
     pub(crate) decided: Timestamp,
-    /// Whose entries have an effect.
+    /// The leader epoch whose entries take effect.
     pub(crate) epoch: Epoch,
     pub(crate) gc_horizon: Timestamp,
     pub(crate) prepared: BTreeMap<TxnId, Prepared>,
-    /// More than one only while the data engine lags behind a resolution that let the next one in.
+    /// The prepared writers of each key. There are several only while an earlier one's resolution is emitted but not
+    /// confirmed.
     prepared_keys: BTreeMap<Key, SmallVec<[TxnId; 1]>>,
     prepared_spans: Vec<(Span, TxnId)>,
     /// Outcomes that wait for `Forget`.
     pub(crate) awaiting: BTreeMap<TxnId, OutcomeRecord>,
     /// Spans of the staged chunks of transactions that are not decided.
     pub(crate) staged: BTreeMap<TxnId, BTreeMap<u32, Span>>,
-    /// Keys that nobody reaches at or above a timestamp, until the horizon has passed that.
+    /// Abandoned spans, each with the timestamp from which it is unreachable. They are erased when the horizon passes
+    /// it.
     pub(crate) abandoned: BTreeSet<(Timestamp, Span)>,
-    /// What hides versions.
+    /// The marks of hidden versions.
     pub(crate) marks: MarkTable,
-    /// There while the shard waits to be merged into its left neighbour.
+    /// Set while the shard waits to be merged into its left neighbour.
     pub(crate) seal: Option<Seal>,
-    /// The generation at which the shard got its end; zero for a border that is older than all merges here. `None` where
-    /// neither this shard nor one that it was split from has absorbed another.
+    /// The generation at which the shard got its end; zero for a border that is older than all merges here. `None`
+    /// where neither this shard nor one that it was split from has absorbed another.
     pub(crate) border_since: Option<u64>,
     /// The next entry absorbs this group, whose replica here the driver has not stopped yet.
     pub(crate) awaits: Option<GroupId>,
-    /// The driver has stopped it in this step.
+    /// The driver has stopped that replica in this step.
     pub(crate) is_neighbour_stopped: bool,
     pub(crate) queue: VecDeque<QueuedEntry>,
     pub(crate) unconfirmed: VecDeque<(Slot, Effect)>,
-    /// Those of them that the gate has held up, and for how long. For statistics alone.
+    /// The commit wait of unconfirmed entries, for statistics.
     pub(crate) gated: VecDeque<(Slot, Duration)>,
     /// How long the gate has held up the entry that was confirmed last.
     pub(crate) waited: Duration,
 }
 
-/// In the word of the epoch's node, whose ids have 32 bits.
+/// The bit that stores `Epoch::is_over`, above the 32-bit node id in the same word.
 const EPOCH_OVER_BIT: u32 = 32;
 
 /// What is kept at `applied(group)`.
@@ -153,9 +154,9 @@ fn epoch_start(t: Timestamp) -> Timestamp {
     Timestamp::from_nanos(t.as_nanos() / epoch * epoch)
 }
 
-/// Where an outcome is kept. A transaction is named by gateway and sequence alone; the place of its first start holds
-/// the *retention class*: the epoch in which it was decided (so that old ones go by one span deletion, however long a
-/// transaction ran), or the greatest timestamp while the record waits for acknowledgements.
+/// The key of an outcome record. Gateway and sequence number identify the transaction, so `first_start` is free to hold
+/// a *retention class*. The class is the epoch of the decision, which lets one span deletion drop old records. It is
+/// [`Timestamp::MAX`] while the record waits for acknowledgements.
 pub(crate) fn outcome_key(group: GroupId, txn: &TxnId, class: Timestamp) -> Bytes {
     local::outcome(group, &TxnId { first_start: class, ..*txn })
 }
@@ -182,8 +183,7 @@ pub(crate) fn expired_outcomes(group: GroupId, before: Timestamp, after: Timesta
     Some(Span::new(start, Some(Key::new(local::outcome(group, &nobody(cutoff))))))
 }
 
-/// What a group's data engine part must hold before its first entry. For a split-off group the split's own entry
-/// writes it.
+/// The batch that initializes a group in the data engine. For a split-off group, the split entry writes this state.
 pub fn initial_state(descriptor: &ShardDescriptor, floor: Timestamp, holds_data: bool) -> WriteBatch {
     let mut batch = WriteBatch::new();
     let position = Position {
@@ -210,7 +210,7 @@ pub(crate) fn write_initial(
     batch.put(Family::State, local::descriptor(descriptor.group), descriptor.encode());
 }
 
-/// All that a replica without data begins with: where the log stands, and who its members are. As rows of a snapshot.
+/// The snapshot rows for a replica without data: log position, descriptor and horizon.
 pub fn dataless_rows(
     reader: &dyn Reader,
     group: GroupId,
@@ -396,7 +396,7 @@ impl State {
         self.prepared_spans.retain(|(_, t)| t != txn);
     }
 
-    /// The prepared transactions that are not yet resolved by an emitted entry.
+    /// The transaction, if it is prepared and no emitted entry has resolved it.
     pub(crate) fn unresolved(&self, txn: &TxnId) -> Option<&Prepared> {
         self.prepared.get(txn).filter(|p| p.resolved.is_none())
     }
@@ -451,8 +451,8 @@ impl State {
         }
     }
 
-    /// True for a membership in which this node's replica has data, where it has none here: it was a witness, left, and came
-    /// back as another kind before it applied that it had left.
+    /// True if `membership` expects data on this replica, which has none. That happens when a witness is removed, and
+    /// added again as another kind before it has applied its removal.
     pub(crate) fn needs_data_for(&self, membership: &Membership) -> bool {
         !self.holds_data && membership.kind(self.me).is_some_and(MemberKind::holds_data)
     }

@@ -38,8 +38,10 @@ pub(crate) enum Unassignable {
 
 impl Replica {
     /// The lower bound for a commit or prepare timestamp: the latest of the gateway's `since`, the transaction's last
-    /// lock grant here, and the last strong read here. That read did not see this transaction's writes, so every commit
-    /// acknowledged before the read must be ordered before this one.
+    /// lock grant here, and the last strong read here. It is clamped to the last [`DONE_BEFORE_MAX`].
+    ///
+    /// The strong read did not see this transaction's writes, so every commit acknowledged before that read must be
+    /// ordered before this one.
     pub(crate) fn done_at(&self, txn: &TxnId, since: Timestamp, now: Now) -> Timestamp {
         let leader = self.leader.as_ref().expect("the caller made sure that this replica leads");
         let locked_at = leader.txns.get(txn).expect("it was admitted").locked_at;
