@@ -1,34 +1,32 @@
-//! What a read-write transaction has read without locks (docs/decisions/0041).
+//! The snapshot and the read set of a read-write transaction's plain reads (docs/decisions/0041).
 //!
 //! ```text
-//!   plain read --> snapshot `at`, chosen at the first one --> noted, where the commit has to prove it
-//!   locking read --> a row newer than `at`?
-//!                      Proved       what was noted is compared: unchanged, the snapshot moves up; changed, see below
-//!                      Snapshot     a row that the client asked for: see below; constraints look at the newest rows
-//!                      Statement    one that this snapshot has shown: see below
-//!   see below:  where the statement at hand has read all of it and has written nothing, the statement is run again on a newer
-//!               snapshot and keeps its locks; else the transaction is
+//!   plain read    reads the snapshot `at`, chosen at the first read; under Proved it joins the read set
+//!   locking read  may return a row newer than `at`:
+//!                   Proved     if the read set is unchanged, the snapshot advances; otherwise a conflict
+//!                   Snapshot   a conflict, unless a constraint check read the row
+//!                   Statement  a conflict if the statement found the row in its snapshot
+//!   conflict      if the current statement made all the reads and has not written, it restarts on a newer
+//!                 snapshot and keeps its locks; otherwise the transaction restarts
 //! ```
-//! Invariant: all that was noted reads the same at every moment from when it was read to `at`.
+//! Invariant: every span in the read set is unchanged from the time it was read up to `at`.
 
 use meridian_types::{Span, Timestamp};
 
 use crate::{KvError, Newer, Reads, SpanSet};
 
-/// So many intervals are remembered one by one. Neighbours among more become one: false alarms, and no misses.
-const NOTED_MAX: usize = 4096;
+/// Most spans in a read set. Beyond that, neighbours are merged, which can cause false conflicts but misses none.
+const READ_SET_SPANS_MAX: usize = 4096;
 
-/// What a row that was read under a lock means for the snapshot.
+/// What the transaction must do after a locking read, which may have returned a row newer than its snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Met {
-    /// Nothing.
-    Fits,
-    /// What was read at the snapshot has to be compared with the present.
-    Compare,
-    /// The statement has to be run again.
-    Statement,
-    /// The transaction has to be run again.
-    Transaction,
+pub enum ReadCheck {
+    /// Nothing: the read is consistent with the isolation level.
+    Valid,
+    /// Check that the read set is unchanged, and advance the snapshot.
+    Revalidate,
+    RestartStatement,
+    RestartTransaction,
 }
 
 /// The plain reads of one transaction.
@@ -36,52 +34,52 @@ pub enum Met {
 pub struct View {
     mode: Reads,
     at: Option<Timestamp>,
-    /// The first snapshot, where that may be older than the present.
+    /// Timestamp for the first snapshot, if a stale one is allowed.
     start: Option<Timestamp>,
     /// The snapshot is older than the transaction.
     is_old: bool,
-    /// Rows that the statement at hand is about to write are read without locks, too.
+    /// The current statement also reads the rows that it will write without locks.
     leaves_locks: bool,
-    noted: SpanSet,
+    read_set: SpanSet,
     /// The newest version that was read under a lock.
     newest: Timestamp,
-    /// What the statement at hand sees that passes over locked rows: never older than the statement.
-    skimmed: Option<Timestamp>,
-    /// Nothing that counts was read before the statement at hand.
+    /// Snapshot of the current statement's SKIP LOCKED reads; never older than the statement.
+    skip_locked_at: Option<Timestamp>,
+    /// No read of an earlier statement ties the transaction to its snapshot.
     is_fresh: bool,
-    /// The statement at hand has written.
+    /// The current statement has written.
     has_written: bool,
-    /// The statement at hand is to be run again.
+    /// The current statement must be restarted.
     is_outdated: bool,
 }
 
 impl View {
-    /// Of a transaction that has read nothing.
+    /// The view of a transaction that has read nothing.
     pub fn new(mode: Reads) -> Self {
         View { mode, is_fresh: true, ..View::default() }
     }
 
-    /// The same, where the first snapshot may be as old as `start`. Only a mode that proves what it reads heeds that.
+    /// Like [`View::new`], but the first snapshot may be as old as `start`. Only [`Reads::Proved`] uses `start`.
     pub fn starting_at(mode: Reads, start: Option<Timestamp>) -> Self {
         View { start: start.filter(|_| mode == Reads::Proved), ..View::new(mode) }
     }
 
-    /// Another statement begins.
+    /// Starts a statement. Drops the snapshot unless earlier reads depend on it.
     pub fn begin_statement(&mut self) {
         self.is_fresh = match self.mode {
             Reads::Statement => true,
             Reads::Snapshot => self.at.is_none(),
-            Reads::Locked | Reads::Proved => self.noted.is_empty(),
+            Reads::Locked | Reads::Proved => self.read_set.is_empty(),
         };
         if self.is_fresh {
             self.at = None;
         }
-        self.skimmed = None;
+        self.skip_locked_at = None;
         self.has_written = false;
         self.is_outdated = false;
     }
 
-    /// The snapshot of a plain read, which is chosen by `latest` where there is none yet; `None` where the read has to lock.
+    /// The snapshot for a plain read, chosen on first use; `None` if the read must lock.
     pub fn snapshot(
         &mut self,
         latest: impl FnOnce() -> Result<Timestamp, KvError>,
@@ -97,95 +95,100 @@ impl View {
         Ok(self.at)
     }
 
-    /// The snapshot of a read that passes over locked rows.
-    pub fn skim(
+    /// The snapshot in which a SKIP LOCKED read looks for candidate rows.
+    pub fn skip_locked_snapshot(
         &mut self,
         latest: impl FnOnce() -> Result<Timestamp, KvError>,
     ) -> Result<Timestamp, KvError> {
         if matches!(self.mode, Reads::Snapshot | Reads::Statement) {
             return Ok(self.snapshot(latest)?.expect("these levels read snapshots"));
         }
-        if self.skimmed.is_none() {
-            self.skimmed = Some(latest()?.max(self.newest));
+        if self.skip_locked_at.is_none() {
+            self.skip_locked_at = Some(latest()?.max(self.newest));
         }
-        Ok(self.skimmed.expect("it was just chosen"))
+        Ok(self.skip_locked_at.expect("it was just chosen"))
     }
 
-    /// When the rows were read that are to be locked now unless others have them.
-    pub fn skimmed(&self) -> Timestamp {
-        let at = if matches!(self.mode, Reads::Snapshot | Reads::Statement) { self.at } else { self.skimmed };
+    /// The timestamp at which the SKIP LOCKED candidates were read.
+    pub fn skip_locked_at(&self) -> Timestamp {
+        let at = if matches!(self.mode, Reads::Snapshot | Reads::Statement) {
+            self.at
+        } else {
+            self.skip_locked_at
+        };
         at.unwrap_or(Timestamp::MAX)
     }
 
-    /// Keys were read at `at`. False where the snapshot has moved meanwhile: they have to be read again.
+    /// Records that `span` was read at `at`. Returns `false` if the snapshot has moved meanwhile, and the read must be
+    /// repeated.
     #[must_use]
     pub fn note(&mut self, at: Timestamp, span: Span) -> bool {
         if self.at != Some(at) {
             return false;
         }
         if self.mode == Reads::Proved {
-            self.noted.insert(span);
-            if self.noted.len() > NOTED_MAX {
-                self.noted.coarsen();
+            self.read_set.insert(span);
+            if self.read_set.len() > READ_SET_SPANS_MAX {
+                self.read_set.coarsen();
             }
         }
         true
     }
 
-    /// Something was read under a lock, of which nothing is newer than `newest`.
-    pub fn meet(&mut self, newest: Timestamp, newer: Newer) -> Met {
+    /// Checks a locking read against the snapshot. `newest` bounds the timestamps of the rows that it returned.
+    pub fn check_locked_read(&mut self, newest: Timestamp, newer: Newer) -> ReadCheck {
         self.newest = self.newest.max(newest);
         if self.at.is_none_or(|at| newest <= at) {
-            return Met::Fits;
+            return ReadCheck::Valid;
         }
         match self.mode {
-            Reads::Proved if !self.noted.is_empty() => Met::Compare,
+            Reads::Proved if !self.read_set.is_empty() => ReadCheck::Revalidate,
             Reads::Proved => {
                 self.at = None;
-                Met::Fits
+                ReadCheck::Valid
             }
-            Reads::Snapshot if newer != Newer::Fits => self.outdate(),
-            Reads::Statement if newer == Newer::Conflicts => self.outdate(),
-            Reads::Locked | Reads::Snapshot | Reads::Statement => Met::Fits,
+            Reads::Snapshot if newer != Newer::Fits => self.invalidate(),
+            Reads::Statement if newer == Newer::Conflicts => self.invalidate(),
+            Reads::Locked | Reads::Snapshot | Reads::Statement => ReadCheck::Valid,
         }
     }
 
-    /// What was read does not hold any more.
-    pub fn outdate(&mut self) -> Met {
+    /// Handles stale reads. Restarting the statement is enough if it made all of the reads and has not written.
+    pub fn invalidate(&mut self) -> ReadCheck {
         if !self.is_fresh || self.has_written {
-            return Met::Transaction;
+            return ReadCheck::RestartTransaction;
         }
         self.is_outdated = true;
-        Met::Statement
+        ReadCheck::RestartStatement
     }
 
-    /// Whether the statement at hand is to be run again, which forgets what it has read.
+    /// If the current statement must be restarted, clears the snapshot and the read set, and returns `true`.
     pub fn begin_again(&mut self) -> bool {
         if !self.is_outdated {
             return false;
         }
         self.at = None;
-        self.noted = SpanSet::default();
+        self.read_set = SpanSet::default();
         self.begin_statement();
         true
     }
 
-    /// The transaction writes.
+    /// Records that the current statement has written.
     pub fn wrote(&mut self) {
         self.has_written = true;
     }
 
-    /// The snapshot, what was read at it, and to where it may move, if that is the same there.
+    /// The inputs for advancing the snapshot: its timestamp, the read set, and the target timestamp.
     pub fn to_compare(&self, latest: Timestamp) -> Option<(Timestamp, SpanSet, Timestamp)> {
-        let at = self.at.filter(|_| !self.noted.is_empty())?;
-        Some((at, self.noted.clone(), latest.max(self.newest).max(at)))
+        let at = self.at.filter(|_| !self.read_set.is_empty())?;
+        Some((at, self.read_set.clone(), latest.max(self.newest).max(at)))
     }
 
-    /// All that was noted when there were `count` intervals reads the same at `to` as at `from`. False where more was read
-    /// meanwhile.
+    /// Advances the snapshot after `compared` was found unchanged between `from` and `to`. Returns `false` if the
+    /// snapshot or the read set changed during the comparison.
     #[must_use]
-    pub fn move_up(&mut self, from: Timestamp, to: Timestamp, compared: &SpanSet) -> bool {
-        let is_all = self.at == Some(from) && self.noted.iter().eq(compared.iter());
+    pub fn advance_snapshot(&mut self, from: Timestamp, to: Timestamp, compared: &SpanSet) -> bool {
+        let is_all = self.at == Some(from) && self.read_set.iter().eq(compared.iter());
         if is_all {
             self.at = Some(to);
             self.is_old = false;
@@ -193,62 +196,60 @@ impl View {
         is_all
     }
 
-    /// Takes what the commit has to prove. From here on all reads lock.
+    /// Takes the read set for validation. Under [`Reads::Proved`] all later reads lock.
     pub fn take(&mut self) -> Option<(Timestamp, SpanSet)> {
-        let noted = std::mem::take(&mut self.noted);
+        let read_set = std::mem::take(&mut self.read_set);
         if self.mode == Reads::Proved {
             self.mode = Reads::Locked;
         }
-        self.at.filter(|_| !noted.is_empty()).map(|at| (at, noted))
+        self.at.filter(|_| !read_set.is_empty()).map(|at| (at, read_set))
     }
 
-    /// Whether rows are to be left unlocked that the statement at hand is about to write.
+    /// See [`KvTxn::leave_locks`](crate::KvTxn::leave_locks).
     pub fn leave_locks(&mut self, on: bool) {
         self.leaves_locks = on && (self.start.is_some() || self.is_old);
     }
 
-    /// Whether a read that would wait for its lock is a plain one all the same.
+    /// True if locking reads with [`LockWait::Wait`](crate::LockWait::Wait) run as plain reads.
     pub fn leaves_locks(&self) -> bool {
         self.leaves_locks && self.mode == Reads::Proved
     }
 
-    /// True when something was read that the transaction has to prove even if it has written nothing: it may have been
-    /// outdated when the transaction began.
+    /// True if rows were read at a snapshot older than the transaction. They need validation even without writes.
     pub fn is_old(&self) -> bool {
-        self.is_old && !self.noted.is_empty()
+        self.is_old && !self.read_set.is_empty()
     }
 
-    /// What the commit has to prove.
-    pub fn noted(&self) -> &SpanSet {
-        &self.noted
+    /// The read set that the commit must validate.
+    pub fn read_set(&self) -> &SpanSet {
+        &self.read_set
     }
 
-    /// True when there is something that the commit has to prove.
-    pub fn has_noted(&self) -> bool {
-        !self.noted.is_empty()
+    pub fn has_read_set(&self) -> bool {
+        !self.read_set.is_empty()
     }
 
-    /// The moment that later statements see, too.
-    pub fn lasting(&self) -> Option<Timestamp> {
+    /// The snapshot timestamp, if it also binds later statements.
+    pub fn fixed_snapshot(&self) -> Option<Timestamp> {
         match self.mode {
             Reads::Locked | Reads::Statement => None,
             Reads::Snapshot => self.at,
-            Reads::Proved => self.at.filter(|_| !self.noted.is_empty()),
+            Reads::Proved => self.at.filter(|_| !self.read_set.is_empty()),
         }
     }
 
-    /// What the commit timestamp has to be above.
+    /// The snapshot timestamp, or zero. The commit timestamp must be above it.
     pub fn at(&self) -> Timestamp {
         self.at.unwrap_or_default()
     }
 
-    /// Whether a later snapshot may take the place of this one without a look at what was read.
+    /// True if a newer snapshot can replace this one without validation.
     pub fn is_movable(&mut self) -> bool {
         match self.mode {
             Reads::Locked | Reads::Statement => true,
             Reads::Snapshot => self.at.is_none(),
             Reads::Proved => {
-                if self.noted.is_empty() {
+                if self.read_set.is_empty() {
                     self.at = None;
                 }
                 self.at.is_none()
@@ -256,7 +257,6 @@ impl View {
         }
     }
 
-    /// How it reads.
     pub fn mode(&self) -> Reads {
         self.mode
     }
@@ -291,14 +291,14 @@ mod tests {
     #[test]
     fn a_newer_row_moves_the_snapshot_where_the_commit_proves() {
         let mut view = view(Reads::Proved);
-        assert_eq!(view.meet(ts(5), Newer::Counts), Met::Fits);
+        assert_eq!(view.check_locked_read(ts(5), Newer::Counts), ReadCheck::Valid);
         assert_eq!(read(&mut view, 3), Some(ts(5)), "never below what was seen under a lock");
-        assert_eq!(view.meet(ts(5), Newer::Counts), Met::Fits);
-        assert_eq!(view.meet(ts(8), Newer::Counts), Met::Compare);
+        assert_eq!(view.check_locked_read(ts(5), Newer::Counts), ReadCheck::Valid);
+        assert_eq!(view.check_locked_read(ts(8), Newer::Counts), ReadCheck::Revalidate);
         let (from, spans, to) = view.to_compare(ts(7)).unwrap();
         assert_eq!((from, to), (ts(5), ts(8)));
-        assert!(view.move_up(from, to, &spans));
-        assert_eq!(view.meet(ts(8), Newer::Counts), Met::Fits);
+        assert!(view.advance_snapshot(from, to, &spans));
+        assert_eq!(view.check_locked_read(ts(8), Newer::Counts), ReadCheck::Valid);
         assert!(!view.note(from, point("b")), "what was read before the move is read again");
     }
 
@@ -307,19 +307,19 @@ mod tests {
         for mode in [Reads::Proved, Reads::Snapshot, Reads::Statement] {
             let mut view = view(mode);
             read(&mut view, 3);
-            assert_eq!(view.outdate(), Met::Statement, "{mode:?}");
+            assert_eq!(view.invalidate(), ReadCheck::RestartStatement, "{mode:?}");
             assert!(view.begin_again());
             assert_eq!(read(&mut view, 9), Some(ts(9)));
             view.begin_statement();
             read(&mut view, 20);
             let again = mode == Reads::Statement;
-            assert_eq!(view.outdate() == Met::Statement, again, "{mode:?}");
+            assert_eq!(view.invalidate() == ReadCheck::RestartStatement, again, "{mode:?}");
             assert_eq!(view.begin_again(), again);
         }
         let mut view = view(Reads::Statement);
         read(&mut view, 3);
         view.wrote();
-        assert_eq!(view.outdate(), Met::Transaction, "its writes would be made twice");
+        assert_eq!(view.invalidate(), ReadCheck::RestartTransaction, "its writes would be made twice");
     }
 
     #[test]
@@ -327,11 +327,11 @@ mod tests {
         for mode in [Reads::Snapshot, Reads::Statement] {
             let mut view = view(mode);
             read(&mut view, 3);
-            assert_eq!(view.meet(ts(8), Newer::Fits), Met::Fits);
-            assert_eq!(view.meet(ts(2), Newer::Conflicts), Met::Fits, "this one is not");
-            let by_key = if mode == Reads::Snapshot { Met::Statement } else { Met::Fits };
-            assert_eq!(view.meet(ts(8), Newer::Counts), by_key);
-            assert_eq!(view.meet(ts(8), Newer::Conflicts), Met::Statement);
+            assert_eq!(view.check_locked_read(ts(8), Newer::Fits), ReadCheck::Valid);
+            assert_eq!(view.check_locked_read(ts(2), Newer::Conflicts), ReadCheck::Valid, "this one is not");
+            let by_key = if mode == Reads::Snapshot { ReadCheck::RestartStatement } else { ReadCheck::Valid };
+            assert_eq!(view.check_locked_read(ts(8), Newer::Counts), by_key);
+            assert_eq!(view.check_locked_read(ts(8), Newer::Conflicts), ReadCheck::RestartStatement);
         }
     }
 
@@ -339,8 +339,8 @@ mod tests {
     fn what_is_taken_for_the_proof_is_read_under_locks_from_then_on() {
         let mut view = view(Reads::Proved);
         read(&mut view, 3);
-        let (at, noted) = view.take().unwrap();
-        assert_eq!((at, noted.len()), (ts(3), 1));
+        let (at, read_set) = view.take().unwrap();
+        assert_eq!((at, read_set.len()), (ts(3), 1));
         assert_eq!(read(&mut view, 9), None);
         assert!(view.take().is_none());
     }
@@ -349,9 +349,12 @@ mod tests {
     fn those_who_skip_locked_rows_look_at_the_present() {
         let mut view = view(Reads::Proved);
         read(&mut view, 3);
-        assert_eq!(view.skim(|| Ok(ts(9))).unwrap(), ts(9));
-        assert_eq!((view.skim(|| Ok(ts(12))).unwrap(), view.skimmed()), (ts(9), ts(9)));
+        assert_eq!(view.skip_locked_snapshot(|| Ok(ts(9))).unwrap(), ts(9));
+        assert_eq!(
+            (view.skip_locked_snapshot(|| Ok(ts(12))).unwrap(), view.skip_locked_at()),
+            (ts(9), ts(9))
+        );
         view.begin_statement();
-        assert_eq!(view.skim(|| Ok(ts(12))).unwrap(), ts(12));
+        assert_eq!(view.skip_locked_snapshot(|| Ok(ts(12))).unwrap(), ts(12));
     }
 }

@@ -1,4 +1,4 @@
-//! Commit: who takes part, and the case in which only one shard does.
+//! Commit: groups the writes by shard, picks the protocol, and runs single-shard commits.
 //!
 //! ```text
 //!   nothing written ----------------------> EndReads everywhere: did the read locks stand until now?
@@ -8,10 +8,10 @@
 //!   or not before a given time
 //!   more than a gateway keeps ------------> Hide* while it writes (see `load`), then as above, without writes
 //! ```
-//! Big writes may be staged ahead of the commit, so that what bounds its timestamp need not outlast the staging.
+//! Big writes can be staged before the commit, so that the timestamp's upper bound cannot expire during staging.
 
-//! A shard that was asked for locks but never answered has told the transaction nothing: it takes no part, and is told
-//! to forget.
+//! Locks that a shard never confirmed protect no read. They do not make it a participant, and a `Rollback` releases
+//! them.
 
 use std::sync::Arc;
 
@@ -27,25 +27,24 @@ use meridian_types::{Key, Span, Timestamp, TxnId};
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Core;
 use crate::limits::{CHUNK_BYTES, OUTCOME_WITHIN, STAGES_IN_FLIGHT};
-use crate::patience::Patience;
 use crate::router::Shard;
 use crate::two_phase::TwoPhase;
 use crate::txn::Touched;
+use crate::wait_limits::WaitLimits;
 
-/// Where the commit timestamp has to lie.
+/// Constraints on the commit timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Bounds {
     pub(crate) min: Timestamp,
     pub(crate) max: Timestamp,
-    /// `TT.now().latest` when the transaction last did anything: it need not be greater than that. [`Timestamp::MAX`] for the
-    /// present.
+    /// `TT.now().latest` at the transaction's last locking read or write; commit wait can start there.
+    /// [`Timestamp::MAX`] stands for the time of the commit request.
     pub(crate) since: Timestamp,
-    /// The snapshot that the transaction has read without locks: the commit timestamp lies above it.
+    /// The snapshot of the plain reads. The commit timestamp must be above it.
     pub(crate) above: Timestamp,
 }
 
 impl Bounds {
-    /// Anywhere.
     pub(crate) const NONE: Bounds =
         Bounds { min: Timestamp::ZERO, max: Timestamp::MAX, since: Timestamp::MAX, above: Timestamp::ZERO };
 }
@@ -59,11 +58,11 @@ pub(crate) struct Part {
     pub(crate) key: Option<Key>,
     /// The writes that are not staged.
     pub(crate) writes: Vec<Write>,
-    /// Their size.
+    /// The size of `writes`.
     pub(crate) bytes: usize,
     /// Chunks staged.
     pub(crate) staged: u32,
-    /// What the commit proves.
+    /// The read set that the shard validates as part of `Commit`.
     pub(crate) reads: ReadSet,
 }
 
@@ -107,42 +106,42 @@ pub(crate) struct Sent {
 }
 
 impl Core {
-    /// Stages what a commit could not carry.
+    /// Stages the writes that do not fit into a commit message.
     pub(crate) async fn send_ahead(
         &self,
         id: TxnId,
         buffer: WriteBuffer,
         touched: impl IntoIterator<Item = Touched>,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Sent, KvError> {
         let (read, unanswered): (Vec<_>, Vec<_>) =
             touched.into_iter().partition(|t| t.registration.is_some());
         let writes = buffer.into_writes().map(|(key, value)| Write { key, value }).collect();
         let mut parts = self.parts(writes, &read, &mut Tries::new()).await?;
         for part in parts.iter().filter(|part| part.is_big()) {
-            // Before it is asked: should nobody wait for the answer, it is told of the end.
+            // Record the shard first, so that it gets the rollback if this future is dropped.
             self.live.touch(id, part.touched());
         }
-        try_join_all(parts.iter_mut().map(|part| self.stage(id, part, patience))).await?;
+        try_join_all(parts.iter_mut().map(|part| self.stage(id, part, wait_limits))).await?;
         Ok(Sent { parts, unanswered })
     }
 
-    /// Ends a transaction whose big writes are staged.
+    /// Commits a transaction whose big writes are staged.
     pub(crate) async fn commit_sent(
         self: &Arc<Core>,
         id: TxnId,
         sent: Sent,
         bounds: Bounds,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Timestamp, KvError> {
         let Sent { mut parts, unanswered } = sent;
-        let result = self.commit_parts(id, &mut parts, bounds, patience).await;
+        let result = self.commit_parts(id, &mut parts, bounds, wait_limits).await;
         let result = result.map_err(|failure| self.give_up(id, &parts, failure));
         self.roll_back(id, unanswered);
         result
     }
 
-    /// Ends a transaction with everything that it wrote taking effect, or nothing.
+    /// Commits atomically. Without writes it only confirms and releases the read locks, and returns `None`.
     pub(crate) async fn commit(
         self: &Arc<Core>,
         id: TxnId,
@@ -150,25 +149,25 @@ impl Core {
         touched: impl IntoIterator<Item = Touched>,
         bounds: Bounds,
         reads: ReadSet,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Option<Timestamp>, KvError> {
         let (read, unanswered): (Vec<_>, Vec<_>) =
             touched.into_iter().partition(|t| t.registration.is_some());
         let result = if buffer.is_empty() {
-            self.end_reads(id, &read, patience).await.map(|()| None)
+            self.end_reads(id, &read, wait_limits).await.map(|()| None)
         } else {
             let writes = buffer.into_writes().map(|(key, value)| Write { key, value }).collect();
-            self.commit_writes(id, writes, &read, (bounds, reads), patience).await.map(Some)
+            self.commit_writes(id, writes, &read, (bounds, reads), wait_limits).await.map(Some)
         };
         self.roll_back(id, unanswered);
         result
     }
 
-    async fn end_reads(&self, id: TxnId, read: &[Touched], patience: &Patience) -> Result<(), KvError> {
+    async fn end_reads(&self, id: TxnId, read: &[Touched], wait_limits: &WaitLimits) -> Result<(), KvError> {
         let asks = read.iter().map(|Touched { shard, registration }| async {
             let txn = TxnRef { id, registration: *registration };
             let make = || Request::EndReads { txn };
-            match self.ask(shard, &mut Tries::with(patience), Resend::Always, &make).await {
+            match self.ask(shard, &mut Tries::with(wait_limits), Resend::Always, &make).await {
                 Ok(_) => Ok(()),
                 Err(failure) => Err(KvError::from(failure)),
             }
@@ -186,11 +185,11 @@ impl Core {
         mut writes: Vec<Write>,
         read: &[Touched],
         (bounds, reads): (Bounds, ReadSet),
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Timestamp, KvError> {
-        let mut tries = Tries::with(patience);
+        let mut tries = Tries::with(wait_limits);
         loop {
-            let parts = patience.unless_stopped(self.parts(writes, read, &mut tries)).await;
+            let parts = wait_limits.unless_stopped(self.parts(writes, read, &mut tries)).await;
             let mut parts = match parts {
                 Ok(Ok(parts)) => parts,
                 Ok(Err(error)) | Err(error) => {
@@ -201,15 +200,15 @@ impl Core {
             match &mut parts[..] {
                 _ if reads.spans.is_empty() => {}
                 [part] => part.reads = reads.clone(),
-                // The keys were in one shard a moment ago.
+                // The keys no longer lie in one shard, so `Commit` cannot validate the reads.
                 _ => {
                     self.roll_back(id, read.iter().cloned());
                     return Err(KvError::Retry { reason: RetryReason::Changed });
                 }
             }
-            match (self.commit_parts(id, &mut parts, bounds, patience).await, &mut parts[..]) {
+            match (self.commit_parts(id, &mut parts, bounds, wait_limits).await, &mut parts[..]) {
                 (Ok(commit_ts), _) => return Ok(commit_ts),
-                // Nothing was locked here before, so that nothing was lost by the move.
+                // The transaction held no locks at this shard, so the writes can be routed again.
                 (Err(Failure::Moved), [part]) if part.staged == 0 && part.registration.is_none() => {
                     tries.pause(self, "the shard of a commit keeps moving").await?;
                     writes = std::mem::take(&mut part.writes);
@@ -219,27 +218,27 @@ impl Core {
         }
     }
 
-    /// Commits in one phase or in two, which leave no parts behind and tell the participants how it ended.
+    /// Commits in one phase or in two. Two-phase commit empties `parts` and tells the participants the outcome itself.
     async fn commit_parts(
         self: &Arc<Core>,
         id: TxnId,
         parts: &mut Vec<Part>,
         bounds: Bounds,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Timestamp, Failure> {
-        // The second phase alone chooses a timestamp from a window.
+        // `Commit` cannot carry a lower bound for the timestamp; only `Decide` can.
         if let [part] = &mut parts[..]
             && bounds.min == Timestamp::ZERO
         {
-            return self.commit_one(id, part, bounds, patience).await;
+            return self.commit_one(id, part, bounds, wait_limits).await;
         }
         let parts = std::mem::take(parts);
-        let two_phase = TwoPhase::new(Arc::clone(self), id, parts, bounds, patience.clone());
-        // To the end even if the client goes: a participant left prepared blocks others until it recovers.
+        let two_phase = TwoPhase::new(Arc::clone(self), id, parts, bounds, wait_limits.clone());
+        // Finish even if the client disconnects: a prepared participant blocks other transactions until recovery.
         self.detached(two_phase.run()).await.map_err(Failure::GaveUp)
     }
 
-    /// The end of a commit that failed.
+    /// Rolls back after a failed commit, unless the outcome is unknown.
     fn give_up(&self, id: TxnId, parts: &[Part], failure: Failure) -> KvError {
         let error = KvError::from(failure);
         if error != KvError::Ambiguous {
@@ -284,14 +283,15 @@ impl Core {
         Ok(parts)
     }
 
+    /// Commits at a single shard (life of a write, step 5).
     async fn commit_one(
         &self,
         id: TxnId,
         part: &mut Part,
         bounds: Bounds,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Timestamp, Failure> {
-        self.stage(id, part, patience).await?;
+        self.stage(id, part, wait_limits).await?;
         let answer = loop {
             let make = || Request::Commit {
                 txn: part.txn(id),
@@ -301,28 +301,35 @@ impl Core {
                 since: bounds.since,
                 reads: part.reads.clone(),
             };
-            let mut tries = Tries::with(patience);
+            let mut tries = Tries::with(wait_limits);
             match self.ask(&part.shard, &mut tries, Resend::IfRefused, &make).await {
-                Err(Failure::Refused(ShardError::Unproven)) => self.compare_reads(id, part, patience).await?,
+                Err(Failure::Refused(ShardError::Unproven)) => {
+                    self.compare_reads(id, part, wait_limits).await?
+                }
                 answer => break answer,
             }
         };
         if let Ok(Response::Committed { waited, .. }) = &answer {
-            patience.note_commit_wait(*waited);
+            wait_limits.note_commit_wait(*waited);
         }
         let key = part.key.as_ref().expect("a shard that commits alone was written");
         self.committed(id, key, answer).await
     }
 
-    /// Has what a commit has to prove locked and compared.
-    async fn compare_reads(&self, id: TxnId, part: &mut Part, patience: &Patience) -> Result<(), Failure> {
+    /// Locks and validates the read set after the leader answered `Unproven`.
+    async fn compare_reads(
+        &self,
+        id: TxnId,
+        part: &mut Part,
+        wait_limits: &WaitLimits,
+    ) -> Result<(), Failure> {
         let ReadSet { since, spans } = std::mem::take(&mut part.reads);
         let ops: Vec<ReadOp> = spans.into_iter().map(|span| ReadOp::Changed { span, since }).collect();
         let (txn, mode, wait) = (part.txn(id), LockMode::Shared, WaitPolicy::Wait);
         let make = || Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops: ops.clone() };
-        let patience = Patience { locks: None, ..patience.clone() };
+        let wait_limits = WaitLimits { locks: None, ..wait_limits.clone() };
         let changed = Failure::GaveUp(KvError::Retry { reason: RetryReason::Changed });
-        match self.ask(&part.shard, &mut Tries::with(&patience), Resend::Always, &make).await? {
+        match self.ask(&part.shard, &mut Tries::with(&wait_limits), Resend::Always, &make).await? {
             Response::Read { results, registration: Some(registration), .. }
                 if part.registration.is_none_or(|known| known == registration)
                     && results.iter().all(|result| *result == ReadResult::Changed(false)) =>
@@ -335,7 +342,8 @@ impl Core {
         }
     }
 
-    /// What the answer to a `Commit` or `Decide` says, or, where it is missing, what the shard says afterwards.
+    /// Extracts the commit timestamp from the reply to `Commit` or `Decide`. Queries the outcome if the reply is lost
+    /// or inconclusive.
     pub(crate) async fn committed(
         &self,
         id: TxnId,
@@ -357,14 +365,15 @@ impl Core {
         }
     }
 
-    /// Asks how a transaction ended until somebody knows. Asking decides: a shard that has no record logs an abort.
+    /// Queries a transaction's outcome until it is known. A shard without a record logs an abort, so the answer is
+    /// final.
     pub(crate) async fn learn_outcome(&self, id: TxnId, key: &Key) -> Result<Timestamp, Failure> {
         let mut tries = Tries::within(OUTCOME_WITHIN);
         let make = || Request::QueryOutcome { id, key: key.clone(), abort_unknown: true };
         loop {
             match self.ask_key(key, &mut tries, Resend::Always, &make).await {
                 Ok(Response::Outcome(Some(Outcome::Committed(commit_ts)))) => {
-                    // Whoever logged the commit may have died in its commit wait.
+                    // The leader that logged the commit may have died during commit wait.
                     self.wait_past(commit_ts).await;
                     return Ok(commit_ts);
                 }
@@ -384,7 +393,12 @@ impl Core {
 
     /// Replicates a big part's writes ahead of its commit, all but the last chunk of them. The first chunk goes alone
     /// where the shard does not know the transaction yet, since its answer has the registration for the others.
-    pub(crate) async fn stage(&self, id: TxnId, part: &mut Part, patience: &Patience) -> Result<(), Failure> {
+    pub(crate) async fn stage(
+        &self,
+        id: TxnId,
+        part: &mut Part,
+        wait_limits: &WaitLimits,
+    ) -> Result<(), Failure> {
         if !part.is_big() || part.staged > 0 {
             return Ok(());
         }
@@ -397,12 +411,12 @@ impl Core {
         if part.registration.is_none()
             && let Some((writes, chunk)) = chunks.next()
         {
-            part.registration = Some(self.stage_chunk(id, part, chunk, writes, patience).await?);
+            part.registration = Some(self.stage_chunk(id, part, chunk, writes, wait_limits).await?);
         }
-        // Staged chunks are lost with the locks that cover them, which need heartbeats while other parts are staged.
+        // Start heartbeats for this shard: if its locks expire, the staged chunks are lost too.
         self.live.touch(id, part.touched());
         let part = &*part;
-        let staged = chunks.map(|(writes, chunk)| self.stage_chunk(id, part, chunk, writes, patience));
+        let staged = chunks.map(|(writes, chunk)| self.stage_chunk(id, part, chunk, writes, wait_limits));
         let staged = stream::iter(staged);
         staged.buffer_unordered(STAGES_IN_FLIGHT).try_for_each(|_| async { Ok(()) }).await
     }
@@ -413,13 +427,13 @@ impl Core {
         part: &Part,
         chunk: u32,
         writes: Vec<Write>,
-        patience: &Patience,
+        wait_limits: &WaitLimits,
     ) -> Result<Registration, Failure> {
         let (first, last) = (writes.first(), writes.last());
         let (first, last) = first.zip(last).expect("a chunk has writes");
         let lock = Span::new(first.key.clone(), Some(last.key.next()));
         let make = || Request::Stage { txn: part.txn(id), chunk, lock: lock.clone(), writes: writes.clone() };
-        match self.ask(&part.shard, &mut Tries::with(patience), Resend::Always, &make).await? {
+        match self.ask(&part.shard, &mut Tries::with(wait_limits), Resend::Always, &make).await? {
             Response::Staged { registration }
                 if part.registration.is_none_or(|known| known == registration) =>
             {

@@ -1,10 +1,10 @@
 //! Emptying a node for good.
 //!
 //! ```text
-//!   noted as leaving -> every replica moved to the live node with the fewest, in its region where there is one -> none left
+//!   marked as leaving -> each replica moves to the live node with the fewest, in its region if possible -> empty
 //! ```
-//! A node that is dead is emptied in the same way: a move adds before it removes, and needs a quorum of the shard, not the
-//! node. What was done is not done again, so whoever is interrupted asks again.
+//! A node that is dead is emptied in the same way: a move adds before it removes, and needs a quorum of the shard, not
+//! the node. What was done is not done again, so whoever is interrupted asks again.
 //!
 //! A node that is leaving is given no replica and no vote. The note runs out unless it is renewed, so that a node whose
 //! decommission was broken off is an ordinary one again.
@@ -20,10 +20,10 @@ use meridian_types::{NodeId, Timestamp};
 use serde_json::{Value, json};
 
 use crate::admin::ClusterAdmin;
+use crate::annotations::{self, Annotation};
 use crate::membership::{has_spare_vote, kind_of, refuse, votes};
 use crate::meta::ROOT_GROUP;
 use crate::nodes;
-use crate::notes::{self, Note};
 use crate::planted::Planted;
 use crate::relocation::Ending;
 
@@ -42,29 +42,30 @@ fn still_leaving(note: Option<Value>, now: Timestamp) -> BTreeMap<u32, u64> {
     all
 }
 
-/// How a replica leaves its node.
-enum Way {
+/// Where a replica goes when its node is decommissioned.
+enum Departure {
     To(NodeId),
     /// No node can take it, and the shard is as safe without it.
     Dropped,
 }
 
-/// The way of the replica on `node`, to one of `nodes`; `None` where the shard needs it and none can take it.
-fn way(
+/// Picks the destination of the replica on `node`; `None` if the shard needs the replica and none of `nodes` can take
+/// it.
+fn plan_departure(
     shard: &ShardDescriptor,
     node: NodeId,
     nodes: &[NodeInfo],
     loads: &BTreeMap<NodeId, usize>,
-) -> Option<Way> {
+) -> Option<Departure> {
     let kind = kind_of(shard, node)?;
     if let Some(to) = destination(shard, node, nodes, loads) {
-        return Some(Way::To(to));
+        return Some(Departure::To(to));
     }
     if !kind.votes() || has_spare_vote(shard) {
-        return Some(Way::Dropped);
+        return Some(Departure::Dropped);
     }
     let learner = if kind.holds_data() { MemberKind::ReadOnly } else { MemberKind::Observer };
-    nodes.iter().find(|n| n.is_live && kind_of(shard, n.node) == Some(learner)).map(|n| Way::To(n.node))
+    nodes.iter().find(|n| n.is_live && kind_of(shard, n.node) == Some(learner)).map(|n| Departure::To(n.node))
 }
 
 /// Where a replica that leaves `node` goes; `None` where every live node has one of the shard.
@@ -93,7 +94,7 @@ impl ClusterAdmin {
         if self.gateway.core.has(Planted::ForgetLeaving) {
             return Ok(BTreeSet::new());
         }
-        let note = notes::get(&self.gateway, Note::Leaving, ROOT_GROUP).await?;
+        let note = annotations::get(&self.gateway, Annotation::Leaving, ROOT_GROUP).await?;
         let noted = still_leaving(note, self.gateway.core.now()?.earliest());
         let mut leaving = nodes::gone(&self.gateway).await?;
         leaving.extend(noted.into_keys().map(NodeId::new));
@@ -102,7 +103,7 @@ impl ClusterAdmin {
 
     /// Notes that a node is leaving for so long from now.
     async fn note_leaving(&self, node: NodeId, time: Duration) -> Result<(), KvError> {
-        let (key, now) = (Note::Leaving.key(ROOT_GROUP), self.gateway.core.now()?.earliest());
+        let (key, now) = (Annotation::Leaving.key(ROOT_GROUP), self.gateway.core.now()?.earliest());
         let change = |stored: Vec<Option<Bytes>>| {
             let note = stored.iter().flatten().find_map(|row| serde_json::from_slice(row).ok());
             let mut all = still_leaving(note, now);
@@ -114,8 +115,8 @@ impl ClusterAdmin {
 
     /// Notes that `node` is leaving; `true` if it has no replica, and so will keep none.
     ///
-    /// The note is written before the map is read, while a mover writes the map before it reads the note. So either a new
-    /// replica is seen here, or its mover takes it back.
+    /// The note is written before the map is read, while a mover writes the map before it reads the note. So either a
+    /// new replica is seen here, or its mover takes it back.
     ///
     /// # Errors
     /// The system shard can't be reached.
@@ -127,8 +128,8 @@ impl ClusterAdmin {
     /// Moves one replica away from `node`, or waits for a move that is in the way; how many are left.
     ///
     /// # Errors
-    /// [`KvError::Unavailable`] where no live node can take one of them, before anything is moved; and where a shard has no
-    /// quorum.
+    /// [`KvError::Unavailable`] where no live node can take one of them, before anything is moved; and where a shard
+    /// has no quorum.
     pub async fn move_one_away(&self, node: NodeId) -> Result<usize, KvError> {
         self.note_leaving(node, LEAVING_FOR).await?;
         let renew = async {
@@ -158,8 +159,8 @@ impl ClusterAdmin {
         let mut first = None;
         for shard in &shards {
             let group = shard.group.get();
-            if let Some(way) = way(shard, node, &nodes, &loads) {
-                first.get_or_insert((shard, way));
+            if let Some(departure) = plan_departure(shard, node, &nodes, &loads) {
+                first.get_or_insert((shard, departure));
             } else if self.finish_move(group).await? || self.has_changed(shard).await? {
                 return Ok(shards.len());
             } else {
@@ -170,14 +171,14 @@ impl ClusterAdmin {
                 ));
             }
         }
-        let Some((shard, way)) = first else { return Ok(0) };
+        let Some((shard, departure)) = first else { return Ok(0) };
         let group = shard.group.get();
-        // The way was chosen for members that were about to change.
+        // The destination was chosen for members that were about to change.
         if self.finish_move(group).await? {
             return Ok(shards.len());
         }
-        match way {
-            Way::To(to) => {
+        match departure {
+            Departure::To(to) => {
                 if let Ending::Refused(reason) = self.relocate(group, node, to).await? {
                     tracing::info!(
                         group,
@@ -188,7 +189,7 @@ impl ClusterAdmin {
                     return Ok(shards.len());
                 }
             }
-            Way::Dropped => match self.remove_surplus(group, node, votes(shard) - 1).await {
+            Departure::Dropped => match self.remove_surplus(group, node, votes(shard) - 1).await {
                 Err(_) if self.has_changed(shard).await? => return Ok(shards.len()),
                 removed => removed?,
             },

@@ -1,9 +1,10 @@
 //! The shard map in the system keyspace: one record per shard, keyed by the shard's end.
 //!
-//! All of the map lies in the root shard, group 1, which begins at the smallest key and is never split below the end
-//! of the map. It is found by asking the nodes, everything else from there. Records follow the truth, which is
-//! in the shards themselves: a split is done when the shard's log says so, and its records are written afterwards.
-//! In between, a lookup finds the parent's record, whose shard answers `WrongShard`; see `repair`.
+//! The whole map lies in the root shard, group 1, which starts at the smallest key and is never split within the map.
+//! The root shard is found by asking the nodes.
+//!
+//! The shards' logs are authoritative, and the map is updated after them. Just after a split, a lookup therefore finds
+//! the parent, which answers `WrongShard`; see `repair`.
 
 use bytes::{BufMut, Bytes};
 use meridian_keys::{SystemKey, meta_lookup_span, meta_span};
@@ -15,8 +16,8 @@ use meridian_types::{GroupId, Key, NodeId, Span, limits::SCAN_PAGE_BYTES};
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Core;
 use crate::limits::META_PAGE_ROWS;
-use crate::news::News;
 use crate::router::{Route, Router};
+use crate::shard_update::ShardUpdate;
 
 /// The group that holds the shard map.
 pub const ROOT_GROUP: GroupId = GroupId::new(1);
@@ -166,7 +167,7 @@ impl Core {
             if let Some(route) = wanted.cached(&self.router) {
                 return Ok(route);
             }
-            // A future on the heap keeps those of the cached case small.
+            // Boxed to keep the future small on a cache hit.
             Box::pin(self.look_up(wanted, tries)).await?;
         }
     }
@@ -188,14 +189,14 @@ impl Core {
             return Ok(());
         }
         let page = self.meta_page(wanted.records(), META_PAGE_ROWS, tries).await?;
-        let first = page.first().map(News::descriptor).filter(|first| wanted.is_held_by(&first.span));
+        let first = page.first().map(ShardUpdate::descriptor).filter(|first| wanted.is_held_by(&first.span));
         if first.is_none() && wanted.is_held_by(&root.descriptor.span) {
             // A cluster whose map is not written yet consists of the root shard.
             self.router.assume_root();
             return Ok(());
         }
-        for news in &page {
-            self.router.learn(news);
+        for update in &page {
+            self.router.learn(update);
         }
         if wanted.cached(&self.router).is_some() {
             return Ok(());
@@ -207,8 +208,7 @@ impl Core {
         Ok(())
     }
 
-    /// True when the shard map, as its leader has it, knows the shard of a key better than `known` does. The cache has
-    /// it then.
+    /// Rereads a shard's record into the cache. Returns `true` if it is newer than `known`.
     pub(crate) async fn is_outdated(
         &self,
         known: &ShardDescriptor,
@@ -219,20 +219,20 @@ impl Core {
         Ok(mapped.descriptor().generation > known.generation)
     }
 
-    /// The shard of a key by the map, as its leader has it.
-    pub(crate) async fn mapped(&self, key: &Key, tries: &mut Tries) -> Result<Option<News>, KvError> {
+    /// Looks up a key in the shard map, bypassing the cache.
+    pub(crate) async fn mapped(&self, key: &Key, tries: &mut Tries) -> Result<Option<ShardUpdate>, KvError> {
         let wanted = Wanted::Key(key);
         let first = self.meta_page(wanted.records(), 1, tries).await?.into_iter().next();
         Ok(first.filter(|first| wanted.is_held_by(&first.descriptor().span)))
     }
 
-    /// One page of the shard map, as new as its leader has it.
+    /// A strong read of one page of the shard map.
     pub(crate) async fn meta_page(
         &self,
         span: Span,
         limit_rows: usize,
         tries: &mut Tries,
-    ) -> Result<Vec<News>, KvError> {
+    ) -> Result<Vec<ShardUpdate>, KvError> {
         let limit_bytes = SCAN_PAGE_BYTES;
         let op = ReadOp::Scan { span, reverse: false, limit_rows, limit_bytes };
         let make = || Request::Read { mode: ReadMode::Strong, ops: vec![op.clone()] };
@@ -242,7 +242,7 @@ impl Core {
                 Ok(Response::Read { results, .. }) => {
                     return match results.into_iter().next() {
                         Some(ReadResult::Rows { rows, .. }) => {
-                            rows.iter().map(|(_, value)| News::of_record(value)).collect()
+                            rows.iter().map(|(_, value)| ShardUpdate::of_record(value)).collect()
                         }
                         other => Err(unexpected("Read of the shard map", &other)),
                     };

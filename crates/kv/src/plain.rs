@@ -1,17 +1,17 @@
-//! Plain reads of read-write transactions: a snapshot without locks, and the proof that it still holds (docs/decisions/0041).
+//! Plain reads of read-write transactions: lock-free snapshot reads, and their validation (docs/decisions/0041).
 //!
 //! ```text
-//!   plain read ----------> the snapshot at `r`, and what was read is noted
-//!   row locked above `r` -> has anything changed that was noted? no: `r` moves up; yes: again
-//!   commit of writes ----> the shards lock what was noted, and compare it: from then on the transaction is one that has
-//!                          read under locks
+//!   plain read -----------> reads the snapshot at `r`, and joins the read set
+//!   row locked above `r` -> has the read set changed? no: `r` advances; yes: restart
+//!   commit of writes -----> the leaders lock and compare the read set; the rest is as for locking reads
 //! ```
-//! A transaction that has only read ends without a word. What [`View`] knows is what both implementations of the seam share.
+//! A transaction that only read a fresh snapshot commits without a message. The rules are in [`View`], which the
+//! in-memory store shares.
 
 use bytes::Bytes;
 use meridian_kv_api::{
-    FragmentPage, KvError, KvTxn, LockWait, Locking, Met, Newer, ReadLock, Reads, RetryReason, ScanPage,
-    ScanRequest, View, covered,
+    FragmentPage, KvError, KvTxn, LockWait, Locking, Newer, ReadCheck, ReadLock, Reads, RetryReason,
+    ScanPage, ScanRequest, View, covered,
 };
 use meridian_shard::ReadSet;
 use meridian_types::{Key, Span, Timestamp};
@@ -24,30 +24,30 @@ use crate::txn::{LockingReader, Txn};
 pub(crate) const CHANGED: KvError = KvError::Retry { reason: RetryReason::Changed };
 
 impl Txn {
-    /// Whether a read tries to do without a lock.
+    /// True if the read should first try the snapshot instead of locking.
     pub(crate) fn reads_plainly(&self, locking: Locking) -> bool {
         locking.lock == ReadLock::None
             || (locking.wait == LockWait::Wait && self.live().state.lock().view.leaves_locks())
     }
 
-    /// What a plain read sees, and when; `None` where it has to lock.
+    /// The snapshot for a plain read, with its timestamp; `None` if the read must lock.
     fn plain(&self, locking: Locking) -> Result<Option<(Timestamp, Snapshot)>, KvError> {
         let mut state = self.live().state.lock();
         state.check_open()?;
-        // What it has hidden at the shards itself is in no snapshot.
+        // No snapshot shows the transaction's own hidden writes.
         if state.load.is_begun() {
             return Ok(None);
         }
         let latest = || Ok(self.core().now()?.latest());
         let view: &mut View = &mut state.view;
         let at = match locking.wait {
-            LockWait::SkipLocked => Some(view.skim(latest)?),
+            LockWait::SkipLocked => Some(view.skip_locked_snapshot(latest)?),
             LockWait::Wait | LockWait::NoWait => view.snapshot(latest)?,
         };
         Ok(at.map(|at| (at, Snapshot::new_at(self, at))))
     }
 
-    /// Notes what was read at `at`. False where it has to be read again.
+    /// Adds `span` to the read set. Returns `false` if the snapshot has moved and the read must be repeated.
     fn note_read(&self, at: Timestamp, locking: Locking, span: Span) -> bool {
         locking.wait == LockWait::SkipLocked || self.live().state.lock().view.note(at, span)
     }
@@ -67,7 +67,7 @@ impl Txn {
         Ok(None)
     }
 
-    /// The same of several keys.
+    /// Like [`Txn::get_plainly`], for several keys.
     pub(crate) async fn multi_get_plainly(
         &self,
         keys: &[Key],
@@ -82,7 +82,7 @@ impl Txn {
         Ok(None)
     }
 
-    /// The same of a page.
+    /// Like [`Txn::get_plainly`], for one page of a scan.
     pub(crate) async fn scan_plainly(&self, request: &ScanRequest) -> Result<Option<ScanPage>, KvError> {
         while let Some((at, snapshot)) = self.plain(request.locking)? {
             let page = read::page(&snapshot, request).await?;
@@ -93,7 +93,7 @@ impl Txn {
         Ok(None)
     }
 
-    /// The same of a fragment, which would not see the transaction's own writes.
+    /// Runs a fragment on the snapshot. Declines if the span has buffered writes, which the fragment would not see.
     pub(crate) async fn run_fragment_plainly(
         &self,
         request: ScanRequest,
@@ -109,7 +109,7 @@ impl Txn {
         self.note_read(at, locking, covered(&span, page.resume.as_ref(), reverse)).then_some(page)
     }
 
-    /// The same of the first pages of many spans.
+    /// Like [`Txn::get_plainly`], for the first pages of many spans.
     pub(crate) async fn scan_many_plainly(
         &self,
         spans: &[Span],
@@ -128,64 +128,66 @@ impl Txn {
         Ok(None)
     }
 
-    /// How a plain read locks that has to. What was read before without locks is locked, too, so that all of it is of one moment.
+    /// Returns the locking for a plain read that cannot use the snapshot. First locks and validates the read set, so
+    /// that earlier and later reads are consistent.
     pub(crate) async fn lock_plainly(&self, locking: Locking) -> Result<Locking, KvError> {
         if locking.lock != ReadLock::None {
             return Ok(locking);
         }
-        self.prove().await?;
-        // What it sees besides must be of the same moment.
+        self.validate_reads().await?;
+        // Under snapshot isolation the read must not return rows newer than the snapshot.
         let is_one = self.live().state.lock().view.mode() == Reads::Snapshot;
         let newer = if is_one { Newer::Counts } else { Newer::Fits };
         Ok(Locking { newer, ..locking.locked() })
     }
 
-    /// Something was read under a lock, of which nothing is newer than `newest`.
-    pub(crate) async fn meet(&self, newest: Timestamp, locking: Locking) -> Result<(), KvError> {
-        let met = self.live().state.lock().view.meet(newest, locking.newer);
-        if met == Met::Fits { Ok(()) } else { Box::pin(self.meet_newer(met)).await }
+    /// Checks a locking read against the snapshot. `newest` bounds the timestamps of the rows that it returned.
+    pub(crate) async fn check_locked_read(&self, newest: Timestamp, locking: Locking) -> Result<(), KvError> {
+        let check = self.live().state.lock().view.check_locked_read(newest, locking.newer);
+        if check == ReadCheck::Valid { Ok(()) } else { Box::pin(self.handle_newer_row(check)).await }
     }
 
-    async fn meet_newer(&self, mut met: Met) -> Result<(), KvError> {
-        if met == Met::Compare {
-            if self.move_up().await? {
+    async fn handle_newer_row(&self, mut check: ReadCheck) -> Result<(), KvError> {
+        if check == ReadCheck::Revalidate {
+            if self.advance_snapshot().await? {
                 return Ok(());
             }
-            met = self.live().state.lock().view.outdate();
+            check = self.live().state.lock().view.invalidate();
         }
-        if met == Met::Statement { Err(CHANGED) } else { self.note(Err(CHANGED)) }
+        if check == ReadCheck::RestartStatement { Err(CHANGED) } else { self.note(Err(CHANGED)) }
     }
 
-    /// Moves the snapshot to the present, if what was read at it is the same there.
-    pub(crate) async fn move_up(&self) -> Result<bool, KvError> {
+    /// Advances the snapshot to the present. Returns `false` if a row in the read set has changed.
+    pub(crate) async fn advance_snapshot(&self) -> Result<bool, KvError> {
         loop {
             let latest = self.core().now()?.latest();
-            let Some((from, noted, to)) = self.live().state.lock().view.to_compare(latest) else {
+            let Some((from, read_set, to)) = self.live().state.lock().view.to_compare(latest) else {
                 return Ok(true);
             };
             let present = Snapshot::new_at(self, to);
-            if !read::is_unchanged(&present, noted.iter().collect(), from).await? {
+            if !read::is_unchanged(&present, read_set.iter().collect(), from).await? {
                 return Ok(false);
             }
-            if self.live().state.lock().view.move_up(from, to, &noted) {
+            if self.live().state.lock().view.advance_snapshot(from, to, &read_set) {
                 return Ok(true);
             }
         }
     }
 
-    /// Has the shards lock what was read without locks, and compare it.
+    /// Validates the read set: the leaders lock it and check that it is unchanged since the snapshot.
     ///
     /// # Errors
-    /// [`KvError::Retry`] where it has changed.
-    pub(crate) async fn prove(&self) -> Result<(), KvError> {
+    /// [`KvError::Retry`] if a row has changed.
+    pub(crate) async fn validate_reads(&self) -> Result<(), KvError> {
         let taken = self.live().state.lock().view.take();
-        let Some((at, noted)) = taken else { return Ok(()) };
-        let prover = LockingReader::prover(self);
-        let unchanged = read::is_unchanged(&prover, noted.iter().collect(), at).await;
+        let Some((at, read_set)) = taken else { return Ok(()) };
+        let validator = LockingReader::validator(self);
+        let unchanged = read::is_unchanged(&validator, read_set.iter().collect(), at).await;
         self.note(unchanged.and_then(|unchanged| if unchanged { Ok(()) } else { Err(CHANGED) }))
     }
 
-    /// What the commit itself can prove: reads that are all in the shard that holds everything else, too.
+    /// Takes the read set if `Commit` itself can validate it, which saves a round trip. All reads, locks and writes
+    /// must be in one shard.
     pub(crate) fn reads_beside_writes(&self) -> Option<ReadSet> {
         let mut state = self.live().state.lock();
         if state.load.is_begun() || state.bounds.min > Timestamp::ZERO || state.buffer.bytes() > CHUNK_BYTES {
@@ -196,25 +198,25 @@ impl Txn {
         let span = &shard.descriptor.span;
         let is_one = state.buffer.iter().all(|(key, _)| span.contains(key.as_bytes()))
             && state.touched.iter().all(|touched| touched.shard.group() == shard.group())
-            && state.view.noted().iter().all(|noted| span.contains_span(&noted));
+            && state.view.read_set().iter().all(|read_set| span.contains_span(&read_set));
         if !is_one {
             return None;
         }
-        let (since, noted) = state.view.take()?;
-        Some(ReadSet { since, spans: noted.iter().collect() })
+        let (since, read_set) = state.view.take()?;
+        Some(ReadSet { since, spans: read_set.iter().collect() })
     }
 
-    /// True when nothing was written, and something was read that may have been outdated from the start.
+    /// True if the transaction wrote nothing, and read at a snapshot older than its start.
     pub(crate) fn has_read_old(&self) -> bool {
         let state = self.live().state.lock();
         state.check_open().is_ok() && state.buffer.is_empty() && !state.load.is_begun() && state.view.is_old()
     }
 
-    /// True when the commit has something to prove.
-    pub(crate) fn has_to_prove(&self) -> bool {
+    /// True if the transaction has both writes and a read set.
+    pub(crate) fn needs_validation(&self) -> bool {
         let state = self.live().state.lock();
         state.check_open().is_ok()
             && (!state.buffer.is_empty() || state.load.is_begun())
-            && state.view.has_noted()
+            && state.view.has_read_set()
     }
 }

@@ -1,147 +1,25 @@
-//! Acquisition, release, wounds and queues.
+//! The lock table's state, and the operations that acquire and release locks.
+
+mod conflicts;
+mod queues;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use meridian_types::{Key, Span, TxnId};
-use smallvec::SmallVec;
 
+use self::conflicts::Obstacle;
+use crate::request::{Acquired, Discipline, Event, LockView, Mode, Need, Target, Ticket, Tried};
 use crate::segments::{Holders, Segments, add_holder, remove_holder};
 
-/// How strong a lock is; each is as good as those before it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-pub enum Mode {
-    /// What was read is not overwritten by a commit. Others may lock it to write it later.
-    Proof,
-    /// For reads; compatible with itself.
-    Shared,
-    /// For a read that precedes a write.
-    Exclusive,
-    /// For a write that takes effect now; compatible with nothing.
-    Certify,
-}
-
-impl Mode {
-    fn conflicts(self, other: Mode) -> bool {
-        match self.min(other) {
-            Mode::Proof => self.max(other) == Mode::Certify,
-            Mode::Shared => self.max(other) != Mode::Shared,
-            Mode::Exclusive | Mode::Certify => true,
-        }
-    }
-}
-
-/// Names a request that may wait. Unique among those that wait.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-pub struct Ticket(pub u64);
-
-/// What is locked.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Target {
-    /// One key.
-    Point(Key),
-    /// Every key of a span, existing or not.
-    Span(Span),
-}
-
-/// One lock of a request.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Need {
-    /// What.
-    pub target: Target,
-    /// How.
-    pub mode: Mode,
-}
-
-impl Need {
-    /// The point at whose queue it is waited for. Proofs and those who certify have other rivals than a queue's front.
-    fn queue(&self) -> Option<&Key> {
-        match (&self.target, self.mode) {
-            (Target::Point(key), Mode::Shared | Mode::Exclusive) => Some(key),
-            _ => None,
-        }
-    }
-}
-
-/// What a request does about a conflict; the table in the crate's essay has it in full.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Discipline {
-    /// Wounds the younger, waits for the older.
-    WoundWait,
-    /// Neither waits nor wounds.
-    NoWait,
-    /// Waits for pinned transactions only: what asks is maybe prepared at another shard. Pinned as soon as granted.
-    Prepare,
-}
-
-/// The answer to a request.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Acquired {
-    /// Every lock is held.
-    Granted,
-    /// An event will name the ticket.
-    Waiting,
-    /// Not free ([`Discipline::NoWait`]).
-    WouldBlock,
-    /// An older unpinned transaction is in the way ([`Discipline::Prepare`]).
-    WouldDeadlock,
-}
-
-/// What happened to others, or to a ticket that waited.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Event {
-    /// A ticket that waited holds all its locks.
-    Granted(Ticket),
-    /// A ticket that waited would wait for an older unpinned holder ([`Discipline::Prepare`]).
-    WouldDeadlock(Ticket),
-    /// A ticket waited for a lock when its transaction was pinned, which takes no more. Its request was given up by those who
-    /// end the transaction.
-    Outlived(Ticket),
-    /// A transaction lost all its locks, and its tickets will never be granted.
-    Wounded {
-        /// The victim.
-        txn: TxnId,
-        /// Who needed its locks.
-        by: TxnId,
-        /// The key that was needed, or the first one of the span.
-        key: Key,
-        /// Its requests that waited.
-        tickets: Vec<Ticket>,
-    },
-}
-
-/// What [`LockTable::try_point`] has found.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Tried {
-    /// The lock was held already.
-    Held,
-    /// It is held from now on.
-    Taken,
-    /// Something is in the way, and nothing has changed.
-    Refused,
-}
-
-/// One line of a listing.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LockView {
-    /// What.
-    pub span: Span,
-    /// Who.
-    pub txn: TxnId,
-    /// How.
-    pub mode: Mode,
-    /// False for a waiter.
-    pub granted: bool,
-}
-
-/// So many keys that were released one by one may still be named by their owner.
+/// Most released keys that may stay in [`Owner::points`] before the list is compacted.
 const STALE_MAX: usize = 1 << 18;
 
 #[derive(Default, Debug)]
 struct Owner {
-    /// The keys that it holds, and some that it has released.
+    /// The locked keys, and some that were released since.
     points: Vec<Key>,
-    /// How many of them it has released.
+    /// The number of released keys in `points`.
     stale: usize,
     spans: Vec<Span>,
     pinned: bool,
@@ -164,15 +42,6 @@ impl Waiter {
 /// Waiters in order of age.
 type WaiterKey = (TxnId, Ticket);
 
-/// What stands in the way of one need.
-#[derive(Debug)]
-enum Obstacle {
-    None,
-    Wound(SmallVec<[TxnId; 4]>),
-    Wait,
-    Deadlock,
-}
-
 /// The lock table.
 #[derive(Default, Debug)]
 pub struct LockTable {
@@ -181,12 +50,12 @@ pub struct LockTable {
     owners: BTreeMap<TxnId, Owner>,
     waiters: BTreeMap<WaiterKey, Waiter>,
     tickets: BTreeMap<Ticket, TxnId>,
-    /// Those that wait for a point in one of the two modes in which they queue up.
+    /// Per-key queues of the waiters for shared and exclusive point locks.
     waiting_points: BTreeMap<Key, BTreeSet<WaiterKey>>,
-    /// The others: they wait for a span, for a proof, or to certify.
-    waiting_widely: BTreeSet<WaiterKey>,
-    /// Those of the waiters that prepare. An older transaction that gets, or queues for, what one of them waits for
-    /// would make it wait for the unpinned, so it is looked at again.
+    /// All other waiters: for spans, or in mode `Proof` or `Certify`.
+    waiting_unqueued: BTreeSet<WaiterKey>,
+    /// Waiters under [`Discipline::Prepare`]. They must not wait for an unpinned transaction, so they are checked again
+    /// when an older one takes or queues for an overlapping lock.
     preparing: BTreeSet<WaiterKey>,
 }
 
@@ -196,8 +65,8 @@ impl LockTable {
         Self::default()
     }
 
-    /// Takes a point lock when nothing at all is in the way, without allocating for the request. To certify what is locked
-    /// already takes nothing from others that they could have had, and counts as held.
+    /// Fast path: takes a free point lock without allocating a request. An upgrade from `Exclusive` to `Certify` counts
+    /// as [`Tried::Held`], because other writers were already excluded.
     pub fn try_point(&mut self, txn: TxnId, key: &Key, mode: Mode) -> Tried {
         if !self.waiters.is_empty() {
             let need = Need { target: Target::Point(key.clone()), mode };
@@ -246,8 +115,8 @@ impl LockTable {
         answer
     }
 
-    /// Takes all of `needs`, in order, keeping what it gets while it waits for the rest. What happens to others goes to
-    /// `events`.
+    /// Takes the locks in `needs` in order, and keeps the granted ones while it waits for the rest. Effects on other
+    /// requests are appended to `events`.
     ///
     /// # Panics
     /// When `ticket` waits already, or `txn` is pinned and asks for more than it has.
@@ -280,20 +149,13 @@ impl LockTable {
         let mut work = BTreeSet::new();
         for need in needs {
             self.hold(txn, need);
-            self.nudge_preparing(txn, &need.target, &mut work);
+            self.recheck_preparing(txn, &need.target, &mut work);
         }
         self.settle(work, events);
         Acquired::Granted
     }
 
-    fn nudge_preparing(&self, txn: TxnId, target: &Target, work: &mut BTreeSet<WaiterKey>) {
-        let hit = |key: &&WaiterKey| {
-            txn.is_older_than(&key.0) && overlaps(&self.waiters[*key].need().target, target)
-        };
-        work.extend(self.preparing.iter().filter(|k| self.waiters.contains_key(*k)).filter(hit));
-    }
-
-    /// The transaction's fate is being decided: it is never wounded any more, and takes no more locks.
+    /// Marks a transaction as committing or prepared: it can no longer be wounded or take locks.
     pub fn pin(&mut self, txn: TxnId, events: &mut Vec<Event>) {
         let mut work = BTreeSet::new();
         self.pin_owner(txn, &mut work, events);
@@ -310,7 +172,7 @@ impl LockTable {
         if self.waiters.is_empty() {
             return;
         }
-        // Another copy of the request that pins has all that it needs by now, and stays.
+        // A duplicate of the pinning request already holds all its locks, so it stays.
         let lacks = |waiter: &Waiter| waiter.needs.iter().any(|n| !self.holds(&txn, &n.target, n.mode));
         let mine = self.waiters.range((txn, Ticket(0))..=(txn, Ticket(u64::MAX)));
         let outlived: Vec<WaiterKey> =
@@ -321,7 +183,7 @@ impl LockTable {
         }
     }
 
-    /// Drops all that a transaction holds and waits for. Returns its tickets that waited.
+    /// Drops a transaction's locks and waiting requests. Returns the tickets of those requests.
     pub fn release(&mut self, txn: TxnId, events: &mut Vec<Event>) -> Vec<Ticket> {
         let mut work = BTreeSet::new();
         let tickets = self.drop_owner(txn, &mut work);
@@ -329,7 +191,7 @@ impl LockTable {
         tickets
     }
 
-    /// Drops the locks of single keys, which something else protects from now on. Those of spans stay.
+    /// Releases point locks whose keys the caller now protects by other means. Span locks stay.
     pub fn release_points(&mut self, txn: TxnId, keys: Vec<Key>, events: &mut Vec<Event>) {
         if self.owners.get(&txn).is_none_or(|owner| owner.points.is_empty()) {
             return;
@@ -355,7 +217,7 @@ impl LockTable {
             owner.points.clear();
             owner.stale = 0;
         } else if owner.stale > STALE_MAX {
-            // To look for each key takes long, so that it is done for many at once.
+            // Compaction looks up every key, so it runs rarely.
             let holds = |key: &Key| self.points.get(key).is_some_and(|h| h.iter().any(|(t, _)| *t == txn));
             owner.points.retain(holds);
             owner.stale = 0;
@@ -363,7 +225,7 @@ impl LockTable {
         self.settle(work, events);
     }
 
-    /// A request does not wait any more. What it got so far stays with the transaction.
+    /// Cancels a waiting request. The transaction keeps the locks already granted.
     pub fn cancel(&mut self, ticket: Ticket, events: &mut Vec<Event>) {
         let Some(txn) = self.tickets.get(&ticket).copied() else { return };
         let mut work = BTreeSet::new();
@@ -381,12 +243,6 @@ impl LockTable {
             }
             Target::Span(span) => span.is_empty() || self.segments.covers(span, txn, mode),
         }
-    }
-
-    /// True when the need is to certify what the transaction has locked. Only proofs are in the way of that: those who wait for
-    /// other locks wait for this transaction in any case.
-    fn certifies(&self, txn: &TxnId, need: &Need) -> bool {
-        need.mode == Mode::Certify && self.holds(txn, &need.target, Mode::Exclusive)
     }
 
     /// True when a lock that `txn` does not hold itself conflicts with the need: SKIP LOCKED leaves such a row out.
@@ -456,91 +312,6 @@ impl LockTable {
             .flatten()
     }
 
-    /// What stands between `txn` and `need`.
-    fn obstacle(&self, txn: &TxnId, need: &Need, discipline: Discipline) -> Obstacle {
-        if self.holds(txn, &need.target, need.mode) {
-            return Obstacle::None;
-        }
-        let mut verdict =
-            Verdict { discipline, requester: txn, wounds: SmallVec::new(), wait: false, deadlock: false };
-        match &need.target {
-            Target::Point(key) => {
-                let at = self.points.get(key).into_iter().chain(self.segments.at(key).map(|s| &s.holders));
-                at.for_each(|holders| self.judge(holders, need.mode, &mut verdict));
-            }
-            Target::Span(span) => {
-                let points = self.points_in(span).map(|(_, h)| h);
-                let all = points.chain(self.segments.overlapping(span).map(|(_, s)| &s.holders));
-                all.for_each(|holders| self.judge(holders, need.mode, &mut verdict));
-            }
-        }
-        if !verdict.deadlock {
-            self.judge_waiters(txn, need, &mut verdict);
-        }
-        verdict.into_obstacle()
-    }
-
-    fn judge(&self, holders: &Holders, mode: Mode, verdict: &mut Verdict<'_>) {
-        for (holder, held) in holders {
-            if holder == verdict.requester || !held.conflicts(mode) {
-                continue;
-            }
-            let pinned = self.owners.get(holder).is_some_and(|o| o.pinned);
-            if pinned || verdict.discipline == Discipline::NoWait {
-                verdict.wait = true;
-            } else if verdict.requester.is_older_than(holder) {
-                if !verdict.wounds.contains(holder) {
-                    verdict.wounds.push(*holder);
-                }
-            } else if verdict.discipline == Discipline::Prepare {
-                verdict.deadlock = true;
-            } else {
-                verdict.wait = true;
-            }
-        }
-    }
-
-    fn judge_waiters(&self, txn: &TxnId, need: &Need, verdict: &mut Verdict<'_>) {
-        if self.waiters.is_empty() {
-            return;
-        }
-        let older = (Bound::Unbounded, Bound::Excluded((*txn, Ticket(0))));
-        let certifies = self.certifies(txn, need);
-        let mut judge = |key: &WaiterKey| {
-            let waiter = &self.waiters[key];
-            let mode = waiter.need().mode;
-            let is_rival = if certifies { mode == Mode::Proof } else { mode.conflicts(need.mode) };
-            if is_rival && overlaps(&waiter.need().target, &need.target) {
-                let may_queue =
-                    verdict.discipline != Discipline::Prepare || waiter.discipline == Discipline::Prepare;
-                if may_queue {
-                    verdict.wait = true;
-                } else {
-                    verdict.deadlock = true;
-                }
-            }
-            verdict.deadlock || (verdict.wait && verdict.discipline != Discipline::Prepare)
-        };
-        if self.waiting_widely.range(older).any(&mut judge) {
-            return;
-        }
-        match &need.target {
-            // Nobody queues for a proof, or stands in the way of one there.
-            _ if certifies || need.mode == Mode::Proof => {}
-            Target::Point(key) => {
-                if let Some(queue) = self.waiting_points.get(key) {
-                    queue.range(older).any(&mut judge);
-                }
-            }
-            Target::Span(span) if !span.is_empty() => {
-                let upper = span.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-                let queues = self.waiting_points.range::<Key, _>((Bound::Included(&span.start), upper));
-                queues.flat_map(|(_, queue)| queue.range(older)).any(judge);
-            }
-            Target::Span(_) => {}
-        }
-    }
-
     fn hold(&mut self, txn: TxnId, need: &Need) {
         if self.holds(&txn, &need.target, need.mode) {
             return;
@@ -560,109 +331,6 @@ impl LockTable {
                 owner.spans.push(span.clone());
             }
         }
-    }
-
-    /// Carries a waiter on as far as it gets. A waiter that can't go on is indexed by what it waits for.
-    fn attempt(
-        &mut self,
-        key: WaiterKey,
-        work: &mut BTreeSet<WaiterKey>,
-        events: &mut Vec<Event>,
-    ) -> Acquired {
-        let (txn, ticket) = key;
-        let mut waiter = self.waiters.remove(&key).expect("a waiter is attempted only while it waits");
-        while waiter.next < waiter.needs.len() {
-            match self.obstacle(&txn, waiter.need(), waiter.discipline) {
-                Obstacle::None => {}
-                Obstacle::Wound(victims) => {
-                    for victim in victims {
-                        let tickets = self.drop_owner(victim, work);
-                        let (Target::Point(key) | Target::Span(Span { start: key, .. })) =
-                            &waiter.need().target;
-                        events.push(Event::Wounded { txn: victim, by: txn, key: key.clone(), tickets });
-                    }
-                }
-                Obstacle::Wait => {
-                    let need = waiter.need().clone();
-                    self.index(key, &need);
-                    self.nudge_preparing(txn, &need.target, work);
-                    if waiter.discipline == Discipline::Prepare {
-                        self.preparing.insert(key);
-                    }
-                    self.waiters.insert(key, waiter);
-                    return Acquired::Waiting;
-                }
-                Obstacle::Deadlock => {
-                    self.tickets.remove(&ticket);
-                    return Acquired::WouldDeadlock;
-                }
-            }
-            self.hold(txn, waiter.need());
-            self.nudge_preparing(txn, &waiter.need().target, work);
-            waiter.next += 1;
-        }
-        self.tickets.remove(&ticket);
-        if waiter.discipline == Discipline::Prepare {
-            self.pin_owner(txn, work, events);
-        }
-        Acquired::Granted
-    }
-
-    fn index(&mut self, key: WaiterKey, need: &Need) {
-        match need.queue() {
-            Some(point) => {
-                self.waiting_points.entry(point.clone()).or_default().insert(key);
-            }
-            None => {
-                self.waiting_widely.insert(key);
-            }
-        }
-    }
-
-    fn unindex(&mut self, key: WaiterKey, need: &Need) {
-        self.preparing.remove(&key);
-        match need.queue() {
-            Some(point) => {
-                if let Some(queue) = self.waiting_points.get_mut(point) {
-                    queue.remove(&key);
-                    if queue.is_empty() {
-                        self.waiting_points.remove(point);
-                    }
-                }
-            }
-            None => {
-                self.waiting_widely.remove(&key);
-            }
-        }
-    }
-
-    /// Retries the waiters that a release may have helped, the oldest first.
-    fn settle(&mut self, mut work: BTreeSet<WaiterKey>, events: &mut Vec<Event>) {
-        while let Some(key) = work.pop_first() {
-            let Some(waiter) = self.waiters.get(&key) else { continue };
-            let need = waiter.need().clone();
-            self.unindex(key, &need);
-            match self.attempt(key, &mut work, events) {
-                Acquired::Granted => events.push(Event::Granted(key.1)),
-                Acquired::WouldDeadlock => {
-                    self.candidates(&need.target, &mut work);
-                    events.push(Event::WouldDeadlock(key.1));
-                }
-                Acquired::Waiting => {}
-                Acquired::WouldBlock => unreachable!("a waiter may wait"),
-            }
-        }
-    }
-
-    /// Removes a waiter; those behind it are retried.
-    fn dequeue(&mut self, key: WaiterKey, work: &mut BTreeSet<WaiterKey>) {
-        if let Some(waiter) = self.waiters.remove(&key) {
-            self.tickets.remove(&key.1);
-            let need = waiter.need().clone();
-            self.unindex(key, &need);
-            self.candidates(&need.target, work);
-        }
-        work.remove(&key);
     }
 
     /// Removes a transaction from every index, and retries those that it may have kept waiting.
@@ -695,46 +363,7 @@ impl LockTable {
         mine.into_iter().map(|(_, ticket)| ticket).collect()
     }
 
-    /// Waiters that may go on, since something at `target` was released. Of a queue at one key only the front can: who
-    /// stands behind a conflicting older waiter is blocked by it, whether that one goes on waiting or becomes a holder.
-    fn candidates(&self, target: &Target, work: &mut BTreeSet<WaiterKey>) {
-        let front = |queue: &BTreeSet<WaiterKey>, work: &mut BTreeSet<WaiterKey>| {
-            let first = queue.first().map(|key| key.0);
-            let mut exclusive: Option<TxnId> = None;
-            for key in queue {
-                if exclusive.is_some_and(|txn| txn != key.0) {
-                    break;
-                }
-                let is_exclusive = self.waiters[key].need().mode == Mode::Exclusive;
-                if !is_exclusive || first == Some(key.0) {
-                    work.insert(*key);
-                }
-                if is_exclusive {
-                    exclusive = Some(key.0);
-                }
-            }
-        };
-        for key in self.waiting_widely.iter().chain(&self.preparing) {
-            if overlaps(&self.waiters[key].need().target, target) {
-                work.insert(*key);
-            }
-        }
-        match target {
-            Target::Point(point) => {
-                if let Some(queue) = self.waiting_points.get(point) {
-                    front(queue, work);
-                }
-            }
-            Target::Span(span) if !span.is_empty() => {
-                let upper = span.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-                let queues = self.waiting_points.range::<Key, _>((Bound::Included(&span.start), upper));
-                queues.for_each(|(_, queue)| front(queue, work));
-            }
-            Target::Span(_) => {}
-        }
-    }
-
-    /// Checks the invariants of the crate's essay.
+    /// Checks the invariants listed in the crate documentation.
     ///
     /// # Panics
     /// When one does not hold.
@@ -762,7 +391,7 @@ impl LockTable {
             );
         }
         let indexed =
-            self.waiting_points.values().map(BTreeSet::len).sum::<usize>() + self.waiting_widely.len();
+            self.waiting_points.values().map(BTreeSet::len).sum::<usize>() + self.waiting_unqueued.len();
         assert_eq!(indexed, self.waiters.len(), "every waiter is indexed exactly once");
         assert!(self.segments.is_empty() || !self.owners.is_empty(), "segments without owners");
     }
@@ -773,35 +402,5 @@ fn assert_compatible(holders: &[(TxnId, Mode)]) {
         for (b, other) in &holders[i + 1..] {
             assert!(a == b || !mode.conflicts(*other), "{a} and {b} hold conflicting locks");
         }
-    }
-}
-
-struct Verdict<'a> {
-    discipline: Discipline,
-    requester: &'a TxnId,
-    wounds: SmallVec<[TxnId; 4]>,
-    wait: bool,
-    deadlock: bool,
-}
-
-impl Verdict<'_> {
-    fn into_obstacle(self) -> Obstacle {
-        if self.deadlock {
-            Obstacle::Deadlock
-        } else if self.wait {
-            Obstacle::Wait
-        } else if self.wounds.is_empty() {
-            Obstacle::None
-        } else {
-            Obstacle::Wound(self.wounds)
-        }
-    }
-}
-
-fn overlaps(a: &Target, b: &Target) -> bool {
-    match (a, b) {
-        (Target::Point(a), Target::Point(b)) => a == b,
-        (Target::Point(p), Target::Span(s)) | (Target::Span(s), Target::Point(p)) => s.contains(p.as_bytes()),
-        (Target::Span(a), Target::Span(b)) => a.overlaps(b),
     }
 }

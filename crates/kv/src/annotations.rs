@@ -1,4 +1,4 @@
-//! Notes about shards: rows of the system keyspace with a JSON value, one of each kind for a group.
+//! Annotations of shards: JSON rows in the system keyspace, at most one per group and kind.
 
 use bytes::Bytes;
 use meridian_keys::SystemKey;
@@ -13,12 +13,12 @@ const PAGE_ROWS: usize = 1_024;
 
 const STRONG: ReadOnlyOptions = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
 
-/// What a note says.
+/// The kind of an annotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Note {
-    /// The cluster has split this group off by itself.
+pub(crate) enum Annotation {
+    /// An automatic split created this group.
     Automatic,
-    /// How its last scrub ended.
+    /// The result of the group's last scrub.
     Scrub,
     /// Under the root group: a recovery has left shards with too few voters.
     Recovered,
@@ -28,15 +28,15 @@ pub(crate) enum Note {
     Leaving,
 }
 
-impl Note {
-    /// Persisted.
+impl Annotation {
+    /// Part of the stored key, so the names must not change.
     fn name(self) -> &'static str {
         match self {
-            Note::Automatic => "automatic",
-            Note::Scrub => "scrub",
-            Note::Recovered => "recovered",
-            Note::Move => "move",
-            Note::Leaving => "leaving",
+            Annotation::Automatic => "automatic",
+            Annotation::Scrub => "scrub",
+            Annotation::Recovered => "recovered",
+            Annotation::Move => "move",
+            Annotation::Leaving => "leaving",
         }
     }
 
@@ -45,29 +45,38 @@ impl Note {
     }
 }
 
-pub(crate) async fn get(gateway: &Gateway, note: Note, group: GroupId) -> Result<Option<Value>, KvError> {
-    let stored = gateway.begin_read_only(STRONG).get(note.key(group), Locking::SHARED).await?;
+pub(crate) async fn get(
+    gateway: &Gateway,
+    kind: Annotation,
+    group: GroupId,
+) -> Result<Option<Value>, KvError> {
+    let stored = gateway.begin_read_only(STRONG).get(kind.key(group), Locking::SHARED).await?;
     Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
 }
 
-pub(crate) async fn put(gateway: &Gateway, note: Note, group: GroupId, value: &Value) -> Result<(), KvError> {
-    let write = KvWrite { key: note.key(group), value: Some(Bytes::from(value.to_string())) };
-    gateway.update(vec![note.key(group)], |_| Ok(vec![write.clone()])).await
+pub(crate) async fn put(
+    gateway: &Gateway,
+    kind: Annotation,
+    group: GroupId,
+    value: &Value,
+) -> Result<(), KvError> {
+    let write = KvWrite { key: kind.key(group), value: Some(Bytes::from(value.to_string())) };
+    gateway.update(vec![kind.key(group)], |_| Ok(vec![write.clone()])).await
 }
 
-pub(crate) async fn remove(gateway: &Gateway, note: Note, group: GroupId) -> Result<(), KvError> {
-    let key = note.key(group);
+pub(crate) async fn remove(gateway: &Gateway, kind: Annotation, group: GroupId) -> Result<(), KvError> {
+    let key = kind.key(group);
     let change = |stored: Vec<Option<Bytes>>| {
         Ok(stored.iter().flatten().map(|_| KvWrite { key: key.clone(), value: None }).collect())
     };
     gateway.update(vec![key.clone()], change).await
 }
 
-/// All notes of a kind.
-pub(crate) async fn all(gateway: &Gateway, note: Note) -> Result<Vec<(GroupId, Value)>, KvError> {
+/// All annotations of one kind.
+pub(crate) async fn all(gateway: &Gateway, kind: Annotation) -> Result<Vec<(GroupId, Value)>, KvError> {
     let read = |(key, value): (Key, Bytes)| {
         let Ok(SystemKey::Placement(name)) = SystemKey::decode(key.as_bytes()) else { return None };
-        let group = name.strip_prefix(note.name())?.strip_prefix('/')?.parse().ok()?;
+        let group = name.strip_prefix(kind.name())?.strip_prefix('/')?.parse().ok()?;
         Some((GroupId::new(group), serde_json::from_slice(&value).ok()?))
     };
     let (mut found, mut rest) = (Vec::new(), Some(SystemKey::all_placements()));
