@@ -24,6 +24,7 @@ mod random_alter;
 mod random_backups;
 mod replace;
 mod replay;
+mod retry;
 mod rights;
 mod schema_time;
 mod sequences;
@@ -57,6 +58,8 @@ use crate::{
 pub(crate) struct TextSink {
     pub(crate) out: String,
     pub(crate) flushed: usize,
+    /// Called at each command tag, so that a test can inject a fault into every attempt.
+    pub(crate) on_complete: Option<Box<dyn FnMut() + Send + Sync>>,
 }
 
 #[async_trait]
@@ -85,6 +88,9 @@ impl ResultSink for TextSink {
 
     fn complete(&mut self, tag: CommandTag) {
         writeln!(self.out, "{tag}").unwrap();
+        if let Some(hook) = &mut self.on_complete {
+            hook();
+        }
     }
 
     fn empty_query(&mut self) {

@@ -28,7 +28,7 @@ impl Visit for Line {
 }
 
 #[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<Line>>>);
+pub(super) struct Log(Arc<Mutex<Vec<Line>>>);
 
 impl<S: Subscriber> Layer<S> for Log {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
@@ -42,7 +42,7 @@ impl<S: Subscriber> Layer<S> for Log {
 
 impl Log {
     /// Some fields of the lines since the last call.
-    fn take(&self, fields: &[&str]) -> Vec<String> {
+    pub(super) fn take(&self, fields: &[&str]) -> Vec<String> {
         let line = |line: Line| {
             fields.iter().map(|f| line.0.get(f).map_or("-", |v| v)).collect::<Vec<_>>().join("|")
         };
