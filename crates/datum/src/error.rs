@@ -45,6 +45,8 @@ pub struct SqlErrorFields {
     pub context: Option<String>,
     /// Set in conflicts that wound-wait has decided.
     pub wounder: Option<Wounder>,
+    /// The transaction lost a conflict and may be retried. `false` for a 40001 that a function raises.
+    pub is_conflict: bool,
 }
 
 /// The older transaction that took a lock from this one, for the session to put into words.
@@ -102,7 +104,16 @@ impl SqlError {
             routine: None,
             context: None,
             wounder: None,
+            is_conflict: false,
         }))
+    }
+
+    /// `40001` for a conflict with another transaction or a schema change. Only these errors are retried.
+    #[cold]
+    pub fn conflict(message: impl Into<Cow<'static, str>>) -> Self {
+        let mut error = Self::new(SqlState::SERIALIZATION_FAILURE, message);
+        error.0.is_conflict = true;
+        error
     }
 
     /// Names the transaction that has won a conflict.

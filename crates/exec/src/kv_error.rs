@@ -20,13 +20,11 @@ fn wounder(r: &RetryReason) -> Option<Wounder> {
     Some(Wounder { txn: meridian_kv_api::txn_name(wound.by), node: wound.by.node.get(), key })
 }
 
-/// What the client is told.
+/// Converts an error of the store into the error that the client gets.
 #[cold]
 pub fn sql_error(e: KvError) -> SqlError {
     match e {
-        KvError::Retry { reason: r } => SqlError::new(
-            SqlState::SERIALIZATION_FAILURE,
-            "could not serialize access due to concurrent transactions",
+        KvError::Retry { reason: r } => SqlError::conflict("could not serialize access due to concurrent transactions",
         )
         .with_detail(reason(&r))
         .with_wounder(wounder(&r))
@@ -61,12 +59,12 @@ pub fn sql_error(e: KvError) -> SqlError {
     }
 }
 
-/// Whether an error of [`sql_error`]'s table asks for the transaction to be run again.
+/// `true` for a [conflict](SqlError::conflict), after which the transaction may be retried.
 pub fn is_retry(e: &SqlError) -> bool {
-    e.state == SqlState::SERIALIZATION_FAILURE
+    e.is_conflict
 }
 
-/// Whether a commit may have taken effect or not, for all that is known.
+/// `true` if the outcome of a commit is unknown (40003).
 pub fn is_ambiguous<T>(committed: &Result<T, SqlError>) -> bool {
     committed.as_ref().is_err_and(|e| e.state == SqlState::STATEMENT_COMPLETION_UNKNOWN)
 }

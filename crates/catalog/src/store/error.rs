@@ -199,7 +199,7 @@ impl CatalogError {
             CatalogError::Gone { kind, .. } => SqlError::new(kind.undefined(), message),
             CatalogError::InUse { .. } => SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message),
             CatalogError::Outdated { .. } | CatalogError::Overtaken { .. } | CatalogError::Fenced { .. } => {
-                SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+                SqlError::conflict(message)
             }
             CatalogError::Corrupt { .. } => SqlError::internal(message),
         }

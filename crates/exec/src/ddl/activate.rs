@@ -352,8 +352,5 @@ pub(super) fn never_again(e: SqlError) -> SqlError {
 
 #[cold]
 fn too_busy() -> SqlError {
-    SqlError::new(
-        SqlState::SERIALIZATION_FAILURE,
-        "the schema change could not be committed before the time announced for it",
-    )
+    SqlError::conflict("the schema change could not be committed before the time announced for it")
 }

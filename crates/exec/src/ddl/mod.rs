@@ -168,10 +168,10 @@ pub(crate) fn catalog_error(e: CatalogError) -> SqlError {
 /// Whether a table refuses writes at this version of its descriptor.
 pub(crate) fn check_writable(table: &TableDesc) -> Result<()> {
     if table.storage_parameters.iter().any(|(n, _)| n == LOCKED) {
-        return Err(SqlError::new(
-            SqlState::SERIALIZATION_FAILURE,
-            format!("relation \"{}\" is being rewritten by a schema change", table.name),
-        )
+        return Err(SqlError::conflict(format!(
+            "relation \"{}\" is being rewritten by a schema change",
+            table.name
+        ))
         .with_hint("The statement might succeed if retried."));
     }
     Ok(())
@@ -444,11 +444,8 @@ fn apart(indexes: &[(TableRef, IndexId)]) -> (Indexes, Indexes) {
 /// A transaction was planned on a version of the catalog that is over.
 #[cold]
 pub fn outdated_plan() -> SqlError {
-    SqlError::new(
-        SqlState::SERIALIZATION_FAILURE,
-        "could not serialize access due to a concurrent schema change",
-    )
-    .with_hint("The transaction might succeed if retried.")
+    SqlError::conflict("could not serialize access due to a concurrent schema change")
+        .with_hint("The transaction might succeed if retried.")
 }
 
 /// A statement of nothing, for reads that no statement asks for.

@@ -97,7 +97,7 @@ impl<T> Loader<T> {
     /// Whether to finish before an error is told: earlier rows may have one, too, and a savepoint can't be returned to while rows
     /// are on their way.
     pub(crate) fn comes_before(&self, error: &SqlError) -> bool {
-        let is_of_rows = ![SqlState::QUERY_CANCELED, SqlState::SERIALIZATION_FAILURE].contains(&error.state);
+        let is_of_rows = error.state != SqlState::QUERY_CANCELED && !error.is_conflict;
         is_of_rows && (self.sent.is_some() || !self.gathered.is_empty())
     }
 

@@ -270,7 +270,7 @@ impl<'h, 'b> Run<'h, 'b> {
         };
         self.caught.truncate(caught);
         self.frame.leave_to(depth);
-        // What has to be run again is not the function's to handle.
+        // A conflict or an ambiguous commit has ended the transaction, so no handler can continue it.
         let is_fatal = crate::is_retry(&error) || crate::is_ambiguous::<()>(&Err(error.clone()));
         let handler =
             block.handlers.iter().find(|h| h.conditions.iter().any(|c| condition_matches(c, error.state)));
