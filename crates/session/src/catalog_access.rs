@@ -154,7 +154,7 @@ impl Session {
     }
 
     /// Makes the catalog of its moment ready for a statement that reads the past.
-    pub(crate) async fn look_back(&mut self, parsed: &ParsedStatement) -> Result<(), SqlError> {
+    pub(crate) async fn load_past_catalog(&mut self, parsed: &ParsedStatement) -> Result<(), SqlError> {
         if parsed.is_about_backups() {
             self.past = None;
             return Ok(());

@@ -19,10 +19,10 @@ use parking_lot::RwLock;
 use tokio::runtime::Handle;
 
 use crate::audit::parse_classes;
-use crate::modes::isolation_of;
 use crate::settings::staleness::parse_duration;
 use crate::settings::value::{Unit, parse_bool, parse_int};
 use crate::system_rows::{self, Change};
+use crate::txn::modes::isolation_of;
 
 /// A setting that there is.
 struct Known {

@@ -15,8 +15,8 @@ use meridian_types::Timestamp;
 pub(crate) use prepared::{duplicate_statement, unknown_statement};
 
 use crate::api::{CommandTag, Flow, ResultSink, RowDescription, Severity};
-use crate::modes::{Modes, isolation_name, isolation_of};
 use crate::session::Session;
+use crate::txn::modes::{Modes, isolation_name, isolation_of};
 
 fn no_transaction() -> SqlError {
     SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress")

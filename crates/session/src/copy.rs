@@ -9,10 +9,10 @@ use meridian_exec::copy::CopyIn;
 use meridian_exec::is_retry;
 
 use crate::api::{CommandTag, Flow, ResultSink};
-use crate::copied::Copied;
-use crate::digest::Digesting;
-use crate::journal::{Action, Call, Ending, Lost, Seed, Step};
 use crate::session::Session;
+use crate::txn::copied::Copied;
+use crate::txn::digest::Digesting;
+use crate::txn::journal::{Action, Call, Ending, Lost, Seed, Step};
 
 /// A copy under way, as it would be made again.
 pub(crate) struct KeptCopy {

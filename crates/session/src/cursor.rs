@@ -24,9 +24,9 @@ use crate::control::only_in_block;
 use crate::execute::drain;
 use crate::extended::{Prepared, cannot_be_run, duplicate_portal};
 use crate::factory::CursorInfo;
-use crate::journal::is_transient;
 use crate::portal::{Hold, Portal, PortalState, Running, Source};
 use crate::session::Session;
+use crate::txn::journal::is_transient;
 
 /// A cursor without SCROLL can go back until it has passed so many bytes of rows.
 const BEHIND_BYTES_MAX: usize = 1 << 20;

@@ -9,21 +9,19 @@ use meridian_exec::SessionView;
 use meridian_exec::ddl::{BlockChange, DdlOutcome, DdlServices};
 use meridian_plan::ddl::{Ddl, needs_transaction};
 use meridian_plan::planned::{CommandTag as Tag, OutputColumn};
-use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
 
 use crate::api::{CommandTag, ResultSink, RowDescription, Severity};
-use crate::block::Transaction;
 use crate::cache::{CachedPlan, Defer};
 use crate::control::not_in_block;
-use crate::journal::Kind;
 use crate::session::Session;
 use crate::transaction::read_only_violation;
+use crate::txn::Txn;
 
-impl Transaction {
+impl Txn {
     /// Whether a schema change is made in this transaction. Otherwise nothing but this change happens in it, which is made
     /// online, in as many transactions of the store as it takes.
-    fn includes(&self, ddl: &Ddl) -> bool {
+    pub(crate) fn includes(&self, ddl: &Ddl) -> bool {
         match ddl {
             // These are refused where anything came before them; what follows them in a pipeline is apart from them.
             Ddl::CreateDatabase { .. } | Ddl::DropDatabase { .. } => false,
@@ -43,21 +41,6 @@ impl Transaction {
 }
 
 impl Session {
-    /// What a statement means for the journal of the open transaction. A schema change that is a part of the transaction is a step
-    /// like others.
-    pub(crate) fn kind(&self, plan: &CachedPlan) -> Kind {
-        let includes = |ddl| self.transaction.as_ref().is_some_and(|t| t.includes(ddl));
-        match &plan.planned.plan {
-            StatementPlan::Ddl(ddl) if plan.defer.is_none() && includes(ddl) => Kind::Step,
-            // BEGIN in a block changes its modes.
-            StatementPlan::Session(s) if matches!(**s, SessionStatement::Begin(_)) => {
-                let is_block = self.transaction.as_ref().is_some_and(|t| t.is_explicit);
-                if is_block { Kind::Step } else { Kind::NoStep }
-            }
-            _ => Kind::of(&plan.planned),
-        }
-    }
-
     /// What schema changes need of the node.
     pub(crate) fn ddl_services(&self) -> DdlServices {
         let effective = self.settings.lock().effective().clone();

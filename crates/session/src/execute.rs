@@ -286,9 +286,9 @@ impl Session {
             }
             self.info.lock().has_id = true;
         }
-        self.begin_kv(planned)?;
-        let eval = self.eval_context();
         let effective = self.settings.lock().effective().clone();
+        self.begin_kv(planned, &effective)?;
+        let eval = self.eval_context();
         let memory = MemoryAccount::new(self.shared.memory_limits(&effective));
         let catalog = self.snapshot();
         self.authorize(planned, &effective.role, &catalog)?;

@@ -11,7 +11,6 @@ use meridian_plan::{ParsedStatement, StatementPlan};
 use parking_lot::Mutex;
 
 use crate::api::{BindParams, CommandTag, Flow, Format, ResultSink, RowDescription, StatementDescription};
-use crate::block::in_failed_transaction;
 use crate::cache::CachedPlan;
 use crate::control::{duplicate_statement, unknown_statement};
 use crate::cursor::source_of;
@@ -19,6 +18,7 @@ use crate::execute::command_tag;
 use crate::pipeline::Replay;
 use crate::portal::{Portal, PortalState, Running};
 use crate::session::Session;
+use crate::txn::in_failed_transaction;
 
 /// A prepared statement.
 pub(crate) struct Prepared {
@@ -115,7 +115,7 @@ impl Session {
                         (Some(parsed), plan)
                     }
                     Some(parsed) => {
-                        self.look_back(&parsed).await?;
+                        self.load_past_catalog(&parsed).await?;
                         let plan = self.plan(&parsed, &declared).map_err(|e| self.unless_failed(e))?;
                         let plan = self.keep(&text, &declared, &parsed, plan);
                         (Some(parsed), plan)
@@ -220,7 +220,7 @@ impl Session {
             return Err(in_failed_transaction());
         }
         if let Some(parsed) = &prepared.parsed {
-            self.look_back(parsed).await?;
+            self.load_past_catalog(parsed).await?;
         }
         let plan = match known.filter(|_| self.past.is_none()) {
             Some(plan) => plan,
@@ -373,7 +373,7 @@ impl Session {
                 if !t.is_failed {
                     t.check_alone(parsed)?;
                 }
-                self.look_back(parsed).await?;
+                self.load_past_catalog(parsed).await?;
             }
             portal.plan = self.plan_for(self.current_plan(&portal.prepared)?, &portal.params)?;
             let can_suspend = max_rows > 0 && matches!(portal.plan.planned.plan, StatementPlan::Query(_));

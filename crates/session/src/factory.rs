@@ -18,8 +18,6 @@ use tokio::runtime::Handle;
 use crate::advisory::NodeLocks;
 use crate::api::SessionParams;
 use crate::cluster_settings::ClusterSettings;
-use crate::copied::CopyBudget;
-use crate::modes::Modes;
 use crate::notify::NodeNotifications;
 use crate::replay::RetryCounters;
 use crate::replication::Replication;
@@ -28,6 +26,8 @@ use crate::sequences::NodeSequences;
 use crate::session::Session;
 use crate::settings::{Effective, Setter, Settings};
 use crate::statistics::{Distribution, Statistics};
+use crate::txn::copied::CopyBudget;
+use crate::txn::modes::Modes;
 use crate::wall_clock::WallClock;
 use crate::written::Written;
 

@@ -19,11 +19,12 @@ use meridian_plan::ParsedStatement;
 
 use crate::api::{Flow, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
-use crate::digest::digest_of;
-use crate::journal::{Action, Call, Ending, Journal, Kind, Lost, Seed, Step};
 use crate::sequences::Drawn;
 use crate::session::Session;
+use crate::step_kind::Kind;
 use crate::transaction::ATTEMPTS_MAX;
+use crate::txn::digest::digest_of;
+use crate::txn::journal::{Action, Call, Ending, Journal, Lost, Seed, Step};
 
 /// A statement of the implicit transaction that may be run again when its commit conflicts.
 pub(crate) struct Replay {
@@ -84,7 +85,7 @@ impl Session {
                 t.has_more = has_more;
             }
             self.lease().await?;
-            self.look_back(&r.parsed).await?;
+            self.load_past_catalog(&r.parsed).await?;
             if !plan.is_current(&self.snapshot(), None) {
                 plan = Arc::new(self.plan(&r.parsed, &r.declared)?);
             }

@@ -11,7 +11,7 @@ use crate::api::{CommandTag, RowDescription};
 use crate::cache::CachedPlan;
 use crate::cursor::KeyColumns;
 use crate::extended::Prepared;
-use crate::journal::Kind;
+use crate::step_kind::Kind;
 
 /// Batches that a suspended statement is assumed to hold: the one being fetched, and those that its scan has read ahead.
 const BATCHES_HELD: usize = 4;

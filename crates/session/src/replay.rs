@@ -40,12 +40,13 @@ use rand::Rng;
 
 use crate::api::{CommandTag, Flow, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
-use crate::digest::Digesting;
 use crate::extended::unknown_portal;
-use crate::journal::{Action, Call, Ending, Journal, Kind, Lost, Seed, Step, copies_in};
 use crate::portal::Portal;
 use crate::session::Session;
+use crate::step_kind::{Kind, copies_in};
 use crate::transaction::ATTEMPTS_MAX;
+use crate::txn::digest::Digesting;
+use crate::txn::journal::{Action, Call, Ending, Journal, Lost, Seed, Step};
 
 /// Counts hidden retries. Shared by the sessions of a node.
 #[derive(Debug, Default)]
@@ -392,7 +393,7 @@ impl Session {
         let portals = self.portals.split_off(Portal::outlives);
         self.restart_block().await;
         let outcome = match self.cancel.guard(tokio::time::sleep(self.backoff(attempts))).await {
-            Ok(()) => self.rehearse(&journal, sink).await,
+            Ok(()) => self.replay_journal(&journal, sink).await,
             Err(e) => Err(e),
         };
         self.seed = None;
@@ -453,7 +454,11 @@ impl Session {
     }
 
     /// Does the steps of a journal. False when one of them answers differently than before.
-    async fn rehearse(&mut self, journal: &Journal, sink: &mut dyn ResultSink) -> Result<bool, SqlError> {
+    async fn replay_journal(
+        &mut self,
+        journal: &Journal,
+        sink: &mut dyn ResultSink,
+    ) -> Result<bool, SqlError> {
         // Each was followed by another, or by the one that met the conflict.
         let t = self.transaction.as_mut().expect("a transaction is open");
         let has_more = std::mem::replace(&mut t.has_more, true);

@@ -19,13 +19,11 @@ use rand::{Rng, SeedableRng};
 
 use crate::advisory::SessionLocks;
 use crate::api::{Flow, ResultSink, SessionParams, Severity, TransactionStatus};
-use crate::block::{Transaction, in_failed_transaction};
 use crate::cache::{CachedPlan, PlanCache};
 use crate::catalog_access::{Lease, Past};
 use crate::copy::KeptCopy;
 use crate::extended::Prepared;
 use crate::factory::{PreparedInfo, SessionInfo, Shared};
-use crate::journal::{PLAN_BYTES_PER_TEXT_BYTE, Seed};
 use crate::notify::Listening;
 use crate::pipeline::Replay;
 use crate::portals::Portals;
@@ -37,6 +35,8 @@ use crate::settings::network::NetworkSettings;
 use crate::simple::{Query, Simple};
 use crate::statistics::Shape;
 use crate::temporary::Temporaries;
+use crate::txn::journal::{PLAN_BYTES_PER_TEXT_BYTE, Seed};
+use crate::txn::{Txn, in_failed_transaction};
 use crate::view::View;
 
 /// A client's session. One statement runs at a time.
@@ -72,7 +72,7 @@ pub struct Session {
     row_ids: Arc<std::sync::atomic::AtomicU64>,
     /// For `clock_timestamp()`.
     clock: Clock,
-    pub(crate) transaction: Option<Transaction>,
+    pub(crate) transaction: Option<Txn>,
     /// Its temporary tables, once it has had one.
     pub(crate) temporary: Option<Temporaries>,
     pub(crate) statements: HashMap<String, Arc<Prepared>>,
@@ -259,7 +259,7 @@ impl Session {
 
     /// The byte of ReadyForQuery.
     pub fn status(&self) -> TransactionStatus {
-        self.transaction.as_ref().map_or(TransactionStatus::Idle, Transaction::status)
+        self.transaction.as_ref().map_or(TransactionStatus::Idle, Txn::status)
     }
 
     /// Ends the session: an open transaction is rolled back, and advisory locks are given up.

@@ -22,27 +22,16 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_datum::SqlError;
-use meridian_exec::{is_retry, sql_error};
-use meridian_kv_api::{KvError, RetryReason};
+use meridian_exec::is_retry;
 use meridian_plan::session::SessionStatement;
-use meridian_plan::{ParsedStatement, PlanContext, PlannedStatement, StatementPlan};
+use meridian_plan::{ParsedStatement, PlanContext, StatementPlan};
 
 use crate::api::{Flow, ResultSink};
-use crate::block::Transaction;
-use crate::journal::{Kind, Lost};
 use crate::session::Session;
+use crate::step_kind::Kind;
 use crate::transaction::ATTEMPTS_MAX;
-
-/// What an implicit transaction may still come to do.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Outlook {
-    /// It is one statement, or several that come one by one, of which each that only reads has a snapshot of its own.
-    Unknown,
-    /// Its statements only read: they have one snapshot.
-    Reads,
-    /// One of its statements may write: all of them read under locks.
-    MayWrite,
-}
+use crate::txn::journal::Lost;
+use crate::txn::store::Outlook;
 
 /// What one statement says about the transaction.
 enum Effect {
@@ -50,39 +39,6 @@ enum Effect {
     MayWrite,
     /// The transaction ends with it.
     Ends,
-}
-
-impl Transaction {
-    /// Whether what it reads must stay as it is until it commits.
-    pub(crate) fn may_write(&self) -> bool {
-        self.is_explicit || self.outlook == Outlook::MayWrite
-    }
-
-    /// Refuses a write where what was read before has no locks; the transaction is then run again with them.
-    pub(crate) fn check_write_after_reads(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
-        let is_snapshot = !self.is_explicit && self.kv_read_only && !self.kv_is_spent;
-        if !is_snapshot || planned.is_read_only || self.modes.read_only {
-            return Ok(());
-        }
-        self.outlook = Outlook::MayWrite;
-        Err(reads_without_locks())
-    }
-
-    /// The same for a pipeline, which nobody can foresee: its statements come one by one. Where it can't be run again, its reads
-    /// stay what they were.
-    pub(crate) fn check_write_after_snapshots(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
-        let is_pipeline = !self.is_explicit && self.outlook == Outlook::Unknown;
-        if !is_pipeline || self.journal.lost().is_some() || planned.is_read_only || self.modes.read_only {
-            return Ok(());
-        }
-        self.outlook = Outlook::MayWrite;
-        Err(reads_without_locks())
-    }
-}
-
-/// What has been read may have changed since.
-fn reads_without_locks() -> SqlError {
-    sql_error(KvError::Retry { reason: RetryReason::LocksLost })
 }
 
 /// Where in the message the open transaction began.
@@ -147,7 +103,7 @@ impl Session {
             let outlook = self.outlook(left);
             self.transaction.as_mut().expect("the transaction is open").outlook = outlook;
         }
-        self.look_back(statement).await?;
+        self.load_past_catalog(statement).await?;
         let plan = self.plan(statement, &[]).map_err(|e| self.unless_failed(e))?;
         let (plan, more) = self.with_indexes_that_follow(plan, &left[1..]);
         let plan = Arc::new(plan);

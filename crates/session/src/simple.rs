@@ -59,7 +59,7 @@ impl Session {
             return Ok(Query::Several(statements));
         }
         let Some(parsed) = statements.pop() else { return Ok(Query::Empty) };
-        self.look_back(&parsed).await?;
+        self.load_past_catalog(&parsed).await?;
         if let Some(template) = &template
             && let Some(found) = self.plan_template(template, &parsed, &text)
         {
@@ -121,7 +121,7 @@ impl Session {
     /// Holds the catalog, and plans again where it is not the one that the plan was made on.
     pub(crate) async fn plan_on_lease(&mut self, statement: &mut Simple) -> Result<(), SqlError> {
         self.lease().await?;
-        self.look_back(&statement.parsed).await?;
+        self.load_past_catalog(&statement.parsed).await?;
         let is_current = statement.plan.is_current(&self.snapshot(), self.private_catalog().as_ref());
         if is_current || self.is_failed() {
             return Ok(());

@@ -1,36 +1,27 @@
 //! Beginning, committing and undoing transactions.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::{is_retry, sql_error};
-use meridian_kv_api::{KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, Reads};
 use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_types::TxnId;
 use rand::Rng;
 
 use crate::api::{Flow, ResultSink};
-use crate::block::{Transaction, in_failed_transaction};
 use crate::cache::CachedPlan;
-use crate::journal::{Lost, is_transient};
-use crate::modes::Modes;
 use crate::routines::is_routine;
 use crate::session::Session;
-use crate::several::Outlook;
+use crate::settings::Effective;
 use crate::simple::Simple;
+use crate::txn::journal::{Lost, is_transient};
+use crate::txn::modes::Modes;
+use crate::txn::{Txn, in_failed_transaction};
 
 /// Attempts of a statement that conflicts. Its age grows with every one, so that it wins in the end; the number only
 /// bounds a store that does not recover.
 pub(crate) const ATTEMPTS_MAX: u32 = 1000;
-
-/// So many attempts below SERIALIZABLE read without locks.
-const WEAK_ATTEMPTS_MAX: u32 = 8;
-
-/// What every replica has heard of, wherever it is. A read-write transaction looks no further back, since each change that it
-/// misses costs it another attempt.
-const NEARBY_AGE: meridian_types::Duration = meridian_types::Duration::from_secs(1);
 
 impl Session {
     /// The pause before an attempt: none at first, then up to a tenth of a second, at random.
@@ -56,10 +47,8 @@ impl Session {
         info.transaction_started = Some(self.statement_started);
         drop(info);
         let temporary = self.temporary_mark();
-        self.transaction = Some(Transaction {
-            temporary,
-            ..Transaction::new(modes, mark, self.statement_started, is_explicit)
-        });
+        self.transaction =
+            Some(Txn { temporary, ..Txn::new(modes, mark, self.statement_started, is_explicit) });
     }
 
     /// Shows the modes of the open transaction in settings.
@@ -74,72 +63,18 @@ impl Session {
         }
     }
 
-    /// Begins the store's transaction, if the session's has none.
-    pub(crate) fn begin_kv(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
-        let shared = self.shared.clone();
-        let effective = self.settings.lock().effective().clone();
-        let staleness = effective.staleness;
+    /// Begins the store's transaction, unless the open one can serve this statement.
+    pub(crate) fn begin_kv(
+        &mut self,
+        planned: &PlannedStatement,
+        effective: &Effective,
+    ) -> Result<(), SqlError> {
         let t = self.transaction.as_mut().expect("a transaction of the session is open");
-        if t.kv.is_some() {
-            if planned.as_of.is_some() {
-                return Err(SqlError::unsupported(
-                    "AS OF SYSTEM TIME after the first statement of a transaction",
-                ));
-            }
-            if !t.kv_is_spent {
-                return if t.modes.read_only { Ok(()) } else { t.check_write_after_reads(planned) };
-            }
-            t.check_write_after_snapshots(planned)?;
-            // The statement before was to be alone. What follows reads a snapshot of its own.
-            t.kv = None;
-            t.kv_is_spent = false;
+        if !t.needs_new_kv(planned)? {
+            return Ok(());
         }
-        let as_of = planned.as_of.or(t.modes.as_of);
-        let stays_read_only = t.modes.read_only && t.savepoints.iter().all(|mark| mark.read_only);
-        let only_reads = as_of.is_some() || stays_read_only || (planned.is_read_only && !t.may_write());
-        let kv = if only_reads {
-            let bound = match &self.past {
-                Some(past) => ReadBound::At(past.at),
-                None if staleness == Default::default() => ReadBound::Strong,
-                // What is planned on the present catalog reads nothing from before it.
-                None => match (staleness.bound(shared.kv.now().map_err(sql_error)?), &t.lease) {
-                    (ReadBound::AtLeast(at), Some(lease)) => {
-                        ReadBound::AtLeast(at.max(lease.guard().valid_from()))
-                    }
-                    (bound, _) => bound,
-                },
-            };
-            let is_shared = t.is_explicit || (t.outlook != Outlook::Unknown && planned.as_of.is_none());
-            let single_operation = !is_shared && planned.single_operation;
-            t.kv_is_spent = !is_shared;
-            let kv = shared.kv.begin_read_only(ReadOnlyOptions { bound, single_operation });
-            if !effective.hedged_reads {
-                kv.set_hedging(false);
-            }
-            kv
-        } else {
-            t.reads = match t.modes.reads(shared.server.cluster.weakest_isolation()) {
-                // What has failed once is not left to luck again.
-                Reads::Proved if t.attempts > 0 => Reads::Locked,
-                Reads::Snapshot | Reads::Statement if t.attempts > WEAK_ATTEMPTS_MAX => Reads::Locked,
-                reads => reads,
-            };
-            // Another attempt looks at the present. What is planned on the present catalog reads nothing from before it.
-            let old = match (staleness.age(), &t.lease) {
-                (Some(age), Some(lease)) if t.is_explicit && t.attempts == 0 => {
-                    let at =
-                        shared.kv.now().map_err(sql_error)?.earliest().saturating_sub(age.min(NEARBY_AGE));
-                    Some(at.max(lease.guard().valid_from()))
-                }
-                _ => None,
-            };
-            let kv = shared.kv.begin(ReadWriteOptions { retry_of: t.retry_of, reads: t.reads, old });
-            kv.limit_bytes(shared.server.cluster.transaction_bytes_max());
-            kv
-        };
-        t.kv_read_only = only_reads;
-        t.lock_timeout = None;
-        let kv: Arc<dyn KvTxn> = Arc::from(kv);
+        let past = self.past.as_ref().map(|past| past.at);
+        let kv = t.new_kv(&*self.shared.kv, &self.shared.server.cluster, effective, planned, past)?;
         self.info.lock().txn = kv.id();
         t.kv = Some(match &self.temporary {
             Some(temporary) => temporary.beside(kv),

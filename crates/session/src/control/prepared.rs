@@ -41,7 +41,7 @@ impl Session {
         let prepared = self.find_statement(name)?;
         self.check_ends(name)?;
         if let Some(parsed) = &prepared.parsed {
-            self.look_back(parsed).await?;
+            self.load_past_catalog(parsed).await?;
         }
         let mut plan = self.current_plan(&prepared)?;
         let wanted = plan.planned.param_types.clone();

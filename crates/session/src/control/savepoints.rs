@@ -3,8 +3,8 @@
 use meridian_datum::SqlError;
 
 use super::only_in_block;
-use crate::block::Mark;
 use crate::session::Session;
+use crate::txn::Mark;
 
 impl Session {
     pub(super) fn savepoint(&mut self, name: &str) -> Result<&'static str, SqlError> {

@@ -29,9 +29,9 @@ use meridian_stream::{Encoder, Lsn, Reply, StreamMessage, keepalive, parse_reply
 use meridian_types::Timestamp;
 
 use crate::api::{CommandTag, Field, Flow, Format, ResultSink, RowDescription};
-use crate::modes::isolation_of;
 use crate::session::Session;
 use crate::settings::list;
+use crate::txn::modes::isolation_of;
 use command::{Command, Snapshot, is_on, two_phase};
 use keeper::SlotKeeper;
 
@@ -150,7 +150,7 @@ impl Session {
         Box::pin(async move {
             let Some(command) = command::parse(text)? else { return Ok(None) };
             if self.is_failed() {
-                return Err(crate::block::in_failed_transaction());
+                return Err(crate::txn::in_failed_transaction());
             }
             let tag = match command {
                 Command::IdentifySystem => {

@@ -14,6 +14,12 @@
 //! as late as it may be. A failed block has no open reads or writes but keeps its store transaction while there is
 //! a savepoint to go back to.
 
+pub(crate) mod copied;
+pub(crate) mod digest;
+pub(crate) mod journal;
+pub(crate) mod modes;
+pub(crate) mod store;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,14 +33,14 @@ use meridian_types::{Timestamp, TxnId};
 
 use crate::api::TransactionStatus;
 use crate::catalog_access::Lease;
-use crate::journal::{Journal, Lost};
-use crate::modes::Modes;
 use crate::settings::SettingsMark;
-use crate::several::Outlook;
 use crate::transaction_timeout::Timer;
+use crate::txn::journal::{Journal, Lost};
+use crate::txn::modes::Modes;
+use crate::txn::store::Outlook;
 
 /// A transaction of the session.
-pub(crate) struct Transaction {
+pub(crate) struct Txn {
     /// `BEGIN` was said.
     pub(crate) is_explicit: bool,
     /// It was not, and the message has several statements: these are a block without a name.
@@ -113,10 +119,10 @@ pub(crate) struct Mark {
     pub(crate) read_only: bool,
 }
 
-impl Transaction {
+impl Txn {
     pub(crate) fn new(modes: Modes, settings: SettingsMark, started: i64, is_explicit: bool) -> Self {
         let beginning = Beginning { modes: modes.clone(), settings: settings.clone() };
-        Transaction {
+        Txn {
             is_explicit,
             is_implicit_block: false,
             has_more: false,

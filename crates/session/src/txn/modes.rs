@@ -7,8 +7,8 @@ use meridian_kv_api::Reads;
 use meridian_plan::planned::AsOf;
 use meridian_plan::session::{Isolation, TransactionModes};
 
-use crate::block::Transaction;
 use crate::settings::Effective;
+use crate::txn::Txn;
 
 /// Modes of a transaction in force.
 #[derive(Clone, Debug)]
@@ -98,7 +98,7 @@ impl Modes {
     }
 }
 
-impl Transaction {
+impl Txn {
     /// Whether the open transaction may still get these modes.
     ///
     /// # Errors

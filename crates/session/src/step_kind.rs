@@ -1,0 +1,105 @@
+//! Decides which statements become steps of the journal.
+
+use meridian_plan::ddl::CopyDirection;
+use meridian_plan::session::SessionStatement;
+use meridian_plan::{PlannedStatement, StatementPlan};
+
+use crate::cache::CachedPlan;
+use crate::session::Session;
+use crate::txn::journal::Lost;
+
+/// What a statement means for the journal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    /// A step.
+    Step,
+    /// Begins or ends the transaction, or leaves it alone, or (EXECUTE) runs another statement that is the step.
+    NoStep,
+    /// Nothing that could be done twice.
+    Once(Lost),
+}
+
+impl Kind {
+    pub(crate) fn of(planned: &PlannedStatement) -> Kind {
+        match &planned.plan {
+            StatementPlan::Query(_) if planned.changes_cluster() => Kind::Once(Lost::ClusterChange),
+            _ if planned.locks_for_session => Kind::Once(Lost::SessionLock),
+            StatementPlan::Query(_)
+            | StatementPlan::PointSelect(_)
+            | StatementPlan::PointUpdate(_)
+            | StatementPlan::PointDelete(_)
+            | StatementPlan::PointInsert(_)
+            | StatementPlan::Explain(_) => Kind::Step,
+            // Unless it is a part of the open transaction, which the session knows.
+            StatementPlan::Ddl(_) => Kind::Once(Lost::SchemaChange),
+            StatementPlan::Session(s) => Kind::of_control(s),
+        }
+    }
+
+    fn of_control(statement: &SessionStatement) -> Kind {
+        match statement {
+            SessionStatement::Declare { query, .. } if query.locks_for_session => {
+                Kind::Once(Lost::SessionLock)
+            }
+            SessionStatement::Savepoint(_)
+            | SessionStatement::Release(_)
+            | SessionStatement::RollbackTo(_)
+            | SessionStatement::SetTransaction(_)
+            | SessionStatement::SetSessionCharacteristics(_)
+            | SessionStatement::SetConstraints { .. }
+            | SessionStatement::Set { .. }
+            | SessionStatement::Reset(_)
+            | SessionStatement::Show(_)
+            | SessionStatement::ShowCluster(_)
+            | SessionStatement::ShowAll
+            | SessionStatement::Declare { .. }
+            | SessionStatement::Fetch { .. }
+            | SessionStatement::Close(_)
+            | SessionStatement::Copy(_)
+            | SessionStatement::Do { .. }
+            | SessionStatement::Call { .. }
+            | SessionStatement::Listen(_)
+            | SessionStatement::Notify { .. }
+            | SessionStatement::LockTable { .. } => Kind::Step,
+            SessionStatement::Empty
+            | SessionStatement::Subscription(_)
+            | SessionStatement::Backup(_)
+            | SessionStatement::Begin(_)
+            | SessionStatement::Commit { .. }
+            | SessionStatement::Rollback { .. }
+            | SessionStatement::SetCluster { .. }
+            | SessionStatement::Prepare { .. }
+            | SessionStatement::Execute { .. }
+            | SessionStatement::Deallocate(_)
+            | SessionStatement::Discard(_)
+            | SessionStatement::Maintenance { .. }
+            | SessionStatement::Job { .. } => Kind::NoStep,
+        }
+    }
+}
+
+impl Session {
+    /// What a statement means for the journal of the open transaction. A schema change that is a part of the transaction is a step
+    /// like others.
+    pub(crate) fn kind(&self, plan: &CachedPlan) -> Kind {
+        let includes = |ddl| self.transaction.as_ref().is_some_and(|t| t.includes(ddl));
+        match &plan.planned.plan {
+            StatementPlan::Ddl(ddl) if plan.defer.is_none() && includes(ddl) => Kind::Step,
+            // BEGIN in a block changes its modes.
+            StatementPlan::Session(s) if matches!(**s, SessionStatement::Begin(_)) => {
+                let is_block = self.transaction.as_ref().is_some_and(|t| t.is_explicit);
+                if is_block { Kind::Step } else { Kind::NoStep }
+            }
+            _ => Kind::of(&plan.planned),
+        }
+    }
+}
+
+/// Whether a statement is COPY FROM STDIN.
+pub(crate) fn copies_in(planned: &PlannedStatement) -> bool {
+    let StatementPlan::Session(statement) = &planned.plan else { return false };
+    match &**statement {
+        SessionStatement::Copy(copy) => matches!(copy.direction, CopyDirection::From { .. }),
+        _ => false,
+    }
+}
