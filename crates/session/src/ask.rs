@@ -13,6 +13,7 @@ use meridian_datum::{Batch, Datum, EvalContext, SqlError, lookup_function};
 use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, SessionParams, Severity, SinkClosed};
 use crate::factory::SessionFactory;
 use crate::roles::Login;
+use crate::session::Origin;
 
 /// Any database has the tables that are asked.
 const DATABASE: &str = "defaultdb";
@@ -38,7 +39,7 @@ impl SessionFactory {
         let params = SessionParams { user: ROOT.to_owned(), database, ..SessionParams::default() };
         let login = Login { is_unlisted: false, settings: Vec::new() };
         let mut session = self.open_as(params, login)?;
-        session.is_own = true;
+        session.origin = Origin::Node;
         self.shared.sessions.lock().remove(&session.id());
         let mut sink = JsonSink::default();
         let asked = session.simple_query(query, &mut sink).await;

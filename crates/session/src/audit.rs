@@ -83,7 +83,7 @@ impl Session {
         result: &Result<T, SqlError>,
     ) {
         let audited = self.shared.server.cluster.audited();
-        if audited == 0 || self.is_own || result.as_ref().is_err_and(is_retry) {
+        if audited == 0 || self.origin.is_node() || result.as_ref().is_err_and(is_retry) {
             return;
         }
         let Some(class) = class_of(planned).filter(|class| audited & *class as u8 != 0) else { return };
@@ -99,7 +99,7 @@ impl Session {
         tracing::info!(
             target: AUDIT,
             class = name,
-            user = &*self.user,
+            user = &*self.identity.user,
             role = &*role,
             database = &*self.database,
             client,

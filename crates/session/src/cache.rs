@@ -294,6 +294,8 @@ pub(crate) enum Template {
 pub(crate) struct PlanCache {
     entries: HashMap<PlanKey, Entry>,
     clock: u64,
+    /// Counts changes of the settings. It is part of the key, so plans made under other settings are not found.
+    pub(crate) settings_generation: u64,
     /// Templates without a plan, and whether they are unfit.
     templates: HashMap<Arc<str>, bool>,
 }
@@ -304,11 +306,10 @@ impl PlanCache {
         &mut self,
         text: &Arc<str>,
         types: &[DataType],
-        settings: u64,
         catalog: &CatalogSnapshot,
         private: Option<&Arc<CatalogSnapshot>>,
     ) -> Option<(Arc<ParsedStatement>, Arc<CachedPlan>)> {
-        let key = PlanKey { text: text.clone(), types: types.to_vec(), settings };
+        let key = PlanKey { text: text.clone(), types: types.to_vec(), settings: self.settings_generation };
         let entry = self.entries.get_mut(&key)?;
         if !entry.plan.is_current(catalog, private) {
             self.entries.remove(&key);
@@ -324,7 +325,6 @@ impl PlanCache {
         &mut self,
         text: &Arc<str>,
         types: &[DataType],
-        settings: u64,
         parsed: Arc<ParsedStatement>,
         plan: Arc<CachedPlan>,
     ) {
@@ -339,7 +339,7 @@ impl PlanCache {
             self.entries.retain(|_, e| e.used > threshold);
         }
         self.clock += 1;
-        let key = PlanKey { text: text.clone(), types: types.to_vec(), settings };
+        let key = PlanKey { text: text.clone(), types: types.to_vec(), settings: self.settings_generation };
         self.entries.insert(key, Entry { parsed, plan, used: self.clock });
     }
 

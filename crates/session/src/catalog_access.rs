@@ -69,6 +69,38 @@ impl Guarded {
     }
 }
 
+/// The catalog for reads of the past.
+#[derive(Default)]
+pub(crate) struct PastCatalog {
+    /// `Some` while the current statement reads the past.
+    pub(crate) current: Option<Past>,
+    /// The catalog of the last such read. Reusing it keeps cached plans valid.
+    last_guarded: Option<Guarded>,
+}
+
+impl PastCatalog {
+    fn enter(&mut self, at: Timestamp, catalog: Arc<CatalogSnapshot>, present: &CatalogSnapshot) {
+        let guarded = Guarded::new(&catalog, present, Outdated::Past, self.last_guarded.take());
+        self.last_guarded = Some(guarded.clone());
+        self.current = Some(Past { at, catalog, guarded });
+    }
+
+    /// Says in an error about a name that the schema is one of the past, which may not have had it.
+    pub(crate) fn annotate(&self, error: SqlError) -> SqlError {
+        let is_name = matches!(
+            error.state,
+            SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN | SqlState::INVALID_SCHEMA_NAME
+        );
+        match &self.current {
+            Some(past) if is_name && error.detail.is_none() => {
+                let at = timestamp_text(past.at);
+                error.with_detail(format!("The statement reads the past, with the schema of {at}."))
+            }
+            _ => error,
+        }
+    }
+}
+
 impl Lease {
     pub(crate) fn new(guard: CatalogGuard) -> Self {
         Lease { guard, private: None, guarded: None, used: SmallVec::new() }
@@ -134,11 +166,10 @@ impl Session {
                     Outdated::Transaction,
                     lease.guarded.take(),
                 ));
-                self.follow_roles(present.shared_roles());
+                self.identity.follow_roles(present.shared_roles(), &self.settings);
             } else {
                 lease.guarded = None;
-                let roles = lease.guard.snapshot().shared_roles().clone();
-                self.follow_roles(&roles);
+                self.identity.follow_roles(lease.guard.snapshot().shared_roles(), &self.settings);
             }
             return Ok(());
         }
@@ -146,30 +177,28 @@ impl Session {
             Ok(Some(guard)) => guard,
             _ => Box::pin(self.cancel.guard(catalog.acquire())).await?.map_err(sql_error)?,
         };
-        let changed =
-            Some(guard.snapshot().shared_roles()).filter(|roles| !Arc::ptr_eq(roles, &self.roles)).cloned();
+        self.identity.follow_roles(guard.snapshot().shared_roles(), &self.settings);
         t.lease = Some(Lease::new(guard));
-        changed.iter().for_each(|roles| self.follow_roles(roles));
         Ok(())
     }
 
     /// Makes the catalog of its moment ready for a statement that reads the past.
     pub(crate) async fn load_past_catalog(&mut self, parsed: &ParsedStatement) -> Result<(), SqlError> {
         if parsed.is_about_backups() {
-            self.past = None;
+            self.past.current = None;
             return Ok(());
         }
         let begun = self.transaction.as_ref().filter(|t| t.kv.is_some() && !t.kv_is_spent);
-        if let (Some(t), Some(past)) = (begun, &self.past) {
+        if let (Some(t), Some(past)) = (begun, &self.past.current) {
             // The transaction reads at one moment, which its first statement has chosen.
             if t.kv_read_only
                 && t.kv.as_ref().is_some_and(|kv| kv.read_timestamp().is_none_or(|r| r == past.at))
             {
-                self.enter_past(past.at, past.catalog.clone());
+                self.past.enter(past.at, past.catalog.clone(), &self.shared.catalog.latest());
                 return Ok(());
             }
         }
-        self.past = None;
+        self.past.current = None;
         let of_block = self.transaction.as_ref().and_then(|t| t.modes.as_of);
         let said = if parsed.has_as_of() { parsed.as_of(&self.eval_context())? } else { None };
         let moment = match said.or(of_block) {
@@ -185,21 +214,15 @@ impl Session {
         };
         let catalog = Box::pin(self.cancel.guard(self.shared.catalog.at(moment))).await?;
         let catalog = catalog.map_err(|e| e.into_sql(sql_error))?;
-        self.enter_past(moment, catalog);
+        self.past.enter(moment, catalog, &self.shared.catalog.latest());
         Ok(())
-    }
-
-    fn enter_past(&mut self, at: Timestamp, catalog: Arc<CatalogSnapshot>) {
-        let guarded =
-            Guarded::new(&catalog, &self.shared.catalog.latest(), Outdated::Past, self.last_guarded.take());
-        self.last_guarded = Some(guarded.clone());
-        self.past = Some(Past { at, catalog, guarded });
     }
 
     /// Whether statements are planned on an older catalog under newer privileges, which no other session has.
     pub(crate) fn is_guarded(&self) -> bool {
         let of_lease = || self.transaction.as_ref()?.lease.as_ref()?.guarded.as_ref();
         self.past
+            .current
             .as_ref()
             .map(|past| &past.guarded)
             .or_else(of_lease)
@@ -223,7 +246,7 @@ impl Session {
     /// The catalog that a statement is planned on at this moment. Outside a transaction it may be a little old; what
     /// runs is planned on what its transaction has leased.
     pub(crate) fn snapshot(&self) -> Arc<CatalogSnapshot> {
-        if let Some(past) = &self.past {
+        if let Some(past) = &self.past.current {
             return past.guarded.catalog.as_ref().unwrap_or(&past.catalog).clone();
         }
         match self.transaction.as_ref().and_then(|t| t.lease.as_ref()) {
@@ -237,24 +260,10 @@ impl Session {
         }
     }
 
-    /// Says in an error about a name that the schema is one of the past, which may not have had it.
-    pub(crate) fn of_its_time(&self, error: SqlError) -> SqlError {
-        let is_name = matches!(
-            error.state,
-            SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN | SqlState::INVALID_SCHEMA_NAME
-        );
-        match &self.past {
-            Some(past) if is_name && error.detail.is_none() => {
-                let at = timestamp_text(past.at);
-                error.with_detail(format!("The statement reads the past, with the schema of {at}."))
-            }
-            _ => error,
-        }
-    }
-
     /// Refuses rows that were read at a timestamp for which they were not planned. Nothing of them has been sent.
     pub(crate) fn check_read(&self) -> Result<(), SqlError> {
-        let Some(t) = self.transaction.as_ref().filter(|t| t.kv_read_only && self.past.is_none()) else {
+        let Some(t) = self.transaction.as_ref().filter(|t| t.kv_read_only && self.past.current.is_none())
+        else {
             return Ok(());
         };
         let (Some(lease), Some(at)) = (&t.lease, t.kv.as_ref().and_then(|kv| kv.read_timestamp())) else {

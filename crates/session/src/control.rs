@@ -12,8 +12,6 @@ use meridian_kv_api::{LockWait, Locking, Newer, ReadLock};
 use meridian_plan::session::{Discard, Listening, SessionStatement, TransactionModes};
 use meridian_types::Timestamp;
 
-pub(crate) use prepared::{duplicate_statement, unknown_statement};
-
 use crate::api::{CommandTag, Flow, ResultSink, RowDescription, Severity};
 use crate::session::Session;
 use crate::txn::modes::{Modes, isolation_name, isolation_of};
@@ -225,12 +223,12 @@ impl Session {
         let lower = name.to_ascii_lowercase();
         Ok(match lower.as_str() {
             "commit_timestamp" | "spanner.commit_timestamp" => {
-                self.commit_timestamp.map_or_else(String::new, timestamp_text)
+                self.last_timestamps.commit.map_or_else(String::new, timestamp_text)
             }
             "read_timestamp" | "spanner.read_timestamp" => {
                 let open =
                     self.transaction.as_ref().and_then(|t| t.kv.as_ref()).and_then(|kv| kv.read_timestamp());
-                open.or(self.read_timestamp).map_or_else(String::new, timestamp_text)
+                open.or(self.last_timestamps.read).map_or_else(String::new, timestamp_text)
             }
             _ => self.settings.lock().show(name)?.1.to_string(),
         })
@@ -422,7 +420,7 @@ impl Session {
             Discard::All => {
                 self.sequences.discard();
                 self.portals.clear();
-                self.statements.clear();
+                self.statements.by_name.clear();
                 self.note_prepared();
                 self.plans.clear();
                 self.discard_temporary();

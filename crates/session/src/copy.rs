@@ -12,7 +12,8 @@ use crate::api::{CommandTag, Flow, ResultSink};
 use crate::session::Session;
 use crate::txn::copied::Copied;
 use crate::txn::digest::Digesting;
-use crate::txn::journal::{Action, Call, Ending, Lost, Seed, Step};
+use crate::txn::journal::{Action, Call, Ending, Lost, Step};
+use crate::volatile::Seed;
 
 /// A copy under way, as it would be made again.
 pub(crate) struct KeptCopy {

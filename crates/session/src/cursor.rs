@@ -22,10 +22,11 @@ use crate::api::{CommandTag, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
 use crate::control::only_in_block;
 use crate::execute::drain;
-use crate::extended::{Prepared, cannot_be_run, duplicate_portal};
+use crate::extended::{cannot_be_run, duplicate_portal};
 use crate::factory::CursorInfo;
 use crate::portal::{Hold, Portal, PortalState, Running, Source};
 use crate::session::Session;
+use crate::statements::Prepared;
 use crate::txn::journal::is_transient;
 
 /// A cursor without SCROLL can go back until it has passed so many bytes of rows.

@@ -32,7 +32,7 @@ impl Session {
                 return Err(in_use(&database.name, others.len()));
             }
             if force {
-                let caller = &self.authority(&role, &catalog).authority;
+                let caller = &self.identity.authority(&role, &catalog, &self.database).authority;
                 others
                     .iter()
                     .try_for_each(|other| check_may_signal(caller, &catalog, other, Signal::Terminate))?;

@@ -14,7 +14,7 @@ use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
 use crate::api::{CommandTag, ResultSink, RowDescription, Severity};
 use crate::cache::{CachedPlan, Defer};
 use crate::control::not_in_block;
-use crate::session::Session;
+use crate::session::{Origin, Session};
 use crate::transaction::read_only_violation;
 use crate::txn::Txn;
 
@@ -44,6 +44,10 @@ impl Session {
     /// What schema changes need of the node.
     pub(crate) fn ddl_services(&self) -> DdlServices {
         let effective = self.settings.lock().effective().clone();
+        let (statement_job, activate_at) = match &self.origin {
+            Origin::Job { job, activate_at } => (Some(job.clone()), *activate_at),
+            Origin::Client | Origin::Node => (None, None),
+        };
         DdlServices {
             kv: self.shared.kv.clone(),
             cluster: self.shared.cluster.clone(),
@@ -55,7 +59,7 @@ impl Session {
             time_zone: effective.time_zone.clone(),
             date_style: effective.date_style,
             now: self.now(),
-            random: self.seed.unwrap_or_else(|| self.new_seed()).random,
+            random: self.volatile.seed(self.clock.started).random,
             memory: self.shared.memory_limits(&effective),
             pace: self.shared.server.cluster.pace(),
             statement_text: "".into(),
@@ -68,8 +72,8 @@ impl Session {
                 date_style: self.show_setting("datestyle"),
             },
             notices: None,
-            statement_job: self.statement_job.clone(),
-            activate_at: self.activate_at,
+            statement_job,
+            activate_at,
             planned_on: None,
             temporary: self.temporary.as_ref().map(|temporary| temporary.objects.clone()),
         }

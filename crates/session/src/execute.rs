@@ -251,7 +251,7 @@ impl Session {
     /// Sends a command tag, which is taken back when the commit that follows it fails.
     pub(crate) fn complete(&mut self, sink: &mut dyn ResultSink, tag: CommandTag) {
         self.send_warnings(sink);
-        self.row_count = tag.rows();
+        self.clock.row_count = tag.rows();
         let start = sink.position();
         sink.complete(tag);
         self.last_tag = Some((start, sink.position()));

@@ -8,55 +8,16 @@ use meridian_datum::{
 use meridian_exec::is_retry;
 use meridian_plan::planned::CommandTag as Tag;
 use meridian_plan::{ParsedStatement, StatementPlan};
-use parking_lot::Mutex;
 
 use crate::api::{BindParams, CommandTag, Flow, Format, ResultSink, RowDescription, StatementDescription};
 use crate::cache::CachedPlan;
-use crate::control::{duplicate_statement, unknown_statement};
 use crate::cursor::source_of;
 use crate::execute::command_tag;
 use crate::pipeline::Replay;
 use crate::portal::{Portal, PortalState, Running};
 use crate::session::Session;
+use crate::statements::{Prepared, duplicate_statement};
 use crate::txn::in_failed_transaction;
-
-/// A prepared statement.
-pub(crate) struct Prepared {
-    text: Arc<str>,
-    /// `None` for an empty query string.
-    pub(crate) parsed: Option<Arc<ParsedStatement>>,
-    /// Types as the client declared them; unknown ones are inferred.
-    declared: Vec<DataType>,
-    /// The latest plan.
-    pub(crate) plan: Mutex<Arc<CachedPlan>>,
-    /// Made by PREPARE rather than by Parse.
-    pub(crate) from_sql: bool,
-    /// When, in microseconds of the PostgreSQL epoch.
-    pub(crate) created: i64,
-}
-
-impl Prepared {
-    pub(crate) fn new(
-        text: Arc<str>,
-        parsed: Option<Arc<ParsedStatement>>,
-        declared: Vec<DataType>,
-        plan: Arc<CachedPlan>,
-        from_sql: bool,
-        created: i64,
-    ) -> Self {
-        Prepared { text, parsed, declared, plan: Mutex::new(plan), from_sql, created }
-    }
-
-    /// Whether its names are looked for when it runs, as those of schema changes are.
-    fn is_late(&self) -> bool {
-        self.plan.lock().is_late
-    }
-
-    /// Its text, for `pg_prepared_statements`.
-    pub(crate) fn text(&self) -> &Arc<str> {
-        &self.text
-    }
-}
 
 fn cannot_insert_several() -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "cannot insert multiple commands into a prepared statement")
@@ -93,8 +54,8 @@ impl Session {
 
     async fn parse_inner(&mut self, name: &str, text: Arc<str>, param_oids: &[u32]) -> Result<(), SqlError> {
         if name.is_empty() {
-            self.statements.remove("");
-        } else if self.statements.contains_key(name) {
+            self.statements.by_name.remove("");
+        } else if self.statements.by_name.contains_key(name) {
             return Err(duplicate_statement(name));
         } else {
             self.check_held()?;
@@ -125,7 +86,7 @@ impl Session {
         };
         self.check_failed(&plan.planned)?;
         let prepared = Prepared::new(text, parsed, declared, plan, false, self.now());
-        self.statements.insert(name.to_owned(), Arc::new(prepared));
+        self.statements.by_name.insert(name.to_owned(), Arc::new(prepared));
         if !name.is_empty() {
             self.note_prepared();
         }
@@ -137,10 +98,6 @@ impl Session {
         parsed.is_planned_late()
             && !parsed.is_scheduled()
             && !self.settings.lock().effective().defers_schema_changes
-    }
-
-    pub(crate) fn find_statement(&self, name: &str) -> Result<Arc<Prepared>, SqlError> {
-        self.statements.get(name).cloned().ok_or_else(|| unknown_statement(name))
     }
 
     /// The plan of a prepared statement, made anew where the catalog has changed.
@@ -159,7 +116,7 @@ impl Session {
     /// # Errors
     /// 26000 for an unknown name.
     pub fn describe_statement(&mut self, name: &str) -> Result<StatementDescription, SqlError> {
-        let prepared = self.find_statement(name)?;
+        let prepared = self.statements.find(name)?;
         let plan = prepared.plan.lock().clone();
         Ok(StatementDescription {
             parameters: plan.planned.param_types.clone().into(),
@@ -190,7 +147,7 @@ impl Session {
         if self.transaction.is_some() {
             return None;
         }
-        self.past = None;
+        self.past.current = None;
         let plan = prepared.plan.lock().clone();
         (self.is_current(&plan) && !plan.planned.param_types.iter().any(DataType::is_oid_like))
             .then_some(plan)
@@ -202,7 +159,7 @@ impl Session {
         statement: &str,
         bind: BindParams<'_>,
     ) -> Result<(), SqlError> {
-        let prepared = self.find_statement(statement)?;
+        let prepared = self.statements.find(statement)?;
         let known = self.plan_without_lease(&prepared);
         if known.is_none() {
             self.fresh_catalog().await?;
@@ -222,7 +179,7 @@ impl Session {
         if let Some(parsed) = &prepared.parsed {
             self.load_past_catalog(parsed).await?;
         }
-        let plan = match known.filter(|_| self.past.is_none()) {
+        let plan = match known.filter(|_| self.past.current.is_none()) {
             Some(plan) => plan,
             None if prepared.is_late() => prepared.plan.lock().clone(),
             None => self.current_plan(&prepared)?,
@@ -310,7 +267,7 @@ impl Session {
     /// Close of a statement; an unknown name is no error. Portals made from it stay, as in PostgreSQL, whatever its manual
     /// says of the message.
     pub fn close_statement(&mut self, name: &str) {
-        if self.statements.remove(name).is_some() && !name.is_empty() {
+        if self.statements.by_name.remove(name).is_some() && !name.is_empty() {
             self.note_prepared();
         }
     }
@@ -353,8 +310,8 @@ impl Session {
             // The failed block may have had it.
             return Err(if self.is_failed() { in_failed_transaction() } else { unknown_portal(name) });
         };
-        self.watch_execute(&portal.prepared.text);
-        self.begin_statement(portal.prepared.text.clone());
+        self.watch_execute(portal.prepared.text());
+        self.begin_statement(portal.prepared.text().clone());
         if !matches!(portal.state, PortalState::New) && self.is_failed() && !portal.outlives() {
             self.portals.insert(name, portal);
             return Err(in_failed_transaction());
@@ -384,11 +341,11 @@ impl Session {
             self.replay = None;
         }
         let (plan, begins) = (portal.plan.clone(), matches!(portal.state, PortalState::New));
-        let begun = self.begin_measuring();
+        let begun = self.clock.begin_run();
         let result = Box::pin(self.fetch_journaled(name, portal, max_rows, sink)).await;
         if let Some(shape) = &plan.shape {
-            let took = self.end_measuring(begun, shape);
-            shape.note(&result, begins, self.row_count, took);
+            let took = self.clock.end_run(begun, shape, self.transaction.as_ref());
+            shape.note(&result, begins, self.clock.row_count, took);
         }
         if begins {
             self.audit(&plan.planned, || plan.text(), &result);
@@ -414,14 +371,14 @@ impl Session {
             params: kept,
             rows: portal.rows.clone(),
             declared: portal.prepared.declared.clone(),
-            seed: self.new_seed(),
+            seed: self.volatile.new_seed(self.clock.started),
             drawn: Vec::new(),
             start,
             end: start,
         });
-        self.seed = replay.as_ref().map(|r| r.seed);
+        self.volatile.pinned = replay.as_ref().map(|r| r.seed);
         let mut result = self.run_plan(&portal.plan, params, portal.rows.clone(), false, sink).await;
-        self.seed = None;
+        self.volatile.pinned = None;
         if let Some(r) = &mut replay {
             r.drawn = self.sequences.drawn();
         }
@@ -494,7 +451,7 @@ impl Session {
                 sink.batch(&rows, &running.give(&given), &running.statement.eval)?;
                 running.pending = Some(batch.slice(left..batch.len()));
                 running.passed += left as u64;
-                self.row_count = sent + left as u64;
+                self.clock.row_count = sent + left as u64;
                 self.send_warnings(sink);
                 sink.suspended();
                 return Ok(());
@@ -505,7 +462,7 @@ impl Session {
             sink.batch(&rows, &running.give(&batch), &running.statement.eval)?;
             self.drain(sink).await?;
             if left == 0 {
-                self.row_count = sent;
+                self.clock.row_count = sent;
                 // PostgreSQL does not look ahead: the portal is suspended even when no row is left.
                 self.send_warnings(sink);
                 sink.suspended();
@@ -527,7 +484,7 @@ impl Session {
     /// # Errors
     /// A commit that failed; its statement has been run again as often as it made sense.
     pub async fn sync(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
-        self.resume_watch();
+        self.clock.resume_watch();
         let replay = self.replay.take().filter(|r| sink.position() == r.end);
         // The time that the client took to send Sync is not the commit's.
         self.start_timeout();

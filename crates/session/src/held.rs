@@ -1,13 +1,30 @@
 //! The memory that a session keeps between statements, on the account of its node.
 
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
 
 use meridian_datum::SqlError;
+use meridian_exec::{CancelHandle, Holding, Supervisor};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
 
+use crate::factory::Shared;
 use crate::session::Session;
 use crate::temporary::Temporaries;
+
+/// A session's two accounts with the node's memory.
+pub(crate) struct SessionMemory {
+    /// Counts the allocations of the running request.
+    pub(crate) supervisor: Arc<Supervisor>,
+    /// The bytes kept between statements: see [`Session::note_held`].
+    held: Holding,
+}
+
+impl SessionMemory {
+    pub(crate) fn new(shared: &Shared, cancel: CancelHandle) -> Self {
+        let node = &shared.server.memory;
+        SessionMemory { supervisor: Supervisor::new(cancel, node.clone()), held: node.holding() }
+    }
+}
 
 impl Session {
     /// Counts pending writes, the journal, temporary tables, prepared statements and portals. Returns their size.
@@ -18,8 +35,8 @@ impl Session {
             .map_or(0, |t| t.journal.held_bytes() + t.kv.as_ref().map_or(0, |kv| kv.held_bytes()));
         let portals: usize = self.portals.all().map(|(_, portal)| portal.held_bytes()).sum();
         let temporary = self.temporary.as_ref().map_or(0, Temporaries::bytes);
-        let bytes = transaction + portals + temporary + self.prepared_bytes.load(Ordering::Relaxed);
-        self.held.set(bytes);
+        let bytes = transaction + portals + temporary + self.statements.bytes();
+        self.memory.held.set(bytes);
         bytes
     }
 
@@ -49,6 +66,6 @@ impl Session {
         if keeps_more {
             self.check_held()?;
         }
-        self.supervisor.check_session()
+        self.memory.supervisor.check_session()
     }
 }

@@ -18,6 +18,7 @@ use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, SessionPara
 use crate::factory::{SessionFactory, SessionInfo};
 use crate::roles::Login;
 use crate::sequences::SessionSequences;
+use crate::session::Origin;
 use crate::session::Session;
 use crate::settings::Settings;
 use crate::view::View;
@@ -116,8 +117,7 @@ impl SessionFactory {
         };
         let (statement, activate_at) = (job.statement.clone(), job.start_at);
         let open = Arc::new(Mutex::new(Some(job)));
-        session.statement_job = Some(open.clone());
-        session.activate_at = activate_at;
+        session.origin = Origin::Job { job: open.clone(), activate_at };
         let cancel = session.cancel_handle();
         let mut sink = NoSink::default();
         let ran = {

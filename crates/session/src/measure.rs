@@ -1,35 +1,76 @@
 //! Where the session reads the clock to tell the parts of a statement's latency, and what it says that it waits for.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use meridian_datum::SqlError;
 use meridian_kv_api::{Awaited, KvTxn};
 use meridian_types::Timestamp;
+use parking_lot::Mutex;
 
 use crate::api::ResultSink;
 use crate::session::Session;
 use crate::statistics::{Shape, Took};
+use crate::txn::Txn;
+use crate::watch::Watch;
 
-impl Session {
-    /// A statement begins to run, or goes on.
-    pub(crate) fn begin_measuring(&mut self) -> Instant {
+/// Times the current statement, for the statement statistics, the slow log and traces.
+#[derive(Default)]
+pub(crate) struct StatementClock {
+    /// Arrival of the current request, in microseconds of the PostgreSQL epoch: `statement_timestamp()`.
+    pub(crate) started: i64,
+    /// Nanoseconds spent parsing the statement that is planned next.
+    parsing: AtomicU64,
+    /// Time spent waiting for the client to take rows.
+    sending: Duration,
+    /// Rows that the statement has sent or written.
+    pub(crate) row_count: u64,
+    /// Statistics entry of the last statement; its commit time is added there.
+    pub(crate) last_shape: Option<Arc<Shape>>,
+    /// `Some` if the statement is traced or may be logged as slow.
+    pub(crate) watch: Mutex<Option<Box<Watch>>>,
+    /// Text and trace context of the last traced Parse, until that statement is executed.
+    pub(crate) parsed_trace: Option<(Arc<str>, meridian_trace::Context)>,
+}
+
+impl StatementClock {
+    pub(crate) fn new(started: i64) -> Self {
+        StatementClock { started, ..Self::default() }
+    }
+
+    pub(crate) fn note_parse(&self, took: Duration) {
+        self.parsing.store(took.as_nanos() as u64, Ordering::Relaxed);
+    }
+
+    /// Records the planning time, together with the parsing time that preceded it.
+    pub(crate) fn note_plan(&self, took: Duration, shape: Option<&Shape>) {
+        let parsing = Duration::from_nanos(self.parsing.swap(0, Ordering::Relaxed));
+        self.watch_plan(parsing + took);
+        if let Some(shape) = shape {
+            shape.note_plan(parsing, took);
+        }
+    }
+
+    /// Starts timing an execution, or one fetch from a portal.
+    pub(crate) fn begin_run(&mut self) -> Instant {
         self.row_count = 0;
         self.last_shape = None;
-        self.sending = std::time::Duration::ZERO;
+        self.sending = Duration::ZERO;
         Instant::now()
     }
 
-    /// It has run. Its commit, if that comes next, is counted with it.
-    pub(crate) fn end_measuring(&mut self, begun: Instant, shape: &Arc<Shape>) -> Took {
-        let transaction = self.transaction.as_ref();
-        let waits = transaction.and_then(|t| t.kv.as_ref()).map(|kv| kv.take_waits()).unwrap_or_default();
+    /// Stops timing an execution. An implicit commit that follows is counted under the same `shape`.
+    pub(crate) fn end_run(&mut self, begun: Instant, shape: &Arc<Shape>, txn: Option<&Txn>) -> Took {
+        let waits = txn.and_then(|t| t.kv.as_ref()).map(|kv| kv.take_waits()).unwrap_or_default();
         self.last_shape = Some(shape.clone());
         let took = Took { whole: begun.elapsed(), locks: waits.locks, send: self.sending };
         self.watch_run(took);
         took
     }
+}
 
+impl Session {
     /// Commits the store's transaction.
     pub(crate) async fn commit_measured(&mut self, kv: &dyn KvTxn) -> Result<Option<Timestamp>, SqlError> {
         let is_block = self.transaction.as_ref().is_some_and(|t| t.is_explicit);
@@ -38,10 +79,10 @@ impl Session {
         let committed = self.commit_planned(kv).await;
         self.info.lock().awaits = Awaited::Nothing;
         let (took, waits) = (begun.elapsed(), kv.take_waits());
-        self.watch_commit(took, waits);
+        self.clock.watch_commit(took, waits);
         if is_block {
             self.shared.statistics.commit().note_block(&committed, took, waits);
-        } else if let Some(shape) = self.last_shape.take()
+        } else if let Some(shape) = self.clock.last_shape.take()
             && committed.is_ok()
         {
             shape.note_commit(took, waits);
@@ -58,7 +99,7 @@ impl Session {
         self.info.lock().awaits = Awaited::Client;
         let sent = crate::execute::drain(sink).await;
         self.info.lock().awaits = Awaited::Nothing;
-        self.sending += begun.elapsed();
+        self.clock.sending += begun.elapsed();
         sent
     }
 }

@@ -24,7 +24,8 @@ use crate::session::Session;
 use crate::step_kind::Kind;
 use crate::transaction::ATTEMPTS_MAX;
 use crate::txn::digest::digest_of;
-use crate::txn::journal::{Action, Call, Ending, Journal, Lost, Seed, Step};
+use crate::txn::journal::{Action, Call, Ending, Journal, Lost, Step};
+use crate::volatile::Seed;
 
 /// A statement of the implicit transaction that may be run again when its commit conflicts.
 pub(crate) struct Replay {
@@ -73,7 +74,7 @@ impl Session {
             }
             self.shared.retries.note_statement();
             plan.note_retry();
-            self.watch_retry(&error);
+            self.clock.watch_retry(&error);
             let id = self.attempt_id();
             let has_more = self.transaction.as_ref().is_some_and(|t| t.has_more);
             self.roll_back().await;
@@ -89,10 +90,10 @@ impl Session {
             if !plan.is_current(&self.snapshot(), None) {
                 plan = Arc::new(self.plan(&r.parsed, &r.declared)?);
             }
-            self.seed = Some(r.seed);
+            self.volatile.pinned = Some(r.seed);
             self.sequences.begin(r.drawn.clone());
             let result = self.run_plan(&plan, r.params.clone(), r.rows.clone(), false, sink).await;
-            self.seed = None;
+            self.volatile.pinned = None;
             match result {
                 Err(e) if is_retry(&e) => error = e,
                 other => return other,

@@ -10,7 +10,7 @@ use meridian_exec::{Execution, Statement};
 use crate::api::{CommandTag, RowDescription};
 use crate::cache::CachedPlan;
 use crate::cursor::KeyColumns;
-use crate::extended::Prepared;
+use crate::statements::Prepared;
 use crate::step_kind::Kind;
 
 /// Batches that a suspended statement is assumed to hold: the one being fetched, and those that its scan has read ahead.

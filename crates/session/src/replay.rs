@@ -31,12 +31,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::BoxFuture;
-use meridian_datum::{Datum, SecretKey, SqlError, SqlState};
+use meridian_datum::{Datum, SqlError, SqlState};
 use meridian_exec::is_retry;
 use meridian_kv_api::Reads;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
-use rand::Rng;
 
 use crate::api::{CommandTag, Flow, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
@@ -46,7 +45,8 @@ use crate::session::Session;
 use crate::step_kind::{Kind, copies_in};
 use crate::transaction::ATTEMPTS_MAX;
 use crate::txn::digest::Digesting;
-use crate::txn::journal::{Action, Call, Ending, Journal, Lost, Seed, Step};
+use crate::txn::journal::{Action, Call, Ending, Journal, Lost, Step};
+use crate::volatile::Seed;
 
 /// Counts hidden retries. Shared by the sessions of a node.
 #[derive(Debug, Default)]
@@ -90,11 +90,6 @@ impl Session {
     pub(crate) fn retries_transparently(&self) -> bool {
         let is_rest = self.transaction.as_ref().is_some_and(|t| t.follows_commit);
         !is_rest && self.settings.lock().effective().transparent_retries
-    }
-
-    pub(crate) fn new_seed(&self) -> Seed {
-        let mut rng = self.rng.lock();
-        Seed { now: self.statement_started, random: rng.random(), key: SecretKey(rng.random()) }
     }
 
     pub(crate) fn lost(&self) -> Option<Lost> {
@@ -145,15 +140,15 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
         let Some(shape) = &plan.shape else {
-            self.last_shape = None;
+            self.clock.last_shape = None;
             let result = self.run_planned(plan, params, rows, describes, sink).await;
             self.audit(&plan.planned, || plan.text(), &result);
             return result;
         };
-        let begun = self.begin_measuring();
+        let begun = self.clock.begin_run();
         let result = self.run_planned(plan, params, rows, describes, sink).await;
-        let took = self.end_measuring(begun, shape);
-        shape.note(&result, true, self.row_count, took);
+        let took = self.clock.end_run(begun, shape, self.transaction.as_ref());
+        shape.note(&result, true, self.clock.row_count, took);
         self.audit(&plan.planned, || plan.text(), &result);
         result
     }
@@ -218,7 +213,7 @@ impl Session {
         let mut call = Call { plan: plan.clone(), params, rows, describes };
         loop {
             let start = sink.position();
-            let seed = self.new_seed();
+            let seed = self.volatile.new_seed(self.clock.started);
             let mut recording = Digesting::recording(sink);
             self.sequences.begin(drawn);
             let result = self.run_call(&call, seed, &mut recording).await;
@@ -255,10 +250,10 @@ impl Session {
         seed: Seed,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        self.seed = Some(seed);
+        self.volatile.pinned = Some(seed);
         let result =
             self.run_once(&call.plan, call.params.clone(), call.rows.clone(), call.describes, sink).await;
-        self.seed = None;
+        self.volatile.pinned = None;
         result
     }
 
@@ -285,16 +280,16 @@ impl Session {
         let mut drawn = Vec::new();
         loop {
             let start = sink.position();
-            let seed = self.new_seed();
+            let seed = self.volatile.new_seed(self.clock.started);
             let opens = portal.unopened();
             let mut recording = Digesting::recording(sink);
-            self.seed = Some(seed);
+            self.volatile.pinned = Some(seed);
             self.sequences.begin(drawn);
             let mut result = self.fetch(name, &mut portal, max_rows, &mut recording).await;
             if let Err(e) = result {
                 result = Err(self.confirmed(e).await);
             }
-            self.seed = None;
+            self.volatile.pinned = None;
             drawn = self.sequences.drawn();
             let answer = recording.finish(&result);
             match &result {
@@ -364,7 +359,7 @@ impl Session {
                     return Err(conflict);
                 }
                 count(&self.shared.retries.blocks);
-                self.watch_retry(&conflict);
+                self.clock.watch_retry(&conflict);
                 match self.attempt_again(attempts, sink).await {
                     Ok(true) => return Ok(()),
                     Ok(false) => {
@@ -396,7 +391,7 @@ impl Session {
             Ok(()) => self.replay_journal(&journal, sink).await,
             Err(e) => Err(e),
         };
-        self.seed = None;
+        self.volatile.pinned = None;
         self.last_tag = last_tag;
         let mut again = self.portals.split_off(Portal::outlives);
         let mut is_same = matches!(outcome, Ok(true));
@@ -469,7 +464,7 @@ impl Session {
 
     async fn do_steps(&mut self, journal: &Journal, sink: &mut dyn ResultSink) -> Result<bool, SqlError> {
         for step in journal.steps() {
-            self.past = None;
+            self.past.current = None;
             if step.ending == Ending::Interrupted {
                 self.fail_step();
                 continue;
@@ -477,7 +472,7 @@ impl Session {
             self.lease().await?;
             let mut rehearsal = Digesting::rehearsing(sink);
             let result = self.do_step(step, &mut rehearsal).await;
-            self.seed = None;
+            self.volatile.pinned = None;
             let answer = rehearsal.finish(&result);
             let ending = Ending::of(&result);
             if let (Ending::Interrupted, Err(e)) = (ending, result) {
@@ -514,7 +509,7 @@ impl Session {
     }
 
     async fn do_step(&mut self, step: &Step, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
-        self.seed = Some(step.seed);
+        self.volatile.pinned = Some(step.seed);
         self.sequences.begin(step.drawn.clone());
         match &step.action {
             Action::Run(call) => {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use meridian_catalog::{
-    Authority, CatalogSnapshot, DatabaseDesc, Object, ObjectId, Part, Privileges, ROOT, RoleDesc,
+    Authority, CatalogSnapshot, DatabaseDesc, Object, ObjectId, Part, Privileges, ROOT, RoleDesc, Roles,
     permission_denied, settings_in,
 };
 use meridian_datum::{SqlError, SqlState};
@@ -17,11 +17,12 @@ use meridian_kv_api::{Kv, Locking, ReadBound, ReadOnlyOptions};
 use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::Ddl;
 use meridian_plan::role::RoleChange;
+use parking_lot::Mutex;
 
 use crate::api::SessionParams;
 use crate::factory::{SessionFactory, Shared};
 use crate::session::Session;
-use crate::settings::{Effective, Setter};
+use crate::settings::{Effective, Setter, Settings};
 
 /// What the newest row says of a role; `None` where there is no such role.
 ///
@@ -52,6 +53,76 @@ pub(crate) struct Known {
 
 static NUMBERS: AtomicU64 = AtomicU64::new(1);
 
+/// The role that has logged in, and the cached privileges of the current role.
+pub(crate) struct Identity {
+    pub(crate) user: Arc<str>,
+    /// No role of that name existed at login.
+    pub(crate) is_unlisted: bool,
+    /// The catalog's roles at the last statement.
+    roles: Arc<Roles>,
+    /// Role names that the session uses, and that have been dropped or renamed since.
+    lost_roles: Vec<Arc<str>>,
+    authority: Option<Known>,
+}
+
+impl Identity {
+    pub(crate) fn new(user: Arc<str>, is_unlisted: bool, roles: Arc<Roles>) -> Self {
+        Identity { user, is_unlisted, roles, lost_roles: Vec::new(), authority: None }
+    }
+
+    /// What the current role may do. It is worked out anew when the role or the catalog is another.
+    pub(crate) fn authority(
+        &mut self,
+        role: &Arc<str>,
+        catalog: &Arc<CatalogSnapshot>,
+        database: &str,
+    ) -> &Known {
+        let is_known =
+            |known: &Known| std::ptr::eq(known.catalog.as_ptr(), Arc::as_ptr(catalog)) && known.role == *role;
+        if !self.authority.as_ref().is_some_and(is_known) {
+            let is_unlisted = self.is_unlisted && *role == self.user;
+            self.authority = Some(Known {
+                catalog: Arc::downgrade(catalog),
+                role: role.clone(),
+                number: NUMBERS.fetch_add(1, Ordering::Relaxed),
+                authority: Authority::of(catalog, role, database, is_unlisted),
+            });
+        }
+        self.authority.as_ref().expect("it is known by now")
+    }
+
+    /// Notes which names of the session have come to mean another role, or none, since its last statement. Sessions know
+    /// their roles by name, and a new role with an old name must not lend its rights to them.
+    #[inline]
+    pub(crate) fn follow_roles(&mut self, now: &Arc<Roles>, settings: &Mutex<Settings>) {
+        if Arc::ptr_eq(&self.roles, now) {
+            return;
+        }
+        let effective = settings.lock().effective().clone();
+        for name in [&self.user, &effective.session_user, &effective.role] {
+            let id = |roles: &Roles| roles.named(name).map(|role| role.id);
+            if id(&self.roles).is_some_and(|before| id(now) != Some(before))
+                && !self.lost_roles.contains(name)
+            {
+                self.lost_roles.push(name.clone());
+            }
+        }
+        self.roles = now.clone();
+    }
+
+    /// Refuses a session whose user or role was dropped or renamed.
+    fn check_not_dropped(&mut self, settings: &Mutex<Settings>) -> Result<(), SqlError> {
+        if self.lost_roles.is_empty() {
+            return Ok(());
+        }
+        let effective = settings.lock().effective().clone();
+        self.lost_roles.retain(|name| [&self.user, &effective.session_user, &effective.role].contains(&name));
+        let Some(name) = self.lost_roles.first() else { return Ok(()) };
+        let message = format!("permission denied: role \"{name}\" was dropped or renamed");
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint("Connect again."))
+    }
+}
+
 impl Session {
     /// The role whose privileges count.
     pub(crate) fn role(&self) -> Arc<str> {
@@ -64,7 +135,7 @@ impl Session {
         check: impl FnOnce(Setter<'_>) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
         let (catalog, effective) = (self.snapshot(), self.settings.lock().effective().clone());
-        let at_login = Setter::at_login(&catalog, &self.user, self.is_unlisted);
+        let at_login = Setter::at_login(&catalog, &self.identity.user, self.identity.is_unlisted);
         let definer = self.settings.lock().definer();
         check(Setter {
             session_user: &effective.session_user,
@@ -72,22 +143,6 @@ impl Session {
             definer: definer.as_deref(),
             ..at_login
         })
-    }
-
-    /// What the current role may do. It is worked out anew when the role or the catalog is another.
-    pub(crate) fn authority(&mut self, role: &Arc<str>, catalog: &Arc<CatalogSnapshot>) -> &Known {
-        let is_known =
-            |known: &Known| std::ptr::eq(known.catalog.as_ptr(), Arc::as_ptr(catalog)) && known.role == *role;
-        if !self.authority.as_ref().is_some_and(is_known) {
-            let is_unlisted = self.is_unlisted && *role == self.user;
-            self.authority = Some(Known {
-                catalog: Arc::downgrade(catalog),
-                role: role.clone(),
-                number: NUMBERS.fetch_add(1, Ordering::Relaxed),
-                authority: Authority::of(catalog, role, &self.database, is_unlisted),
-            });
-        }
-        self.authority.as_ref().expect("it is known by now")
     }
 
     /// Refuses a statement that the current role may not run. An older catalog has the privileges of the present.
@@ -100,10 +155,9 @@ impl Session {
         if planned.needs.is_empty() {
             return Ok(());
         }
-        self.check_identity()?;
-        let database = self.database.clone();
-        let known = self.authority(role, catalog);
-        planned.needs.check(&known.authority, known.number, catalog, &database)?;
+        self.identity.check_not_dropped(&self.settings)?;
+        let known = self.identity.authority(role, catalog, &self.database);
+        planned.needs.check(&known.authority, known.number, catalog, &self.database)?;
         // A transaction must not outlive the rights that it relies on.
         if !known.authority.is_superuser() {
             let role = ObjectId(known.authority.role.0);
@@ -116,60 +170,36 @@ impl Session {
     /// Whether the current role may do everything.
     pub(crate) fn is_superuser(&self) -> bool {
         let (role, catalog) = (self.role(), self.snapshot());
-        Authority::of(&catalog, &role, &self.database, self.is_unlisted && role == self.user).is_superuser()
+        Authority::of(
+            &catalog,
+            &role,
+            &self.database,
+            self.identity.is_unlisted && role == self.identity.user,
+        )
+        .is_superuser()
     }
 
     /// Keeps what `is_superuser` says true.
     pub(crate) fn note_superuser(&self) {
         let (role, catalog) = (self.role(), self.shared.catalog.latest());
-        let who = Authority::of(&catalog, &role, "", self.is_unlisted && role == self.user);
+        let who = Authority::of(&catalog, &role, "", self.identity.is_unlisted && role == self.identity.user);
         self.settings.lock().note_superuser(who.is_superuser());
     }
 
     /// The search path without schemas that the role may not look into.
     pub(crate) fn open_path(&self, catalog: &CatalogSnapshot, effective: &Effective) -> Vec<String> {
         let role = &*effective.role;
-        let is_unlisted = self.is_unlisted && *role == *self.user;
+        let is_unlisted = self.identity.is_unlisted && *role == *self.identity.user;
         let who = Authority::of(catalog, role, &self.database, is_unlisted);
         who.open_path(catalog, &self.database, role, effective.search_path.clone())
-    }
-
-    /// Notes which names of the session have come to mean another role, or none, since its last statement. Sessions know
-    /// their roles by name, and a new role with an old name must not lend its rights to them.
-    pub(crate) fn follow_roles(&mut self, now: &Arc<meridian_catalog::Roles>) {
-        if Arc::ptr_eq(&self.roles, now) {
-            return;
-        }
-        let effective = self.settings.lock().effective().clone();
-        for name in [&self.user, &effective.session_user, &effective.role] {
-            let id = |roles: &meridian_catalog::Roles| roles.named(name).map(|role| role.id);
-            if id(&self.roles).is_some_and(|before| id(now) != Some(before))
-                && !self.lost_roles.contains(name)
-            {
-                self.lost_roles.push(name.clone());
-            }
-        }
-        self.roles = now.clone();
-    }
-
-    /// Refuses a session whose user or role was dropped or renamed.
-    fn check_identity(&mut self) -> Result<(), SqlError> {
-        if self.lost_roles.is_empty() {
-            return Ok(());
-        }
-        let effective = self.settings.lock().effective().clone();
-        self.lost_roles.retain(|name| [&self.user, &effective.session_user, &effective.role].contains(&name));
-        let Some(name) = self.lost_roles.first() else { return Ok(()) };
-        let message = format!("permission denied: role \"{name}\" was dropped or renamed");
-        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint("Connect again."))
     }
 
     /// Refuses schema changes of a role that was dropped: the planner takes a name without a role for one that was let in.
     pub(crate) fn check_role_is_there(&mut self) -> Result<(), SqlError> {
         let role = self.role();
-        let is_let_in = self.is_unlisted && role == self.user;
+        let is_let_in = self.identity.is_unlisted && role == self.identity.user;
         if is_let_in || self.snapshot().roles().named(&role).is_some() {
-            return self.check_identity();
+            return self.identity.check_not_dropped(&self.settings);
         }
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{role}\" does not exist")))
     }

@@ -1,126 +1,104 @@
 //! The session: its state, and simple queries.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use meridian_catalog::{CatalogSnapshot, Job};
 use meridian_datum::{Clock, DataType, EvalContext, SqlError, SqlState};
 use meridian_exec::copy::CopyIn;
-use meridian_exec::{CancelHandle, CompiledPoint, Holding, Supervisor};
+use meridian_exec::{CancelHandle, CompiledPoint, Supervisor};
 use meridian_kv_api::Awaited;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlanContext, PlannedStatement, StatementPlan};
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
 
 use crate::advisory::SessionLocks;
 use crate::api::{Flow, ResultSink, SessionParams, Severity, TransactionStatus};
 use crate::cache::{CachedPlan, PlanCache};
-use crate::catalog_access::{Lease, Past};
+use crate::catalog_access::{Lease, PastCatalog};
 use crate::copy::KeptCopy;
-use crate::extended::Prepared;
-use crate::factory::{PreparedInfo, SessionInfo, Shared};
+use crate::factory::{SessionInfo, Shared};
+use crate::held::SessionMemory;
+use crate::measure::StatementClock;
 use crate::notify::Listening;
 use crate::pipeline::Replay;
 use crate::portals::Portals;
 use crate::replication::Replication;
-use crate::roles::Known;
+use crate::roles::Identity;
 use crate::sequences::SessionSequences;
 use crate::settings::Settings;
 use crate::settings::network::NetworkSettings;
 use crate::simple::{Query, Simple};
-use crate::statistics::Shape;
+use crate::statements::PreparedStatements;
 use crate::temporary::Temporaries;
-use crate::txn::journal::{PLAN_BYTES_PER_TEXT_BYTE, Seed};
 use crate::txn::{Txn, in_failed_transaction};
 use crate::view::View;
+use crate::volatile::VolatileSources;
 
 /// A client's session. One statement runs at a time.
 pub struct Session {
     pub(crate) shared: Arc<Shared>,
-    id: u64,
-    /// The role that has logged in.
-    pub(crate) user: Arc<str>,
-    /// There was no such role when it did.
-    pub(crate) is_unlisted: bool,
-    /// It is the node's, whose statements are not counted.
-    pub(crate) is_own: bool,
-    /// The roles as they were at its last statement.
-    pub(crate) roles: Arc<meridian_catalog::Roles>,
-    /// Names of its user and its role that have since been dropped or renamed.
-    pub(crate) lost_roles: Vec<Arc<str>>,
-    /// What the current role may do.
-    pub(crate) authority: Option<Known>,
+    pub(crate) origin: Origin,
+    pub(crate) identity: Identity,
     pub(crate) database: Arc<str>,
     pub(crate) settings: Arc<Mutex<Settings>>,
-    /// Counts changes of settings that plans depend on.
-    pub(crate) settings_generation: u64,
+    /// The executor's access to this session.
     pub(crate) view: Arc<View>,
+    /// The state that other sessions see, as in `pg_stat_activity`.
     pub(crate) info: Arc<Mutex<SessionInfo>>,
+    /// Advisory locks.
     pub(crate) locks: Arc<SessionLocks>,
     pub(crate) sequences: Arc<SessionSequences>,
-    /// When the request under way came, in microseconds of the PostgreSQL epoch: the time of its statements, and of the
-    /// transaction that it begins.
-    pub(crate) statement_started: i64,
-    /// Of pauses, and of what volatile functions start from.
-    pub(crate) rng: Mutex<StdRng>,
-    /// The next key for a row of a table without a primary key.
-    row_ids: Arc<std::sync::atomic::AtomicU64>,
-    /// For `clock_timestamp()`.
-    clock: Clock,
+    pub(crate) clock: StatementClock,
+    pub(crate) volatile: VolatileSources,
     pub(crate) transaction: Option<Txn>,
-    /// Its temporary tables, once it has had one.
+    /// `None` until the session creates a temporary object.
     pub(crate) temporary: Option<Temporaries>,
-    pub(crate) statements: HashMap<String, Arc<Prepared>>,
+    pub(crate) statements: PreparedStatements,
     pub(crate) portals: Portals,
     pub(crate) plans: PlanCache,
-    /// How long the statement that is to be planned was parsed, in nanoseconds.
-    pub(crate) parsing: AtomicU64,
-    /// How long the client has taken for rows of the statement under way.
-    pub(crate) sending: Duration,
-    /// That whose commit is yet to come.
-    pub(crate) last_shape: Option<Arc<Shape>>,
-    /// The statement at hand, where it is traced or may be logged as slow.
-    pub(crate) watch: Mutex<Option<Box<crate::watch::Watch>>>,
-    /// The last statement that was parsed with a trace's context, until it is executed.
-    pub(crate) parsed_trace: Option<(Arc<str>, meridian_trace::Context)>,
-    /// Where in the sink the last command tag is.
+    /// Start and end of the last command tag in the sink. The tag is withdrawn if the implicit commit fails.
     pub(crate) last_tag: Option<(u64, u64)>,
-    /// Rows that the statement under way has sent or written.
-    pub(crate) row_count: u64,
-    /// The only statement of the implicit transaction that Sync will commit.
-    pub(crate) replay: Option<Replay>,
     pub(crate) cancel: CancelHandle,
-    pub(crate) supervisor: Arc<Supervisor>,
-    /// See [`Session::note_held`].
-    pub(crate) held: Holding,
-    /// An estimate for the named prepared statements.
-    pub(crate) prepared_bytes: AtomicUsize,
+    pub(crate) memory: SessionMemory,
     pub(crate) copy: Option<CopyState>,
-    /// The client has sent Sync behind the Execute at hand.
+    /// The client has already sent Sync after the current Execute.
     pub(crate) sync_follows: bool,
-    /// What volatile functions of the running statement start from, where that is written down.
-    pub(crate) seed: Option<Seed>,
-    /// The moment that the statement at hand reads at, with its catalog.
-    pub(crate) past: Option<Past>,
-    /// The catalog of the last read of the past, for the next one.
-    pub(crate) last_guarded: Option<crate::catalog_access::Guarded>,
-    /// Of the last read-write transaction that wrote.
-    pub(crate) commit_timestamp: Option<Timestamp>,
-    /// Of the last read-only transaction.
-    pub(crate) read_timestamp: Option<Timestamp>,
-    /// Its place in the queue of notifications, while it listens.
+    pub(crate) past: PastCatalog,
+    pub(crate) last_timestamps: LastTimestamps,
+    /// The position in the notification queue, while the session listens.
     pub(crate) listening: Option<Listening>,
-    /// What it follows, where its client may.
+    /// `Some` on a replication connection.
     pub(crate) replication: Option<Replication>,
-    /// The job whose statement the session runs.
-    pub(crate) statement_job: Option<Arc<Mutex<Option<Job>>>>,
-    /// When that statement shall take effect.
-    pub(crate) activate_at: Option<Timestamp>,
+    pub(crate) replay: Option<Replay>,
+}
+
+/// The source of a session's statements.
+pub(crate) enum Origin {
+    Client,
+    /// The node's own queries. They are not counted, audited or logged as slow.
+    Node,
+    /// A deferred schema change, which takes effect at `activate_at` if that is set.
+    Job {
+        job: Arc<Mutex<Option<Job>>>,
+        activate_at: Option<Timestamp>,
+    },
+}
+
+impl Origin {
+    pub(crate) fn is_node(&self) -> bool {
+        matches!(self, Origin::Node)
+    }
+}
+
+/// The values of `SHOW commit_timestamp` and `SHOW read_timestamp`.
+#[derive(Default)]
+pub(crate) struct LastTimestamps {
+    /// Commit timestamp of the last transaction that wrote.
+    pub(crate) commit: Option<Timestamp>,
+    /// Snapshot timestamp of the last read-only transaction.
+    pub(crate) read: Option<Timestamp>,
 }
 
 /// A COPY FROM that awaits data.
@@ -183,61 +161,39 @@ impl Session {
             locks.clone(),
             sequences.clone(),
         ));
-        let mut rng = StdRng::from_seed(seed);
         Session {
-            roles: shared.catalog.latest().shared_roles().clone(),
-            lost_roles: Vec::new(),
-            supervisor: Supervisor::new(cancel.clone(), shared.server.memory.clone()),
-            held: shared.server.memory.holding(),
-            prepared_bytes: AtomicUsize::new(0),
+            origin: Origin::Client,
+            identity: Identity::new(user, is_unlisted, shared.catalog.latest().shared_roles().clone()),
+            memory: SessionMemory::new(&shared, cancel.clone()),
             shared,
-            id,
-            user,
-            is_unlisted,
-            is_own: false,
-            authority: None,
             database,
             settings,
-            settings_generation: 0,
             view,
             info,
             locks,
             sequences,
-            statement_started: now,
-            row_ids: Arc::new(rng.random::<u64>().into()),
-            clock: Clock::new(move || clock.now()),
-            rng: Mutex::new(rng),
+            clock: StatementClock::new(now),
+            volatile: VolatileSources::new(seed, Clock::new(move || clock.now())),
             transaction: None,
             temporary: None,
-            statements: HashMap::new(),
+            statements: PreparedStatements::default(),
             portals: Portals::default(),
             plans: PlanCache::default(),
-            parsing: AtomicU64::new(0),
-            sending: Duration::ZERO,
-            last_shape: None,
-            watch: Mutex::new(None),
-            parsed_trace: None,
             last_tag: None,
-            row_count: 0,
-            replay: None,
             cancel,
             copy: None,
             sync_follows: true,
-            seed: None,
-            past: None,
-            last_guarded: None,
-            commit_timestamp: None,
-            read_timestamp: None,
+            past: PastCatalog::default(),
+            last_timestamps: LastTimestamps::default(),
             listening: None,
             replication: None,
-            statement_job: None,
-            activate_at: None,
+            replay: None,
         }
     }
 
     /// Counts the sessions of this node.
     pub fn id(&self) -> u64 {
-        self.id
+        self.info.lock().id
     }
 
     /// Tells the settings that a client is told at start-up.
@@ -254,7 +210,7 @@ impl Session {
 
     /// The edge runs each request under it.
     pub fn supervisor(&self) -> Arc<Supervisor> {
-        self.supervisor.clone()
+        self.memory.supervisor.clone()
     }
 
     /// The byte of ReadyForQuery.
@@ -285,7 +241,7 @@ impl Session {
     /// Makes sure that planning outside a transaction sees a catalog that is not stale.
     pub(crate) async fn fresh_catalog(&mut self) -> Result<(), SqlError> {
         if self.transaction.is_none() {
-            self.past = None;
+            self.past.current = None;
         }
         if self.transaction.as_ref().is_some_and(|t| t.lease.is_some() || t.is_failed) {
             return self.lease().await;
@@ -306,7 +262,7 @@ impl Session {
     async fn run_simple(&mut self, text: Arc<str>, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         // A query string destroys the unnamed statement and portal.
         self.portals.remove("");
-        self.statements.remove("");
+        self.statements.by_name.remove("");
         self.fresh_catalog().await?;
         if self.replication.is_some()
             && let Some(flow) = self.run_replication(&text, sink).await?
@@ -360,7 +316,7 @@ impl Session {
         types: &[DataType],
     ) -> Option<(Arc<ParsedStatement>, Arc<CachedPlan>)> {
         let (catalog, private) = (self.snapshot(), self.private_catalog());
-        self.plans.get(text, types, self.settings_generation, &catalog, private.as_ref())
+        self.plans.get(text, types, &catalog, private.as_ref())
     }
 
     pub(crate) fn keep(
@@ -373,7 +329,7 @@ impl Session {
         let plan = Arc::new(plan);
         // A catalog that holds this transaction's own changes has a version of its own and is not shared.
         if !self.has_private_catalog() {
-            self.plans.put(text, types, self.settings_generation, parsed.clone(), plan.clone());
+            self.plans.put(text, types, parsed.clone(), plan.clone());
         }
         plan
     }
@@ -417,7 +373,7 @@ impl Session {
             steering: meridian_plan::Steering { off: effective.off, values },
         };
         let planned = meridian_plan::plan_statement(&context, parsed);
-        let mut planned = planned.map_err(|e| self.of_its_time(e))?;
+        let mut planned = planned.map_err(|e| self.past.annotate(e))?;
         let defer = self.defer(parsed, &mut planned, &eval)?;
         let point = CompiledPoint::new(&planned.plan, &snapshot)?;
         let source = Some((parsed.clone(), types.to_vec()));
@@ -430,21 +386,18 @@ impl Session {
                     plan.rows = self.plan(explain, &[])?.rows
                 }
                 SessionStatement::Execute { name, .. } => {
-                    plan.rows = self.statements.get(name).and_then(|p| p.plan.try_lock()?.rows.clone());
+                    plan.rows =
+                        self.statements.by_name.get(name).and_then(|p| p.plan.try_lock()?.rows.clone());
                 }
                 _ => {}
             }
         }
         let plan = plan.deferred(defer);
-        if self.is_own {
+        if self.origin.is_node() {
             return Ok(plan);
         }
         let plan = plan.counted(&self.shared.statistics);
-        let parsing = Duration::from_nanos(self.parsing.swap(0, Ordering::Relaxed));
-        self.watch_plan(parsing + begun.elapsed());
-        if let Some(shape) = &plan.shape {
-            shape.note_plan(parsing, begun.elapsed());
-        }
+        self.clock.note_plan(begun.elapsed(), plan.shape.as_deref());
         Ok(plan)
     }
 
@@ -452,7 +405,7 @@ impl Session {
     pub(crate) fn parse_text(&self, text: &str) -> Result<Vec<ParsedStatement>, SqlError> {
         let begun = Instant::now();
         let parsed = meridian_plan::parse(text)?;
-        self.parsing.store(begun.elapsed().as_nanos() as u64, Ordering::Relaxed);
+        self.clock.note_parse(begun.elapsed());
         Ok(parsed)
     }
 
@@ -471,17 +424,10 @@ impl Session {
         }
     }
 
-    /// Time zone and times of a statement that begins.
+    /// The time zone, timestamps and seed for evaluating the current statement.
     pub(crate) fn eval_context(&self) -> EvalContext {
-        let seed = self.seed.unwrap_or_else(|| self.new_seed());
-        let settings = self.settings.lock().effective().clone();
-        let mut eval = settings.context(seed.now, seed.random).with_key(seed.key);
-        if let Some(t) = &self.transaction {
-            eval.transaction_timestamp = t.started;
-        }
-        eval.row_ids = Some(self.row_ids.clone());
-        eval.clock = Some(self.clock.clone());
-        eval
+        let transaction = self.transaction.as_ref().map(|t| t.started);
+        self.volatile.context(self.settings.lock().effective(), self.clock.started, transaction)
     }
 
     /// The time in microseconds of the PostgreSQL epoch.
@@ -517,14 +463,14 @@ impl Session {
     pub(crate) fn begin_statement(&mut self, text: Arc<str>) {
         self.cancel.reset();
         self.start_timeout();
-        self.statement_started = self.now();
+        self.clock.started = self.now();
         self.last_tag = None;
         self.locks.begin_statement();
         self.sequences.begin(Vec::new());
         let mut info = self.info.lock();
-        info.enter("active", self.statement_started);
+        info.enter("active", self.clock.started);
         info.query = text;
-        info.query_started = self.statement_started;
+        info.query_started = self.clock.started;
     }
 
     /// A request of the simple protocol ends: the implicit transaction is committed, or undone after an error.
@@ -551,19 +497,10 @@ impl Session {
         result.map_err(|e| self.with_wound(e))
     }
 
-    /// Shows the prepared statements in `pg_prepared_statements`.
-    pub(crate) fn note_prepared(&self) {
-        let named = self.statements.iter().filter(|(name, _)| !name.is_empty());
-        let text_bytes: usize = named.clone().map(|(_, p)| p.text().len()).sum();
-        self.prepared_bytes.store(text_bytes * PLAN_BYTES_PER_TEXT_BYTE, Ordering::Relaxed);
-        let shown = named.map(|(name, p)| PreparedInfo {
-            name: name.clone(),
-            statement: p.text().clone(),
-            created: p.created,
-            types: p.plan.lock().planned.param_types.clone(),
-            from_sql: p.from_sql,
-        });
-        self.info.lock().prepared = shown.collect();
+    /// Updates `pg_prepared_statements` and the memory estimate after a named statement was added or removed.
+    pub(crate) fn note_prepared(&mut self) {
+        let listed = self.statements.recount();
+        self.info.lock().prepared = listed;
     }
 
     pub(crate) fn note_idle(&self) {
@@ -619,6 +556,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.shared.sessions.lock().remove(&self.id);
+        let id = self.id();
+        self.shared.sessions.lock().remove(&id);
     }
 }

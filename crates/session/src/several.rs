@@ -201,7 +201,7 @@ impl Session {
         match statement {
             SessionStatement::Commit { .. } | SessionStatement::Rollback { .. } => Effect::Ends,
             SessionStatement::Execute { name, .. } => {
-                let found = self.statements.get(name);
+                let found = self.statements.by_name.get(name);
                 let only_reads = found.is_some_and(|prepared| prepared.plan.lock().planned.is_read_only);
                 if only_reads { Effect::Reads } else { Effect::MayWrite }
             }

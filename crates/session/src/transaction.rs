@@ -30,7 +30,7 @@ impl Session {
             return Duration::ZERO;
         }
         let ceiling = 1u64 << attempt.min(10);
-        Duration::from_micros(self.rng.lock().random_range(0..=ceiling * 100))
+        Duration::from_micros(self.volatile.rng.lock().random_range(0..=ceiling * 100))
     }
 
     /// Begins a transaction of the session; the store's begins with its first statement.
@@ -44,11 +44,10 @@ impl Session {
         info.transactions += 1;
         info.has_id = false;
         info.modes = Some(modes.clone());
-        info.transaction_started = Some(self.statement_started);
+        info.transaction_started = Some(self.clock.started);
         drop(info);
         let temporary = self.temporary_mark();
-        self.transaction =
-            Some(Txn { temporary, ..Txn::new(modes, mark, self.statement_started, is_explicit) });
+        self.transaction = Some(Txn { temporary, ..Txn::new(modes, mark, self.clock.started, is_explicit) });
     }
 
     /// Shows the modes of the open transaction in settings.
@@ -73,7 +72,7 @@ impl Session {
         if !t.needs_new_kv(planned)? {
             return Ok(());
         }
-        let past = self.past.as_ref().map(|past| past.at);
+        let past = self.past.current.as_ref().map(|past| past.at);
         let kv = t.new_kv(&*self.shared.kv, &self.shared.server.cluster, effective, planned, past)?;
         self.info.lock().txn = kv.id();
         t.kv = Some(match &self.temporary {
@@ -114,7 +113,7 @@ impl Session {
             }
             self.shared.retries.note_statement();
             statement.plan.note_retry();
-            self.watch_retry(&e);
+            self.clock.watch_retry(&e);
             retry_of = self.attempt_id().or(retry_of);
             self.roll_back().await;
             self.locks.run_again();
@@ -176,10 +175,10 @@ impl Session {
         if let Some(kv) = t.kv.clone() {
             if t.kv_read_only {
                 kv.commit().await.map_err(sql_error)?;
-                self.read_timestamp = kv.read_timestamp().or(self.read_timestamp);
+                self.last_timestamps.read = kv.read_timestamp().or(self.last_timestamps.read);
             } else {
                 let committed = Box::pin(self.commit_measured(&*kv)).await?;
-                self.commit_timestamp = committed.or(self.commit_timestamp);
+                self.last_timestamps.commit = committed.or(self.last_timestamps.commit);
             }
         }
         let made = self.transaction.take().map(|t| t.made).unwrap_or_default();
@@ -240,7 +239,7 @@ impl Session {
 
     /// An error goes to the client.
     pub(crate) fn note_error(&self, e: &SqlError) {
-        self.watch_error(e);
+        self.clock.watch_error(e);
         if is_retry(e) {
             self.shared.retries.note_shown();
         }
@@ -280,7 +279,7 @@ impl Session {
 
     /// Plans made under other settings are not found any more.
     pub(crate) fn bump_settings(&mut self) {
-        self.settings_generation = self.settings.lock().generation();
+        self.plans.settings_generation = self.settings.lock().generation();
     }
 }
 

@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use meridian_datum::{CastContext, DataType, SqlError, SqlState, can_cast, cast};
-use meridian_plan::StatementPlan;
-use meridian_plan::session::SessionStatement;
 
 use crate::api::{Flow, ResultSink, RowDescription};
-use crate::extended::Prepared;
 use crate::session::Session;
+use crate::statements::{Prepared, duplicate_statement, unknown_statement};
 
 impl Session {
     pub(super) fn prepare(
@@ -17,12 +15,12 @@ impl Session {
         types: Vec<DataType>,
         parsed: Arc<meridian_plan::ParsedStatement>,
     ) -> Result<&'static str, SqlError> {
-        if self.statements.contains_key(name) {
+        if self.statements.by_name.contains_key(name) {
             return Err(duplicate_statement(name));
         }
         let plan = Arc::new(self.plan(&parsed, &types)?);
         let text = parsed.text.clone();
-        self.statements.insert(
+        self.statements.by_name.insert(
             name.to_owned(),
             Arc::new(Prepared::new(text, Some(parsed), types, plan, true, self.now())),
         );
@@ -38,8 +36,8 @@ impl Session {
         asked: Option<&Arc<RowDescription>>,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        let prepared = self.find_statement(name)?;
-        self.check_ends(name)?;
+        let prepared = self.statements.find(name)?;
+        self.statements.check_no_cycle(name)?;
         if let Some(parsed) = &prepared.parsed {
             self.load_past_catalog(parsed).await?;
         }
@@ -88,58 +86,16 @@ impl Session {
         Box::pin(self.run_plan(&plan, params, rows, describes, sink)).await
     }
 
-    /// Parse takes an EXECUTE of a statement that leads back to it.
-    fn check_ends(&self, name: &str) -> Result<(), SqlError> {
-        let next = |name: &str| {
-            let plan = self.statements.get(name)?.plan.lock().planned.clone();
-            match &plan.plan {
-                StatementPlan::Session(s) => match s.as_ref() {
-                    SessionStatement::Execute { name, .. } => Some(name.clone()),
-                    _ => None,
-                },
-                _ => None,
-            }
-        };
-        let mut named = name.to_owned();
-        for _ in 0..=self.statements.len() {
-            match next(&named) {
-                Some(name) => named = name,
-                None => return Ok(()),
-            }
-        }
-        Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"))
-    }
-
     pub(super) fn deallocate(&mut self, name: Option<&str>) -> Result<&'static str, SqlError> {
         let tag = match name {
             None => {
-                self.statements.clear();
+                self.statements.by_name.clear();
                 "DEALLOCATE ALL"
             }
-            Some(name) if self.statements.remove(name).is_some() => "DEALLOCATE",
+            Some(name) if self.statements.by_name.remove(name).is_some() => "DEALLOCATE",
             Some(name) => return Err(unknown_statement(name)),
         };
         self.note_prepared();
         Ok(tag)
     }
-}
-
-/// 42P05.
-#[cold]
-pub(crate) fn duplicate_statement(name: &str) -> SqlError {
-    SqlError::new(
-        SqlState::DUPLICATE_PREPARED_STATEMENT,
-        format!("prepared statement \"{name}\" already exists"),
-    )
-}
-
-/// 26000.
-#[cold]
-pub(crate) fn unknown_statement(name: &str) -> SqlError {
-    let message = if name.is_empty() {
-        "unnamed prepared statement does not exist".to_owned()
-    } else {
-        format!("prepared statement \"{name}\" does not exist")
-    };
-    SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
 }

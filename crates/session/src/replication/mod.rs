@@ -194,7 +194,7 @@ impl Session {
     /// Refuses a role that may not follow changes.
     pub(crate) fn check_may_replicate(&self) -> Result<(), SqlError> {
         let (role, catalog) = (self.role(), self.snapshot());
-        check_may_replicate(&Authority::of(&catalog, &role, &self.database, self.is_unlisted))
+        check_may_replicate(&Authority::of(&catalog, &role, &self.database, self.identity.is_unlisted))
     }
 
     fn send_row(

@@ -87,7 +87,7 @@ impl Session {
             return;
         }
         let database = self.shared.catalog.latest().database(&self.database).map_or(DatabaseId(0), |d| d.id);
-        let temporary = Temporaries::new(database, &self.user, self.id());
+        let temporary = Temporaries::new(database, &self.identity.user, self.id());
         if let Some(t) = &mut self.transaction {
             // Savepoints from before have the store's numbers.
             let mut earlier = Vec::new();

@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{Datum, SecretKey, SqlError, SqlState};
+use meridian_datum::{Datum, SqlError, SqlState};
 use meridian_exec::is_retry;
 
 use crate::api::RowDescription;
@@ -18,22 +18,12 @@ use crate::cache::CachedPlan;
 use crate::portal::Unopened;
 use crate::sequences::Drawn;
 use crate::txn::copied::Copied;
+use crate::volatile::Seed;
 
 /// What a step costs beside its texts and parameters.
 const STEP_BYTES: usize = 256;
 /// A parsed and planned statement that nobody else keeps, as a multiple of its text.
 pub(crate) const PLAN_BYTES_PER_TEXT_BYTE: usize = 16;
-
-/// What volatile functions of a statement start from.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Seed {
-    /// `statement_timestamp()`, in microseconds of the PostgreSQL epoch.
-    pub(crate) now: i64,
-    /// Of `random()` and its like.
-    pub(crate) random: u64,
-    /// Of `gen_random_uuid()`.
-    pub(crate) key: SecretKey,
-}
 
 /// A statement as it was called.
 #[derive(Clone)]
@@ -253,6 +243,8 @@ fn params_bytes(params: &[Datum]) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use meridian_datum::SecretKey;
+
     use super::*;
 
     fn step(bytes: usize) -> Step {

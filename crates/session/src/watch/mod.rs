@@ -15,6 +15,7 @@ use meridian_kv_api::Waits;
 use meridian_plan::masked;
 use meridian_trace::{Context, Kind, Span};
 
+use crate::measure::StatementClock;
 use crate::session::Session;
 use crate::statistics::Took;
 
@@ -97,71 +98,7 @@ fn split(sql: &str) -> (Arc<str>, Option<Context>) {
     (text.into(), parent)
 }
 
-impl Session {
-    /// A query string begins. Returns the text to run.
-    pub(crate) fn watch_query(&mut self, sql: &str) -> Arc<str> {
-        let (text, parent) = split(sql);
-        self.begin_watch(&text, parent, false);
-        text
-    }
-
-    /// A Parse begins. Returns the text to prepare. Only the statement's next execution belongs to the trace: drivers keep
-    /// prepared statements for longer than a trace lasts.
-    pub(crate) fn watch_parse(&mut self, sql: &str) -> Arc<str> {
-        let (text, parent) = split(sql);
-        self.parsed_trace.take_if(|(parsed, _)| *parsed == text);
-        if let Some(parent) = parent {
-            self.parsed_trace = Some((text.clone(), parent));
-        }
-        self.begin_watch(&text, parent, true);
-        text
-    }
-
-    /// An Execute begins.
-    pub(crate) fn watch_execute(&mut self, text: &Arc<str>) {
-        let parent = self.parsed_trace.take_if(|(parsed, _)| parsed == text).map(|(_, parent)| parent);
-        match self.watch.get_mut() {
-            Some(watch) if watch.is_parsed && watch.text == *text => {
-                watch.is_parsed = false;
-                self.resume_watch();
-            }
-            _ => self.begin_watch(text, parent, false),
-        }
-    }
-
-    fn begin_watch(&mut self, text: &Arc<str>, parent: Option<Context>, is_parsed: bool) {
-        if self.watch.get_mut().is_some() {
-            self.end_watch();
-        }
-        let own = self.settings.lock().effective().slow_after;
-        let slow_after = own.into_iter().chain(self.shared.server.cluster.slow_after()).min();
-        if (slow_after.is_none() && parent.is_none()) || self.is_own {
-            return;
-        }
-        let node = self.shared.cluster.local_node().get();
-        let span = parent.map(|parent| Span::begin(parent, Kind::Server, "", node));
-        meridian_trace::set_current(span.as_ref().map(|span| span.context));
-        *self.watch.get_mut() = Some(Box::new(Watch {
-            text: text.clone(),
-            slow_after,
-            span,
-            is_parsed,
-            took: Duration::ZERO,
-            since: Some(Instant::now()),
-            spent: Spent::default(),
-            retries: 0,
-            conflict: None,
-            state: SqlState::SUCCESSFUL_COMPLETION,
-        }));
-    }
-
-    /// A message of the extended protocol has ended. A COPY goes on while the client sends its rows.
-    pub(crate) fn rest_watch(&mut self) {
-        if let Some(watch) = self.watch.get_mut().as_mut().filter(|_| self.copy.is_none()) {
-            watch.rest();
-        }
-    }
-
+impl StatementClock {
     /// The next message about the same statement has come.
     pub(crate) fn resume_watch(&mut self) {
         if let Some(watch) = self.watch.get_mut() {
@@ -216,10 +153,76 @@ impl Session {
             }
         }
     }
+}
+
+impl Session {
+    /// A query string begins. Returns the text to run.
+    pub(crate) fn watch_query(&mut self, sql: &str) -> Arc<str> {
+        let (text, parent) = split(sql);
+        self.begin_watch(&text, parent, false);
+        text
+    }
+
+    /// A Parse begins. Returns the text to prepare. Only the statement's next execution belongs to the trace: drivers keep
+    /// prepared statements for longer than a trace lasts.
+    pub(crate) fn watch_parse(&mut self, sql: &str) -> Arc<str> {
+        let (text, parent) = split(sql);
+        self.clock.parsed_trace.take_if(|(parsed, _)| *parsed == text);
+        if let Some(parent) = parent {
+            self.clock.parsed_trace = Some((text.clone(), parent));
+        }
+        self.begin_watch(&text, parent, true);
+        text
+    }
+
+    /// An Execute begins.
+    pub(crate) fn watch_execute(&mut self, text: &Arc<str>) {
+        let parent = self.clock.parsed_trace.take_if(|(parsed, _)| parsed == text).map(|(_, parent)| parent);
+        match self.clock.watch.get_mut() {
+            Some(watch) if watch.is_parsed && watch.text == *text => {
+                watch.is_parsed = false;
+                self.clock.resume_watch();
+            }
+            _ => self.begin_watch(text, parent, false),
+        }
+    }
+
+    fn begin_watch(&mut self, text: &Arc<str>, parent: Option<Context>, is_parsed: bool) {
+        if self.clock.watch.get_mut().is_some() {
+            self.end_watch();
+        }
+        let own = self.settings.lock().effective().slow_after;
+        let slow_after = own.into_iter().chain(self.shared.server.cluster.slow_after()).min();
+        if (slow_after.is_none() && parent.is_none()) || self.origin.is_node() {
+            return;
+        }
+        let node = self.shared.cluster.local_node().get();
+        let span = parent.map(|parent| Span::begin(parent, Kind::Server, "", node));
+        meridian_trace::set_current(span.as_ref().map(|span| span.context));
+        *self.clock.watch.get_mut() = Some(Box::new(Watch {
+            text: text.clone(),
+            slow_after,
+            span,
+            is_parsed,
+            took: Duration::ZERO,
+            since: Some(Instant::now()),
+            spent: Spent::default(),
+            retries: 0,
+            conflict: None,
+            state: SqlState::SUCCESSFUL_COMPLETION,
+        }));
+    }
+
+    /// A message of the extended protocol has ended. A COPY goes on while the client sends its rows.
+    pub(crate) fn rest_watch(&mut self) {
+        if let Some(watch) = self.clock.watch.get_mut().as_mut().filter(|_| self.copy.is_none()) {
+            watch.rest();
+        }
+    }
 
     /// The statement is over.
     pub(crate) fn end_watch(&self) {
-        let Some(mut watch) = self.watch.lock().take() else { return };
+        let Some(mut watch) = self.clock.watch.lock().take() else { return };
         watch.rest();
         let is_slow = watch.slow_after.is_some_and(|after| watch.took >= after);
         if !is_slow && watch.span.is_none() {
@@ -242,7 +245,7 @@ impl Session {
             .text("db.namespace", &*self.database)
             .text("db.query.text", statement)
             .text("db.response.status_code", watch.state.code())
-            .text("meridian.user", &*self.user)
+            .text("meridian.user", &*self.identity.user)
             .number("meridian.retries", watch.retries);
         if let Some(conflict) = conflict {
             span = span.text("meridian.conflict", conflict);
@@ -270,7 +273,7 @@ impl Session {
             retries = watch.retries,
             conflict,
             state = watch.state.code(),
-            user = &*self.user,
+            user = &*self.identity.user,
             database = &*self.database,
             application = &*application,
             pid,

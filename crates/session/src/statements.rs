@@ -1,0 +1,125 @@
+//! The prepared statements of a session, from Parse and from PREPARE.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use meridian_datum::{DataType, SqlError, SqlState};
+use meridian_plan::session::SessionStatement;
+use meridian_plan::{ParsedStatement, StatementPlan};
+use parking_lot::Mutex;
+
+use crate::cache::CachedPlan;
+use crate::factory::PreparedInfo;
+use crate::txn::journal::PLAN_BYTES_PER_TEXT_BYTE;
+
+/// A prepared statement.
+pub(crate) struct Prepared {
+    text: Arc<str>,
+    /// `None` for an empty query string.
+    pub(crate) parsed: Option<Arc<ParsedStatement>>,
+    /// Types as the client declared them; unknown ones are inferred.
+    pub(crate) declared: Vec<DataType>,
+    /// The latest plan.
+    pub(crate) plan: Mutex<Arc<CachedPlan>>,
+    /// Made by PREPARE rather than by Parse.
+    pub(crate) from_sql: bool,
+    /// When, in microseconds of the PostgreSQL epoch.
+    pub(crate) created: i64,
+}
+
+impl Prepared {
+    pub(crate) fn new(
+        text: Arc<str>,
+        parsed: Option<Arc<ParsedStatement>>,
+        declared: Vec<DataType>,
+        plan: Arc<CachedPlan>,
+        from_sql: bool,
+        created: i64,
+    ) -> Self {
+        Prepared { text, parsed, declared, plan: Mutex::new(plan), from_sql, created }
+    }
+
+    /// Whether its names are looked for when it runs, as those of schema changes are.
+    pub(crate) fn is_late(&self) -> bool {
+        self.plan.lock().is_late
+    }
+
+    /// Its text, for `pg_prepared_statements`.
+    pub(crate) fn text(&self) -> &Arc<str> {
+        &self.text
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct PreparedStatements {
+    /// The unnamed statement has the empty name.
+    pub(crate) by_name: HashMap<String, Arc<Prepared>>,
+    bytes: usize,
+}
+
+impl PreparedStatements {
+    pub(crate) fn find(&self, name: &str) -> Result<Arc<Prepared>, SqlError> {
+        self.by_name.get(name).cloned().ok_or_else(|| unknown_statement(name))
+    }
+
+    /// Estimated memory of the named statements, as of the last [`Self::recount`].
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Updates the memory estimate, and returns the rows of `pg_prepared_statements`.
+    pub(crate) fn recount(&mut self) -> Vec<PreparedInfo> {
+        let named = self.by_name.iter().filter(|(name, _)| !name.is_empty());
+        self.bytes = named.clone().map(|(_, p)| p.text.len() * PLAN_BYTES_PER_TEXT_BYTE).sum();
+        let rows = named.map(|(name, p)| PreparedInfo {
+            name: name.clone(),
+            statement: p.text.clone(),
+            created: p.created,
+            types: p.plan.lock().planned.param_types.clone(),
+            from_sql: p.from_sql,
+        });
+        rows.collect()
+    }
+
+    /// Parse takes an EXECUTE of a statement that leads back to it.
+    pub(crate) fn check_no_cycle(&self, name: &str) -> Result<(), SqlError> {
+        let next = |name: &str| {
+            let plan = self.by_name.get(name)?.plan.lock().planned.clone();
+            match &plan.plan {
+                StatementPlan::Session(s) => match s.as_ref() {
+                    SessionStatement::Execute { name, .. } => Some(name.clone()),
+                    _ => None,
+                },
+                _ => None,
+            }
+        };
+        let mut named = name.to_owned();
+        for _ in 0..=self.by_name.len() {
+            match next(&named) {
+                Some(name) => named = name,
+                None => return Ok(()),
+            }
+        }
+        Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"))
+    }
+}
+
+/// 42P05.
+#[cold]
+pub(crate) fn duplicate_statement(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::DUPLICATE_PREPARED_STATEMENT,
+        format!("prepared statement \"{name}\" already exists"),
+    )
+}
+
+/// 26000.
+#[cold]
+pub(crate) fn unknown_statement(name: &str) -> SqlError {
+    let message = if name.is_empty() {
+        "unnamed prepared statement does not exist".to_owned()
+    } else {
+        format!("prepared statement \"{name}\" does not exist")
+    };
+    SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
+}

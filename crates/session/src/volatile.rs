@@ -1,0 +1,64 @@
+//! The inputs of volatile functions. A retry pins the seed, so that these functions repeat their values.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use meridian_datum::{Clock, EvalContext, SecretKey};
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use crate::settings::Effective;
+
+/// What volatile functions of a statement start from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Seed {
+    /// `statement_timestamp()`, in microseconds of the PostgreSQL epoch.
+    pub(crate) now: i64,
+    /// Of `random()` and its like.
+    pub(crate) random: u64,
+    /// Of `gen_random_uuid()`.
+    pub(crate) key: SecretKey,
+}
+
+/// A session's sources of random numbers, row ids and clock readings.
+pub(crate) struct VolatileSources {
+    /// Random source for back-off and for volatile functions.
+    pub(crate) rng: Mutex<StdRng>,
+    /// The seed of the running statement, if the journal records it.
+    pub(crate) pinned: Option<Seed>,
+    /// The next key for a row of a table without a primary key.
+    row_ids: Arc<AtomicU64>,
+    /// For `clock_timestamp()`.
+    clock: Clock,
+}
+
+impl VolatileSources {
+    pub(crate) fn new(seed: [u8; 32], clock: Clock) -> Self {
+        let mut rng = StdRng::from_seed(seed);
+        let row_ids = Arc::new(rng.random::<u64>().into());
+        VolatileSources { rng: Mutex::new(rng), pinned: None, row_ids, clock }
+    }
+
+    pub(crate) fn new_seed(&self, now: i64) -> Seed {
+        let mut rng = self.rng.lock();
+        Seed { now, random: rng.random(), key: SecretKey(rng.random()) }
+    }
+
+    /// The pinned seed, or else a new one.
+    pub(crate) fn seed(&self, now: i64) -> Seed {
+        self.pinned.unwrap_or_else(|| self.new_seed(now))
+    }
+
+    /// The evaluation context of a statement that started at `now`, in a transaction that started at `transaction`.
+    pub(crate) fn context(&self, settings: &Effective, now: i64, transaction: Option<i64>) -> EvalContext {
+        let seed = self.seed(now);
+        let mut eval = settings.context(seed.now, seed.random).with_key(seed.key);
+        if let Some(started) = transaction {
+            eval.transaction_timestamp = started;
+        }
+        eval.row_ids = Some(self.row_ids.clone());
+        eval.clock = Some(self.clock.clone());
+        eval
+    }
+}
