@@ -18,8 +18,7 @@ use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, SessionPara
 use crate::factory::{SessionFactory, SessionInfo};
 use crate::roles::Login;
 use crate::sequences::SessionSequences;
-use crate::session::Origin;
-use crate::session::Session;
+use crate::session::{Origin, Session};
 use crate::settings::Settings;
 use crate::view::View;
 

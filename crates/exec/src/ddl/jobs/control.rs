@@ -184,8 +184,11 @@ impl DdlServices {
                     return Err(interrupted.or(recorded).unwrap_or_else(super::cancelled));
                 }
                 JobState::Failed => {
-                    let recorded = || job.error.as_ref().map(|e| e.to_sql());
-                    let known = failure.take().filter(|e| !is_outage(e)).or_else(recorded);
+                    let recorded = job.error.as_ref().map(|e| e.to_sql());
+                    // The record does not mark conflicts, so the runner's own error is preferred.
+                    let is_recorded = |e: &SqlError| recorded.as_ref().is_some_and(|r| r.state == e.state);
+                    let known = failure.take().filter(|e| !is_outage(e) || (is_retry(e) && is_recorded(e)));
+                    let known = known.or(recorded);
                     return Err(known.unwrap_or_else(|| SqlError::internal("the schema change failed")));
                 }
                 JobState::Queued | JobState::Running | JobState::Paused => {}
