@@ -1,4 +1,4 @@
-//! The graph of crates is what `crates/LAYERS` says, no more and no less.
+//! The graph of crates is what `crates/LAYERS` says, no more and no less, and retries stay in one module.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -160,4 +160,59 @@ fn a_circle_is_found() {
     };
     assert_eq!(tangled(graph(&[("a", "b c"), ("b", "c"), ("c", "")])), None);
     assert!(tangled(graph(&[("a", "b"), ("b", "c"), ("c", "b")])).is_some());
+}
+
+/// The product files below `folder` whose code has the identifier `name`, once for each occurrence.
+fn files_that_name(folder: &str, name: &str) -> Vec<String> {
+    let folder = root().join(folder);
+    let (mut paths, mut found) = (vec![folder.clone()], Vec::new());
+    while let Some(path) = paths.pop() {
+        if path.file_stem().is_some_and(|stem| stem == "tests") {
+            continue;
+        }
+        if path.is_dir() {
+            paths.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
+        } else if path.extension().is_some_and(|e| e == "rs") {
+            let text = fs::read_to_string(&path).unwrap();
+            let product = text.split("mod tests {").next().unwrap();
+            let code = product.lines().filter(|line| !line.trim_start().starts_with("//"));
+            let words = code.flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && c != '_'));
+            let file = path.strip_prefix(&folder).unwrap().to_str().unwrap();
+            found.extend(words.filter(|word| *word == name).map(|_| file.to_owned()));
+        }
+    }
+    found.sort();
+    found
+}
+
+#[test]
+fn the_transaction_does_not_know_its_session() {
+    assert!(!files_that_name("crates/session/src/txn", "Txn").is_empty());
+    assert_eq!(files_that_name("crates/session/src/txn", "Session"), [""; 0]);
+}
+
+#[test]
+fn only_the_retry_loop_restarts_a_transaction() {
+    let files = |name| files_that_name("crates/session/src", name);
+    assert_eq!(files("next_attempt"), ["txn/retry.rs"; 2], "one definition and one call");
+    for (name, allowed) in [
+        // These write system rows in transactions of the node, which no client sees.
+        ("retry_of", "notify/node.rs sequences/node.rs system_rows.rs"),
+        // These define or forward the method.
+        ("run_again", "advisory/session.rs sequences/session.rs"),
+        ("begin_again", "temporary/rows.rs"),
+        // A rollback ends a transaction: at ROLLBACK, after an error, or with the connection.
+        ("roll_back", "control.rs routines.rs session.rs transaction.rs"),
+        ("roll_back_kv", "control/savepoints.rs"),
+    ] {
+        let outside: BTreeSet<_> = files(name).into_iter().filter(|file| !file.starts_with("txn/")).collect();
+        assert_eq!(outside, words(allowed), "files outside txn/ that name {name}");
+    }
+}
+
+/// A 40001 that is not made by `SqlError::conflict` would never be retried.
+#[test]
+fn conflicts_have_one_constructor() {
+    let files = files_that_name("crates", "SERIALIZATION_FAILURE");
+    assert_eq!(files, ["datum/src/error.rs", "datum/src/state.rs"]);
 }

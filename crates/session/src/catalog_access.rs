@@ -294,7 +294,7 @@ impl Session {
         if let Some(change) = t.changed_catalog {
             t.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
             let services = self.ddl_services();
-            return services.commit_block(kv, change, &lease.guard, &lease.used, t.attempts).await;
+            return services.commit_block(kv, change, &lease.guard, &lease.used, t.retries()).await;
         }
         // What takes long comes before the permit, which lasts no longer than the schema lease.
         self.cancel.guard(kv.send_ahead()).await?.map_err(sql_error)?;

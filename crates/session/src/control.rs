@@ -128,7 +128,7 @@ impl Session {
             }
             SessionStatement::Reset(name) => self.reset(name.as_deref())?,
             SessionStatement::Prepare { name, types, statement } => {
-                self.prepare(name, types.clone(), statement.clone())?
+                self.prepare(name, types, statement.clone())?
             }
             SessionStatement::Deallocate(name) => self.deallocate(name.as_deref())?,
             SessionStatement::Discard(what) => {

@@ -9,6 +9,7 @@ use meridian_exec::copy::CopyIn;
 use meridian_exec::is_retry;
 
 use crate::api::{CommandTag, Flow, ResultSink};
+use crate::rerun::Work;
 use crate::session::Session;
 use crate::txn::copied::Copied;
 use crate::txn::digest::Digesting;
@@ -17,7 +18,7 @@ use crate::volatile::Seed;
 
 /// A copy under way, as it would be made again.
 pub(crate) struct KeptCopy {
-    call: Call,
+    pub(crate) call: Call,
     seed: Seed,
     data: Copied,
     /// How many bytes may be kept.
@@ -50,9 +51,10 @@ impl Session {
         if let Err(e) = result {
             result = Err(self.confirmed(e).await);
         }
-        if result.as_ref().is_err_and(is_retry) {
-            result = Box::pin(self.go_on_after_conflict(result, sink)).await;
-        }
+        let result = match result {
+            Err(e) if is_retry(&e) => Box::pin(self.retry_copy_data(e, sink)).await,
+            result => result,
+        };
         if let Err(e) = &result {
             let kept = self.copy.as_mut().and_then(|copy| copy.kept.take());
             self.note_copy(kept, Err(e), sink);
@@ -73,76 +75,50 @@ impl Session {
         }
     }
 
-    /// The copy under way met a conflict: it is made again with what has come so far.
-    async fn go_on_after_conflict(
+    /// Retries the transaction after a CopyData message has met `conflict`.
+    async fn retry_copy_data(
         &mut self,
-        result: Result<(), SqlError>,
+        conflict: SqlError,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
         let mut copy = self.copy.take().expect("COPY is under way");
-        let result = match (result, &copy.kept) {
-            (Err(conflict), Some(kept)) => self.copy_again(conflict, kept, sink).await,
-            (result, _) => return self.explain(result),
-        };
-        // Even when it fails: what it had copied is the step that failed.
-        let result = result.map(|input| copy.input = input);
+        let Some(kept) = &copy.kept else { return self.explain(Err(conflict)) };
+        let result = self.retry(conflict, Work::CopyData { kept, input: &mut copy.input }, None, sink).await;
+        // After an error too: the kept data then becomes a failed step.
         self.copy = Some(copy);
-        result
+        result.map(drop)
     }
 
-    /// The end of a copy, which is made again where it met a conflict.
-    async fn finish_copy(
-        &mut self,
-        mut finished: Result<u64, SqlError>,
-        kept: &KeptCopy,
-        sink: &mut dyn ResultSink,
-    ) -> Result<u64, SqlError> {
-        loop {
-            match finished {
-                Err(e) if is_retry(&e) => {
-                    let input = self.copy_again(e, kept, sink).await?;
-                    finished = input.finish().await;
-                    if let Err(e) = finished {
-                        finished = Err(self.confirmed(e).await);
-                    }
-                }
-                other => return other,
-            }
+    /// Writes the last rows, and returns the number of all rows.
+    pub(crate) async fn finish_copy(&mut self, input: CopyIn) -> Result<u64, SqlError> {
+        match input.finish().await {
+            Err(e) => Err(self.confirmed(e).await),
+            rows => rows,
         }
     }
 
-    /// Runs the transaction again, and the copy under way up to where it was.
-    async fn copy_again(
+    /// Brings the running COPY back to where it was, in a restarted transaction.
+    pub(crate) async fn resume_copy(
         &mut self,
-        mut conflict: SqlError,
         kept: &KeptCopy,
         sink: &mut dyn ResultSink,
     ) -> Result<CopyIn, SqlError> {
-        loop {
-            kept.call.plan.note_retry();
-            self.run_block_again(conflict, sink).await?;
-            match self.copy_in_again(&kept.call, kept.seed, &kept.data, sink).await {
-                Ok(input) => return Ok(input),
-                Err(e) => match self.confirmed(e).await {
-                    e if is_retry(&e) => conflict = e,
-                    e => return Err(e),
-                },
-            }
+        match self.replay_copy(&kept.call, kept.seed, &kept.data, sink).await {
+            Err(e) => Err(self.confirmed(e).await),
+            input => input,
         }
     }
 
     /// Begins a copy that was begun before, and feeds it what was kept. The client is not asked for data again.
-    pub(crate) async fn copy_in_again(
+    pub(crate) async fn replay_copy(
         &mut self,
         call: &Call,
         seed: Seed,
         data: &Copied,
         sink: &mut dyn ResultSink,
     ) -> Result<CopyIn, SqlError> {
-        let plan = self.refresh(&call.plan)?;
-        let call = Call { plan, ..call.clone() };
-        let mut dropped = Digesting::rehearsing(sink);
-        let begun = self.run_call(&call, seed, &mut dropped).await;
+        let mut dropped = Digesting::discarding(sink);
+        let begun = self.replay_call(call, seed, &mut dropped).await;
         dropped.finish(&begun);
         begun?;
         let mut input = self.copy.take().expect("COPY has begun").input;
@@ -159,13 +135,12 @@ impl Session {
     pub async fn copy_done(&mut self, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let Some(copy) = self.copy.take() else { return Err(not_copying()) };
         let (kept, rest, is_simple) = (copy.kept, copy.rest, copy.is_simple);
-        let mut finished = copy.input.finish().await;
-        if let Err(e) = finished {
-            finished = Err(self.confirmed(e).await);
-        }
-        let result = match &kept {
-            Some(kept) => Box::pin(self.finish_copy(finished, kept, sink)).await,
-            None => self.explain(finished),
+        let result = match (self.finish_copy(copy.input).await, &kept) {
+            (Err(e), Some(kept)) if is_retry(&e) => {
+                let mut rows = 0;
+                self.retry(e, Work::CopyDone { kept, rows: &mut rows }, None, sink).await.map(|_| rows)
+            }
+            (result, _) => self.explain(result),
         };
         self.note_copy(kept, result.as_ref().copied(), sink);
         let result = match result {

@@ -292,7 +292,7 @@ impl Session {
         self.check_read()?;
         let behind = (query.is_read_only && scroll.is_none()).then(Vec::new);
         let running = Running { behind, ..Running::new(source, statement, KeyColumns::of(query)) };
-        let prepared = Arc::new(Prepared::new(text, None, Vec::new(), plan.clone(), true, self.now()));
+        let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.now()));
         let hold = if hold { Hold::IfCommitted } else { Hold::Transaction };
         self.portals.insert(name, Portal::running(prepared, plan, running, hold));
         self.note_cursors();
@@ -401,7 +401,7 @@ impl Session {
             statement,
             KeyColumns::of(&query),
         );
-        let prepared = Arc::new(Prepared::new(text, None, Vec::new(), plan.clone(), true, self.now()));
+        let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.now()));
         self.portals.insert(name, Portal::running(prepared, plan, running, Hold::Transaction));
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use meridian_datum::{Batch, Datum, SqlError};
 use meridian_exec::copy::{CopyIn, CopyOut};
-use meridian_exec::{Environment, Execution, MemoryAccount, Statement, is_retry};
+use meridian_exec::{Environment, Execution, MemoryAccount, Statement};
 use meridian_kv_api::Reads;
 use meridian_plan::ddl::{Copy, CopyDirection, CopyKind};
 use meridian_plan::planned::CommandTag as Tag;
@@ -123,7 +123,7 @@ impl Session {
                 meridian_exec::contained(self.run_unconfirmed(plan, params, rows, describes, sink)).await,
                 again,
             ) {
-                (Err(e), Some(again)) if is_retry(&e) && self.begins_again() && sink.rewind(start) => {
+                (Err(e), Some(again)) if self.restart_statement(&e) && sink.rewind(start) => {
                     (params, rows) = again;
                 }
                 (Err(e), _) => return Err(self.confirmed(e).await),
@@ -132,16 +132,9 @@ impl Session {
         }
     }
 
-    /// After a conflict: whether it is enough to run the statement again, which has its locks by now.
-    pub(crate) fn begins_again(&self) -> bool {
-        let Some(t) = &self.transaction else { return false };
-        let again = t.kv.as_ref().is_some_and(|kv| kv.begin_again());
-        if again {
-            t.deferred.restart_statement();
-            self.locks.run_again();
-            self.sequences.run_again();
-        }
-        again
+    /// See [`Txn::restart_statement`](crate::txn::Txn::restart_statement).
+    pub(crate) fn restart_statement(&self, error: &SqlError) -> bool {
+        self.transaction.as_ref().is_some_and(|t| t.restart_statement(error, &self.locks, &self.sequences))
     }
 
     /// A statement is about to read. Where each has a snapshot of its own, what cursors have yet to read is read before.

@@ -13,11 +13,13 @@ use crate::api::{BindParams, CommandTag, Flow, Format, ResultSink, RowDescriptio
 use crate::cache::CachedPlan;
 use crate::cursor::source_of;
 use crate::execute::command_tag;
-use crate::pipeline::Replay;
 use crate::portal::{Portal, PortalState, Running};
+use crate::rerun::Work;
 use crate::session::Session;
 use crate::statements::{Prepared, duplicate_statement};
+use crate::step_kind::restarts_alone;
 use crate::txn::in_failed_transaction;
+use crate::txn::journal::{Call, LoneStep};
 
 fn cannot_insert_several() -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "cannot insert multiple commands into a prepared statement")
@@ -85,7 +87,7 @@ impl Session {
             }
         };
         self.check_failed(&plan.planned)?;
-        let prepared = Prepared::new(text, parsed, declared, plan, false, self.now());
+        let prepared = Prepared::new(text, parsed, plan, false, self.now());
         self.statements.by_name.insert(name.to_owned(), Arc::new(prepared));
         if !name.is_empty() {
             self.note_prepared();
@@ -319,9 +321,9 @@ impl Session {
         if let PortalState::New = portal.state {
             if self.transaction.is_none() {
                 self.begin(false);
-                self.replay = None;
+            } else {
+                self.begin_pipeline(sink);
             }
-            self.begin_pipeline(sink);
             self.lease().await?;
             let has_more = !self.sync_follows;
             let t = self.transaction.as_mut().expect("the transaction is open");
@@ -338,7 +340,6 @@ impl Session {
                 return self.execute_whole(name, portal, sink).await;
             }
             self.check_failed(&portal.plan.planned)?;
-            self.replay = None;
         }
         let (plan, begins) = (portal.plan.clone(), matches!(portal.state, PortalState::New));
         let begun = self.clock.begin_run();
@@ -363,36 +364,31 @@ impl Session {
         let start = sink.position();
         let is_first = self.transaction.as_ref().is_some_and(|t| !t.is_explicit && !t.has_run);
         let params = std::mem::take(&mut portal.params);
-        let can_replay = is_first && self.is_own_transaction(&portal.plan);
-        let kept = if can_replay { params.clone() } else { Vec::new() };
-        let mut replay = portal.prepared.parsed.clone().filter(|_| can_replay).map(|parsed| Replay {
-            parsed,
-            plan: portal.plan.clone(),
-            params: kept,
-            rows: portal.rows.clone(),
-            declared: portal.prepared.declared.clone(),
+        let mut lone = (is_first && restarts_alone(&portal.plan.planned)).then(|| LoneStep {
+            call: Call {
+                plan: portal.plan.clone(),
+                params: params.clone(),
+                rows: portal.rows.clone(),
+                describes: false,
+            },
             seed: self.volatile.new_seed(self.clock.started),
             drawn: Vec::new(),
-            start,
-            end: start,
+            output: start..start,
         });
-        self.volatile.pinned = replay.as_ref().map(|r| r.seed);
-        let mut result = self.run_plan(&portal.plan, params, portal.rows.clone(), false, sink).await;
+        self.volatile.pinned = lone.as_ref().map(|step| step.seed);
+        let result = self.run_plan(&portal.plan, params, portal.rows.clone(), false, sink).await;
         self.volatile.pinned = None;
-        if let Some(r) = &mut replay {
-            r.drawn = self.sequences.drawn();
+        let flow = match (result, &mut lone) {
+            (Err(e), Some(step)) if is_retry(&e) => {
+                self.retry(e, Work::Lone { step, commits: false }, Some(start), sink).await?
+            }
+            (result, _) => result?,
+        };
+        if let (Some(step), Some(t)) = (&mut lone, &mut self.transaction) {
+            step.drawn = self.sequences.drawn();
+            step.output.end = sink.position();
+            t.journal.lone = lone;
         }
-        if let (Err(e), Some(r)) = (&result, &replay)
-            && is_retry(e)
-            && self.retries_transparently()
-        {
-            result = Box::pin(self.run_again(r, e.clone(), sink)).await;
-        }
-        let flow = result?;
-        if let Some(r) = &mut replay {
-            r.end = sink.position();
-        }
-        self.replay = replay;
         // Control statements may have ended the transaction and all portals with it.
         let tag = command_tag(&portal.plan.planned.tag, 0, 0);
         portal.state = PortalState::Done(tag);
@@ -485,16 +481,13 @@ impl Session {
     /// A commit that failed; its statement has been run again as often as it made sense.
     pub async fn sync(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         self.clock.resume_watch();
-        let replay = self.replay.take().filter(|r| sink.position() == r.end);
+        let end = sink.position();
         // The time that the client took to send Sync is not the commit's.
         self.start_timeout();
-        let mut result = self.end_implicit(sink).await;
-        if let (Err(e), Some(r)) = (&result, replay)
-            && is_retry(e)
-            && self.retries_transparently()
-        {
-            result = Box::pin(self.commit_again(&r, e.clone(), sink)).await;
-        }
+        let result = match self.end_implicit(sink).await {
+            Err(e) if is_retry(&e) => Box::pin(self.retry_at_sync(e, end, sink)).await.map(drop),
+            result => result,
+        };
         if let Err(e) = &result {
             self.note_error(e);
             Box::pin(self.fail()).await;
@@ -507,7 +500,6 @@ impl Session {
     /// The edge refused a message that it could not make sense of (a text that is not UTF-8): fails the transaction as a
     /// failed statement does.
     pub async fn refuse(&mut self) {
-        self.replay = None;
         self.fail().await;
     }
 
@@ -526,7 +518,6 @@ impl Session {
     async fn end_message<T>(&mut self, result: Result<T, SqlError>) -> Result<T, SqlError> {
         if let Err(e) = &result {
             self.note_error(e);
-            self.replay = None;
             Box::pin(self.fail()).await;
         }
         self.rest_watch();

@@ -19,7 +19,6 @@ use crate::advisory::NodeLocks;
 use crate::api::SessionParams;
 use crate::cluster_settings::ClusterSettings;
 use crate::notify::NodeNotifications;
-use crate::replay::RetryCounters;
 use crate::replication::Replication;
 use crate::roles::{self, Login};
 use crate::sequences::NodeSequences;
@@ -28,6 +27,7 @@ use crate::settings::{Effective, Setter, Settings};
 use crate::statistics::{Distribution, Statistics};
 use crate::txn::copied::CopyBudget;
 use crate::txn::modes::Modes;
+use crate::txn::retry::RetryCounters;
 use crate::wall_clock::WallClock;
 use crate::written::Written;
 

@@ -1,122 +1,73 @@
-//! Statements that come one by one before Sync, outside of a block: one transaction, which is run again where it meets a
-//! conflict.
+//! Executes before one Sync, outside a block. Together they are one implicit transaction.
 //!
 //! ```text
-//!   first Execute ──Sync──> committed           | conflict: run again as a whole, its answer is replaced (`Replay`)
+//!   first Execute ──Sync──> committed                    a conflict restarts it from scratch
 //!        | second Execute
 //!        v
-//!   journal of both ── Execute ... Sync ──> committed   | conflict: `replay`, the answers must be the same
+//!   journal of both ── Execute ... Sync ──> committed    a conflict replays the journal
 //! ```
-//! Most transactions are one statement, so that nothing is digested before a second one comes. Nobody can tell what comes next, so
-//! that statements which only read have a snapshot each until the first one comes that writes: then those before it are
-//! run again under locks. If they answer as they did, the transaction is serializable as a whole.
+//! Pipelined statements arrive one by one, so later writes are unknown. Each read therefore gets its own snapshot until
+//! the first write, which replays those reads under locks. If their answers are the same, the transaction is serializable.
 
-use std::sync::Arc;
+use meridian_datum::SqlError;
 
-use meridian_datum::{DataType, Datum, SqlError};
-use meridian_exec::is_retry;
-use meridian_plan::ParsedStatement;
-
-use crate::api::{Flow, ResultSink, RowDescription};
-use crate::cache::CachedPlan;
-use crate::sequences::Drawn;
+use crate::api::{Flow, ResultSink};
+use crate::rerun::Work;
 use crate::session::Session;
 use crate::step_kind::Kind;
-use crate::transaction::ATTEMPTS_MAX;
 use crate::txn::digest::digest_of;
-use crate::txn::journal::{Action, Call, Ending, Journal, Lost, Step};
-use crate::volatile::Seed;
-
-/// A statement of the implicit transaction that may be run again when its commit conflicts.
-pub(crate) struct Replay {
-    pub(crate) parsed: Arc<ParsedStatement>,
-    pub(crate) plan: Arc<CachedPlan>,
-    pub(crate) params: Vec<Datum>,
-    pub(crate) rows: Option<Arc<RowDescription>>,
-    pub(crate) declared: Vec<DataType>,
-    pub(crate) seed: Seed,
-    /// What it has drawn from sequences.
-    pub(crate) drawn: Vec<Drawn>,
-    pub(crate) start: u64,
-    pub(crate) end: u64,
-}
+use crate::txn::journal::{Action, Ending, Journal, LoneStep, Lost, Step};
 
 impl Session {
-    /// A second statement comes before Sync: what the first one did becomes the first step of a journal, with which both are
-    /// run again.
+    fn take_lone_step(&mut self) -> Option<LoneStep> {
+        self.transaction.as_mut()?.journal.lone.take()
+    }
+
+    /// At the second Execute before a Sync, digests the answer of the first and makes it an ordinary step.
     pub(crate) fn begin_pipeline(&mut self, sink: &mut dyn ResultSink) {
-        let Some(first) = self.replay.take() else { return };
-        if self.lost() != Some(Lost::NoBlock) || self.kind(&first.plan) != Kind::Step {
+        let Some(LoneStep { call, seed, drawn, output }) = self.take_lone_step() else { return };
+        if self.lost() != Some(Lost::NoBlock) || self.kind(&call.plan) != Kind::Step {
             return;
         }
         let Some(t) = self.transaction.as_mut().filter(|t| !t.is_explicit) else { return };
-        let Some(sent) = sink.appended(first.start) else { return };
-        let answer = digest_of(&sent[..(first.end - first.start) as usize]);
+        let Some(sent) = sink.appended(output.start) else { return };
+        let answer = digest_of(&sent[..(output.end - output.start) as usize]);
         t.journal = Journal::default();
-        let Replay { plan, params, rows, seed, drawn, .. } = first;
-        let action = Action::Run(Call { plan, params, rows, describes: false });
-        self.note_step(Step { action, seed, drawn, answer, ending: Ending::Done });
+        self.note_step(Step { action: Action::Run(call), seed, drawn, answer, ending: Ending::Done });
     }
 
-    /// Runs the only statement of an implicit transaction again, until it no longer conflicts; its transaction stays
-    /// open.
-    pub(crate) async fn run_again(
+    /// Retries a lone statement whose commit at Sync has met `conflict`. `end` is the sink position when Sync arrived.
+    pub(crate) async fn retry_at_sync(
         &mut self,
-        r: &Replay,
-        e: SqlError,
+        conflict: SqlError,
+        end: u64,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        let mut error = e;
-        let mut plan = r.plan.clone();
-        for attempt in 2..ATTEMPTS_MAX {
-            if self.cancel.is_cancelled() || !sink.rewind(r.start) {
-                return Err(error);
-            }
-            self.shared.retries.note_statement();
-            plan.note_retry();
-            self.clock.watch_retry(&error);
-            let id = self.attempt_id();
-            let has_more = self.transaction.as_ref().is_some_and(|t| t.has_more);
-            self.roll_back().await;
-            self.locks.run_again();
-            self.cancel.guard(tokio::time::sleep(self.backoff(attempt))).await?;
-            self.begin(false);
-            if let Some(t) = &mut self.transaction {
-                t.retry_of = id;
-                t.has_more = has_more;
-            }
-            self.lease().await?;
-            self.load_past_catalog(&r.parsed).await?;
-            if !plan.is_current(&self.snapshot(), None) {
-                plan = Arc::new(self.plan(&r.parsed, &r.declared)?);
-            }
-            self.volatile.pinned = Some(r.seed);
-            self.sequences.begin(r.drawn.clone());
-            let result = self.run_plan(&plan, r.params.clone(), r.rows.clone(), false, sink).await;
-            self.volatile.pinned = None;
-            match result {
-                Err(e) if is_retry(&e) => error = e,
-                other => return other,
-            }
-        }
-        Err(error)
+        // Withdrawing the statement's answer must not drop the answers to later messages.
+        let Some(mut step) = self.take_lone_step().filter(|step| step.output.end == end) else {
+            return Err(conflict);
+        };
+        self.sequences.begin(std::mem::take(&mut step.drawn));
+        let start = step.output.start;
+        self.retry(conflict, Work::Lone { step: &mut step, commits: true }, Some(start), sink).await
     }
 
-    /// Runs it again after its commit met a conflict, and commits.
-    pub(crate) async fn commit_again(
+    /// Runs a lone statement once more, in its restarted transaction.
+    pub(crate) async fn rerun_lone(
         &mut self,
-        r: &Replay,
-        e: SqlError,
+        step: &mut LoneStep,
+        commits: bool,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
-        let mut error = e;
-        for _ in 0..100 {
-            self.run_again(r, error, sink).await?;
-            match self.end_implicit(sink).await {
-                Err(e) if is_retry(&e) => error = e,
-                other => return other,
-            }
+        let call = &mut step.call;
+        if let Some((parsed, _)) = &call.plan.source {
+            self.load_past_catalog(parsed).await?;
         }
-        Err(error)
+        call.plan = self.refresh(&call.plan)?;
+        self.volatile.pinned = Some(step.seed);
+        let result = self.run_plan(&call.plan, call.params.clone(), call.rows.clone(), false, sink).await;
+        self.volatile.pinned = None;
+        result?;
+        if commits { self.end_implicit(sink).await } else { Ok(()) }
     }
 }

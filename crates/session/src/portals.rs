@@ -64,6 +64,23 @@ impl Portals {
         unnamed.into_iter().chain(self.named.extract_if(|_, portal| !stays(portal))).collect()
     }
 
+    /// Puts back the portals that were set aside for a replay. A suspended one is replaced by the portal that the replay
+    /// has fetched to the same row. Returns `false` if there is no such portal.
+    pub(crate) fn restore(&mut self, set_aside: Vec<(String, Portal)>) -> bool {
+        let mut replayed = self.split_off(Portal::outlives);
+        let mut is_complete = true;
+        for (name, mut portal) in set_aside {
+            if portal.is_midway() {
+                match replayed.iter().position(|(n, p)| *n == name && p.is_midway()) {
+                    Some(at) => portal = replayed.swap_remove(at).1,
+                    None => is_complete = false,
+                }
+            }
+            self.insert(&name, portal);
+        }
+        is_complete
+    }
+
     pub(crate) fn clear(&mut self) {
         self.unnamed = None;
         self.named.clear();

@@ -7,7 +7,7 @@ use meridian_catalog::SessionInfo;
 use meridian_datum::{Batch, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::SessionView;
 use meridian_exec::routine::{Host, Outcome, call, run_block, run_statement};
-use meridian_exec::{CompiledPoint, Statement, is_retry};
+use meridian_exec::{CompiledPoint, Statement};
 use meridian_plan::routine::Routine;
 use meridian_plan::routine::syntax::{Block, Level};
 use meridian_plan::session::SessionStatement;
@@ -144,7 +144,7 @@ impl TopLevel<'_> {
                     // It is asked whether the role may, and whether the transaction may write.
                     let statement = session.statement(&planned, params.clone())?;
                     match run_statement(statement.drawing_from(&self.statement)).await {
-                        Err(e) if is_retry(&e) && session.begins_again() => {}
+                        Err(e) if session.restart_statement(&e) => {}
                         done => return done,
                     }
                 }
@@ -222,7 +222,7 @@ impl Host for TopLevel<'_> {
         }
         let follows_commit = t.follows_commit || commits;
         let modes = chain.then(|| t.modes.clone());
-        let age = session.attempt_id();
+        let (age, retries) = (session.attempt_id(), t.retries());
         if commits {
             Box::pin(session.commit()).await?;
         } else {
@@ -232,8 +232,7 @@ impl Host for TopLevel<'_> {
         let now = session.now();
         let t = session.transaction.as_mut().expect("it has just begun");
         (t.started, t.has_more, t.follows_commit) = (now, true, follows_commit);
-        // What was committed can't be run again. So the rest keeps its age, and reads under locks: it does not lose conflicts.
-        (t.retry_of, t.attempts) = (age, 1);
+        t.continue_routine(age, retries);
         if let Some(modes) = modes {
             t.modes = modes;
         }

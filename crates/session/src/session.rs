@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use meridian_catalog::{CatalogSnapshot, Job};
 use meridian_datum::{Clock, DataType, EvalContext, SqlError, SqlState};
 use meridian_exec::copy::CopyIn;
-use meridian_exec::{CancelHandle, CompiledPoint, Supervisor};
+use meridian_exec::{CancelHandle, CompiledPoint, Supervisor, is_retry};
 use meridian_kv_api::Awaited;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlanContext, PlannedStatement, StatementPlan};
@@ -22,15 +22,16 @@ use crate::factory::{SessionInfo, Shared};
 use crate::held::SessionMemory;
 use crate::measure::StatementClock;
 use crate::notify::Listening;
-use crate::pipeline::Replay;
 use crate::portals::Portals;
 use crate::replication::Replication;
+use crate::rerun::Work;
 use crate::roles::Identity;
 use crate::sequences::SessionSequences;
 use crate::settings::Settings;
 use crate::settings::network::NetworkSettings;
 use crate::simple::{Query, Simple};
 use crate::statements::PreparedStatements;
+use crate::step_kind::restarts_alone;
 use crate::temporary::Temporaries;
 use crate::txn::{Txn, in_failed_transaction};
 use crate::view::View;
@@ -71,7 +72,6 @@ pub struct Session {
     pub(crate) listening: Option<Listening>,
     /// `Some` on a replication connection.
     pub(crate) replication: Option<Replication>,
-    pub(crate) replay: Option<Replay>,
 }
 
 /// The source of a session's statements.
@@ -187,7 +187,6 @@ impl Session {
             last_timestamps: LastTimestamps::default(),
             listening: None,
             replication: None,
-            replay: None,
         }
     }
 
@@ -290,7 +289,14 @@ impl Session {
             self.plan_on_lease(&mut statement).await?;
             self.run_in_transaction(&statement.plan, statement.params, sink).await?
         } else {
-            self.run_autocommit(statement, sink).await?
+            let start = sink.position();
+            self.begin(false);
+            match self.try_autocommit(&mut statement, sink).await {
+                Err(e) if is_retry(&e) && restarts_alone(&statement.plan.planned) => {
+                    self.retry(e, Work::Autocommit(&mut statement), Some(start), sink).await?
+                }
+                result => result?,
+            }
         };
         if let Some(copy) = &mut self.copy {
             copy.is_simple = true;
@@ -413,6 +419,24 @@ impl Session {
     pub(crate) fn is_current(&self, plan: &CachedPlan) -> bool {
         plan.is_current(&self.snapshot(), self.private_catalog().as_ref())
             && plan.is_on_path(self.settings.lock().effective())
+    }
+
+    /// The plan, made anew where the catalog has changed.
+    pub(crate) fn refresh(&self, plan: &Arc<CachedPlan>) -> Result<Arc<CachedPlan>, SqlError> {
+        if self.is_current(plan) {
+            return Ok(plan.clone());
+        }
+        let Some((parsed, types)) = &plan.source else { return Ok(plan.clone()) };
+        let (mut fresh, _) = self.with_indexes_that_follow(self.plan(parsed, types)?, &plan.following);
+        fresh.is_late = plan.is_late;
+        if !fresh.answers_like(plan) {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cached plan must not change result type",
+            )
+            .with_routine("RevalidateCachedQuery"));
+        }
+        Ok(Arc::new(fresh))
     }
 
     /// In a failed block every error is that the block has failed.

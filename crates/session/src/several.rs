@@ -27,9 +27,9 @@ use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlanContext, StatementPlan};
 
 use crate::api::{Flow, ResultSink};
+use crate::rerun::Work;
 use crate::session::Session;
 use crate::step_kind::Kind;
-use crate::transaction::ATTEMPTS_MAX;
 use crate::txn::journal::Lost;
 use crate::txn::store::Outlook;
 
@@ -41,14 +41,11 @@ enum Effect {
     Ends,
 }
 
-/// Where in the message the open transaction began.
-struct Beginning {
-    statement: usize,
-    /// Of the sink.
-    position: u64,
-    attempts: u32,
-    /// Whether all that it has done goes away when it is rolled back.
-    is_undone: bool,
+/// The statements of a query string.
+pub(crate) struct QueryString {
+    statements: Vec<Arc<ParsedStatement>>,
+    /// Index of the first statement that has not run.
+    next: usize,
 }
 
 impl Session {
@@ -59,40 +56,55 @@ impl Session {
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, Result<Flow, SqlError>> {
         Box::pin(async move {
-            let mut next = 0;
-            let mut beginning = None;
-            loop {
-                if self.transaction.is_none() && next < statements.len() {
+            let mut query = QueryString { statements, next: 0 };
+            while query.next < query.statements.len() {
+                let (first, start) = (query.next, sink.position());
+                // Only a transaction that begins here can be restarted from here.
+                let begins = self.transaction.is_none();
+                if begins {
                     self.begin(false);
                     self.transaction.as_mut().expect("just begun").begin_implicit_block();
-                    let position = sink.position();
-                    beginning = Some(Beginning { statement: next, position, attempts: 1, is_undone: true });
                 }
-                let result = match statements.get(next) {
-                    Some(_) => self.run_next(&statements[next..], beginning.as_mut(), sink).await,
-                    None => self.end_implicit(sink).await.map(|()| (Flow::Done, 0)),
-                };
-                match result {
-                    Ok((Flow::CopyIn, _)) => {
-                        let copy = self.copy.as_mut().expect("COPY has begun");
-                        copy.rest = statements[next + 1..].to_vec();
-                        copy.is_simple = true;
-                        return Ok(Flow::CopyIn);
+                let flow = match self.try_statements(&mut query, first, sink).await {
+                    Err(e) if begins && is_retry(&e) => {
+                        self.retry(e, Work::Several { query: &mut query, first }, Some(start), sink).await?
                     }
-                    Ok((Flow::Done, _)) if next == statements.len() => return Ok(Flow::Done),
-                    Ok((Flow::CopyBoth, _)) => unreachable!("a command of replication is no statement"),
-                    Ok((Flow::Done, done)) => next += done,
-                    Err(e) => next = self.begin_again(beginning.as_mut(), e, sink).await?,
+                    result => result?,
+                };
+                if flow == Flow::CopyIn {
+                    let copy = self.copy.as_mut().expect("COPY has begun");
+                    copy.rest = query.statements.split_off(query.next);
+                    copy.is_simple = true;
+                    return Ok(flow);
                 }
             }
+            Ok(Flow::Done)
         })
+    }
+
+    /// Runs statements from index `first` until the transaction ends or a COPY awaits data. At the end of the query
+    /// string, commits an implicit transaction.
+    pub(crate) async fn try_statements(
+        &mut self,
+        query: &mut QueryString,
+        first: usize,
+        sink: &mut dyn ResultSink,
+    ) -> Result<Flow, SqlError> {
+        query.next = first;
+        while query.next < query.statements.len() {
+            let (flow, count) = self.run_next(&query.statements[query.next..], sink).await?;
+            query.next += count;
+            if flow != Flow::Done || self.transaction.is_none() {
+                return Ok(flow);
+            }
+        }
+        self.end_implicit(sink).await.map(|()| Flow::Done)
     }
 
     /// Runs the first of the statements that are left, and those that are done together with it; how many these are.
     async fn run_next(
         &mut self,
         left: &[Arc<ParsedStatement>],
-        mut beginning: Option<&mut Beginning>,
         sink: &mut dyn ResultSink,
     ) -> Result<(Flow, usize), SqlError> {
         let statement = &left[0];
@@ -109,49 +121,16 @@ impl Session {
         let plan = Arc::new(plan);
         self.transaction.as_mut().expect("the transaction is open").has_more = left.len() > 1 + more;
         let kind = self.kind(&plan);
-        if let Some(beginning) = &mut beginning {
-            // A schema change that meets a conflict has not begun.
-            beginning.is_undone &= !matches!(kind, Kind::Once(why) if why != Lost::SchemaChange);
+        let result = self.run_in_transaction(&plan, Vec::new(), sink).await;
+        if let Some(t) = &mut self.transaction {
+            t.has_lasting_effects |= match kind {
+                Kind::Step => false,
+                // These have had no effect if they meet a conflict.
+                Kind::NoStep | Kind::Once(Lost::SchemaChange) => result.is_ok(),
+                Kind::Once(_) => true,
+            };
         }
-        let flow = self.run_in_transaction(&plan, Vec::new(), sink).await?;
-        if let Some(beginning) = beginning {
-            beginning.is_undone &= kind == Kind::Step;
-        }
-        Ok((flow, 1 + more))
-    }
-
-    /// After an error: begins the open transaction anew, if it is a conflict and the client has seen nothing of it. The
-    /// statement to go on with.
-    async fn begin_again(
-        &mut self,
-        beginning: Option<&mut Beginning>,
-        e: SqlError,
-        sink: &mut dyn ResultSink,
-    ) -> Result<usize, SqlError> {
-        let Some(beginning) = beginning else { return Err(e) };
-        let Some(t) = self.transaction.as_ref().filter(|t| !t.is_explicit) else { return Err(e) };
-        let can_retry = is_retry(&e)
-            && self.retries_transparently()
-            && beginning.is_undone
-            && beginning.attempts < ATTEMPTS_MAX
-            && !self.cancel.is_cancelled();
-        let retry_of = self.attempt_id().or(t.retry_of);
-        if !can_retry || !sink.rewind(beginning.position) {
-            return Err(e);
-        }
-        beginning.attempts += 1;
-        self.shared.retries.note_statement();
-        self.roll_back().await;
-        self.locks.run_again();
-        self.cancel.guard(tokio::time::sleep(self.backoff(beginning.attempts))).await?;
-        self.begin(false);
-        let t = self.transaction.as_mut().expect("just begun");
-        t.begin_implicit_block();
-        t.retry_of = retry_of;
-        t.attempts = beginning.attempts - 1;
-        // What was thought of it may have been wrong.
-        t.outlook = Outlook::MayWrite;
-        Ok(beginning.statement)
+        Ok((result?, 1 + more))
     }
 
     /// What the transaction that the first of these statements begins will do, as far as the others belong to it.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use meridian_datum::{DataType, SqlError, SqlState};
+use meridian_datum::{SqlError, SqlState};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, StatementPlan};
 use parking_lot::Mutex;
@@ -17,8 +17,6 @@ pub(crate) struct Prepared {
     text: Arc<str>,
     /// `None` for an empty query string.
     pub(crate) parsed: Option<Arc<ParsedStatement>>,
-    /// Types as the client declared them; unknown ones are inferred.
-    pub(crate) declared: Vec<DataType>,
     /// The latest plan.
     pub(crate) plan: Mutex<Arc<CachedPlan>>,
     /// Made by PREPARE rather than by Parse.
@@ -31,12 +29,11 @@ impl Prepared {
     pub(crate) fn new(
         text: Arc<str>,
         parsed: Option<Arc<ParsedStatement>>,
-        declared: Vec<DataType>,
         plan: Arc<CachedPlan>,
         from_sql: bool,
         created: i64,
     ) -> Self {
-        Prepared { text, parsed, declared, plan: Mutex::new(plan), from_sql, created }
+        Prepared { text, parsed, plan: Mutex::new(plan), from_sql, created }
     }
 
     /// Whether its names are looked for when it runs, as those of schema changes are.

@@ -5,6 +5,7 @@ use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
 
 use crate::cache::CachedPlan;
+use crate::routines::is_routine;
 use crate::session::Session;
 use crate::txn::journal::Lost;
 
@@ -102,4 +103,10 @@ pub(crate) fn copies_in(planned: &PlannedStatement) -> bool {
         SessionStatement::Copy(copy) => matches!(copy.direction, CopyDirection::From { .. }),
         _ => false,
     }
+}
+
+/// `true` if the statement may be restarted from scratch when it is alone in its transaction. Session commands may not,
+/// except DO and CALL: a rollback does not undo all of them.
+pub(crate) fn restarts_alone(planned: &PlannedStatement) -> bool {
+    !matches!(planned.plan, StatementPlan::Session(_)) || is_routine(planned)
 }

@@ -1,17 +1,12 @@
 //! Beginning, committing and undoing transactions.
 
-use std::time::Duration;
-
 use futures::future::BoxFuture;
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::{is_retry, sql_error};
-use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_plan::PlannedStatement;
 use meridian_types::TxnId;
-use rand::Rng;
 
 use crate::api::{Flow, ResultSink};
-use crate::cache::CachedPlan;
-use crate::routines::is_routine;
 use crate::session::Session;
 use crate::settings::Effective;
 use crate::simple::Simple;
@@ -19,20 +14,7 @@ use crate::txn::journal::{Lost, is_transient};
 use crate::txn::modes::Modes;
 use crate::txn::{Txn, in_failed_transaction};
 
-/// Attempts of a statement that conflicts. Its age grows with every one, so that it wins in the end; the number only
-/// bounds a store that does not recover.
-pub(crate) const ATTEMPTS_MAX: u32 = 1000;
-
 impl Session {
-    /// The pause before an attempt: none at first, then up to a tenth of a second, at random.
-    pub(crate) fn backoff(&self, attempt: u32) -> Duration {
-        if attempt <= 2 {
-            return Duration::ZERO;
-        }
-        let ceiling = 1u64 << attempt.min(10);
-        Duration::from_micros(self.volatile.rng.lock().random_range(0..=ceiling * 100))
-    }
-
     /// Begins a transaction of the session; the store's begins with its first statement.
     pub(crate) fn begin(&mut self, is_explicit: bool) {
         let settings = self.settings.lock();
@@ -47,7 +29,7 @@ impl Session {
         info.transaction_started = Some(self.clock.started);
         drop(info);
         let temporary = self.temporary_mark();
-        self.transaction = Some(Txn { temporary, ..Txn::new(modes, mark, self.clock.started, is_explicit) });
+        self.transaction = Some(Txn::new(modes, mark, temporary, self.clock.started, is_explicit));
     }
 
     /// Shows the modes of the open transaction in settings.
@@ -82,50 +64,18 @@ impl Session {
         Ok(())
     }
 
-    /// Runs one statement as a transaction of its own, again and again while it conflicts and nothing of its result has
-    /// left the buffer.
-    pub(crate) async fn run_autocommit(
+    /// Runs a statement in the implicit transaction that was opened for it, and commits. Makes one attempt.
+    pub(crate) async fn try_autocommit(
         &mut self,
-        mut statement: Simple,
+        statement: &mut Simple,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        let start = sink.position();
-        let mut retry_of: Option<TxnId> = None;
-        for attempt in 1.. {
-            self.begin(false);
-            if let Some(t) = &mut self.transaction {
-                t.retry_of = retry_of;
-                t.attempts = attempt - 1;
-            }
-            self.plan_on_lease(&mut statement).await?;
-            let params = statement.params.clone();
-            let result = match self.run_in_transaction(&statement.plan, params, sink).await {
-                Ok(Flow::Done) => self.end_implicit(sink).await.map(|()| Flow::Done),
-                other => other,
-            };
-            let Err(e) = result else { return result };
-            let can_retry = is_retry(&e)
-                && self.retries_transparently()
-                && attempt < ATTEMPTS_MAX
-                && !self.cancel.is_cancelled();
-            if !can_retry || !self.is_own_transaction(&statement.plan) || !sink.rewind(start) {
-                return Err(e);
-            }
-            self.shared.retries.note_statement();
-            statement.plan.note_retry();
-            self.clock.watch_retry(&e);
-            retry_of = self.attempt_id().or(retry_of);
-            self.roll_back().await;
-            self.locks.run_again();
-            self.sequences.run_again();
-            self.cancel.guard(tokio::time::sleep(self.backoff(attempt))).await?;
+        self.plan_on_lease(statement).await?;
+        let flow = self.run_in_transaction(&statement.plan, statement.params.clone(), sink).await?;
+        if flow == Flow::Done {
+            self.end_implicit(sink).await?;
         }
-        unreachable!("the loop returns")
-    }
-
-    /// A statement that is not itself about transactions.
-    pub(crate) fn is_own_transaction(&self, plan: &CachedPlan) -> bool {
-        !matches!(plan.planned.plan, StatementPlan::Session(_)) || is_routine(&plan.planned)
+        Ok(flow)
     }
 
     /// The id of the attempt under way.

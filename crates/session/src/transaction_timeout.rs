@@ -26,7 +26,7 @@ impl Session {
         };
         if t.timer.is_none() {
             // A transparent retry gets only the time that the earlier attempts have left.
-            let spent = if t.attempts > 0 { self.shared.clock.now() - t.started } else { 0 };
+            let spent = if t.retries() > 0 { self.shared.clock.now() - t.started } else { 0 };
             let left = timeout.saturating_sub(Duration::from_micros(spent.try_into().unwrap_or(0)));
             let (end, cancel) = (tokio::time::sleep(left), self.cancel.clone());
             t.timer = Some(Timer(tokio::spawn(async move {

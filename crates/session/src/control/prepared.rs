@@ -12,18 +12,17 @@ impl Session {
     pub(super) fn prepare(
         &mut self,
         name: &str,
-        types: Vec<DataType>,
+        types: &[DataType],
         parsed: Arc<meridian_plan::ParsedStatement>,
     ) -> Result<&'static str, SqlError> {
         if self.statements.by_name.contains_key(name) {
             return Err(duplicate_statement(name));
         }
-        let plan = Arc::new(self.plan(&parsed, &types)?);
+        let plan = Arc::new(self.plan(&parsed, types)?);
         let text = parsed.text.clone();
-        self.statements.by_name.insert(
-            name.to_owned(),
-            Arc::new(Prepared::new(text, Some(parsed), types, plan, true, self.now())),
-        );
+        self.statements
+            .by_name
+            .insert(name.to_owned(), Arc::new(Prepared::new(text, Some(parsed), plan, true, self.now())));
         self.note_prepared();
         Ok("PREPARE")
     }

@@ -81,16 +81,14 @@ impl Session {
             _ if t.kv_read_only => Ok(()),
             (Some(kv), Some(to)) => kv.rollback_to(to).await,
             // The store's transaction began after the mark: nothing written before it is to be kept.
-            (Some(kv), None) => {
-                let age = kv.id();
-                kv.rollback().await;
-                t.kv = None;
-                t.retry_of = age;
+            (Some(_), None) => {
+                t.roll_back_kv().await;
                 Ok(())
             }
             (None, _) => Ok(()),
         };
         outcome.map_err(meridian_exec::sql_error)?;
+        let mark = &t.savepoints[at];
         t.changed_catalog = mark.changed_catalog;
         t.deferred.restore(&mark.deferred);
         if let Some(lease) = &mut t.lease {

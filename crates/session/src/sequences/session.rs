@@ -99,10 +99,16 @@ impl SessionSequences {
         std::mem::take(&mut self.state.lock().drawn)
     }
 
-    /// The statement's transaction was undone, and the statement is run again.
+    /// Reserves the values that the statement has drawn for its next attempt, ahead of those still reserved.
     pub(crate) fn run_again(&self) {
-        let drawn = self.drawn();
-        self.begin(drawn);
+        let mut values = self.drawn();
+        values.extend(self.take_reserved());
+        self.begin(values);
+    }
+
+    /// Takes the values that are reserved from an earlier attempt.
+    pub(crate) fn take_reserved(&self) -> Vec<Drawn> {
+        std::mem::take(&mut self.state.lock().again).into()
     }
 
     /// `DISCARD SEQUENCES`

@@ -20,24 +20,24 @@ pub(crate) struct Digesting<'a> {
     from: u64,
     /// Fed byte by byte in effect: where the buffer was sent in between makes no difference.
     hash: DefaultHasher,
-    is_rehearsal: bool,
+    discards: bool,
 }
 
 impl<'a> Digesting<'a> {
     /// What is sent for the first time: everything goes on to the edge.
     pub(crate) fn recording(inner: &'a mut dyn ResultSink) -> Self {
         let from = inner.position();
-        Digesting { inner, from, hash: DefaultHasher::new(), is_rehearsal: false }
+        Digesting { inner, from, hash: DefaultHasher::new(), discards: false }
     }
 
     /// What was sent before: nothing goes on.
-    pub(crate) fn rehearsing(inner: &'a mut dyn ResultSink) -> Self {
-        Digesting { is_rehearsal: true, ..Digesting::recording(inner) }
+    pub(crate) fn discarding(inner: &'a mut dyn ResultSink) -> Self {
+        Digesting { discards: true, ..Digesting::recording(inner) }
     }
 
     fn fold(&mut self) {
         self.hash.write(self.inner.appended(self.from).expect("what is not digested is still buffered"));
-        if self.is_rehearsal {
+        if self.discards {
             let dropped = self.inner.rewind(self.from);
             assert!(dropped, "nothing is sent while a statement is rehearsed");
         }
@@ -131,7 +131,7 @@ impl ResultSink for Digesting<'_> {
 
     async fn flush(&mut self) -> Result<(), SinkClosed> {
         self.fold();
-        if !self.is_rehearsal {
+        if !self.discards {
             self.inner.flush().await?;
             self.from = self.inner.position();
         }
@@ -170,7 +170,7 @@ mod tests {
         let mut sink = TextSink::default();
         sink.complete(CommandTag::Plain("before"));
         let before = sink.out.clone();
-        let mut rehearsal = Digesting::rehearsing(&mut sink);
+        let mut rehearsal = Digesting::discarding(&mut sink);
         for n in 0..5 {
             rehearsal.complete(CommandTag::Select(n));
             rehearsal.flush().await.unwrap();

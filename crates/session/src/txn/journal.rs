@@ -8,6 +8,7 @@
 //! Invariants: either `steps` is everything that the transaction has done since it began, or `lost` says why not and
 //! `steps` is empty; what is lost stays lost until the transaction ends.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use meridian_datum::{Datum, SqlError, SqlState};
@@ -88,6 +89,15 @@ pub(crate) struct Step {
     pub(crate) ending: Ending,
 }
 
+/// The first Execute of an implicit transaction. Most transactions have no second one, so its answer is not digested.
+pub(crate) struct LoneStep {
+    pub(crate) call: Call,
+    pub(crate) seed: Seed,
+    pub(crate) drawn: Vec<Drawn>,
+    /// The position of its answer in the sink.
+    pub(crate) output: Range<u64>,
+}
+
 /// Why a transaction is not run again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lost {
@@ -162,12 +172,14 @@ pub(crate) struct Journal {
     /// Data of COPY, which has a limit of its own.
     copied: usize,
     lost: Option<Lost>,
+    /// The only step so far of an implicit transaction that waits for Sync.
+    pub(crate) lone: Option<LoneStep>,
 }
 
 impl Journal {
     /// A journal that is none.
     pub(crate) fn none(why: Lost) -> Journal {
-        Journal { steps: Vec::new(), bytes: 0, copied: 0, lost: Some(why) }
+        Journal { steps: Vec::new(), bytes: 0, copied: 0, lost: Some(why), lone: None }
     }
 
     /// Adds a step, unless the journal is lost or would be greater than `limit` bytes.

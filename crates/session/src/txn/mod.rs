@@ -18,6 +18,7 @@ pub(crate) mod copied;
 pub(crate) mod digest;
 pub(crate) mod journal;
 pub(crate) mod modes;
+pub(crate) mod retry;
 pub(crate) mod store;
 
 use std::sync::Arc;
@@ -84,15 +85,17 @@ pub(crate) struct Txn {
     /// Foreign keys that are looked at later.
     pub(crate) deferred: Deferred,
     /// An earlier attempt whose age is kept.
-    pub(crate) retry_of: Option<TxnId>,
+    retry_of: Option<TxnId>,
     /// How it was when the block began.
     pub(crate) beginning: Beginning,
     /// What the block, or the several statements of a message, have done since then.
     pub(crate) journal: Journal,
     /// How often it was run again.
-    pub(crate) attempts: u32,
+    retries: u32,
     /// The routine that it belongs to has committed another one before.
     pub(crate) follows_commit: bool,
+    /// A statement of the query string, such as PREPARE, has done something that a rollback does not undo.
+    pub(crate) has_lasting_effects: bool,
 }
 
 /// What a block that is run again begins with.
@@ -120,7 +123,13 @@ pub(crate) struct Mark {
 }
 
 impl Txn {
-    pub(crate) fn new(modes: Modes, settings: SettingsMark, started: i64, is_explicit: bool) -> Self {
+    pub(crate) fn new(
+        modes: Modes,
+        settings: SettingsMark,
+        temporary: Option<Temporary>,
+        started: i64,
+        is_explicit: bool,
+    ) -> Self {
         let beginning = Beginning { modes: modes.clone(), settings: settings.clone() };
         Txn {
             is_explicit,
@@ -141,13 +150,14 @@ impl Txn {
             timer: None,
             has_run: false,
             changed_catalog: None,
-            temporary: None,
+            temporary,
             made: Vec::new(),
             deferred: Deferred::default(),
             retry_of: None,
             beginning,
             journal: if is_explicit { Journal::default() } else { Journal::none(Lost::NoBlock) },
-            attempts: 0,
+            retries: 0,
+            has_lasting_effects: false,
             follows_commit: false,
         }
     }
@@ -181,6 +191,18 @@ impl Txn {
         self.modes.apply(modes);
         self.beginning = Beginning { modes: self.modes.clone(), settings };
         self.journal = if self.has_run { Journal::none(Lost::NoBlock) } else { Journal::default() };
+    }
+
+    /// `true` if the journal is still complete. It is given up here if `retries_enabled` is `false`.
+    pub(crate) fn is_journaled(&mut self, retries_enabled: bool) -> bool {
+        if !retries_enabled || self.follows_commit {
+            self.journal.lose(Lost::Off);
+        }
+        self.journal.lost().is_none()
+    }
+
+    pub(crate) fn retries(&self) -> u32 {
+        self.retries
     }
 
     /// The position of the latest savepoint with this name.

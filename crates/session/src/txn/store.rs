@@ -87,13 +87,13 @@ impl Txn {
         } else {
             self.reads = match self.modes.reads(cluster.weakest_isolation()) {
                 // What has failed once is not left to luck again.
-                Reads::Proved if self.attempts > 0 => Reads::Locked,
-                Reads::Snapshot | Reads::Statement if self.attempts > WEAK_ATTEMPTS_MAX => Reads::Locked,
+                Reads::Proved if self.retries > 0 => Reads::Locked,
+                Reads::Snapshot | Reads::Statement if self.retries > WEAK_ATTEMPTS_MAX => Reads::Locked,
                 reads => reads,
             };
             // Another attempt looks at the present. What is planned on the present catalog reads nothing from before it.
             let old = match (staleness.age(), &self.lease) {
-                (Some(age), Some(lease)) if self.is_explicit && self.attempts == 0 => {
+                (Some(age), Some(lease)) if self.is_explicit && self.retries == 0 => {
                     let at = store.now().map_err(sql_error)?.earliest().saturating_sub(age.min(NEARBY_AGE));
                     Some(at.max(lease.guard().valid_from()))
                 }
