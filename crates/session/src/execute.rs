@@ -178,16 +178,16 @@ impl Session {
         describes: bool,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        let planned = plan.planned.clone();
-        self.check_failed(&planned)?;
-        self.check_room(&planned)?;
+        let planned = &plan.planned;
+        self.check_failed(planned)?;
+        self.check_room(planned)?;
         for text in &planned.notices {
             let notice = SqlError::new(meridian_datum::SqlState::SUCCESSFUL_COMPLETION, text.clone());
             self.notice(sink, Severity::Notice, &notice);
         }
         if !planned.needs.is_empty() && matches!(planned.plan, StatementPlan::Session(_)) {
             let (role, catalog) = (self.role(), self.snapshot());
-            self.authorize(&planned, &role, &catalog)?;
+            self.authorize(planned, &role, &catalog)?;
         }
         if let StatementPlan::Session(s) = &planned.plan
             && !matches!(s.as_ref(), SessionStatement::Copy(_))
@@ -213,7 +213,7 @@ impl Session {
             return Ok(Flow::Done);
         }
         self.keep_cursors().await?;
-        let statement = self.statement(&planned, params)?;
+        let statement = self.statement(planned, params)?;
         match &planned.plan {
             StatementPlan::Query(_) => {
                 Box::pin(self.run_query(plan, statement, rows, describes, sink)).await?;

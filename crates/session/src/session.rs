@@ -461,7 +461,8 @@ impl Session {
 
     /// How long the client may send nothing from now on, and the error with which the connection then ends.
     pub fn idle_timeout(&self) -> Option<(Duration, SqlError)> {
-        let effective = self.settings.lock().effective().clone();
+        let settings = self.settings.lock();
+        let effective = settings.effective();
         if self.transaction.is_some() {
             let message = "terminating connection due to idle-in-transaction timeout";
             let error = || SqlError::new(SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, message);

@@ -18,10 +18,8 @@ impl Session {
     /// Begins a transaction of the session; the store's begins with its first statement.
     pub(crate) fn begin(&mut self, is_explicit: bool) {
         let settings = self.settings.lock();
-        let effective = settings.effective().clone();
-        let mark = settings.mark();
+        let (modes, mark) = (Modes::new(settings.effective()), settings.mark());
         drop(settings);
-        let modes = Modes::new(&effective);
         let mut info = self.info.lock();
         info.transactions += 1;
         info.has_id = false;
@@ -131,7 +129,8 @@ impl Session {
                 self.last_timestamps.commit = committed.or(self.last_timestamps.commit);
             }
         }
-        let made = self.transaction.take().map(|t| t.made).unwrap_or_default();
+        let made = self.transaction.as_mut().map(|t| std::mem::take(&mut t.made)).unwrap_or_default();
+        self.transaction = None;
         if let Some(temporary) = &mut self.temporary {
             temporary.end_transaction();
         }
