@@ -1,8 +1,7 @@
-//! What the wire edge sees of a session: requests in, rows out.
+//! The interface between the protocol server and a session: requests in, rows out.
 //!
-//! The edge decodes protocol messages and calls one method of [`Session`](crate::Session) per message; the session
-//! drives the executor and hands typed batches to a [`ResultSink`], which encodes them straight into the connection's
-//! buffer. No row is boxed and no value is turned into a string on the way.
+//! The server decodes each message and calls one method of [`Session`](crate::Session). The session passes typed
+//! batches to a [`ResultSink`], which encodes them directly into the connection's buffer.
 //!
 //! # Calls
 //!
@@ -26,25 +25,23 @@
 //! Terminate, EOF   session.terminate().await
 //! ```
 //!
-//! Every method that fails has already put the transaction block in its failed state (or ended the implicit
-//! transaction); the edge sends the ErrorResponse and, in the extended protocol, skips to Sync. After an error of
-//! `simple_query`, `copy_data` (in a simple query) or `copy_done` it sends ReadyForQuery with [`Session::status`].
+//! A method that returns an error has already failed the block or rolled back the implicit transaction. The server
+//! sends ErrorResponse and, in the extended protocol, skips to Sync. In a simple query it sends ReadyForQuery instead.
 //!
-//! [`Flow::CopyIn`] means that [`ResultSink::copy_in`] was called and the client will send data: the edge flushes and
-//! feeds CopyData; `copy_done` goes on with the rest of the query string. [`Flow::CopyBoth`] begins a stream of changes: the
-//! edge calls `next_changes` until the client ends it, and passes on what the client says to `heed_subscriber`.
+//! After [`Flow::CopyIn`] the server flushes and passes on CopyData; `copy_done` continues the query string. After
+//! [`Flow::CopyBoth`] it calls `next_changes` until the client ends the stream, and passes the client's messages to
+//! `heed_subscriber`.
 //!
 //! # Commit and Sync
-//! Statements outside a block between two Syncs are one implicit transaction, which `sync` commits; that is where a
-//! conflict may still surface. The session then runs the statement again and needs the sink to forget what it wrote:
-//! [`ResultSink::position`] and [`ResultSink::rewind`].
+//! Outside a block, the statements between two Syncs form one implicit transaction, which `sync` commits. That commit
+//! may meet a conflict. The session then withdraws the buffered answer with [`ResultSink::rewind`] and retries.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use meridian_datum::{Batch, DataType, EvalContext, SqlError};
 
-/// How a session begins.
+/// The parameters of a new session, from the start-up packet.
 #[derive(Clone, Debug, Default)]
 pub struct SessionParams {
     /// The role, already authenticated.
@@ -57,7 +54,7 @@ pub struct SessionParams {
     pub client_address: Option<std::net::SocketAddr>,
     /// `BackendKeyData`'s process id, for `pg_backend_pid()`.
     pub backend_pid: i32,
-    /// The client may also send commands of replication.
+    /// The client may also send replication commands.
     pub replicates: bool,
 }
 
@@ -96,15 +93,15 @@ pub enum Format {
 /// One column of a result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Field {
-    /// Its name.
+    /// The column's name.
     pub name: Arc<str>,
     /// The table that the column comes from, or 0.
     pub table_oid: u32,
     /// The column's number in that table, or 0.
     pub column_number: i16,
-    /// Its type; `oid()`, `len()` and `type_modifier()` give the rest of RowDescription.
+    /// The column's type; `oid()`, `len()` and `type_modifier()` give the rest of RowDescription.
     pub data_type: DataType,
-    /// Its encoding.
+    /// The encoding that the client asked for.
     pub format: Format,
 }
 
@@ -124,7 +121,7 @@ pub struct StatementDescription {
     pub rows: Option<Arc<RowDescription>>,
 }
 
-/// What Bind carries.
+/// The contents of a Bind message.
 #[derive(Clone, Copy, Debug)]
 pub struct BindParams<'a> {
     /// None (all text), one (for all), or one per parameter.
@@ -159,7 +156,7 @@ pub enum CommandTag {
 }
 
 impl CommandTag {
-    /// The count, where there is one.
+    /// The row count, or 0 for a tag without one.
     pub fn rows(self) -> u64 {
         match self {
             CommandTag::Select(n)
@@ -196,7 +193,7 @@ impl std::fmt::Display for CommandTag {
     }
 }
 
-/// How loud a notice is.
+/// The severity of a notice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Severity {
     /// `NOTICE`
@@ -221,20 +218,20 @@ impl Severity {
 /// The header of CopyInResponse and CopyOutResponse. The overall format and those of all columns are the same.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CopyHeader {
-    /// How many columns.
+    /// The number of columns.
     pub columns: u16,
     /// The binary format.
     pub is_binary: bool,
 }
 
-/// What a statement needs of the edge next.
+/// The protocol state after a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flow {
     /// The request is answered.
     Done,
     /// The client was told to send COPY data.
     CopyIn,
-    /// A stream of changes has begun: the edge asks for its parts.
+    /// A change stream has begun, and the server polls it.
     CopyBoth,
 }
 
@@ -243,7 +240,7 @@ pub enum Flow {
 #[error("the client closed the connection")]
 pub struct SinkClosed;
 
-/// Where results go. The methods but `flush` append protocol messages to a buffer and return at once.
+/// Receives results. All methods except `flush` work on a buffer of protocol messages and do not wait.
 #[async_trait]
 pub trait ResultSink: Send {
     /// RowDescription. Called in simple queries only; in the extended protocol the client asks with Describe.
@@ -289,12 +286,10 @@ pub trait ResultSink: Send {
     /// Bytes appended since the connection began, flushed ones included.
     fn position(&self) -> u64;
 
-    /// Drops what was appended from `position` on. False, and nothing dropped, when a part of it has been flushed:
-    /// the statement can then not be run again unnoticed.
+    /// Drops the bytes from `position` on. Returns `false` and drops nothing if some of them were flushed.
     fn rewind(&mut self, position: u64) -> bool;
 
-    /// The bytes appended from `position` on: when a transaction is run again, a digest of them is compared. `None` when a part
-    /// of them has been flushed.
+    /// The bytes from `position` on, for the journal's digest. `None` if some of them were flushed.
     fn appended(&self, position: u64) -> Option<&[u8]>;
 
     /// True when so much is buffered that the producer should call [`ResultSink::flush`] before it goes on.

@@ -38,8 +38,9 @@ impl Session {
             if makes && t.modes.read_only {
                 return Err(read_only_violation(tag));
             }
-            // The change that ends a restore waits for transactions on the old catalog, of which this one must not be one.
-            self.step_aside().await;
+            // The change that ends a restore waits for transactions on the old catalog, of which this one must not be
+            // one.
+            self.release_lease().await;
         }
         let at = self.moment_of(statement.as_of)?;
         let (notices, mut said) = tokio::sync::mpsc::unbounded_channel();

@@ -1,4 +1,4 @@
-//! Plans kept by statement text, or by what texts share that differ in literals only.
+//! The plan cache of a session, keyed by statement text or by template.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -22,49 +22,48 @@ use crate::statistics::{Class, Shape, Statistics};
 const PLANS_MAX: usize = 512;
 /// Longer texts are seldom sent twice.
 const TEXT_BYTES_MAX: usize = 16 << 10;
-/// Templates of which it is remembered that they came, or have no plan.
+/// Templates without a plan that one session remembers.
 const TEMPLATES_MAX: usize = 1024;
 
-/// What becomes a job instead of being run.
+/// A schema change that is deferred to a job.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Defer {
     /// The statement that the job runs.
     pub(crate) statement: Arc<str>,
-    /// When it shall take effect; `None` for at once.
+    /// When the change takes effect; `None` for as soon as possible.
     pub(crate) at: Option<Timestamp>,
 }
 
-/// A plan and what is derived from it once.
+/// A plan, with the data derived from it that all executions share.
 #[derive(Debug)]
 pub(crate) struct CachedPlan {
     pub(crate) planned: Arc<PlannedStatement>,
-    /// What it was made from: the statement and its parameters' types as declared. `None` for an empty query string and
-    /// for a cursor's query.
+    /// The statement and its declared parameter types, for planning again. `None` for an empty query string, a cursor's
+    /// query and a routine's statement.
     pub(crate) source: Option<(Arc<ParsedStatement>, Vec<DataType>)>,
-    /// Statements that are done together with it, where it is a CREATE INDEX.
+    /// Later CREATE INDEX statements that were merged into this one.
     pub(crate) following: Vec<Arc<ParsedStatement>>,
-    /// It stands for a statement that is planned when it runs, and so is its successor.
+    /// The statement is planned at Execute. New plans of it inherit this flag.
     pub(crate) is_late: bool,
-    /// Where its executions are counted, if they are.
+    /// The statement's entry in the statistics, if it is counted.
     pub(crate) shape: Option<Arc<Shape>>,
     /// The statement becomes a job.
     pub(crate) defer: Option<Defer>,
     /// Codecs of a point statement.
     pub(crate) point: Option<CompiledPoint>,
-    /// Where its names were looked for, if it is one that was planned for a session.
+    /// The settings whose search path and role resolved the names.
     pub(crate) path: Option<Arc<Effective>>,
-    /// Other plans of the statement, for some values of its parameters.
+    /// Custom plans for particular parameter values.
     pub(crate) custom: Mutex<crate::custom::CustomPlans>,
-    /// The catalog it was made on.
     catalog_version: u64,
-    /// The version since which plans stay as they are.
+    /// The last catalog version that invalidated plans.
     plans_version: u64,
-    /// That catalog, where it had uncommitted changes of the transaction in it: after ROLLBACK another one may have the same
-    /// version.
+    /// The private catalog that was planned on, if any. It is compared by address, because after ROLLBACK another
+    /// catalog may have the same version.
     private: Option<Weak<CatalogSnapshot>>,
-    /// The result, all text.
+    /// The result columns, all in text format.
     pub(crate) rows: Option<Arc<RowDescription>>,
-    /// The result in the formats last asked for.
+    /// The result columns in the formats last requested.
     formatted: Mutex<Option<Arc<RowDescription>>>,
 }
 
@@ -77,7 +76,7 @@ impl CachedPlan {
         private: Option<&Arc<CatalogSnapshot>>,
     ) -> Self {
         let rows = planned.columns.as_ref().map(|columns| {
-            // The keys of a cursor's rows are not for the client.
+            // The key columns for `WHERE CURRENT OF` are hidden from the client.
             let shown = columns.iter().filter(|c| !c.name.starts_with(KEY_COLUMN));
             let fields = shown.map(|c| Field {
                 name: c.name.as_str().into(),
@@ -106,12 +105,11 @@ impl CachedPlan {
         }
     }
 
-    /// The plan of a statement that becomes a job, if it does.
     pub(crate) fn deferred(self, defer: Option<Defer>) -> Self {
         CachedPlan { defer, ..self }
     }
 
-    /// Whether names that it was made of are still looked for in the same schemas.
+    /// `true` if the search path and role are the same as at planning.
     pub(crate) fn is_on_path(&self, now: &Arc<Effective>) -> bool {
         let is_same = |then: &Arc<Effective>| {
             Arc::ptr_eq(then, now) || then.search_path == now.search_path && then.role == now.role
@@ -119,7 +117,7 @@ impl CachedPlan {
         self.path.as_ref().is_none_or(is_same)
     }
 
-    /// A CREATE INDEX with the indexes of the statements that follow.
+    /// Merges the indexes of the following statements into a CREATE INDEX.
     pub(crate) fn with_indexes(self, indexes: Vec<NewIndex>, following: &[Arc<ParsedStatement>]) -> Self {
         let mut planned = PlannedStatement::clone(&self.planned);
         if let StatementPlan::Ddl(ddl) = &mut planned.plan
@@ -130,7 +128,7 @@ impl CachedPlan {
         CachedPlan { planned: Arc::new(planned), following: following.to_vec(), ..self }
     }
 
-    /// The plan of a statement whose executions are counted.
+    /// Attaches the statement's statistics entry. Session commands have none.
     pub(crate) fn counted(self, statistics: &Statistics) -> Self {
         let shape = match &self.planned.plan {
             StatementPlan::Session(_) => None,
@@ -142,14 +140,14 @@ impl CachedPlan {
         CachedPlan { shape, ..self }
     }
 
-    /// A conflict of the statement is made good by another attempt.
+    /// Counts a retry in the statement's statistics.
     pub(crate) fn note_retry(&self) {
         if let Some(shape) = &self.shape {
             shape.note_retry();
         }
     }
 
-    /// What stands for a statement that is planned when it runs: it is current on no catalog.
+    /// A placeholder for a statement that is planned at Execute. It is never current.
     pub(crate) fn late(parsed: &Arc<ParsedStatement>, declared: &[DataType]) -> Self {
         let mut plan = CachedPlan::empty();
         if let Some(planned) = Arc::get_mut(&mut plan.planned) {
@@ -184,7 +182,7 @@ impl CachedPlan {
         CachedPlan::new(planned, None, None, &CatalogSnapshot::default(), None)
     }
 
-    /// Whether the plan is what this catalog would give. A version with uncommitted changes is nobody else's.
+    /// `true` if the plan is valid on this catalog.
     pub(crate) fn is_current(
         &self,
         catalog: &CatalogSnapshot,
@@ -195,7 +193,7 @@ impl CachedPlan {
             (Some(own), Some(private)) => std::ptr::eq(own.as_ptr(), Arc::as_ptr(private)),
             _ => false,
         };
-        // A schema change says which version it was planned on.
+        // Schema changes and commands depend on the exact catalog version.
         let is_exact = matches!(self.planned.plan, StatementPlan::Ddl(_) | StatementPlan::Session(_));
         is_same
             && self.plans_version == catalog.plans_version()
@@ -212,19 +210,19 @@ impl CachedPlan {
         own.chain(&self.following).map(|parsed| &parsed.text)
     }
 
-    /// The statement's text, without its terminator, and those of the statements that are done with it.
+    /// The statement's text without its terminator, followed by any merged statements.
     pub(crate) fn text(&self) -> Arc<str> {
         let texts: Vec<&str> = self.texts().map(|text| &**text).collect();
         texts.join("; ").into()
     }
 
-    /// Bytes of these texts.
+    /// The total length of the statement texts.
     pub(crate) fn text_bytes(&self) -> usize {
         self.texts().map(|text| text.len()).sum()
     }
 
-    /// Whether parameters and results have the types of another plan of the statement.
-    pub(crate) fn answers_like(&self, other: &CachedPlan) -> bool {
+    /// `true` if both plans have the same parameter and result types.
+    pub(crate) fn has_same_types(&self, other: &CachedPlan) -> bool {
         let same_result = match (&self.rows, &other.rows) {
             (Some(a), Some(b)) => {
                 a.fields.len() == b.fields.len()
@@ -236,7 +234,7 @@ impl CachedPlan {
         same_result && self.planned.param_types == other.planned.param_types
     }
 
-    /// The result in the formats asked for.
+    /// The result columns in the requested formats.
     pub(crate) fn rows_as(&self, formats: &[Format]) -> Option<Arc<RowDescription>> {
         let rows = self.rows.as_ref()?;
         let format_of = |i: usize| match formats {
@@ -262,7 +260,7 @@ impl CachedPlan {
     }
 }
 
-/// What a plan depends on besides the catalog.
+/// The inputs of a plan, apart from the catalog.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct PlanKey {
     text: Arc<str>,
@@ -278,14 +276,14 @@ struct Entry {
     used: u64,
 }
 
-/// What is known of a template without a plan.
+/// The state of a template without a cached plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Template {
-    /// A text of it came for the first time: there may never be another.
+    /// Seen for the first time, so planning it may not pay.
     New,
-    /// Another one came: planning it pays.
+    /// Seen before, and worth planning.
     Known,
-    /// It has no plan that would serve all its texts.
+    /// No single plan serves all its texts.
     Unfit,
 }
 
@@ -301,7 +299,7 @@ pub(crate) struct PlanCache {
 }
 
 impl PlanCache {
-    /// A plan that this catalog would give, too.
+    /// Returns a cached plan that is valid on this catalog. An outdated one is dropped.
     pub(crate) fn get(
         &mut self,
         text: &Arc<str>,
@@ -320,7 +318,7 @@ impl PlanCache {
         Some((entry.parsed.clone(), entry.plan.clone()))
     }
 
-    /// Keeps a plan.
+    /// Caches a plan, unless it is not cacheable or its text is too long.
     pub(crate) fn put(
         &mut self,
         text: &Arc<str>,
@@ -343,8 +341,8 @@ impl PlanCache {
         self.entries.insert(key, Entry { parsed, plan, used: self.clock });
     }
 
-    /// Notes that a text of a template without a plan has come.
-    pub(crate) fn meet(&mut self, template: &Arc<str>) -> Template {
+    /// Records a use of a template without a plan, and returns its state.
+    pub(crate) fn note_template(&mut self, template: &Arc<str>) -> Template {
         if let Some(is_unfit) = self.templates.get(template) {
             return if *is_unfit { Template::Unfit } else { Template::Known };
         }
@@ -355,8 +353,7 @@ impl PlanCache {
         Template::New
     }
 
-    /// Notes that there is no use in planning a template.
-    pub(crate) fn refuse(&mut self, template: &Arc<str>) {
+    pub(crate) fn mark_unfit(&mut self, template: &Arc<str>) {
         self.templates.insert(template.clone(), true);
     }
 

@@ -1,13 +1,14 @@
-//! The catalog as a transaction of the session holds it.
+//! Chooses the catalog version for a transaction's statements.
 //!
 //! ```text
 //!   reads and writes of now   the leased version; its limit bounds what is read and committed
 //!   a block's own changes     a private version
 //!   reads of the past         the version of that moment
 //! ```
-//! A block outlives versions: where a change does not touch what the block has used, its later statements are planned on
-//! the new version. Otherwise its commit is refused, and what can be run again is. A block that reads a snapshot stays with the
-//! version of that moment: what a later one knows of, an index say, may not have been there in full.
+//!
+//! The catalog may change while a block is open. If the change touches nothing that the block has used, later
+//! statements use the new version. Otherwise the commit is a conflict. A read-only block keeps the version of its
+//! snapshot, because a newer index may be incomplete at that timestamp.
 
 use std::sync::Arc;
 
@@ -25,18 +26,18 @@ use smallvec::SmallVec;
 use crate::control::timestamp_text;
 use crate::session::Session;
 
-/// What the statements of one transaction are planned on.
+/// A transaction's hold on a catalog version.
 pub(crate) struct Lease {
     guard: CatalogGuard,
     /// The catalog with the transaction's own changes.
     private: Option<Arc<CatalogSnapshot>>,
-    /// The leased catalog under the privileges of a later version, where the transaction could not move on to that one.
+    /// The leased catalog with the privileges of a newer version to which the transaction could not advance.
     guarded: Option<Guarded>,
-    /// What the plans of its statements depend on.
+    /// The objects on which the transaction's plans depend.
     used: SmallVec<[ObjectId; 4]>,
 }
 
-/// A moment of the past with its catalog.
+/// A past timestamp and the catalog that was valid then.
 #[derive(Clone, Debug)]
 pub(crate) struct Past {
     pub(crate) at: Timestamp,
@@ -49,12 +50,12 @@ pub(crate) struct Past {
 pub(crate) struct Guarded {
     /// The versions of the older catalog and of the present one.
     versions: (u64, u64),
-    /// `None` where the older one has the same.
+    /// `None` if privileges and policies have not changed.
     catalog: Option<Arc<CatalogSnapshot>>,
 }
 
 impl Guarded {
-    /// `known` is taken where it is of the same versions, so that plans on it stay good.
+    /// Reuses `known` if it has the same versions, so that its plans stay valid.
     fn new(
         older: &CatalogSnapshot,
         present: &CatalogSnapshot,
@@ -85,7 +86,7 @@ impl PastCatalog {
         self.current = Some(Past { at, catalog, guarded });
     }
 
-    /// Says in an error about a name that the schema is one of the past, which may not have had it.
+    /// Adds to an error about an unknown name that the statement uses a past schema.
     pub(crate) fn annotate(&self, error: SqlError) -> SqlError {
         let is_name = matches!(
             error.state,
@@ -115,17 +116,17 @@ impl Lease {
         &self.guard
     }
 
-    /// The catalog with what the transaction has changed, if it has.
+    /// The catalog with the transaction's uncommitted changes, if it has any.
     pub(crate) fn private(&self) -> Option<&Arc<CatalogSnapshot>> {
         self.private.as_ref()
     }
 
-    /// The transaction has changed the catalog, or has gone back to a savepoint.
+    /// Replaces the private catalog after a schema change or ROLLBACK TO.
     pub(crate) fn set_private(&mut self, snapshot: Option<Arc<CatalogSnapshot>>) {
         self.private = snapshot;
     }
 
-    /// A statement whose plan depends on these objects runs in the transaction.
+    /// Records the objects that a statement's plan depends on.
     pub(crate) fn note_used(&mut self, uses: &[ObjectId]) {
         for id in uses {
             if !self.used.contains(id) {
@@ -136,7 +137,8 @@ impl Lease {
 }
 
 impl Session {
-    /// Holds the catalog for the open transaction, or a newer one for its next statement.
+    /// Leases the catalog for the open transaction. Before later statements, advances the lease to a newer version if
+    /// possible.
     pub(crate) async fn lease(&mut self) -> Result<(), SqlError> {
         self.time_transaction();
         let Some(t) = &mut self.transaction else { return Ok(()) };
@@ -153,7 +155,7 @@ impl Session {
             {
                 let fits = snapshot.is_none_or(|at| newer.valid_from() <= at);
                 let mover = t.kv.as_ref().filter(|_| !fits && !t.kv_read_only);
-                // A snapshot of which all still holds may be one of the present as well.
+                // If the rows read so far are unchanged, the snapshot can move to the present.
                 if fits || matches!(mover, Some(kv) if kv.refresh().await.unwrap_or(false)) {
                     lease.guard = newer;
                 }
@@ -182,7 +184,8 @@ impl Session {
         Ok(())
     }
 
-    /// Makes the catalog of its moment ready for a statement that reads the past.
+    /// Loads the historical catalog if the statement reads the past, by AS OF SYSTEM TIME or by the session's
+    /// staleness.
     pub(crate) async fn load_past_catalog(&mut self, parsed: &ParsedStatement) -> Result<(), SqlError> {
         if parsed.is_about_backups() {
             self.past.current = None;
@@ -190,7 +193,7 @@ impl Session {
         }
         let begun = self.transaction.as_ref().filter(|t| t.kv.is_some() && !t.kv_is_spent);
         if let (Some(t), Some(past)) = (begun, &self.past.current) {
-            // The transaction reads at one moment, which its first statement has chosen.
+            // The first statement has fixed the timestamp of the whole transaction.
             if t.kv_read_only
                 && t.kv.as_ref().is_some_and(|kv| kv.read_timestamp().is_none_or(|r| r == past.at))
             {
@@ -200,14 +203,14 @@ impl Session {
         }
         self.past.current = None;
         let of_block = self.transaction.as_ref().and_then(|t| t.modes.as_of);
-        let said = if parsed.has_as_of() { parsed.as_of(&self.eval_context())? } else { None };
-        let moment = match said.or(of_block) {
+        let requested = if parsed.has_as_of() { parsed.as_of(&self.eval_context())? } else { None };
+        let moment = match requested.or(of_block) {
             Some(AsOf::At(at)) => at,
             Some(AsOf::Ago(nanos)) => {
                 let now = self.shared.kv.now().map_err(sql_error)?;
                 now.earliest().saturating_sub(Duration::from_nanos(nanos))
             }
-            None => match self.stale_moment(parsed)? {
+            None => match self.stale_timestamp(parsed)? {
                 Some(at) => at,
                 None => return Ok(()),
             },
@@ -218,7 +221,7 @@ impl Session {
         Ok(())
     }
 
-    /// Whether statements are planned on an older catalog under newer privileges, which no other session has.
+    /// `true` if planning uses an older catalog with newer privileges. Such a catalog is private to the session.
     pub(crate) fn is_guarded(&self) -> bool {
         let of_lease = || self.transaction.as_ref()?.lease.as_ref()?.guarded.as_ref();
         self.past
@@ -229,8 +232,8 @@ impl Session {
             .is_some_and(|guarded| guarded.catalog.is_some())
     }
 
-    /// The moment that the session's staleness names, for a query of a transaction that only reads.
-    fn stale_moment(&self, parsed: &ParsedStatement) -> Result<Option<Timestamp>, SqlError> {
+    /// The timestamp that an exact `read_staleness` gives a query in a read-only transaction.
+    fn stale_timestamp(&self, parsed: &ParsedStatement) -> Result<Option<Timestamp>, SqlError> {
         let staleness = self.settings.lock().effective().staleness;
         let may_write = self.transaction.as_ref().is_some_and(|t| t.may_write() && !t.modes.read_only);
         if staleness == Default::default() || may_write || !parsed.is_query() {
@@ -243,14 +246,14 @@ impl Session {
         })
     }
 
-    /// The catalog that a statement is planned on at this moment. Outside a transaction it may be a little old; what
-    /// runs is planned on what its transaction has leased.
+    /// The catalog for planning. Outside a transaction it may be slightly stale, so execution checks the plan against
+    /// its lease.
     pub(crate) fn snapshot(&self) -> Arc<CatalogSnapshot> {
         if let Some(past) = &self.past.current {
             return past.guarded.catalog.as_ref().unwrap_or(&past.catalog).clone();
         }
         match self.transaction.as_ref().and_then(|t| t.lease.as_ref()) {
-            // It has them already.
+            // A private catalog already includes the temporary objects.
             Some(Lease { private: Some(private), .. }) => private.clone(),
             Some(lease) => {
                 let guarded = lease.guarded.as_ref().and_then(|guarded| guarded.catalog.as_ref());
@@ -260,7 +263,8 @@ impl Session {
         }
     }
 
-    /// Refuses rows that were read at a timestamp for which they were not planned. Nothing of them has been sent.
+    /// Returns a conflict if the read timestamp lies beyond the validity of the plan's catalog. Called before any row
+    /// is sent.
     pub(crate) fn check_read(&self) -> Result<(), SqlError> {
         let Some(t) = self.transaction.as_ref().filter(|t| t.kv_read_only && self.past.current.is_none())
         else {
@@ -275,9 +279,9 @@ impl Session {
         Err(outdated_plan())
     }
 
-    /// Commits the store's read-write transaction within the bounds of what it was planned on.
+    /// Commits the store's read-write transaction at a timestamp at which its catalog version is valid.
     pub(crate) async fn commit_planned(&mut self, kv: &dyn KvTxn) -> Result<Option<Timestamp>, SqlError> {
-        // Nothing takes effect under a lock that somebody else may have by then.
+        // The commit must precede the expiry of the session's advisory locks.
         if let Some(until) = self.locks.bound()? {
             kv.limit_commit_timestamp(until);
         }
@@ -296,7 +300,7 @@ impl Session {
             let services = self.ddl_services();
             return services.commit_block(kv, change, &lease.guard, &lease.used, t.retries()).await;
         }
-        // What takes long comes before the permit, which lasts no longer than the schema lease.
+        // Large writes are sent first, because the permit expires with the schema lease.
         self.cancel.guard(kv.send_ahead()).await?.map_err(sql_error)?;
         let permit = self.cancel.guard(self.shared.catalog.commit_permit(&lease.guard, &lease.used)).await?;
         let permit = permit.map_err(sql_error)?.ok_or_else(outdated_plan)?;

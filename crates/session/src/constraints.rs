@@ -1,4 +1,4 @@
-//! Constraints that are looked at later than their statement: SET CONSTRAINTS, and the end of the transaction.
+//! Deferred constraints, which are checked at SET CONSTRAINTS or at the commit.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::execute::write_placeholder;
 use crate::session::Session;
 
 impl Session {
-    /// SET CONSTRAINTS, of those with these oids or of all.
+    /// SET CONSTRAINTS for the given oids; `None` means ALL.
     pub(crate) async fn set_constraints(
         &mut self,
         constraints: Option<&[u32]>,
@@ -21,7 +21,7 @@ impl Session {
         if t.is_block() {
             t.deferred.set(constraints, is_deferred);
             if !is_deferred {
-                Box::pin(self.look_at_deferred(false)).await?;
+                Box::pin(self.check_deferred(false)).await?;
             }
         } else {
             self.notice(sink, Severity::Warning, &only_in_block("SET CONSTRAINTS"));
@@ -29,18 +29,18 @@ impl Session {
         Ok("SET CONSTRAINTS")
     }
 
-    /// Looks at what the open transaction has deferred: all of it before a commit, or what does not wait any more.
+    /// Runs deferred checks: all of them if `is_end`, and otherwise those that have become immediate.
     ///
     /// # Errors
-    /// 23503 for a row without parent.
-    pub(crate) async fn look_at_deferred(&mut self, is_end: bool) -> Result<(), SqlError> {
+    /// A violation, such as 23503 for a row without a parent.
+    pub(crate) async fn check_deferred(&mut self, is_end: bool) -> Result<(), SqlError> {
         let t = self.transaction.as_ref().expect("a transaction of the session is open");
         if t.deferred.is_empty() {
             return Ok(());
         }
         let statement = self.statement(&Arc::new(write_placeholder()), Vec::new())?;
         match statement.look_at_deferred(is_end).await {
-            Err(e) => Err(self.confirmed(e).await),
+            Err(e) => Err(self.confirm_error(e).await),
             done => done,
         }
     }

@@ -1,4 +1,4 @@
-//! Statements that the session carries out itself.
+//! Session commands, which need no executor: transaction control, SET, SHOW, DISCARD and others.
 
 mod prepared;
 mod savepoints;
@@ -48,7 +48,7 @@ pub(crate) fn timestamp_text(t: Timestamp) -> String {
 }
 
 impl Session {
-    /// Carries a statement out.
+    /// Runs a session command and sends its tag.
     pub(crate) async fn run_control(
         &mut self,
         (statement, params): (&SessionStatement, Vec<Datum>),
@@ -56,7 +56,7 @@ impl Session {
         rows: Option<&Arc<RowDescription>>,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        self.take_up_read_only();
+        self.adopt_read_only();
         let tag = match statement {
             SessionStatement::Empty => {
                 sink.empty_query();
@@ -145,13 +145,13 @@ impl Session {
             SessionStatement::Maintenance { command, analyze, tables, columns } => {
                 if *analyze {
                     let lease = self.transaction.as_ref().and_then(|t| t.lease.as_ref());
-                    // Statistics would wait for the end of a transaction that has changed the catalog.
+                    // Writing statistics would wait for this transaction if it has changed the catalog.
                     let has_changed = lease.is_some_and(|l| l.private().is_some());
                     let is_there = |table: &TableRef| {
                         !has_changed && lease.is_none_or(|l| l.committed().table(table.id).is_some())
                     };
                     let (there, new): (Vec<_>, Vec<_>) = tables.iter().cloned().partition(is_there);
-                    // What this transaction has made is looked at when others see it.
+                    // These tables are analyzed in the background instead.
                     new.iter().for_each(|table| self.shared.written.ask(table.id));
                     if let Some(catalog) = lease.and_then(|l| l.private()).filter(|_| tables.is_empty()) {
                         catalog.tables().for_each(|table| self.shared.written.ask(table.id));
@@ -188,7 +188,7 @@ impl Session {
         Ok(Flow::Done)
     }
 
-    /// What the open transaction does when it commits.
+    /// The work that the open transaction has deferred to its commit.
     fn deferred(&self) -> &Deferred {
         let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
         &t.deferred
@@ -243,7 +243,7 @@ impl Session {
         if t.is_explicit {
             let e =
                 SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, "there is already a transaction in progress");
-            // What it says of the modes is for the block that there is.
+            // A nested BEGIN still applies its modes to the open block.
             t.check_modes(modes)?;
             t.modes.apply(modes);
             self.note_modes();
@@ -251,7 +251,7 @@ impl Session {
             return Ok(modes.tag());
         }
         t.check_modes(modes)?;
-        // A snapshot that was taken for one statement alone does not serve a block.
+        // A block cannot continue on a snapshot that was taken for one statement.
         if t.kv_read_only && t.kv_is_spent {
             t.kv = None;
         }
@@ -279,7 +279,7 @@ impl Session {
             "ROLLBACK"
         } else {
             if let Err(e) = self.commit_journaled(sink).await {
-                // An implicit transaction's owner may run it again, and must find its id.
+                // An implicit transaction stays open, because the caller may restart it from scratch.
                 if explicit {
                     self.roll_back().await;
                 }
@@ -313,7 +313,7 @@ impl Session {
         Ok("ROLLBACK")
     }
 
-    /// AND CHAIN: a block with the modes of the one before.
+    /// AND CHAIN: begins a block with the modes of the previous one.
     fn chain(&mut self, modes: Modes) {
         self.begin(true);
         let t = self.transaction.as_mut().expect("just begun");
@@ -371,7 +371,7 @@ impl Session {
         match name.to_ascii_lowercase().as_str() {
             "transaction_isolation" => {
                 let level = value.unwrap_or("serializable").to_ascii_lowercase();
-                // The setting knows which values there are.
+                // A trial assignment validates the value.
                 let mark = self.settings.lock().mark();
                 let mut settings = self.settings.lock();
                 let checked = settings.set(name, Some(&level), true);
@@ -440,7 +440,7 @@ impl Session {
             Discard::Temp => {
                 let in_block = self.transaction.as_ref().is_some_and(|t| t.is_explicit);
                 match self.temporary.as_mut().filter(|_| in_block) {
-                    // ROLLBACK brings them back.
+                    // The rows are kept, so that ROLLBACK can restore the tables.
                     Some(temporary) => temporary.restore(None),
                     None => self.discard_temporary(),
                 }

@@ -1,8 +1,8 @@
-//! COPY FROM STDIN as the session sees it: data between the statement and its completion.
+//! COPY FROM STDIN, from the first CopyData to CopyDone or CopyFail.
 //!
-//! What the client sends is kept (`copied`) while the transaction can be run again. When the copy meets a conflict, what
-//! came before it in its transaction is run again, and the data fed again; when it has ended, it is a step of the journal.
-//! Rows are parsed and written in the same order however the data is cut, so that the same data meets the same error.
+//! The session keeps the client's data while the transaction can be retried. After a conflict it replays the journal
+//! and feeds the data again. A finished COPY becomes a step of the journal. Rows are processed in the same order
+//! however the data is split, so the same data meets the same error.
 
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::copy::CopyIn;
@@ -16,7 +16,7 @@ use crate::txn::digest::Digesting;
 use crate::txn::journal::{Action, Call, Ending, Lost, Step};
 use crate::volatile::Seed;
 
-/// A copy under way, as it would be made again.
+/// The statement and data of a running COPY, kept for a retry.
 pub(crate) struct KeptCopy {
     pub(crate) call: Call,
     seed: Seed,
@@ -30,7 +30,7 @@ fn not_copying() -> SqlError {
 }
 
 impl Session {
-    /// A COPY has begun that is a step of the journal.
+    /// Starts keeping the data of the COPY that has just begun.
     pub(crate) fn keep_copy(&mut self, call: Call, seed: Seed) {
         let data = Copied::new(self.shared.copied.clone());
         let limit = self.settings.lock().effective().copy_retry_limit;
@@ -39,17 +39,17 @@ impl Session {
         self.copy.as_mut().expect("COPY has begun").kept = Some(KeptCopy { call, seed, data, limit });
     }
 
-    /// CopyData.
+    /// Handles CopyData.
     ///
     /// # Errors
-    /// What the rows fail with. In a simple query the edge then sends the error and ReadyForQuery, and drops the rest of
-    /// the data; in the extended protocol it skips to Sync.
+    /// An invalid row or a failed write. In a simple query the caller then sends ReadyForQuery and drops the remaining
+    /// data. In the extended protocol it skips to Sync.
     pub async fn copy_data(&mut self, data: &[u8], sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         self.keep_data(data);
         let Some(copy) = &mut self.copy else { return Err(not_copying()) };
         let mut result = copy.input.feed(data).await;
         if let Err(e) = result {
-            result = Err(self.confirmed(e).await);
+            result = Err(self.confirm_error(e).await);
         }
         let result = match result {
             Err(e) if is_retry(&e) => Box::pin(self.retry_copy_data(e, sink)).await,
@@ -65,7 +65,7 @@ impl Session {
         result
     }
 
-    /// Keeps a piece, or gives up keeping.
+    /// Keeps the data for a retry. Beyond the limit, gives up the journal.
     fn keep_data(&mut self, data: &[u8]) {
         let Some(copy) = &mut self.copy else { return };
         let Some(kept) = &mut copy.kept else { return };
@@ -92,7 +92,7 @@ impl Session {
     /// Writes the last rows, and returns the number of all rows.
     pub(crate) async fn finish_copy(&mut self, input: CopyIn) -> Result<u64, SqlError> {
         match input.finish().await {
-            Err(e) => Err(self.confirmed(e).await),
+            Err(e) => Err(self.confirm_error(e).await),
             rows => rows,
         }
     }
@@ -104,12 +104,12 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<CopyIn, SqlError> {
         match self.replay_copy(&kept.call, kept.seed, &kept.data, sink).await {
-            Err(e) => Err(self.confirmed(e).await),
+            Err(e) => Err(self.confirm_error(e).await),
             input => input,
         }
     }
 
-    /// Begins a copy that was begun before, and feeds it what was kept. The client is not asked for data again.
+    /// Starts a recorded COPY again and feeds it the kept data. The client gets no second CopyInResponse.
     pub(crate) async fn replay_copy(
         &mut self,
         call: &Call,
@@ -128,10 +128,10 @@ impl Session {
         Ok(input)
     }
 
-    /// CopyDone: completes the COPY and goes on with the query string.
+    /// Handles CopyDone: completes the COPY and continues the query string.
     ///
     /// # Errors
-    /// What the last rows or the following statements fail with.
+    /// An error of the last rows or of a following statement.
     pub async fn copy_done(&mut self, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let Some(copy) = self.copy.take() else { return Err(not_copying()) };
         let (kept, rest, is_simple) = (copy.kept, copy.rest, copy.is_simple);
@@ -158,7 +158,7 @@ impl Session {
         result
     }
 
-    /// A copy has ended: tells the client how many rows it was, and the journal how it came about.
+    /// Ends a COPY: sends its tag if it succeeded, and records it in the journal.
     fn note_copy(
         &mut self,
         kept: Option<KeptCopy>,
@@ -171,7 +171,7 @@ impl Session {
         }
         let result = result.map_err(Clone::clone);
         let answer = recording.finish(&result);
-        // A conflict is what running it again is for; it is no ending to be met again.
+        // A conflict is not an answer that a replay should repeat.
         if let Some(KeptCopy { call, seed, data, .. }) =
             kept.filter(|_| !result.as_ref().is_err_and(is_retry))
         {
@@ -186,10 +186,10 @@ impl Session {
         }
     }
 
-    /// CopyFail: always an error.
+    /// Handles CopyFail.
     ///
     /// # Errors
-    /// 57014 with the client's words.
+    /// Always 57014, with the client's message.
     pub async fn copy_fail(&mut self, message: &str, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let error = SqlError::new(SqlState::QUERY_CANCELED, format!("COPY from stdin failed: {message}"));
         let mut kept = None;

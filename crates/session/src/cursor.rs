@@ -1,9 +1,10 @@
 //! Cursors: a query whose rows are fetched by statements of their own.
 //!
-//! A cursor is a portal, as in PostgreSQL: it ends with its transaction, and the extended protocol can execute it by name.
-//! Its rows are of the moment at which it was declared. They are made as they are fetched, unless the cursor scrolls, outlives
-//! its transaction or is first asked to go back: then all are made at once, within the statement's memory. So are those that are
-//! left when the transaction is about to write: what it writes is not for the cursor to see.
+//! A cursor is a portal, as in PostgreSQL: it ends with its transaction, and the extended protocol can execute it by
+//! name. Its rows are of the moment at which it was declared. They are made as they are fetched, unless the cursor
+//! scrolls, outlives its transaction or is first asked to go back: then all are made at once, within the statement's
+//! memory. So are those that are left when the transaction is about to write: what it writes is not for the cursor to
+//! see.
 //!
 //! A savepoint keeps the cursors that it has found. Those declared after it go with a return to it.
 
@@ -93,7 +94,8 @@ impl KeyColumns {
 /// Rows that are there, and a place among them.
 pub(crate) struct Rows {
     all: Batch,
-    /// The number of the row that was fetched last; 0 is before the first, and one more than there are is behind the last.
+    /// The number of the row that was fetched last; 0 is before the first, and one more than there are is behind the
+    /// last.
     at: i64,
     _memory: Reservation,
 }
@@ -280,7 +282,7 @@ impl Session {
         if self.portals.get(name).is_some() {
             return Err(duplicate_portal(name));
         }
-        self.keep_cursors().await?;
+        self.preserve_cursor_snapshots().await?;
         let statement = Arc::new(self.statement(query, params)?);
         let plan = plan_of_cursor(query);
         let source = match source_of(query, &statement).await? {
@@ -299,10 +301,11 @@ impl Session {
         Ok(())
     }
 
-    /// The transaction is about to write. What its cursors have yet to give is made now, as it was when they were declared.
-    pub(crate) async fn settle_cursors(&mut self) -> Result<(), SqlError> {
+    /// The transaction is about to write. What its cursors have yet to give is made now, as it was when they were
+    /// declared.
+    pub(crate) async fn materialize_cursors(&mut self) -> Result<(), SqlError> {
         let mut outcome = Ok(());
-        for (name, mut portal) in self.portals.split_off(|portal| !portal.reads_on()) {
+        for (name, mut portal) in self.portals.split_off(|portal| !portal.has_pending_reads()) {
             if let PortalState::Running(running) = &mut portal.state
                 && outcome.is_ok()
             {
@@ -520,8 +523,8 @@ impl Session {
         Ok(taken)
     }
 
-    /// A portal comes back from what was done with it. After an error it is not to be used any more, unless the transaction is
-    /// run again.
+    /// A portal comes back from what was done with it. After an error it is not to be used any more, unless the
+    /// transaction is run again.
     pub(crate) fn put_back<T>(&mut self, name: &str, mut portal: Portal, outcome: &Result<T, SqlError>) {
         if outcome.as_ref().is_err_and(|e| !is_retry(e)) {
             portal.fail();

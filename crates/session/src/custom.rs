@@ -1,7 +1,7 @@
-//! Plans of a prepared statement for the values of its parameters.
+//! Custom plans: plans of a prepared statement for particular parameter values.
 //!
-//! A statement keeps a plan for each power of ten of rows that its [conditions](meridian_plan::Probe) have been seen to keep. Most
-//! statements have no condition that depends on values so much, and only their generic plan.
+//! A statement keeps one plan for each order of magnitude of rows that its [conditions](meridian_plan::Probe) select.
+//! Most statements have no such condition, and use only their generic plan.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use meridian_plan::StatementPlan;
 use crate::cache::CachedPlan;
 use crate::session::Session;
 
-/// Beyond so many, other values get the generic plan.
+/// Custom plans per statement. Further values get the generic plan.
 const PLANS_MAX: usize = 8;
 
 /// `plan_cache_mode`
@@ -36,7 +36,7 @@ impl Choice {
 pub(crate) type CustomPlans = Vec<(Vec<Option<u8>>, Arc<CachedPlan>)>;
 
 impl Session {
-    /// The plan for these values, of a statement whose generic plan is current.
+    /// Chooses the plan for these values. `generic` must be current.
     pub(crate) fn plan_for(
         &self,
         generic: Arc<CachedPlan>,
@@ -68,7 +68,7 @@ impl Session {
         }
         let plan = Arc::new(self.plan_with(parsed, types, values)?);
         // Settings may have changed what the text means since it was prepared.
-        if !plan.answers_like(&generic) {
+        if !plan.has_same_types(&generic) {
             return Ok(generic.clone());
         }
         plans.push((magnitudes, plan.clone()));

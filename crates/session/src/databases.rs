@@ -18,7 +18,11 @@ impl Session {
     ///
     /// # Errors
     /// 55006 where they stay; 42501 where one is not the caller's to end.
-    pub(crate) async fn desert(&mut self, database: DatabaseId, force: bool) -> Result<(), SqlError> {
+    pub(crate) async fn wait_until_unused(
+        &mut self,
+        database: DatabaseId,
+        force: bool,
+    ) -> Result<(), SqlError> {
         let (role, catalog, view) = (self.role(), self.snapshot(), self.view.clone());
         let Some(database) = catalog.database_by_id(database) else { return Ok(()) };
         let mut left = PATIENCE;

@@ -1,4 +1,4 @@
-//! Schema changes as statements of the session.
+//! Runs a schema change: inside the open transaction, online, or deferred to a job.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,11 +19,11 @@ use crate::transaction::read_only_violation;
 use crate::txn::Txn;
 
 impl Txn {
-    /// Whether a schema change is made in this transaction. Otherwise nothing but this change happens in it, which is made
-    /// online, in as many transactions of the store as it takes.
+    /// `true` if the schema change runs inside this transaction. Otherwise it runs online, in store transactions of its
+    /// own.
     pub(crate) fn includes(&self, ddl: &Ddl) -> bool {
         match ddl {
-            // These are refused where anything came before them; what follows them in a pipeline is apart from them.
+            // These are refused after other statements. Later statements of a pipeline commit separately.
             Ddl::CreateDatabase { .. } | Ddl::DropDatabase { .. } => false,
             Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => true,
             Ddl::Several(_) if !ddl.is_made_in_steps() => true,
@@ -41,7 +41,7 @@ impl Txn {
 }
 
 impl Session {
-    /// What schema changes need of the node.
+    /// Collects the node's services and the session's settings for a schema change.
     pub(crate) fn ddl_services(&self) -> DdlServices {
         let effective = self.settings.lock().effective().clone();
         let (statement_job, activate_at) = match &self.origin {
@@ -79,7 +79,7 @@ impl Session {
         }
     }
 
-    /// Whether a statement becomes a job; its result is then the job's number.
+    /// Decides whether the statement is deferred to a job. If so, its result becomes the job's id.
     pub(crate) fn defer(
         &self,
         parsed: &ParsedStatement,
@@ -111,7 +111,7 @@ impl Session {
         Ok(defer)
     }
 
-    /// Makes a job of a schema change, and tells the client its number.
+    /// Creates the job of a deferred schema change, and sends its id.
     pub(crate) async fn defer_ddl(
         &mut self,
         defer: &Defer,
@@ -152,7 +152,7 @@ impl Session {
         Ok(())
     }
 
-    /// Runs a schema change: inside a block as a part of it, otherwise online, in as many transactions as it takes.
+    /// Runs a schema change, inside the transaction or online as [`Txn::includes`] decides.
     pub(crate) async fn run_ddl(
         &mut self,
         ddl: &Ddl,
@@ -173,7 +173,7 @@ impl Session {
             return Err(not_in_block(name));
         }
         let is_part = t.includes(ddl);
-        self.check_role_is_there()?;
+        self.check_role_exists()?;
         self.check_settings_of_roles(ddl)?;
         if matches!(ddl, Ddl::AlterTable { .. } | Ddl::CreateIndex { .. } | Ddl::Several(_)) {
             // Their jobs call the functions of defaults, checks and keys.
@@ -181,15 +181,15 @@ impl Session {
             self.authorize(&plan.planned, &role, &catalog)?;
         }
         if let Ddl::DropDatabase { database, force } = ddl {
-            // Before anybody's session is ended for it.
+            // Privileges are checked before FORCE ends other sessions.
             let (role, catalog) = (self.role(), self.snapshot());
             self.authorize(&plan.planned, &role, &catalog)?;
-            self.desert(*database, *force).await?;
+            self.wait_until_unused(*database, *force).await?;
         }
-        // Nothing begins under a lock that somebody else may have.
+        // Fails if an advisory lock of this session may have passed to another.
         self.locks.bound()?;
         let outcome = if let Ddl::Refresh { .. } = ddl {
-            // The functions of the view are its owner's: what they set must not stay in the session that refreshes.
+            // The view's functions run as its owner, so their settings must not leak into this session.
             let settings = self.settings.lock().mark();
             let outcome = self.run_ddl_in_block(ddl, plan).await;
             self.settings.lock().restore(&settings);
@@ -197,7 +197,7 @@ impl Session {
         } else if is_part {
             self.run_ddl_in_block(ddl, plan).await?
         } else {
-            self.step_aside().await;
+            self.release_lease().await;
             self.run_ddl_online(ddl, plan, sink).await?
         };
         for notice in &outcome.notices {
@@ -205,7 +205,7 @@ impl Session {
             self.notice(sink, Severity::Notice, &notice);
         }
         if let Ddl::CreateIndex { more, .. } = ddl {
-            // One for each statement that is done with this one.
+            // Each merged statement gets its own tag.
             more.iter().for_each(|_| sink.complete(CommandTag::Plain(name)));
         }
         sink.complete(match (ddl, &planned.tag) {
@@ -216,8 +216,9 @@ impl Session {
         Ok(())
     }
 
-    /// The change waits for transactions on the old catalog, of which this one must not be one. What it has set stays.
-    pub(crate) async fn step_aside(&mut self) {
+    /// Releases the schema lease and the store's transaction, and keeps the settings. An online change waits for all
+    /// transactions on the old catalog, so it would wait for its own.
+    pub(crate) async fn release_lease(&mut self) {
         let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
         assert!(!t.has_run, "a transaction that has done something has the change as its part");
         t.lease = None;
@@ -226,9 +227,9 @@ impl Session {
         }
     }
 
-    /// The plan of a CREATE INDEX together with those that follow it at once in the same query string, of the same table:
-    /// they are made with one read of the table, all of them or none. With the number of those that follow.
-    pub(crate) fn with_indexes_that_follow(
+    /// Merges a CREATE INDEX with those on the same table that follow it directly. One scan then builds all the
+    /// indexes, or none. Also returns the number of statements merged into the first.
+    pub(crate) fn merge_following_indexes(
         &self,
         plan: CachedPlan,
         following: &[Arc<ParsedStatement>],
@@ -237,7 +238,7 @@ impl Session {
         let mut names = BTreeSet::new();
         let mut more = Vec::new();
         for next in following {
-            // What is wrong with it is said when its turn comes. A name that was chosen twice is chosen anew then.
+            // A statement with an error or a repeated index name is left to run by itself.
             let Ok(found) = self.plan(next, &[]) else { break };
             let Some(Ddl::CreateIndex { table: same, index, .. }) = index_change(&found) else { break };
             let is_new = names.insert(index.name.clone());
@@ -250,14 +251,14 @@ impl Session {
         if taken == 0 { (plan, 0) } else { (plan.with_indexes(more, &following[..taken]), taken) }
     }
 
-    /// Runs a schema change outside of blocks, and tells the client how far it is.
+    /// Runs a schema change online, and sends its progress as notices.
     async fn run_ddl_online(
         &mut self,
         ddl: &Ddl,
         plan: &CachedPlan,
         sink: &mut dyn ResultSink,
     ) -> Result<DdlOutcome, SqlError> {
-        let (notices, mut said) = tokio::sync::mpsc::unbounded_channel();
+        let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
         let (statement_text, planned_on) = (plan.text(), Some(plan.catalog_version()));
         let services =
             DdlServices { statement_text, planned_on, notices: Some(notices), ..self.ddl_services() };
@@ -267,10 +268,10 @@ impl Session {
             tokio::select! {
                 biased;
                 outcome = &mut change => return outcome,
-                Some(text) = said.recv() => {
+                Some(text) = progress.recv() => {
                     let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text);
                     self.notice(sink, Severity::Notice, &notice);
-                    // A client that has gone away does not stop the change, and hears of it no more.
+                    // The change continues if the client has disconnected.
                     let _ = sink.flush().await;
                 }
             }
@@ -285,7 +286,7 @@ impl Session {
         let planned = &plan.planned;
         let t = self.transaction.as_ref().expect("a transaction is open");
         if !t.is_explicit && !t.has_run {
-            // Nothing waits for this transaction yet, so that it may wait for others.
+            // This transaction holds no locks yet, so waiting cannot deadlock.
             self.ddl_services().wait_for(ddl).await?;
         }
         if ddl.is_temporary() {
@@ -312,15 +313,15 @@ impl Session {
             temporary.note_change();
         }
         let t = self.transaction.as_mut().expect("a transaction is open");
-        // Blocks leave their tables in one shard.
+        // A table created in an explicit block starts with one shard.
         if !t.is_explicit {
-            t.made.extend(outcome.made.as_deref().cloned());
+            t.new_tables.extend(outcome.made.as_deref().cloned());
         }
         Ok(outcome)
     }
 
-    /// Splits tables that were just committed into as many shards as `shards_per_table` says. One that can't be split now
-    /// serves all the same.
+    /// Splits newly committed tables into `shards_per_table` shards. A failure is only logged, since the table works
+    /// unsplit.
     pub(crate) async fn split_new_tables(&mut self, made: Vec<TableDesc>) {
         let services = self.ddl_services();
         for table in made {
@@ -331,7 +332,7 @@ impl Session {
     }
 }
 
-/// A change of indexes that is neither put off nor has anything to say.
+/// The plan's schema change, unless it is deferred or has notices. Those are never merged.
 fn index_change(plan: &CachedPlan) -> Option<&Ddl> {
     match &plan.planned.plan {
         StatementPlan::Ddl(ddl) if plan.defer.is_none() && plan.planned.notices.is_empty() => Some(ddl),

@@ -46,7 +46,8 @@ fn command_name(planned: &PlannedStatement) -> &'static str {
     }
 }
 
-/// The plan of LOCK TABLE's reads: it writes nothing, and must lock.
+/// An empty plan that counts as a write. LOCK TABLE, routines and deferred checks use it to get a read-write
+/// transaction.
 pub(crate) fn write_placeholder() -> PlannedStatement {
     PlannedStatement {
         plan: StatementPlan::Session(Box::new(SessionStatement::Empty)),
@@ -70,7 +71,7 @@ pub(crate) fn write_placeholder() -> PlannedStatement {
     }
 }
 
-/// Whether the statement needs the store's transaction.
+/// `true` if the statement needs the store's transaction.
 fn needs_kv(planned: &PlannedStatement) -> bool {
     match &planned.plan {
         StatementPlan::Session(s) => matches!(
@@ -82,7 +83,7 @@ fn needs_kv(planned: &PlannedStatement) -> bool {
     }
 }
 
-/// Sends the client what is buffered, when that is much.
+/// Flushes the sink if it is full.
 pub(crate) async fn drain(sink: &mut dyn ResultSink) -> Result<(), SqlError> {
     if sink.is_full() {
         sink.flush()
@@ -104,7 +105,8 @@ impl Session {
         self.run_plan(plan, params, rows, true, sink).await
     }
 
-    /// Runs a statement in the open transaction, once. `describes`: rows are announced, as simple queries do.
+    /// Runs a statement within the current attempt of the transaction, and restarts the statement alone if the store
+    /// allows that. With `describes` it sends RowDescription, as simple queries do.
     pub(crate) async fn run_once(
         &mut self,
         plan: &Arc<CachedPlan>,
@@ -116,7 +118,7 @@ impl Session {
         let start = sink.position();
         let (mut params, mut rows) = (params, rows);
         loop {
-            // Statements on single rows look at the newest of them, and a routine runs its statements again by itself.
+            // Point statements read the newest row, and a routine restarts its statements one by one.
             let runs_again = plan.point.is_none() && !is_routine(&plan.planned);
             let again = runs_again.then(|| (params.clone(), rows.clone()));
             match (
@@ -126,7 +128,7 @@ impl Session {
                 (Err(e), Some(again)) if self.restart_statement(&e) && sink.rewind(start) => {
                     (params, rows) = again;
                 }
-                (Err(e), _) => return Err(self.confirmed(e).await),
+                (Err(e), _) => return Err(self.confirm_error(e).await),
                 (done, _) => return done,
             }
         }
@@ -137,17 +139,17 @@ impl Session {
         self.transaction.as_ref().is_some_and(|t| t.restart_statement(error, &self.locks, &self.sequences))
     }
 
-    /// A statement is about to read. Where each has a snapshot of its own, what cursors have yet to read is read before.
-    pub(crate) async fn keep_cursors(&mut self) -> Result<(), SqlError> {
+    /// At READ COMMITTED the next statement moves the snapshot, so open cursors read their remaining rows first.
+    pub(crate) async fn preserve_cursor_snapshots(&mut self) -> Result<(), SqlError> {
         let moves = self.transaction.as_ref().is_some_and(|t| t.kv.is_some() && t.reads == Reads::Statement);
-        if moves && self.portals.any(Portal::reads_on) {
-            Box::pin(self.settle_cursors()).await?;
+        if moves && self.portals.any(Portal::has_pending_reads) {
+            Box::pin(self.materialize_cursors()).await?;
         }
         Ok(())
     }
 
     /// Runs a statement of a routine.
-    pub(crate) fn run_part<'a>(
+    pub(crate) fn run_in_routine<'a>(
         &'a mut self,
         plan: &'a Arc<CachedPlan>,
         params: Vec<Datum>,
@@ -157,7 +159,7 @@ impl Session {
         Box::pin(self.run_unconfirmed(plan, params, rows, false, sink))
     }
 
-    /// An `async fn` is compiled again in each crate that awaits it, with all that it awaits. This one ends that for commands.
+    /// Boxes `run_control`. Otherwise each crate that awaits a statement would compile all commands again.
     fn run_command<'a>(
         &'a mut self,
         command: (&'a SessionStatement, Vec<Datum>),
@@ -168,8 +170,9 @@ impl Session {
         Box::pin(self.run_control(command, describes, rows, sink))
     }
 
-    /// Futures are copied when they are awaited: all but the point statements' are boxed, so that these, which are short
-    /// enough to mind, copy little.
+    /// Runs a statement. Its error has yet to pass [`Session::confirm_error`].
+    ///
+    /// Awaiting a future copies it. All branches except point statements are boxed, which keeps that copy small.
     async fn run_unconfirmed(
         &mut self,
         plan: &Arc<CachedPlan>,
@@ -203,16 +206,16 @@ impl Session {
             Box::pin(self.defer_ddl(defer, plan, rows.as_ref(), describes, sink)).await?;
             return Ok(Flow::Done);
         }
-        if !planned.is_read_only && self.portals.any(Portal::reads_on) {
-            Box::pin(self.settle_cursors()).await?;
+        if !planned.is_read_only && self.portals.any(Portal::has_pending_reads) {
+            Box::pin(self.materialize_cursors()).await?;
         }
         if let StatementPlan::Ddl(ddl) = &planned.plan {
             self.check_unused(ddl)?;
-            self.take_up_read_only();
+            self.adopt_read_only();
             Box::pin(self.run_ddl(ddl, plan, sink)).await?;
             return Ok(Flow::Done);
         }
-        self.keep_cursors().await?;
+        self.preserve_cursor_snapshots().await?;
         let statement = self.statement(planned, params)?;
         match &planned.plan {
             StatementPlan::Query(_) => {
@@ -241,7 +244,7 @@ impl Session {
         Ok(Flow::Done)
     }
 
-    /// Sends a command tag, which is taken back when the commit that follows it fails.
+    /// Sends a command tag, and remembers its position in case the implicit commit fails.
     pub(crate) fn complete(&mut self, sink: &mut dyn ResultSink, tag: CommandTag) {
         self.send_warnings(sink);
         self.clock.row_count = tag.rows();
@@ -250,15 +253,15 @@ impl Session {
         self.last_tag = Some((start, sink.position()));
     }
 
-    /// Sends what the statement warns of.
+    /// Sends the warnings and notices that the statement has raised.
     pub(crate) fn send_warnings(&self, sink: &mut dyn ResultSink) {
         for (severity, message) in self.locks.take_warnings() {
             self.notice(sink, severity, &message);
         }
     }
 
-    /// The statement whose tag was sent last did not commit.
-    pub(crate) fn take_tag_back(&mut self, sink: &mut dyn ResultSink) {
+    /// Removes the last command tag from the sink after its commit has failed.
+    pub(crate) fn withdraw_tag(&mut self, sink: &mut dyn ResultSink) {
         if let Some((start, end)) = self.last_tag.take()
             && sink.position() == end
         {
@@ -266,14 +269,15 @@ impl Session {
         }
     }
 
-    /// A statement ready to run in the open transaction.
+    /// Checks access mode and privileges, begins the store's transaction if needed, and builds the executor's
+    /// statement.
     pub(crate) fn statement(
         &mut self,
         planned: &Arc<PlannedStatement>,
         params: Vec<Datum>,
     ) -> Result<Statement, SqlError> {
         if !planned.is_read_only && needs_kv(planned) {
-            self.take_up_read_only();
+            self.adopt_read_only();
             if self.transaction.as_ref().is_some_and(|t| t.modes.read_only) && !planned.writes_by_calls {
                 return Err(read_only_violation(command_name(planned)));
             }
@@ -338,7 +342,7 @@ impl Session {
             if sent == 0 {
                 self.check_read()?;
             }
-            // Described late, so that an error of the first rows comes without a description, as in PostgreSQL.
+            // As in PostgreSQL, an error in the first rows arrives without a RowDescription.
             if !described && let Some(rows) = &rows {
                 sink.describe(rows);
             }
@@ -378,7 +382,7 @@ impl Session {
         Ok(())
     }
 
-    /// Runs the statement of EXPLAIN ANALYZE; its rows are counted and dropped. Returns the plan with what it has met.
+    /// Runs the statement of EXPLAIN ANALYZE and discards its rows. Returns the plan with the measured statistics.
     async fn analyze(&mut self, explain: &Explain, outer: &Statement) -> Result<Vec<String>, SqlError> {
         let started = std::time::Instant::now();
         let planned = Arc::new(explain.statement.clone());
@@ -437,7 +441,7 @@ impl Session {
         let is_binary = copy.format.kind == CopyKind::Binary;
         sink.copy_out(CopyHeader { columns: query.types.len() as u16, is_binary });
         writer.header(&statement.eval, names, &mut lines)?;
-        // The header of the binary format comes in one message with the first row: some clients take each message for a row.
+        // The binary header shares a message with the first row, because some clients treat each message as a row.
         if !is_binary && !lines.is_empty() {
             sink.copy_data(&lines);
             lines.clear();

@@ -40,10 +40,10 @@ pub(crate) fn unknown_portal(name: &str) -> SqlError {
 }
 
 impl Session {
-    /// Parse. Types of 0 or beyond the list are inferred.
+    /// Handles Parse. Parameter types that are 0 or missing are inferred.
     ///
     /// # Errors
-    /// What parsing and planning find; 42P05 for a name in use.
+    /// Errors of parsing and planning; 42P05 for a name in use.
     pub async fn parse(&mut self, name: &str, sql: &str, param_oids: &[u32]) -> Result<(), SqlError> {
         let text = self.watch_parse(sql);
         self.begin_statement(text.clone());
@@ -80,7 +80,7 @@ impl Session {
                     Some(parsed) => {
                         self.load_past_catalog(&parsed).await?;
                         let plan = self.plan(&parsed, &declared).map_err(|e| self.unless_failed(e))?;
-                        let plan = self.keep(&text, &declared, &parsed, plan);
+                        let plan = self.cache_plan(&text, &declared, &parsed, plan);
                         (Some(parsed), plan)
                     }
                 }
@@ -95,14 +95,15 @@ impl Session {
         Ok(())
     }
 
-    /// One that becomes a job has a result, which its plan tells.
+    /// `true` if planning waits until Execute. A deferred schema change is planned at once, because Describe must
+    /// report its `job_id` column.
     fn is_planned_late(&self, parsed: &ParsedStatement) -> bool {
         parsed.is_planned_late()
             && !parsed.is_scheduled()
             && !self.settings.lock().effective().defers_schema_changes
     }
 
-    /// The plan of a prepared statement, made anew where the catalog has changed.
+    /// The plan of a prepared statement, replaced if it is outdated.
     pub(crate) fn current_plan(&self, prepared: &Prepared) -> Result<Arc<CachedPlan>, SqlError> {
         let mut plan = prepared.plan.lock();
         if self.is_current(&plan) || self.is_failed() {
@@ -126,10 +127,10 @@ impl Session {
         })
     }
 
-    /// Bind.
+    /// Handles Bind.
     ///
     /// # Errors
-    /// 26000 for an unknown statement, 42P03 for a portal in use, and what is wrong with the values.
+    /// 26000 for an unknown statement, 42P03 for a portal in use, or an invalid parameter value.
     pub async fn bind(
         &mut self,
         portal: &str,
@@ -143,8 +144,8 @@ impl Session {
         self.end_message(result).await
     }
 
-    /// The plan that a statement has, where Bind can go on with it whether or not the catalog is leased: outside of a transaction
-    /// Execute takes the lease, and looks at the plan again. Values that name objects need the catalog now.
+    /// The existing plan, if Bind can use it without a schema lease. Outside a transaction, Execute takes the lease and
+    /// checks the plan again. Parameters such as `regclass` need the catalog at Bind.
     fn plan_without_lease(&mut self, prepared: &Prepared) -> Option<Arc<CachedPlan>> {
         if self.transaction.is_some() {
             return None;
@@ -170,11 +171,11 @@ impl Session {
             self.portals.remove("");
         } else if self.portals.get(portal).is_some() {
             return Err(duplicate_portal(portal));
-        } else if !Session::ends_failure(&prepared.plan.lock().planned) {
+        } else if !Session::runs_in_failed_block(&prepared.plan.lock().planned) {
             self.check_held()?;
         }
         if self.transaction.as_ref().is_some_and(|t| t.is_failed)
-            && !Session::ends_failure(&prepared.plan.lock().planned)
+            && !Session::runs_in_failed_block(&prepared.plan.lock().planned)
         {
             return Err(in_failed_transaction());
         }
@@ -246,7 +247,7 @@ impl Session {
         Ok(out)
     }
 
-    /// A parameter that came as text. Names of objects are looked up in the catalog.
+    /// Decodes a text parameter. Object names are looked up in the catalog.
     fn text_param(&self, eval: &EvalContext, text: &str, ty: &DataType) -> Result<Datum, SqlError> {
         let is_name = ty.is_oid_like() && *ty != DataType::Oid;
         if !is_name {
@@ -266,29 +267,29 @@ impl Session {
         self.portals.get(name).map(|p| p.rows.clone()).ok_or_else(|| unknown_portal(name))
     }
 
-    /// Close of a statement; an unknown name is no error. Portals made from it stay, as in PostgreSQL, whatever its manual
-    /// says of the message.
+    /// Closes a statement; an unknown name is not an error. Its portals stay open. PostgreSQL does the same, although
+    /// its manual says otherwise.
     pub fn close_statement(&mut self, name: &str) {
         if self.statements.by_name.remove(name).is_some() && !name.is_empty() {
             self.note_prepared();
         }
     }
 
-    /// Close of a portal; an unknown name is no error.
+    /// Closes a portal; an unknown name is not an error.
     pub fn close_portal(&mut self, name: &str) {
         self.portals.remove(name);
     }
 
-    /// Whether the client has sent Sync behind the next Execute already. Where it has not, more may come that belongs to the same
+    /// Tells the session whether Sync has already arrived after the next Execute. If not, more statements may join the
     /// transaction.
     pub fn expect_sync(&mut self, follows: bool) {
         self.sync_follows = follows;
     }
 
-    /// Execute. `max_rows` of 0 is no limit.
+    /// Handles Execute. A `max_rows` of 0 means no limit.
     ///
     /// # Errors
-    /// What the statement fails with.
+    /// The statement's error.
     pub async fn execute(
         &mut self,
         portal: &str,
@@ -309,12 +310,12 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
         let Some(mut portal) = self.portals.remove(name) else {
-            // The failed block may have had it.
+            // The block's failure may have closed the portal.
             return Err(if self.is_failed() { in_failed_transaction() } else { unknown_portal(name) });
         };
         self.watch_execute(portal.prepared.text());
         self.begin_statement(portal.prepared.text().clone());
-        if !matches!(portal.state, PortalState::New) && self.is_failed() && !portal.outlives() {
+        if !matches!(portal.state, PortalState::New) && self.is_failed() && !portal.is_held_over() {
             self.portals.insert(name, portal);
             return Err(in_failed_transaction());
         }
@@ -354,7 +355,7 @@ impl Session {
         result.map(|()| Flow::Done)
     }
 
-    /// Runs a portal to its end at once.
+    /// Runs a portal to completion.
     async fn execute_whole(
         &mut self,
         name: &str,
@@ -398,7 +399,7 @@ impl Session {
         Ok(flow)
     }
 
-    /// Begins to run a portal of a query, unless it has begun.
+    /// Starts the query of a new portal.
     pub(crate) async fn open_portal(&mut self, portal: &mut Portal) -> Result<(), SqlError> {
         let is_query =
             matches!(portal.plan.planned.plan, StatementPlan::Query(_) | StatementPlan::PointSelect(_));
@@ -407,7 +408,7 @@ impl Session {
         }
         portal.plan = self.refresh(&portal.plan)?;
         let planned = portal.plan.planned.clone();
-        self.keep_cursors().await?;
+        self.preserve_cursor_snapshots().await?;
         let statement = Arc::new(self.statement(&planned, portal.params.clone())?);
         let source = source_of(&planned, &statement).await?;
         let running = Running::new(source, statement, None);
@@ -415,7 +416,7 @@ impl Session {
         Ok(())
     }
 
-    /// Sends up to `max_rows` rows of a portal, which begins to run if it does not yet.
+    /// Sends up to `max_rows` rows of a portal, and starts it first if it is new.
     pub(crate) async fn fetch(
         &mut self,
         name: &str,
@@ -444,7 +445,7 @@ impl Session {
             let Some(batch) = batch else { break };
             if batch.len() > left {
                 let given = batch.slice(0..left);
-                sink.batch(&rows, &running.give(&given), &running.statement.eval)?;
+                sink.batch(&rows, &running.deliver(&given), &running.statement.eval)?;
                 running.pending = Some(batch.slice(left..batch.len()));
                 running.passed += left as u64;
                 self.clock.row_count = sent + left as u64;
@@ -455,7 +456,7 @@ impl Session {
             left -= batch.len();
             sent += batch.len() as u64;
             running.passed += batch.len() as u64;
-            sink.batch(&rows, &running.give(&batch), &running.statement.eval)?;
+            sink.batch(&rows, &running.deliver(&batch), &running.statement.eval)?;
             self.drain(sink).await?;
             if left == 0 {
                 self.clock.row_count = sent;
@@ -475,14 +476,14 @@ impl Session {
         Ok(())
     }
 
-    /// Sync: the implicit transaction is committed.
+    /// Handles Sync: commits the implicit transaction.
     ///
     /// # Errors
-    /// A commit that failed; its statement has been run again as often as it made sense.
+    /// The commit's error, after all possible retries.
     pub async fn sync(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         self.clock.resume_watch();
         let end = sink.position();
-        // The time that the client took to send Sync is not the commit's.
+        // The wait for the client's Sync does not count against the commit.
         self.start_timeout();
         let result = match self.end_implicit(sink).await {
             Err(e) if is_retry(&e) => Box::pin(self.retry_at_sync(e, end, sink)).await.map(drop),
@@ -492,13 +493,12 @@ impl Session {
             self.note_error(e);
             Box::pin(self.fail()).await;
         }
-        self.tell_settings(sink);
+        self.report_settings(sink);
         self.note_idle();
         result.map_err(|e| self.with_wound(e))
     }
 
-    /// The edge refused a message that it could not make sense of (a text that is not UTF-8): fails the transaction as a
-    /// failed statement does.
+    /// Fails the transaction because the caller could not decode a message, such as text that is not UTF-8.
     pub async fn refuse(&mut self) {
         self.fail().await;
     }
@@ -514,13 +514,13 @@ impl Session {
         })
     }
 
-    /// A message of the extended protocol ends; an error fails the transaction.
+    /// Ends a message of the extended protocol. An error fails the transaction.
     async fn end_message<T>(&mut self, result: Result<T, SqlError>) -> Result<T, SqlError> {
         if let Err(e) = &result {
             self.note_error(e);
             Box::pin(self.fail()).await;
         }
-        self.rest_watch();
+        self.pause_watch();
         result.map_err(|e| self.with_wound(e))
     }
 }

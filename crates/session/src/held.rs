@@ -1,4 +1,4 @@
-//! The memory that a session keeps between statements, on the account of its node.
+//! Charges the node for the memory that a session keeps between statements.
 
 use std::sync::Arc;
 
@@ -40,14 +40,15 @@ impl Session {
         bytes
     }
 
-    /// Refuses to keep more for a session that keeps much, while the node has no room.
+    /// Fails if the node is short of memory and this session already holds much.
     pub(crate) fn check_held(&self) -> Result<(), SqlError> {
-        // The rows of cursors are on the account already, through their statements.
+        // The rows of cursors are already charged through their statements.
         let rows: usize = self.portals.all().map(|(_, portal)| portal.statement_bytes()).sum();
         self.shared.server.memory.check(self.note_held() + rows, 0)
     }
 
-    /// Asks if the node has room for a statement. Commands that free memory, such as ROLLBACK, CLOSE and DROP, always run.
+    /// Asks if the node has room for a statement. Commands that free memory, such as ROLLBACK, CLOSE and DROP, always
+    /// run.
     pub(crate) fn check_room(&self, planned: &PlannedStatement) -> Result<(), SqlError> {
         let keeps_more = match &planned.plan {
             StatementPlan::Ddl(_) => return Ok(()),

@@ -1,37 +1,35 @@
-//! Sessions: what stands between a client's connection and the executor.
+//! Sessions: the layer between a client's connection and the executor.
 //!
-//! A session keeps what belongs to one client: the transaction block, prepared statements and portals, settings, cached
-//! plans. It parses, plans, executes and commits, runs conflicting statements again, and tells the edge what to send.
-//! It does not know the wire's bytes (the edge encodes them) nor shards and replicas (the store has them).
+//! A session holds one client's transaction, prepared statements, portals, settings and cached plans. It parses, plans,
+//! executes, commits and retries. It knows neither the bytes of the protocol (`pgwire-server` encodes them) nor shards
+//! and replicas.
 //!
 //! ```text
-//!   edge ── simple_query / parse, bind, execute, sync / copy ──> Session
+//! server ── simple_query / parse, bind, execute, sync / copy ──> Session
 //!                                                                  |  plan cache, settings, block
 //!                                   plan <─────────────────────────+
 //!                                   exec <── Statement, ResultSink <── batches
 //!                                   KvTxn <── begin, commit, savepoints
 //! ```
 //!
-//! # A statement's life
-//! 1. [`Session::simple_query`] or [`Session::execute`] finds or makes its plan ([`cache`](crate), by text, parameter
-//!    types, settings and catalog version; point statements also by their text without its literals, `simple`).
-//! 2. Outside a block an implicit transaction begins; it leases the catalog (`catalog_access`) and, with the first
-//!    statement that reads or writes, the store's transaction (`transaction`).
-//! 3. `execute` runs the plan: point statements directly, operator trees batch by batch, control statements here.
-//! 4. At the end of the query string, or at Sync, the implicit transaction commits. Where the store asks for a retry, a
-//!    statement of its own is run again if nothing of its result has left the buffer; a block, several statements of one
-//!    message, and COPY FROM STDIN are run again from a journal, and their answers compared (`replay`). All keep the
-//!    first attempt's age.
+//! # Life of a statement
+//! 1. [`Session::simple_query`] or [`Session::execute`] finds the plan in the cache or plans the statement (`cache`,
+//!    `simple`).
+//! 2. Outside a block an implicit transaction begins and leases the catalog (`catalog_access`). The store's transaction
+//!    begins with the first statement that reads or writes (`txn::store`).
+//! 3. `execute` runs point statements directly and operator trees batch by batch. `control` runs session commands. In a
+//!    block, `recording` adds the statement to the journal.
+//! 4. The implicit transaction commits at the end of the query string, or at Sync (`transaction`).
+//! 5. A conflict in step 3 or 4 enters the retry loop (`txn::retry`), which runs statements through `rerun`.
 //!
 //! # Invariants
-//! - Every statement runs inside a transaction of the session, implicit or explicit; there is none between requests
-//!   when the status is `I`.
-//! - A transaction commits, and a snapshot is read, within the span of time for which its catalog version stands, as far
-//!   as the tables that it used are concerned (docs/decisions/0014).
-//! - After an error the block is failed or gone before the edge hears of the error.
-//! - Settings changed in a transaction that does not commit are as before.
+//! - Every statement runs inside a transaction, implicit or explicit. None is open when ReadyForQuery reports `I`.
+//! - A transaction reads and commits at timestamps at which its catalog version is valid for the tables that it uses
+//!   (docs/decisions/0014).
+//! - An error fails or ends the transaction before the caller gets the error.
+//! - A transaction that does not commit leaves the settings unchanged.
 //!
-//! The wire edge's view, with the order of calls, is in [`api`].
+//! [`api`] describes the order of calls.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

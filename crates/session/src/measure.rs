@@ -1,4 +1,4 @@
-//! Where the session reads the clock to tell the parts of a statement's latency, and what it says that it waits for.
+//! Measures the parts of a statement's latency, and publishes the session's wait state.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -71,7 +71,7 @@ impl StatementClock {
 }
 
 impl Session {
-    /// Commits the store's transaction.
+    /// Commits the store's transaction, and adds the time to the statistics of COMMIT or of the last statement.
     pub(crate) async fn commit_measured(&mut self, kv: &dyn KvTxn) -> Result<Option<Timestamp>, SqlError> {
         let is_block = self.transaction.as_ref().is_some_and(|t| t.is_explicit);
         let begun = Instant::now();
@@ -90,7 +90,7 @@ impl Session {
         committed
     }
 
-    /// Sends the client what is buffered, when that is much.
+    /// Flushes the sink if it is full, and counts the wait as sending time.
     pub(crate) async fn drain(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         if !sink.is_full() {
             return Ok(());

@@ -7,7 +7,8 @@
 //!   journal of both ── Execute ... Sync ──> committed    a conflict replays the journal
 //! ```
 //! Pipelined statements arrive one by one, so later writes are unknown. Each read therefore gets its own snapshot until
-//! the first write, which replays those reads under locks. If their answers are the same, the transaction is serializable.
+//! the first write, which replays those reads under locks. If their answers are the same, the transaction is
+//! serializable.
 
 use meridian_datum::SqlError;
 

@@ -1,4 +1,4 @@
-//! A portal: a statement with its parameters, on its way through its rows. Cursors are portals, too.
+//! A portal is a statement with bound parameters and a position in its result. Cursors are portals too.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use crate::cursor::KeyColumns;
 use crate::statements::Prepared;
 use crate::step_kind::Kind;
 
-/// Batches that a suspended statement is assumed to hold: the one being fetched, and those that its scan has read ahead.
+/// Batches that a suspended statement is assumed to hold: the one being fetched, and those that its scan has read
+/// ahead.
 const BATCHES_HELD: usize = 4;
 
-/// A statement with its parameters.
 pub(crate) struct Portal {
     pub(crate) prepared: Arc<Prepared>,
     pub(crate) plan: Arc<CachedPlan>,
     pub(crate) params: Vec<Datum>,
-    /// Its result, in the formats asked for.
+    /// The result columns, in the requested formats.
     pub(crate) rows: Option<Arc<RowDescription>>,
     pub(crate) state: PortalState,
     hold: Hold,
-    /// Its number among the session's portals, which the first one to be kept gets; 0 before.
-    pub(crate) born: u64,
+    /// Creation order within the session, from 1. It is 0 until the portal is first stored.
+    pub(crate) serial: u64,
 }
 
 /// How long a portal lives.
@@ -34,19 +34,18 @@ pub(crate) struct Portal {
 pub(crate) enum Hold {
     /// Until its transaction ends.
     Transaction,
-    /// It outlives its transaction if that commits.
+    /// WITH HOLD: becomes `Session` if the transaction commits.
     IfCommitted,
     /// Until it is closed.
     Session,
 }
 
-/// How far a portal is.
 pub(crate) enum PortalState {
     New,
-    /// Suspended: what still runs, rows fetched and not sent, the environment of the statement.
+    /// Started, and suspended between fetches.
     Running(Box<Running>),
     Done(CommandTag),
-    /// It has met an error, and a savepoint has kept its transaction.
+    /// A fetch has failed. The portal can still be named after ROLLBACK TO.
     Failed,
 }
 
@@ -54,11 +53,11 @@ pub(crate) struct Running {
     pub(crate) source: Source,
     pub(crate) statement: Arc<Statement>,
     pub(crate) pending: Option<Batch>,
-    /// Rows that were fetched.
+    /// The number of rows fetched so far.
     pub(crate) passed: u64,
-    /// Where its rows have their keys, for `WHERE CURRENT OF`.
+    /// The hidden key columns, for `WHERE CURRENT OF`.
     pub(crate) keys: Option<KeyColumns>,
-    /// The key of the row on which it stands, as text.
+    /// The key of the current row, as text.
     pub(crate) current: Option<Vec<Option<String>>>,
     /// The rows that FETCH has passed, while they are few enough to be kept for a FETCH BACKWARD.
     pub(crate) behind: Option<Vec<Batch>>,
@@ -68,11 +67,11 @@ pub(crate) struct Running {
 
 /// Where the rows of a portal come from.
 pub(crate) enum Source {
-    /// They are made as they are fetched.
+    /// Computed on demand.
     Execution(Execution),
-    /// All were made at once, and are passed in either direction.
+    /// Fully materialized, and scrollable.
     Rows(crate::cursor::Rows),
-    /// What was left was made before the transaction wrote.
+    /// The remaining rows, materialized before the transaction wrote or moved its snapshot.
     Kept(crate::cursor::Kept),
 }
 
@@ -90,8 +89,8 @@ impl Running {
         }
     }
 
-    /// What the client sees of rows that it is given. The cursor stands on the last of them then.
-    pub(crate) fn give<'r>(&mut self, rows: &'r Batch) -> Cow<'r, Batch> {
+    /// Moves the cursor to the last of `rows`, and returns them without the hidden key columns.
+    pub(crate) fn deliver<'r>(&mut self, rows: &'r Batch) -> Cow<'r, Batch> {
         let Some(keys) = &self.keys else { return Cow::Borrowed(rows) };
         if !rows.is_empty() {
             self.current = Some(keys.at(rows, rows.len() - 1, &self.statement));
@@ -118,14 +117,14 @@ impl Running {
 }
 
 impl Portal {
-    /// A portal that is to run in the transaction at hand.
+    /// A portal that has not started, and ends with the transaction.
     pub(crate) fn new(
         prepared: Arc<Prepared>,
         plan: Arc<CachedPlan>,
         params: Vec<Datum>,
         rows: Option<Arc<RowDescription>>,
     ) -> Self {
-        Portal { prepared, plan, params, rows, state: PortalState::New, hold: Hold::Transaction, born: 0 }
+        Portal { prepared, plan, params, rows, state: PortalState::New, hold: Hold::Transaction, serial: 0 }
     }
 
     /// A portal whose statement has begun.
@@ -137,10 +136,10 @@ impl Portal {
     ) -> Self {
         let rows = plan.rows.clone();
         let state = PortalState::Running(Box::new(running));
-        Portal { prepared, plan, params: Vec::new(), rows, state, hold, born: 0 }
+        Portal { prepared, plan, params: Vec::new(), rows, state, hold, serial: 0 }
     }
 
-    /// Whether it outlives its transaction, once that has committed.
+    /// `true` for a cursor WITH HOLD.
     pub(crate) fn is_holdable(&self) -> bool {
         self.hold != Hold::Transaction
     }
@@ -153,13 +152,13 @@ impl Portal {
         running.batch_bytes
     }
 
-    /// The bytes on the account of its statement.
+    /// The bytes charged to its statement's memory account.
     pub(crate) fn statement_bytes(&self) -> usize {
         let PortalState::Running(running) = &self.state else { return 0 };
         running.statement.memory.used()
     }
 
-    /// Where it stands.
+    /// The cursor's position, for `WHERE CURRENT OF`.
     pub(crate) fn place(&self) -> CursorPlace {
         let PortalState::Running(running) = &self.state else { return CursorPlace::Nowhere };
         match (&running.keys, &running.current) {
@@ -169,41 +168,40 @@ impl Portal {
         }
     }
 
-    /// Whether its rows can be fetched in either direction.
     pub(crate) fn is_scrollable(&self) -> bool {
         matches!(&self.state, PortalState::Running(running) if matches!(running.source, Source::Rows(_)))
     }
 
-    /// Whether its transaction holds its tables: until it is closed, where it was declared.
+    /// `true` if the portal keeps `table` in use. A declared cursor does so until it is closed, even after its last
+    /// row.
     pub(crate) fn uses(&self, table: TableId) -> bool {
         let is_open = match self.state {
             PortalState::Running(_) => true,
             PortalState::Done(_) | PortalState::Failed => self.prepared.from_sql,
             PortalState::New => false,
         };
-        is_open && !self.outlives() && self.plan.planned.uses.contains(&table.into())
+        is_open && !self.is_held_over() && self.plan.planned.uses.contains(&table.into())
     }
 
-    /// It is not to be fetched from any more.
+    /// Makes all later fetches fail.
     pub(crate) fn fail(&mut self) {
         self.state = PortalState::Failed;
     }
 
-    /// Whether it has failed.
     pub(crate) fn has_failed(&self) -> bool {
         matches!(self.state, PortalState::Failed)
     }
 
-    /// Whether its rows are yet to be read, by the transaction that may come to write.
-    pub(crate) fn reads_on(&self) -> bool {
+    /// `true` if the portal still has rows to read from a transaction that may write.
+    pub(crate) fn has_pending_reads(&self) -> bool {
         let PortalState::Running(running) = &self.state else { return false };
-        // A read-only transaction has no id. Its snapshot stays as it is, and nothing is written over it.
+        // A read-only transaction has no id, and its snapshot never changes.
         let txn = &running.statement.txn;
         let is_snapshot = txn.id().is_none() && txn.read_timestamp().is_some();
         matches!(running.source, Source::Execution(_)) && !is_snapshot
     }
 
-    /// Its transaction ends; says whether it stays.
+    /// Applies the end of the transaction. Returns `true` if the portal stays open.
     pub(crate) fn survives(&mut self, committed: bool) -> bool {
         if committed && self.hold == Hold::IfCommitted {
             self.hold = Hold::Session;
@@ -211,7 +209,6 @@ impl Portal {
         self.hold == Hold::Session
     }
 
-    /// What runs; `None` where nothing does any more, or yet.
     pub(crate) fn as_running(&mut self) -> Option<&mut Running> {
         match &mut self.state {
             PortalState::Running(running) => Some(running),
@@ -219,32 +216,32 @@ impl Portal {
         }
     }
 
-    /// It has no more rows.
+    /// Marks the portal as exhausted.
     pub(crate) fn end(&mut self) {
         self.state = PortalState::Done(CommandTag::Select(0));
     }
 
-    /// Whether it has outlived the transaction that made it.
-    pub(crate) fn outlives(&self) -> bool {
+    /// `true` if the portal has outlived the transaction that created it.
+    pub(crate) fn is_held_over(&self) -> bool {
         self.hold == Hold::Session
     }
 
-    /// Whether what it answers may still depend on its transaction. A portal at its end answers that it is.
+    /// `true` if the answer to the next fetch depends on the open transaction.
     pub(crate) fn reads(&self) -> bool {
-        !self.outlives() && !matches!(self.state, PortalState::Done(_) | PortalState::Failed)
+        !self.is_held_over() && !matches!(self.state, PortalState::Done(_) | PortalState::Failed)
     }
 
-    /// What its statement means for the journal.
+    /// How the journal treats the portal's statement.
     pub(crate) fn kind(&self) -> Kind {
         Kind::of(&self.plan.planned)
     }
 
-    /// Whether it has begun to run in its transaction and is not at its end.
-    pub(crate) fn is_midway(&self) -> bool {
-        !self.outlives() && matches!(self.state, PortalState::Running(_))
+    /// `true` if the portal has started in the open transaction and has not finished.
+    pub(crate) fn is_suspended(&self) -> bool {
+        !self.is_held_over() && matches!(self.state, PortalState::Running(_))
     }
 
-    /// What the portal is made of; `None` once it runs.
+    /// A copy from which a retry can create the portal again; `None` once it has started.
     pub(crate) fn unopened(&self) -> Option<Unopened> {
         matches!(self.state, PortalState::New).then(|| Unopened {
             prepared: self.prepared.clone(),
@@ -255,7 +252,7 @@ impl Portal {
     }
 }
 
-/// A portal before it runs, from which it can be made any number of times.
+/// The inputs of a portal that has not started.
 #[derive(Clone)]
 pub(crate) struct Unopened {
     prepared: Arc<Prepared>,
@@ -269,7 +266,6 @@ impl Unopened {
         &self.params
     }
 
-    /// The portal.
     pub(crate) fn open(&self) -> Portal {
         let Unopened { prepared, plan, params, rows } = self.clone();
         Portal::new(prepared, plan, params, rows)

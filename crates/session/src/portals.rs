@@ -4,13 +4,12 @@ use std::collections::HashMap;
 
 use crate::portal::Portal;
 
-/// Most drivers use none but the unnamed portal, which has a place of its own.
+/// Most drivers use only the unnamed portal, so it is kept outside the map.
 #[derive(Default)]
 pub(crate) struct Portals {
     unnamed: Option<Portal>,
     named: HashMap<String, Portal>,
-    /// How many there have been.
-    born: u64,
+    created: u64,
 }
 
 impl Portals {
@@ -18,26 +17,26 @@ impl Portals {
         if name.is_empty() { self.unnamed.as_ref() } else { self.named.get(name) }
     }
 
-    /// How many portals there have been: a savepoint tells by it which ones came later.
-    pub(crate) fn born(&self) -> u64 {
-        self.born
+    /// The number of portals created so far. ROLLBACK TO uses it to close those created after the savepoint.
+    pub(crate) fn created(&self) -> u64 {
+        self.created
     }
 
     pub(crate) fn any(&self, is: impl Fn(&Portal) -> bool) -> bool {
         self.unnamed.iter().chain(self.named.values()).any(is)
     }
 
-    /// Each with its name; the unnamed one has none.
+    /// All portals with their names. The unnamed portal has the empty name.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&str, &Portal)> {
         let unnamed = self.unnamed.iter().map(|portal| ("", portal));
         unnamed.chain(self.named.iter().map(|(name, portal)| (name.as_str(), portal)))
     }
 
-    /// In place of one that had the name.
+    /// Stores a portal, replacing any of the same name.
     pub(crate) fn insert(&mut self, name: &str, mut portal: Portal) {
-        if portal.born == 0 {
-            self.born += 1;
-            portal.born = self.born;
+        if portal.serial == 0 {
+            self.created += 1;
+            portal.serial = self.created;
         }
         if name.is_empty() {
             self.unnamed = Some(portal);
@@ -50,7 +49,6 @@ impl Portals {
         if name.is_empty() { self.unnamed.take() } else { self.named.remove(name) }
     }
 
-    /// Ends those that are not to be kept.
     pub(crate) fn retain(&mut self, keep: impl Fn(&mut Portal) -> bool) {
         if self.unnamed.as_mut().is_some_and(|portal| !keep(portal)) {
             self.unnamed = None;
@@ -58,20 +56,20 @@ impl Portals {
         self.named.retain(|_, portal| keep(portal));
     }
 
-    /// Takes out those that are not to stay.
+    /// Removes and returns the portals for which `stays` is `false`.
     pub(crate) fn split_off(&mut self, stays: impl Fn(&Portal) -> bool) -> Vec<(String, Portal)> {
         let unnamed = self.unnamed.take_if(|portal| !stays(portal)).map(|portal| (String::new(), portal));
         unnamed.into_iter().chain(self.named.extract_if(|_, portal| !stays(portal))).collect()
     }
 
-    /// Puts back the portals that were set aside for a replay. A suspended one is replaced by the portal that the replay
-    /// has fetched to the same row. Returns `false` if there is no such portal.
+    /// Puts back the portals that were set aside for a replay. A suspended one is replaced by the portal that the
+    /// replay has fetched to the same row. Returns `false` if there is no such portal.
     pub(crate) fn restore(&mut self, set_aside: Vec<(String, Portal)>) -> bool {
-        let mut replayed = self.split_off(Portal::outlives);
+        let mut replayed = self.split_off(Portal::is_held_over);
         let mut is_complete = true;
         for (name, mut portal) in set_aside {
-            if portal.is_midway() {
-                match replayed.iter().position(|(n, p)| *n == name && p.is_midway()) {
+            if portal.is_suspended() {
+                match replayed.iter().position(|(n, p)| *n == name && p.is_suspended()) {
                     Some(at) => portal = replayed.swap_remove(at).1,
                     None => is_complete = false,
                 }

@@ -47,14 +47,14 @@ impl Session {
         let limit = self.settings.lock().effective().transparent_retry_limit;
         // A statement may have ended its transaction.
         let Some(t) = &mut self.transaction else { return };
-        // Statements of one message have a snapshot each.
+        // An implicit transaction keeps its journal, because a later write replays its reads.
         if t.kv_read_only && t.is_explicit {
             t.journal.lose(Lost::Snapshot);
         }
         t.journal.push(step, limit);
     }
 
-    /// The error as the client sees it, when the open transaction is not run again.
+    /// Adds to a conflict the reason why the transaction is not retried.
     pub(crate) fn explain<T>(&self, result: Result<T, SqlError>) -> Result<T, SqlError> {
         result.map_err(|e| match self.lost() {
             Some(why) => why.explain(e),
@@ -62,8 +62,8 @@ impl Session {
         })
     }
 
-    /// Runs a statement in the open transaction. `describes`: rows are announced, as simple queries do. Where the store
-    /// aborts a transaction block, all of it is run again.
+    /// Runs a statement in the open transaction, with statistics, audit log and journal. With `describes` it sends
+    /// RowDescription, as simple queries do.
     pub(crate) async fn run_plan(
         &mut self,
         plan: &Arc<CachedPlan>,
@@ -115,11 +115,11 @@ impl Session {
             return self.retry(conflict, Work::Step(call), Some(start), sink).await;
         }
         let result = self.run_once(plan, params, rows, describes, sink).await;
-        // COMMIT has explained itself.
+        // A conflict of COMMIT already has its reason from the retry loop.
         if is_step { self.explain(result) } else { result }
     }
 
-    /// Whether the statement is a COPY FROM STDIN that its transaction begins with; what it does is written down then.
+    /// Starts a journal if the transaction begins with COPY FROM STDIN, whose data the client will not send twice.
     fn begins_with_copy(&mut self, planned: &PlannedStatement) -> bool {
         let Some(t) = self.transaction.as_mut().filter(|t| !t.has_run) else { return false };
         if !copies_in(planned) {
@@ -129,14 +129,14 @@ impl Session {
         true
     }
 
-    /// False for what is fetched from a cursor that has outlived its transaction: its rows are there already.
+    /// `false` for FETCH or CLOSE of a cursor held from an earlier transaction. Its rows are already materialized.
     fn concerns_block(&self, planned: &PlannedStatement) -> bool {
         let StatementPlan::Session(statement) = &planned.plan else { return true };
         let (SessionStatement::Fetch { name, .. } | SessionStatement::Close(Some(name))) = &**statement
         else {
             return true;
         };
-        self.portals.get(name).is_none_or(|portal| !portal.outlives())
+        self.portals.get(name).is_none_or(|portal| !portal.is_held_over())
     }
 
     /// Runs a statement once, and records it unless it meets a conflict.
@@ -163,8 +163,8 @@ impl Session {
         Tried::Ended(result)
     }
 
-    /// Fetches from a running portal, or one that starts to run, as a step of the block. The portal is in nobody's list
-    /// meanwhile, and comes back even from an error.
+    /// Fetches from a portal as a step of the journal. The caller has removed the portal from the session; this puts it
+    /// back.
     pub(crate) async fn fetch_journaled(
         &mut self,
         name: &str,
@@ -178,7 +178,7 @@ impl Session {
         if !portal.reads() || !self.is_journaled() {
             let mut result = self.fetch(name, &mut portal, max_rows, sink).await;
             if let Err(e) = result {
-                result = Err(self.confirmed(e).await);
+                result = Err(self.confirm_error(e).await);
             }
             self.put_back(name, portal, &result);
             return self.explain(result);
@@ -208,7 +208,7 @@ impl Session {
         self.volatile.pinned = Some(seed);
         let mut result = self.fetch(name, &mut portal, max_rows, &mut recording).await;
         if let Err(e) = result {
-            result = Err(self.confirmed(e).await);
+            result = Err(self.confirm_error(e).await);
         }
         self.volatile.pinned = None;
         let answer = recording.finish(&result);

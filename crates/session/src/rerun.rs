@@ -160,7 +160,7 @@ impl Driver for Rerun<'_> {
         session.note_modes();
         match restart {
             Restart::Replay => {
-                self.portals = session.portals.split_off(Portal::outlives);
+                self.portals = session.portals.split_off(Portal::is_held_over);
                 self.last_tag = session.last_tag.take();
             }
             Restart::FromScratch => {

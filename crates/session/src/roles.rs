@@ -1,7 +1,7 @@
-//! As whom a session works: logging in, SET ROLE, and what the current role may do.
+//! Login, SET ROLE and the privileges of the current role.
 //!
-//! Roles are a part of the catalog. A login also reads the role's row itself, so that a new password counts at once, on any
-//! node. Without passwords a client may call itself what it likes: a name without a role may do everything, as `root` may.
+//! Roles are part of the catalog. A login also reads the role's row from the store, so a new password applies at once
+//! on every node. Without authentication a client may use any name, and a name without a role is a superuser.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -24,10 +24,10 @@ use crate::factory::{SessionFactory, Shared};
 use crate::session::Session;
 use crate::settings::{Effective, Setter, Settings};
 
-/// What the newest row says of a role; `None` where there is no such role.
+/// Reads the newest version of a role; `None` if it does not exist.
 ///
 /// # Errors
-/// It can't be read.
+/// The row is unavailable or corrupt.
 pub(crate) async fn role(kv: &dyn Kv, name: &str) -> Result<Option<RoleDesc>, SqlError> {
     let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
     let key = SystemKey::Role(name.to_owned()).encode();
@@ -42,11 +42,11 @@ pub(crate) async fn role(kv: &dyn Kv, name: &str) -> Result<Option<RoleDesc>, Sq
     }
 }
 
-/// What a role may do, as it was worked out last.
-pub(crate) struct Known {
+/// A role's privileges, cached for one catalog.
+pub(crate) struct CachedAuthority {
     catalog: Weak<CatalogSnapshot>,
     role: Arc<str>,
-    /// Another one for each time that it is worked out on the node.
+    /// Unique on the node, so a plan can remember that it has passed the check.
     number: u64,
     pub(crate) authority: Authority,
 }
@@ -62,7 +62,7 @@ pub(crate) struct Identity {
     roles: Arc<Roles>,
     /// Role names that the session uses, and that have been dropped or renamed since.
     lost_roles: Vec<Arc<str>>,
-    authority: Option<Known>,
+    authority: Option<CachedAuthority>,
 }
 
 impl Identity {
@@ -70,18 +70,19 @@ impl Identity {
         Identity { user, is_unlisted, roles, lost_roles: Vec::new(), authority: None }
     }
 
-    /// What the current role may do. It is worked out anew when the role or the catalog is another.
+    /// The privileges of `role`, computed again if the role or the catalog has changed.
     pub(crate) fn authority(
         &mut self,
         role: &Arc<str>,
         catalog: &Arc<CatalogSnapshot>,
         database: &str,
-    ) -> &Known {
-        let is_known =
-            |known: &Known| std::ptr::eq(known.catalog.as_ptr(), Arc::as_ptr(catalog)) && known.role == *role;
+    ) -> &CachedAuthority {
+        let is_known = |known: &CachedAuthority| {
+            std::ptr::eq(known.catalog.as_ptr(), Arc::as_ptr(catalog)) && known.role == *role
+        };
         if !self.authority.as_ref().is_some_and(is_known) {
             let is_unlisted = self.is_unlisted && *role == self.user;
-            self.authority = Some(Known {
+            self.authority = Some(CachedAuthority {
                 catalog: Arc::downgrade(catalog),
                 role: role.clone(),
                 number: NUMBERS.fetch_add(1, Ordering::Relaxed),
@@ -91,8 +92,8 @@ impl Identity {
         self.authority.as_ref().expect("it is known by now")
     }
 
-    /// Notes which names of the session have come to mean another role, or none, since its last statement. Sessions know
-    /// their roles by name, and a new role with an old name must not lend its rights to them.
+    /// Records which of the session's roles were dropped or renamed since its last statement. Sessions know roles by
+    /// name, and must not gain the privileges of a new role with an old name.
     #[inline]
     pub(crate) fn follow_roles(&mut self, now: &Arc<Roles>, settings: &Mutex<Settings>) {
         if Arc::ptr_eq(&self.roles, now) {
@@ -129,7 +130,7 @@ impl Session {
         self.settings.lock().effective().role.clone()
     }
 
-    /// Asks `check` whether the session, as it is now, may change settings.
+    /// Calls `check` with the session's current right to change settings.
     pub(crate) fn as_setter(
         &self,
         check: impl FnOnce(Setter<'_>) -> Result<(), SqlError>,
@@ -167,7 +168,6 @@ impl Session {
         Ok(())
     }
 
-    /// Whether the current role may do everything.
     pub(crate) fn is_superuser(&self) -> bool {
         let (role, catalog) = (self.role(), self.snapshot());
         Authority::of(
@@ -179,14 +179,14 @@ impl Session {
         .is_superuser()
     }
 
-    /// Keeps what `is_superuser` says true.
+    /// Updates the setting `is_superuser`.
     pub(crate) fn note_superuser(&self) {
         let (role, catalog) = (self.role(), self.shared.catalog.latest());
         let who = Authority::of(&catalog, &role, "", self.identity.is_unlisted && role == self.identity.user);
         self.settings.lock().note_superuser(who.is_superuser());
     }
 
-    /// The search path without schemas that the role may not look into.
+    /// The search path without the schemas on which the role lacks USAGE.
     pub(crate) fn open_path(&self, catalog: &CatalogSnapshot, effective: &Effective) -> Vec<String> {
         let role = &*effective.role;
         let is_unlisted = self.identity.is_unlisted && *role == *self.identity.user;
@@ -194,8 +194,8 @@ impl Session {
         who.open_path(catalog, &self.database, role, effective.search_path.clone())
     }
 
-    /// Refuses schema changes of a role that was dropped: the planner takes a name without a role for one that was let in.
-    pub(crate) fn check_role_is_there(&mut self) -> Result<(), SqlError> {
+    /// Refuses schema changes by a dropped role. The planner would treat its name as an unlisted user's.
+    pub(crate) fn check_role_exists(&mut self) -> Result<(), SqlError> {
         let role = self.role();
         let is_let_in = self.identity.is_unlisted && role == self.identity.user;
         if is_let_in || self.snapshot().roles().named(&role).is_some() {
@@ -245,24 +245,24 @@ impl Session {
     }
 }
 
-/// What a login has found out about its role.
+/// The result of a successful login.
 pub(crate) struct Login {
-    /// There is no such role; the client was let in all the same.
+    /// The client was admitted under a name without a role.
     pub(crate) is_unlisted: bool,
-    /// What the session begins with.
+    /// The role's stored settings.
     pub(crate) settings: Vec<(String, String)>,
 }
 
 impl SessionFactory {
-    /// What there is to know of a role whose session begins on a database.
+    /// Checks that a role may open a session on a database.
     ///
     /// # Errors
-    /// The role may not log in, has too many sessions here, or may not connect to the database.
+    /// The role may not log in, has too many sessions on this node, or may not connect to the database.
     pub(crate) async fn admit(&self, params: &SessionParams) -> Result<Login, SqlError> {
         let shared = &self.shared;
         let mut catalog = shared.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
         if catalog.roles().named(&params.user).is_none() {
-            // This node may have yet to hear of it.
+            // This node's catalog may not have the role yet.
             if role(&*shared.kv, &params.user).await?.is_none() {
                 return Ok(Login { is_unlisted: true, settings: Vec::new() });
             }
@@ -276,8 +276,8 @@ impl SessionFactory {
         }
         let database = catalog.database(&params.database);
         if !role.attributes.superuser {
-            refuse_more(shared, role)?;
-            database.map_or(Ok(()), |database| refuse_more_in(shared, database))?;
+            check_role_limit(shared, role)?;
+            database.map_or(Ok(()), |database| check_database_limit(shared, database))?;
             let who = Authority::of(&catalog, &role.name, &params.database, false);
             let may = database.map(|d| who.may(&catalog, d.id.into(), Part::Whole));
             if may.is_some_and(|may| !may.has(Privileges::CONNECT)) {
@@ -298,8 +298,8 @@ fn unknown(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
 }
 
-/// The same for a database.
-fn refuse_more_in(shared: &Shared, database: &DatabaseDesc) -> Result<(), SqlError> {
+/// Enforces a database's connection limit, per node.
+fn check_database_limit(shared: &Shared, database: &DatabaseDesc) -> Result<(), SqlError> {
     let Some(limit) = database.connection_limit() else { return Ok(()) };
     if shared.sessions.lock().values().filter(|s| s.lock().database == database.name).count() < limit {
         return Ok(());
@@ -308,8 +308,8 @@ fn refuse_more_in(shared: &Shared, database: &DatabaseDesc) -> Result<(), SqlErr
     Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message))
 }
 
-/// Each node counts its own sessions.
-fn refuse_more(shared: &Shared, role: &RoleDesc) -> Result<(), SqlError> {
+/// Enforces a role's connection limit, per node.
+fn check_role_limit(shared: &Shared, role: &RoleDesc) -> Result<(), SqlError> {
     let Ok(limit) = usize::try_from(role.connection_limit) else { return Ok(()) };
     let sessions = shared.sessions.lock().values().filter(|s| s.lock().user == role.name).count();
     if sessions < limit {

@@ -1,4 +1,4 @@
-//! DO and CALL: routines whose statements are the session's, so that they can change schemas and settings, too.
+//! DO and CALL. The session runs their statements, so they can also change schemas and settings.
 
 use std::sync::Arc;
 
@@ -26,28 +26,28 @@ const MARK: &str = "\0exception";
 struct TopLevel<'s> {
     session: &'s mut Session,
     sink: &'s mut dyn ResultSink,
-    /// What values are computed in.
+    /// The context in which the routine evaluates expressions.
     statement: Statement,
-    /// The routine can't end transactions: it has settings or rights of its own, which end with it.
+    /// The routine has SET clauses or is SECURITY DEFINER, so it may not end transactions.
     is_atomic: bool,
 }
 
 impl Session {
-    /// The statement that a routine's values are computed in, on the catalog as it is now.
+    /// A context for the routine's expressions, on the current catalog.
     fn routine_statement(&mut self) -> Result<Statement, SqlError> {
         self.statement_with(Vec::new())
     }
 
-    /// The same with parameters.
+    /// Like [`Session::routine_statement`], with parameters.
     fn statement_with(&mut self, params: Vec<Datum>) -> Result<Statement, SqlError> {
-        self.take_up_read_only();
+        self.adopt_read_only();
         let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
-        // It computes, and writes nothing itself.
+        // Evaluating expressions must be allowed in a read-only transaction.
         let planned = PlannedStatement { is_read_only: t.modes.read_only, ..write_placeholder() };
         self.statement(&Arc::new(planned), params)
     }
 
-    /// Runs something as a part of the transaction, whatever it consists of.
+    /// Calls `run` with this session as the routine's host.
     async fn host<T>(
         &mut self,
         sink: &mut dyn ResultSink,
@@ -55,7 +55,7 @@ impl Session {
         run: impl AsyncFnOnce(&mut TopLevel<'_>) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
         let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
-        // Schema changes among its statements are parts of the transaction.
+        // The routine's schema changes must run inside the transaction.
         let has_more = std::mem::replace(&mut t.has_more, true);
         let done = match self.routine_statement() {
             Ok(statement) => run(&mut TopLevel { session: self, sink, statement, is_atomic }).await,
@@ -72,7 +72,7 @@ impl Session {
         self.host(sink, false, async |host| run_block(host, block).await).await
     }
 
-    /// `CALL`: the row of what the procedure gives back.
+    /// `CALL`. Returns the values of the output parameters.
     pub(crate) async fn run_procedure(
         &mut self,
         routine: &Arc<Routine>,
@@ -104,7 +104,7 @@ impl Session {
             meridian_exec::contained(call(host, routine, values)).await
         };
         let done = self.host(sink, is_atomic, run).await;
-        // The rights and the settings of the procedure end with it, whatever became of it.
+        // The caller's role and settings are restored after an error too.
         if desc.is_definer {
             self.settings.lock().set_definer(outer);
         }
@@ -135,13 +135,13 @@ impl TopLevel<'_> {
             | StatementPlan::PointInsert(_)
             | StatementPlan::PointUpdate(_)
             | StatementPlan::PointDelete(_) => {
-                if !planned.is_read_only && session.portals.any(Portal::reads_on) {
-                    Box::pin(session.settle_cursors()).await?;
+                if !planned.is_read_only && session.portals.any(Portal::has_pending_reads) {
+                    Box::pin(session.materialize_cursors()).await?;
                 }
                 session.check_room(&planned)?;
                 loop {
-                    session.keep_cursors().await?;
-                    // It is asked whether the role may, and whether the transaction may write.
+                    session.preserve_cursor_snapshots().await?;
+                    // This checks privileges and the access mode.
                     let statement = session.statement(&planned, params.clone())?;
                     match run_statement(statement.drawing_from(&self.statement)).await {
                         Err(e) if session.restart_statement(&e) => {}
@@ -162,7 +162,7 @@ impl TopLevel<'_> {
         let mut answer = Answer { inner: self.sink, outcome: Outcome::default() };
         let plan = Arc::new(plan);
         session
-            .run_part(&plan, params, rows, &mut answer)
+            .run_in_routine(&plan, params, rows, &mut answer)
             .await
             .map_err(|e| e.with_context(|| format!("SQL statement \"{text}\"")))?;
         let outcome = answer.outcome;
@@ -195,15 +195,15 @@ impl Host for TopLevel<'_> {
     }
 
     async fn undo(&mut self) -> Result<(), SqlError> {
-        self.session.back_to_mark(MARK).await?;
-        self.session.forget_mark(MARK)?;
+        self.session.roll_back_to_mark(MARK).await?;
+        self.session.release_mark(MARK)?;
         let next = self.session.routine_statement()?;
         self.statement = next.drawing_from(&self.statement);
         Ok(())
     }
 
     async fn keep(&mut self) -> Result<(), SqlError> {
-        self.session.forget_mark(MARK)
+        self.session.release_mark(MARK)
     }
 
     async fn end(&mut self, commits: bool, chain: bool) -> Result<(), SqlError> {
@@ -254,7 +254,7 @@ impl Host for TopLevel<'_> {
     }
 }
 
-/// How a client hears of a message; `None` for one that it does not hear of.
+/// The severity of a RAISE level; `None` if it is not sent to the client.
 pub(crate) fn severity(level: Level) -> Option<Severity> {
     match level {
         Level::Debug | Level::Log => None,
@@ -264,7 +264,7 @@ pub(crate) fn severity(level: Level) -> Option<Severity> {
     }
 }
 
-/// Statements that would take the ground from under the routine.
+/// Refuses the session commands that a routine may not run.
 fn refuse(statement: &SessionStatement) -> Result<(), SqlError> {
     use SessionStatement as S;
     match statement {
@@ -348,7 +348,7 @@ impl ResultSink for Answer<'_> {
     }
 }
 
-/// Whether a statement runs a routine of its own accord.
+/// `true` for DO and CALL.
 pub(crate) fn is_routine(planned: &PlannedStatement) -> bool {
     let StatementPlan::Session(statement) = &planned.plan else { return false };
     matches!(**statement, SessionStatement::Do { .. } | SessionStatement::Call { .. })

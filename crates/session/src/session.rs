@@ -1,4 +1,4 @@
-//! The session: its state, and simple queries.
+//! The session's state, planning, and the start and end of a request.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -104,9 +104,9 @@ pub(crate) struct LastTimestamps {
 /// A COPY FROM that awaits data.
 pub(crate) struct CopyState {
     pub(crate) input: CopyIn,
-    /// What it takes to make the copy again, if its transaction is run again.
+    /// The statement and its data so far, for a retry. `None` if the journal is lost.
     pub(crate) kept: Option<KeptCopy>,
-    /// Statements of the query string that follow it.
+    /// The statements after the COPY in its query string.
     pub(crate) rest: Vec<Arc<ParsedStatement>>,
     pub(crate) is_simple: bool,
 }
@@ -190,24 +190,24 @@ impl Session {
         }
     }
 
-    /// Counts the sessions of this node.
+    /// The session's number, unique on this node.
     pub fn id(&self) -> u64 {
         self.info.lock().id
     }
 
-    /// Tells the settings that a client is told at start-up.
-    pub fn parameter_status(&self, mut tell: impl FnMut(&str, &str)) {
+    /// Calls `report` for each setting that start-up sends as ParameterStatus.
+    pub fn parameter_status(&self, mut report: impl FnMut(&str, &str)) {
         for (name, value) in self.settings.lock().reported() {
-            tell(name, &value);
+            report(name, &value);
         }
     }
 
-    /// Cancels what this session runs.
+    /// A handle that cancels the running statement.
     pub fn cancel_handle(&self) -> CancelHandle {
         self.cancel.clone()
     }
 
-    /// The edge runs each request under it.
+    /// The supervisor under which the caller must run each request.
     pub fn supervisor(&self) -> Arc<Supervisor> {
         self.memory.supervisor.clone()
     }
@@ -226,10 +226,10 @@ impl Session {
         self.leave_replication().await;
     }
 
-    /// Runs a query string. After an error the edge sends it and ReadyForQuery.
+    /// Runs a query string.
     ///
     /// # Errors
-    /// The first error of a statement; what came before it in the same implicit transaction is undone.
+    /// The first error of a statement. Its implicit transaction has been rolled back.
     pub async fn simple_query(&mut self, sql: &str, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let text = self.watch_query(sql);
         self.begin_statement(text.clone());
@@ -237,7 +237,7 @@ impl Session {
         self.end_request(result, sink).await
     }
 
-    /// Makes sure that planning outside a transaction sees a catalog that is not stale.
+    /// Waits for a valid schema lease, so that planning does not use a stale catalog.
     pub(crate) async fn fresh_catalog(&mut self) -> Result<(), SqlError> {
         if self.transaction.is_none() {
             self.past.current = None;
@@ -278,8 +278,7 @@ impl Session {
         }
     }
 
-    /// Runs the only statement of a query string; outside a block it is a transaction of its own, and is run again
-    /// when it conflicts.
+    /// Runs the only statement of a query string. Outside a block it is a transaction of its own.
     async fn run_alone(
         &mut self,
         mut statement: Simple,
@@ -304,13 +303,13 @@ impl Session {
         Ok(flow)
     }
 
-    /// The catalog that is planned on, where it is nobody else's: with temporary tables, or with what the open transaction has
-    /// changed in it.
+    /// The catalog for planning, if it differs from the shared one by temporary tables, uncommitted changes or newer
+    /// privileges.
     pub(crate) fn private_catalog(&self) -> Option<Arc<CatalogSnapshot>> {
         (self.temporary.is_some() || self.has_private_catalog() || self.is_guarded()).then(|| self.snapshot())
     }
 
-    /// Whether descriptors were changed by the open transaction.
+    /// `true` if the open transaction has changed descriptors.
     pub(crate) fn has_private_catalog(&self) -> bool {
         let lease = self.transaction.as_ref().and_then(|t| t.lease.as_ref());
         lease.and_then(Lease::private).is_some()
@@ -325,7 +324,7 @@ impl Session {
         self.plans.get(text, types, &catalog, private.as_ref())
     }
 
-    pub(crate) fn keep(
+    pub(crate) fn cache_plan(
         &mut self,
         text: &Arc<str>,
         types: &[DataType],
@@ -333,14 +332,14 @@ impl Session {
         plan: CachedPlan,
     ) -> Arc<CachedPlan> {
         let plan = Arc::new(plan);
-        // A catalog that holds this transaction's own changes has a version of its own and is not shared.
+        // A plan on uncommitted schema changes must not outlive its transaction.
         if !self.has_private_catalog() {
             self.plans.put(text, types, parsed.clone(), plan.clone());
         }
         plan
     }
 
-    /// Plans a statement.
+    /// Makes the generic plan of a statement.
     pub(crate) fn plan(
         &self,
         parsed: &Arc<ParsedStatement>,
@@ -349,7 +348,7 @@ impl Session {
         self.plan_with(parsed, types, &[])
     }
 
-    /// The same where its parameters are expected to have these values.
+    /// Plans a statement, with estimates for these parameter values.
     pub(crate) fn plan_with(
         &self,
         parsed: &Arc<ParsedStatement>,
@@ -415,21 +414,21 @@ impl Session {
         Ok(parsed)
     }
 
-    /// Whether a plan is what planning its statement would give now.
+    /// `true` if the plan is valid for the current catalog, search path and role.
     pub(crate) fn is_current(&self, plan: &CachedPlan) -> bool {
         plan.is_current(&self.snapshot(), self.private_catalog().as_ref())
             && plan.is_on_path(self.settings.lock().effective())
     }
 
-    /// The plan, made anew where the catalog has changed.
+    /// Returns the plan if it is current, and otherwise plans the statement again. The result type must stay the same.
     pub(crate) fn refresh(&self, plan: &Arc<CachedPlan>) -> Result<Arc<CachedPlan>, SqlError> {
         if self.is_current(plan) {
             return Ok(plan.clone());
         }
         let Some((parsed, types)) = &plan.source else { return Ok(plan.clone()) };
-        let (mut fresh, _) = self.with_indexes_that_follow(self.plan(parsed, types)?, &plan.following);
+        let (mut fresh, _) = self.merge_following_indexes(self.plan(parsed, types)?, &plan.following);
         fresh.is_late = plan.is_late;
-        if !fresh.answers_like(plan) {
+        if !fresh.has_same_types(plan) {
             return Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "cached plan must not change result type",
@@ -439,7 +438,7 @@ impl Session {
         Ok(Arc::new(fresh))
     }
 
-    /// In a failed block every error is that the block has failed.
+    /// In a failed block, replaces any error except a syntax error by 25P02, as PostgreSQL does.
     pub(crate) fn unless_failed(&self, e: SqlError) -> SqlError {
         if self.transaction.as_ref().is_some_and(|t| t.is_failed) && e.state != SqlState::SYNTAX_ERROR {
             in_failed_transaction()
@@ -459,7 +458,7 @@ impl Session {
         self.shared.clock.now()
     }
 
-    /// How long the client may send nothing from now on, and the error with which the connection then ends.
+    /// How long the client may stay idle from now on, and the error that then ends the connection.
     pub fn idle_timeout(&self) -> Option<(Duration, SqlError)> {
         let settings = self.settings.lock();
         let effective = settings.effective();
@@ -473,18 +472,17 @@ impl Session {
         effective.idle_session_timeout.map(|timeout| (timeout, error()))
     }
 
-    /// What the session's settings say of its client's connection.
+    /// The settings that apply to the client's socket.
     pub fn network(&self) -> NetworkSettings {
         self.settings.lock().effective().network
     }
 
-    /// Cancels what runs from here on when `statement_timeout` passes. A statement that is run again unnoticed goes on
-    /// under the time of its first attempt.
+    /// Starts `statement_timeout`. All attempts of a statement share that time.
     pub(crate) fn start_timeout(&self) {
         self.cancel.set_timeout(self.settings.lock().effective().statement_timeout);
     }
 
-    /// A request begins.
+    /// Resets the per-statement state and shows the session as active.
     pub(crate) fn begin_statement(&mut self, text: Arc<str>) {
         self.cancel.reset();
         self.start_timeout();
@@ -498,7 +496,7 @@ impl Session {
         info.query_started = self.clock.started;
     }
 
-    /// A request of the simple protocol ends: the implicit transaction is committed, or undone after an error.
+    /// Ends a simple query: commits the implicit transaction, or fails the transaction after an error.
     pub(crate) async fn end_request(
         &mut self,
         result: Result<Flow, SqlError>,
@@ -513,9 +511,9 @@ impl Session {
             self.note_error(e);
             self.fail().await;
         }
-        self.tell_settings(sink);
+        self.report_settings(sink);
         match result {
-            // A stream lasts for as long as its subscriber likes.
+            // The session stays active while it streams, but a stream is not a slow statement.
             Ok(Flow::CopyBoth) => self.end_watch(),
             _ => self.note_idle(),
         }
@@ -541,8 +539,8 @@ impl Session {
         self.info.lock().enter(state, self.now());
     }
 
-    /// ParameterStatus for what changed.
-    pub(crate) fn tell_settings(&mut self, sink: &mut dyn ResultSink) {
+    /// Sends ParameterStatus for the settings that have changed.
+    pub(crate) fn report_settings(&mut self, sink: &mut dyn ResultSink) {
         let changed = self.settings.lock().changed_reports();
         for (name, value) in &changed {
             sink.parameter_status(name, value);
@@ -552,7 +550,7 @@ impl Session {
         }
     }
 
-    /// A notice, if the client wants to hear of it.
+    /// Sends a notice, unless `client_min_messages` suppresses it.
     pub(crate) fn notice(&self, sink: &mut dyn ResultSink, severity: Severity, notice: &SqlError) {
         let effective = self.settings.lock().effective().clone();
         let wanted = match severity {
@@ -565,8 +563,8 @@ impl Session {
         }
     }
 
-    /// Whether a plan may run in a failed block.
-    pub(crate) fn ends_failure(planned: &PlannedStatement) -> bool {
+    /// `true` if the statement may run in a failed block.
+    pub(crate) fn runs_in_failed_block(planned: &PlannedStatement) -> bool {
         match &planned.plan {
             StatementPlan::Session(s) => matches!(
                 s.as_ref(),

@@ -1,22 +1,18 @@
-//! Several statements of one message.
+//! Query strings of several statements.
 //!
-//! Outside of a block they are one transaction. What its first statements read must still hold when a later one commits, so
-//! they read under locks, as in a block. Where none can write, locks are of no use and all read one snapshot. Which of both
-//! it is, is in the statements' plans: each is planned once more for that before the first one runs.
+//! Outside a block they form one transaction. If any of them may write, all run in a read-write transaction, so that
+//! the earlier reads still hold at the commit. Otherwise all read one snapshot. To find out, each statement is planned
+//! once more before the first runs.
 //!
-//! A schema change is a part of the transaction when others follow it, or anything has happened before. One that comes last
-//! and alone is made online.
+//! That forecast, the [`Outlook`], can be wrong: the string may replace a prepared statement, for example. A write
+//! after snapshot reads is then a conflict, and the retry reads under locks. So the forecast affects cost, never
+//! correctness.
 //!
-//! The plans may turn out to be others when the statements run (a prepared statement is replaced on the way). A write that
-//! comes after reads of a snapshot is a conflict, after which all of them are run again under locks: [`Outlook`]
-//! decides what is cheap, never what is right.
+//! A conflict first replays the journal. If that fails and all answers are still buffered, the transaction restarts
+//! from scratch.
 //!
-//! ```text
-//!   statement, statement, ... ──end of the message, COMMIT──> committed
-//!        | 40001 that running it again with the same answers has not cured (`replay`)
-//!        +── answers still buffered ──> dropped; the transaction begins anew under its age, with its first statement
-//!        +── a part was sent ──> the client
-//! ```
+//! A schema change joins the transaction, unless it is the last statement and nothing has run before it. Then it runs
+//! online.
 
 use std::sync::Arc;
 
@@ -33,11 +29,11 @@ use crate::step_kind::Kind;
 use crate::txn::journal::Lost;
 use crate::txn::store::Outlook;
 
-/// What one statement says about the transaction.
+/// One statement's contribution to the [`Outlook`].
 enum Effect {
     Reads,
     MayWrite,
-    /// The transaction ends with it.
+    /// COMMIT or ROLLBACK.
     Ends,
 }
 
@@ -49,7 +45,7 @@ pub(crate) struct QueryString {
 }
 
 impl Session {
-    /// Runs statements as one implicit transaction, as far as they do not say otherwise.
+    /// Runs the statements. Those outside explicit blocks form implicit transactions.
     pub(crate) fn run_several<'a>(
         &'a mut self,
         statements: Vec<Arc<ParsedStatement>>,
@@ -101,7 +97,8 @@ impl Session {
         self.end_implicit(sink).await.map(|()| Flow::Done)
     }
 
-    /// Runs the first of the statements that are left, and those that are done together with it; how many these are.
+    /// Runs the first statement of `left`. Returns how many it has consumed, since consecutive CREATE INDEX statements
+    /// merge.
     async fn run_next(
         &mut self,
         left: &[Arc<ParsedStatement>],
@@ -117,7 +114,7 @@ impl Session {
         }
         self.load_past_catalog(statement).await?;
         let plan = self.plan(statement, &[]).map_err(|e| self.unless_failed(e))?;
-        let (plan, more) = self.with_indexes_that_follow(plan, &left[1..]);
+        let (plan, more) = self.merge_following_indexes(plan, &left[1..]);
         let plan = Arc::new(plan);
         self.transaction.as_mut().expect("the transaction is open").has_more = left.len() > 1 + more;
         let kind = self.kind(&plan);
@@ -133,7 +130,7 @@ impl Session {
         Ok((result?, 1 + more))
     }
 
-    /// What the transaction that the first of these statements begins will do, as far as the others belong to it.
+    /// Forecasts whether the transaction that begins with these statements will write.
     fn outlook(&self, statements: &[Arc<ParsedStatement>]) -> Outlook {
         for statement in statements {
             match self.effect(statement) {
@@ -146,7 +143,7 @@ impl Session {
     }
 
     fn effect(&self, statement: &ParsedStatement) -> Effect {
-        // It is planned on the catalog of its moment, and writes nothing.
+        // A read of the past writes nothing, and cannot be planned on the present catalog.
         if statement.has_as_of() {
             return Effect::Reads;
         }
@@ -167,7 +164,7 @@ impl Session {
             checks_bodies: effective.checks_bodies,
             steering: Default::default(),
         };
-        // It may be fit for planning once the statements before it have run.
+        // Planning may fail only because the earlier statements have not run yet.
         let Ok(planned) = meridian_plan::plan_statement(&context, statement) else { return Effect::MayWrite };
         match &planned.plan {
             StatementPlan::Session(s) => self.control_effect(s, planned.is_read_only),

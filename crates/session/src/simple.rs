@@ -1,4 +1,4 @@
-//! The only statement of a query string, ready to run: found by its text, found by its template, or planned.
+//! Finds the plan for a query string of one statement. A template is the text with parameters in place of its literals.
 //!
 //! ```text
 //!   text --known?--> plan
@@ -10,10 +10,10 @@
 //!     v
 //!   parse, plan; kept by text
 //! ```
-//! Only point statements are kept by template: their plans do not depend on the values of literals, and for anything
-//! larger the planner's estimates are worth more than its time. Whatever is wrong with a template (a literal that is not
-//! of the type that its place asks for, a catalog that has moved on) leads back to the text itself, so that a client
-//! never sees an error, a position or a result that the text alone would not have given.
+//!
+//! Only point statements are cached by template, because their plans do not depend on the literals. Larger statements
+//! gain more from estimates than planning costs. If a template does not fit (a literal of the wrong type, a changed
+//! catalog), the original text is planned. So a template never changes a result, an error or its position.
 
 use std::sync::Arc;
 
@@ -27,13 +27,13 @@ use crate::session::Session;
 pub(crate) struct Simple {
     pub(crate) parsed: Arc<ParsedStatement>,
     pub(crate) plan: Arc<CachedPlan>,
-    /// The literals, where the plan is that of a template.
+    /// The literals, if the plan belongs to a template.
     pub(crate) params: Vec<Datum>,
-    /// The query string, where `parsed` has parameters in the places of its literals.
+    /// The original query string, if `parsed` is a template.
     text: Option<Arc<str>>,
 }
 
-/// What a query string holds.
+/// The contents of a query string.
 pub(crate) enum Query {
     Empty,
     One(Simple),
@@ -41,7 +41,7 @@ pub(crate) enum Query {
 }
 
 impl Session {
-    /// Finds or makes the plan of a query string of one statement; takes several apart.
+    /// Finds or makes the plan of a single statement. Several statements are only parsed.
     pub(crate) async fn prepare_simple(&mut self, text: Arc<str>) -> Result<Query, SqlError> {
         let sql = &*text;
         if let Some((parsed, plan)) = self.cached(&text, &[]) {
@@ -66,7 +66,7 @@ impl Session {
             return Ok(Query::One(found));
         }
         let plan = self.plan(&parsed, &[]).map_err(|e| self.unless_failed(e))?;
-        let plan = self.keep(&text, &[], &parsed, plan);
+        let plan = self.cache_plan(&text, &[], &parsed, plan);
         Ok(Query::One(Simple { parsed, plan, params: Vec::new(), text: None }))
     }
 
@@ -77,7 +77,7 @@ impl Session {
         Some(Simple { parsed, plan, params, text: Some(text.clone()) })
     }
 
-    /// Plans a template, unless it came for the first time or is known to be of no use.
+    /// Plans a template, unless it is seen for the first time or is known to be unfit.
     fn plan_template(
         &mut self,
         template: &Template,
@@ -88,7 +88,7 @@ impl Session {
             return None;
         }
         let key: Arc<str> = template.text.as_str().into();
-        if self.plans.meet(&key) != cache::Template::Known {
+        if self.plans.note_template(&key) != cache::Template::Known {
             return None;
         }
         let made = template.parametrise(parsed).and_then(|parsed| {
@@ -98,15 +98,15 @@ impl Session {
             is_of_use.then_some((parsed, plan))
         });
         let Some((parsed, plan)) = made else {
-            self.plans.refuse(&key);
+            self.plans.mark_unfit(&key);
             return None;
         };
         let params = self.literals(template, &plan.planned.param_types)?;
-        let plan = self.keep(&key, &template.types, &parsed, plan);
+        let plan = self.cache_plan(&key, &template.types, &parsed, plan);
         Some(Simple { parsed, plan, params, text: Some(text.clone()) })
     }
 
-    /// The literals as values of the types that their places ask for.
+    /// Converts the literals to the plan's parameter types; `None` if one is invalid.
     fn literals(&self, template: &Template, types: &[DataType]) -> Option<Vec<Datum>> {
         let mut eval = None;
         let literals = template.literals.iter().zip(types);
@@ -118,7 +118,7 @@ impl Session {
             .collect()
     }
 
-    /// Holds the catalog, and plans again where it is not the one that the plan was made on.
+    /// Leases the catalog, and plans again if the plan is outdated on the leased version.
     pub(crate) async fn plan_on_lease(&mut self, statement: &mut Simple) -> Result<(), SqlError> {
         self.lease().await?;
         self.load_past_catalog(&statement.parsed).await?;

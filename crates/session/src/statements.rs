@@ -12,7 +12,6 @@ use crate::cache::CachedPlan;
 use crate::factory::PreparedInfo;
 use crate::txn::journal::PLAN_BYTES_PER_TEXT_BYTE;
 
-/// A prepared statement.
 pub(crate) struct Prepared {
     text: Arc<str>,
     /// `None` for an empty query string.
@@ -21,7 +20,7 @@ pub(crate) struct Prepared {
     pub(crate) plan: Mutex<Arc<CachedPlan>>,
     /// Made by PREPARE rather than by Parse.
     pub(crate) from_sql: bool,
-    /// When, in microseconds of the PostgreSQL epoch.
+    /// Creation time, in microseconds of the PostgreSQL epoch.
     pub(crate) created: i64,
 }
 
@@ -36,12 +35,11 @@ impl Prepared {
         Prepared { text, parsed, plan: Mutex::new(plan), from_sql, created }
     }
 
-    /// Whether its names are looked for when it runs, as those of schema changes are.
+    /// `true` if the statement is planned at Execute, as schema changes are.
     pub(crate) fn is_late(&self) -> bool {
         self.plan.lock().is_late
     }
 
-    /// Its text, for `pg_prepared_statements`.
     pub(crate) fn text(&self) -> &Arc<str> {
         &self.text
     }
@@ -78,7 +76,7 @@ impl PreparedStatements {
         rows.collect()
     }
 
-    /// Parse takes an EXECUTE of a statement that leads back to it.
+    /// Refuses a cycle of EXECUTE statements, which a client can build with Parse.
     pub(crate) fn check_no_cycle(&self, name: &str) -> Result<(), SqlError> {
         let next = |name: &str| {
             let plan = self.by_name.get(name)?.plan.lock().planned.clone();

@@ -9,14 +9,15 @@ use crate::routines::is_routine;
 use crate::session::Session;
 use crate::txn::journal::Lost;
 
-/// What a statement means for the journal.
+/// How the journal treats a statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
-    /// A step.
+    /// Recorded and replayed.
     Step,
-    /// Begins or ends the transaction, or leaves it alone, or (EXECUTE) runs another statement that is the step.
+    /// Not recorded: it begins or ends the transaction, or is independent of it. For EXECUTE, the prepared statement is
+    /// the step.
     NoStep,
-    /// Nothing that could be done twice.
+    /// Cannot be repeated, so the journal is lost.
     Once(Lost),
 }
 
@@ -31,7 +32,7 @@ impl Kind {
             | StatementPlan::PointDelete(_)
             | StatementPlan::PointInsert(_)
             | StatementPlan::Explain(_) => Kind::Step,
-            // Unless it is a part of the open transaction, which the session knows.
+            // `Session::kind` overrides this for a change inside the transaction.
             StatementPlan::Ddl(_) => Kind::Once(Lost::SchemaChange),
             StatementPlan::Session(s) => Kind::of_control(s),
         }
@@ -80,8 +81,7 @@ impl Kind {
 }
 
 impl Session {
-    /// What a statement means for the journal of the open transaction. A schema change that is a part of the transaction is a step
-    /// like others.
+    /// Like [`Kind::of`], but a schema change or a BEGIN inside the open transaction is a step.
     pub(crate) fn kind(&self, plan: &CachedPlan) -> Kind {
         let includes = |ddl| self.transaction.as_ref().is_some_and(|t| t.includes(ddl));
         match &plan.planned.plan {
@@ -96,7 +96,7 @@ impl Session {
     }
 }
 
-/// Whether a statement is COPY FROM STDIN.
+/// `true` for COPY FROM STDIN.
 pub(crate) fn copies_in(planned: &PlannedStatement) -> bool {
     let StatementPlan::Session(statement) = &planned.plan else { return false };
     match &**statement {

@@ -1,4 +1,4 @@
-//! Beginning, committing and undoing transactions.
+//! Begins, commits and rolls back the session's transaction.
 
 use futures::future::BoxFuture;
 use meridian_datum::{SqlError, SqlState};
@@ -15,7 +15,7 @@ use crate::txn::modes::Modes;
 use crate::txn::{Txn, in_failed_transaction};
 
 impl Session {
-    /// Begins a transaction of the session; the store's begins with its first statement.
+    /// Opens a transaction. The store's transaction begins later, with the first statement that needs it.
     pub(crate) fn begin(&mut self, is_explicit: bool) {
         let settings = self.settings.lock();
         let (modes, mark) = (Modes::new(settings.effective()), settings.mark());
@@ -30,13 +30,13 @@ impl Session {
         self.transaction = Some(Txn::new(modes, mark, temporary, self.clock.started, is_explicit));
     }
 
-    /// Shows the modes of the open transaction in settings.
+    /// Publishes the transaction's modes, for `current_setting` and its like.
     pub(crate) fn note_modes(&self) {
         self.info.lock().modes = self.transaction.as_ref().map(|t| t.modes.clone());
     }
 
-    /// Makes the transaction read-only where `set_config` has said so, which reaches only the modes that are shown.
-    pub(crate) fn take_up_read_only(&mut self) {
+    /// Applies a `transaction_read_only` from `set_config`, which can change only the published modes.
+    pub(crate) fn adopt_read_only(&mut self) {
         if let Some(t) = &mut self.transaction {
             t.modes.read_only |= self.info.lock().modes.as_ref().is_some_and(|modes| modes.read_only);
         }
@@ -76,7 +76,7 @@ impl Session {
         Ok(flow)
     }
 
-    /// The id of the attempt under way.
+    /// The id of the store's current read-write transaction.
     pub(crate) fn attempt_id(&self) -> Option<TxnId> {
         self.transaction.as_ref().and_then(|t| t.kv.as_ref()).and_then(|kv| kv.id())
     }
@@ -87,7 +87,7 @@ impl Session {
             Some(t) if !t.is_explicit => {
                 let committed = self.commit_journaled(sink).await;
                 if committed.is_err() {
-                    self.take_tag_back(sink);
+                    self.withdraw_tag(sink);
                 }
                 committed
             }
@@ -95,7 +95,7 @@ impl Session {
         }
     }
 
-    /// Commits. On an error the transaction is gone.
+    /// Makes one attempt to commit. If the store refuses, the transaction stays open for a retry or a rollback.
     pub(crate) async fn commit(&mut self) -> Result<(), SqlError> {
         self.commit_store().await?;
         self.locks.end_transaction().await;
@@ -103,10 +103,9 @@ impl Session {
     }
 
     async fn commit_store(&mut self) -> Result<(), SqlError> {
-        // The implicit transaction of a retried statement must still be known when its commit fails.
         let Some(t) = &self.transaction else { return Ok(()) };
         if !t.deferred.is_empty() {
-            Box::pin(self.look_at_deferred(true)).await?;
+            Box::pin(self.check_deferred(true)).await?;
         }
         let Some(t) = &self.transaction else { return Ok(()) };
         let told = match t.deferred.news() {
@@ -114,7 +113,7 @@ impl Session {
             None => None,
         };
         let Some(t) = &self.transaction else { return Ok(()) };
-        // A transaction that only reads may have emitted messages.
+        // A read-only transaction may still have emitted logical messages.
         if (t.kv.is_none() || t.kv_read_only)
             && let Some(log) = t.deferred.log()
         {
@@ -129,7 +128,8 @@ impl Session {
                 self.last_timestamps.commit = committed.or(self.last_timestamps.commit);
             }
         }
-        let made = self.transaction.as_mut().map(|t| std::mem::take(&mut t.made)).unwrap_or_default();
+        let new_tables =
+            self.transaction.as_mut().map(|t| std::mem::take(&mut t.new_tables)).unwrap_or_default();
         self.transaction = None;
         if let Some(temporary) = &mut self.temporary {
             temporary.end_transaction();
@@ -140,14 +140,14 @@ impl Session {
         if let Some(told) = told {
             Box::pin(self.tell(told)).await?;
         }
-        if !made.is_empty() {
-            // Apart, so that the future of every other commit stays small.
-            Box::pin(self.split_new_tables(made)).await;
+        if !new_tables.is_empty() {
+            // Boxed, so that the future of every other commit stays small.
+            Box::pin(self.split_new_tables(new_tables)).await;
         }
         Ok(())
     }
 
-    /// Undoes the open transaction, if there is one.
+    /// Rolls back the open transaction, if there is one.
     pub(crate) async fn roll_back(&mut self) {
         let Some(t) = self.transaction.take() else { return };
         self.close_portals(false);
@@ -168,10 +168,10 @@ impl Session {
         self.stop_listening();
     }
 
-    /// The error of a statement as it may be told. It says something about rows that the statement has read, and these may be of a
-    /// transaction whose own commit is not decided yet: the store knows, and where they turn out never to have been, the
-    /// statement is to be run again. A block that goes on from a savepoint learns that at its COMMIT.
-    pub(crate) fn confirmed(&mut self, e: SqlError) -> BoxFuture<'_, SqlError> {
+    /// Confirms the reads behind an error before the client gets it. They may have seen a commit that is not decided
+    /// yet. If that commit is lost, the error becomes a conflict. A block with a savepoint may continue, so its COMMIT
+    /// checks instead.
+    pub(crate) fn confirm_error(&mut self, e: SqlError) -> BoxFuture<'_, SqlError> {
         Box::pin(async move {
             if is_transient(&e) {
                 return e;
@@ -186,7 +186,7 @@ impl Session {
         })
     }
 
-    /// An error goes to the client.
+    /// Records an error that goes to the client.
     pub(crate) fn note_error(&self, e: &SqlError) {
         self.clock.watch_error(e);
         if is_retry(e) {
@@ -194,17 +194,17 @@ impl Session {
         }
     }
 
-    /// An error: an implicit transaction is undone, a block fails.
+    /// After an error, rolls back an implicit transaction or marks a block as failed.
     pub(crate) async fn fail(&mut self) {
         self.copy = None;
         match &mut self.transaction {
             Some(t) if t.is_explicit => {
-                // Nobody looks whether it would be refused again.
+                // The error is not in the journal, so a replay could not check that it happens again.
                 if !t.is_failed && !t.journal.ends_in_failure() {
                     t.journal.lose(Lost::Refused);
                 }
                 t.is_failed = true;
-                // Nothing can bring the block back without a savepoint, so its locks need not wait for ROLLBACK.
+                // Without a savepoint the block cannot recover, so its locks are released before ROLLBACK.
                 let is_over = t.savepoints.is_empty();
                 let kv = if is_over { t.kv.take() } else { None };
                 if let Some(kv) = kv {
@@ -220,13 +220,13 @@ impl Session {
         }
     }
 
-    /// Refuses what a failed block does not allow.
+    /// Returns 25P02 for a statement that a failed block does not allow.
     pub(crate) fn check_failed(&self, planned: &PlannedStatement) -> Result<(), SqlError> {
         let failed = self.transaction.as_ref().is_some_and(|t| t.is_failed);
-        if failed && !Session::ends_failure(planned) { Err(in_failed_transaction()) } else { Ok(()) }
+        if failed && !Session::runs_in_failed_block(planned) { Err(in_failed_transaction()) } else { Ok(()) }
     }
 
-    /// Plans made under other settings are not found any more.
+    /// Tells the plan cache that the settings may have changed.
     pub(crate) fn bump_settings(&mut self) {
         self.plans.settings_generation = self.settings.lock().generation();
     }

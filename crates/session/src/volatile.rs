@@ -10,14 +10,14 @@ use rand::{Rng, SeedableRng};
 
 use crate::settings::Effective;
 
-/// What volatile functions of a statement start from.
+/// The inputs of one statement's volatile functions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Seed {
     /// `statement_timestamp()`, in microseconds of the PostgreSQL epoch.
     pub(crate) now: i64,
-    /// Of `random()` and its like.
+    /// Seeds `random()` and similar functions.
     pub(crate) random: u64,
-    /// Of `gen_random_uuid()`.
+    /// Seeds `gen_random_uuid()`.
     pub(crate) key: SecretKey,
 }
 

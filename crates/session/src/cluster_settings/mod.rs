@@ -1,7 +1,7 @@
-//! Settings of the whole cluster: `SET CLUSTER SETTING`, `SHOW CLUSTER SETTING`, `meridian.settings`.
+//! Cluster settings: `SET CLUSTER SETTING`, `SHOW CLUSTER SETTING` and `meridian.settings`.
 //!
-//! Each is a row of the system keyspace, written in a transaction of its own. Nodes read all of them every second, at the
-//! nearest replica, so that a change reaches every node within moments and costs nobody a wait.
+//! Each setting is a row of the system keyspace, written in its own transaction. Every node reads all of them each
+//! second from the nearest replica, so statements never wait for a setting.
 
 mod table;
 mod version;
@@ -22,24 +22,24 @@ use tokio::runtime::Handle;
 
 use crate::system_rows::{self, Change};
 use table::{
-    AUDIT_LOG, BACKUP_RATE, CACHE_PERCENT, COPY_RATE, DROPPED_TTL, FOLLOW_CLIENTS, GC_TTL, GLOBAL_AHEAD,
-    KNOWN, Known, LOST_AFTER, MERGE_AFTER, PLACEMENT, REST, SCRUB_EVERY, SCRUB_RATE, SHARD_BYTES_MAX,
+    AUDIT_LOG, BACKUP_RATE, CACHE_PERCENT, COPY_RATE, DEFINITIONS, DROPPED_TTL, Definition, FOLLOW_CLIENTS,
+    GC_TTL, GLOBAL_AHEAD, LOST_AFTER, MERGE_AFTER, PLACEMENT, REST, SCRUB_EVERY, SCRUB_RATE, SHARD_BYTES_MAX,
     SHARD_REQUESTS_MAX, SLOW_AFTER, SMALL_TABLE_ROWS, TRANSACTION_BYTES_MAX, Value, WEAKEST, known,
 };
 pub use table::{VERSION, VERSION_TARGET};
 
-/// Before a value where [`Gate::Rehearsal`] is open.
+/// Prefix of stored values once [`Gate::Rehearsal`] is open.
 const MARK: char = '\u{1}';
 
-/// Those that were set.
+/// The settings that have been set explicitly.
 #[derive(Debug, Default)]
 struct Values {
     known: BTreeMap<String, String>,
-    /// How many were set by way of this node.
+    /// Counts the changes made through this node.
     sets: u64,
-    /// When the last of them was committed. A replica that lags behind this would undo it.
+    /// Commit timestamp of the last such change. A refresh must not read below it.
     last_set: Timestamp,
-    /// What the version is to become.
+    /// The requested cluster version.
     target: Option<Version>,
 }
 
@@ -72,7 +72,7 @@ impl Default for ClusterSettings {
 }
 
 impl ClusterSettings {
-    /// As they are before any is set. `jobs` are the threads of schema changes, where those have their own.
+    /// The default settings. `jobs` is the runtime for schema changes, if they have their own.
     pub fn new(jobs: Option<Handle>, version: Arc<ClusterVersion>) -> Self {
         ClusterSettings {
             values: RwLock::default(),
@@ -89,7 +89,7 @@ impl ClusterSettings {
         self.version.has(gate)
     }
 
-    /// What the cluster's version is to become, if it is to rise.
+    /// The requested cluster version, if any.
     pub fn version_target(&self) -> Option<Version> {
         self.values.read().target
     }
@@ -114,7 +114,7 @@ impl ClusterSettings {
         LEVELS[self.weakest.load(Ordering::Relaxed)]
     }
 
-    /// Statements that take so long are written to the log.
+    /// The threshold of the slow-statement log.
     pub(crate) fn slow_after(&self) -> Option<std::time::Duration> {
         Some(self.slow_after.load(Ordering::Relaxed))
             .filter(|nanos| *nanos > 0)
@@ -131,7 +131,7 @@ impl ClusterSettings {
         matches!(self.parsed(FOLLOW_CLIENTS), Value::Switch(true))
     }
 
-    /// What a shard may take on a disk before it is split.
+    /// The size on disk at which a shard is split.
     pub fn shard_bytes_max(&self) -> u64 {
         self.bytes(SHARD_BYTES_MAX)
     }
@@ -162,7 +162,7 @@ impl ClusterSettings {
         self.duration(SCRUB_EVERY)
     }
 
-    /// How many bytes of each replica a scrub reads in a second.
+    /// How many bytes of each replica a scrub reads per second.
     pub fn scrub_rate(&self) -> u64 {
         self.bytes(SCRUB_RATE)
     }
@@ -179,7 +179,7 @@ impl ClusterSettings {
         }
     }
 
-    /// Whether replicas are placed without being asked.
+    /// `true` if replicas are placed automatically.
     pub fn places_replicas(&self) -> bool {
         matches!(self.parsed(PLACEMENT), Value::Switch(true))
     }
@@ -218,8 +218,8 @@ impl ClusterSettings {
         known.parse(&self.value(known)).expect("only values that can be parsed are kept")
     }
 
-    /// Hands on what others look at without a lock.
-    fn hand_on(&self) {
+    /// Copies the settings that hot paths read into atomics.
+    fn publish(&self) {
         self.pace.set(self.duration(REST));
         self.pace.set_backup_rate(self.bytes(BACKUP_RATE));
         if let Value::Count(rows) = self.parsed(SMALL_TABLE_ROWS) {
@@ -239,7 +239,7 @@ impl ClusterSettings {
         }
     }
 
-    /// Reads them at a node's start, with all that was set before.
+    /// Reads the settings at start-up, including every change committed before now.
     ///
     /// # Errors
     /// No replica of the system keyspace can be read.
@@ -248,10 +248,10 @@ impl ClusterSettings {
         self.refresh(kv).await
     }
 
-    /// Reads them from the system keyspace.
+    /// Reads the settings from the nearest replica.
     ///
     /// # Errors
-    /// No replica of it can be read.
+    /// No replica of the system keyspace can be read.
     pub async fn refresh(&self, kv: &dyn Kv) -> Result<(), KvError> {
         let (before, since) = {
             let values = self.values.read();
@@ -262,7 +262,7 @@ impl ClusterSettings {
         for (key, value) in system_rows::read_all(kv, SystemKey::all_settings(), since).await? {
             let Ok(SystemKey::Setting(name)) = SystemKey::decode(key.as_bytes()) else { continue };
             let Ok(value) = std::str::from_utf8(&value) else { continue };
-            let value = self.understood(value);
+            let value = self.decoded(value);
             if name == VERSION_TARGET {
                 target = value.parse().ok().map(Version::new);
             } else if let Ok(known) = known(&name)
@@ -285,30 +285,30 @@ impl ClusterSettings {
         }
     }
 
-    /// A value as it is stored.
+    /// Encodes a value for storage.
     fn stored(&self, value: &str) -> Bytes {
         let mark = self.version.has(Gate::Rehearsal).then_some(MARK);
         Bytes::from(mark.into_iter().chain(value.chars()).collect::<String>())
     }
 
-    /// A stored value, as far as this build understands it.
-    fn understood<'a>(&self, stored: &'a str) -> &'a str {
+    /// Decodes a stored value. Only a build that knows the prefix removes it.
+    fn decoded<'a>(&self, stored: &'a str) -> &'a str {
         let is_known = self.version.spoken().includes(Gate::Rehearsal.version());
         stored.strip_prefix(MARK).filter(|_| is_known).unwrap_or(stored)
     }
 
-    /// Takes over what was read when so many had been set here. If there are more by now, it may be from before the last one,
-    /// and would undo it until the next look.
+    /// Installs values that were read after `sets` local changes. If another change has happened since, they may be
+    /// stale and are dropped.
     fn take(&self, found: BTreeMap<String, String>, sets: u64) {
         let mut values = self.values.write();
         if values.sets == sets {
             values.known = found;
             drop(values);
-            self.hand_on();
+            self.publish();
         }
     }
 
-    fn value(&self, known: &Known) -> String {
+    fn value(&self, known: &Definition) -> String {
         if known.name == VERSION {
             return self.version.get().to_string();
         }
@@ -322,8 +322,8 @@ impl ClusterSettings {
 
     /// `meridian.settings`: name, value, default, description.
     pub(crate) fn all(&self) -> Vec<[String; 4]> {
-        let row = |k: &Known| [k.name.into(), self.value(k), k.default.into(), k.description.into()];
-        KNOWN.iter().map(row).collect()
+        let row = |k: &Definition| [k.name.into(), self.value(k), k.default.into(), k.description.into()];
+        DEFINITIONS.iter().map(row).collect()
     }
 
     /// `SET CLUSTER SETTING`; `None` is DEFAULT.
@@ -349,7 +349,7 @@ impl ClusterSettings {
                 None => values.known.remove(name),
             };
         }
-        self.hand_on();
+        self.publish();
         Ok(())
     }
 }

@@ -9,15 +9,15 @@ use crate::settings::staleness::parse_duration;
 use crate::settings::value::{Unit, parse_bool, parse_int};
 use crate::txn::modes::isolation_of;
 
-/// A setting that there is.
-pub(super) struct Known {
+/// The definition of a setting.
+pub(super) struct Definition {
     pub(super) name: &'static str,
     pub(super) default: &'static str,
     range: Range,
     pub(super) description: &'static str,
 }
 
-/// What values a setting has, with the least and the most of them.
+/// A setting's type, with inclusive bounds.
 #[derive(Clone, Copy)]
 enum Range {
     Durations(Duration, Duration),
@@ -30,11 +30,10 @@ enum Range {
     Levels,
     /// Lists of classes of statements.
     Classes,
-    /// What all nodes speak.
+    /// A cluster version.
     Version,
 }
 
-/// A value of a setting.
 #[derive(Clone, Copy)]
 pub(super) enum Value {
     Duration(Duration),
@@ -59,7 +58,7 @@ pub(super) const WEAKEST: &str = "isolation.weakest";
 /// The cluster's version (`meridian_types::version`).
 pub const VERSION: &str = "version";
 
-/// The row that says what the version is to become. It is no setting by itself.
+/// The row that holds the requested cluster version. It is not a setting.
 pub const VERSION_TARGET: &str = "version.target";
 pub(super) const SHARD_BYTES_MAX: &str = "shards.bytes_max";
 pub(super) const SHARD_REQUESTS_MAX: &str = "shards.requests_max";
@@ -73,152 +72,152 @@ pub(super) const LOST_AFTER: &str = "placement.dead_after";
 pub(super) const GLOBAL_AHEAD: &str = "placement.global_ahead";
 pub(super) const TRANSACTION_BYTES_MAX: &str = "transactions.bytes_max";
 
-pub(super) const KNOWN: &[Known] = &[
-    Known {
+pub(super) const DEFINITIONS: &[Definition] = &[
+    Definition {
         name: AUDIT_LOG,
         default: "",
         range: Range::Classes,
         description: "Which statements are written to the log of their node: a list of ddl, role, write and read.",
     },
-    Known {
+    Definition {
         name: BACKUP_RATE,
         default: "32MB",
         range: Range::Sizes(1 << 10, 16 << 20),
         description: "How much a backup reads in a second.",
     },
-    Known {
+    Definition {
         name: SLOW_AFTER,
         default: "0s",
         range: Range::Durations(Duration::ZERO, Duration::from_secs(86_400)),
         description: "Statements that take so long are written to the log of their node, with the reason. 0s writes none.",
     },
-    Known {
+    Definition {
         name: GC_TTL,
         default: "25h",
         // Well above the schema lease: plans read the catalog as of its start.
         range: Range::Durations(Duration::from_secs(10), Duration::from_secs(10 * 366 * 86_400)),
         description: "For how long versions that were overwritten or deleted can be read AS OF SYSTEM TIME.",
     },
-    Known {
+    Definition {
         name: DROPPED_TTL,
-        // Beyond what "gc.ttl" can be, which then says when they go.
+        // The maximum of "gc.ttl", so by default that setting decides.
         default: "3660d",
         range: Range::Durations(Duration::from_secs(10), Duration::from_secs(10 * 366 * 86_400)),
         description: "For how long dropped tables and indexes take room, if that is shorter than gc.ttl. Older versions of \
                       the other rows in their shards can't be read any more, either.",
     },
-    Known {
+    Definition {
         name: WEAKEST,
-        // Of clusters from before there were others. New ones begin with `read committed`.
+        // For clusters created before weaker levels existed. New clusters store `read committed`.
         default: "serializable",
         range: Range::Levels,
         description: "The weakest isolation level that transactions get. Those that ask for a weaker one run at this one.",
     },
-    Known {
+    Definition {
         name: FOLLOW_CLIENTS,
         default: "on",
         range: Range::Switch,
         description: "Whether a shard's leadership goes to the node that asks for nearly all that the shard does.",
     },
-    Known {
+    Definition {
         name: SHARD_BYTES_MAX,
         default: "512MB",
         range: Range::Sizes(1 << 10, 16 << 30),
         description: "A shard that takes more than this on its leader's disk is split in two.",
     },
-    Known {
+    Definition {
         name: SHARD_REQUESTS_MAX,
         default: "5000",
         range: Range::Counts(1, 1_000_000_000),
         description: "A shard that is asked for more rows a second than this is split in two, if there is another machine.",
     },
-    Known {
+    Definition {
         name: MERGE_AFTER,
         default: "30m",
         range: Range::Durations(Duration::from_secs(1), Duration::from_secs(10 * 366 * 86_400)),
         description: "Neighbours that together stay below a quarter of what splits a shard for so long are merged.",
     },
-    Known {
+    Definition {
         name: CACHE_PERCENT,
         default: "12",
         range: Range::Counts(0, 60),
         description: "How much of its machine's memory a node may use for rows and columns that are scanned again and again.",
     },
-    Known {
+    Definition {
         name: SCRUB_EVERY,
         default: "7d",
         range: Range::Durations(Duration::from_secs(1), Duration::from_secs(10 * 366 * 86_400)),
         description: "How often the replicas of each shard are compared.",
     },
-    Known {
+    Definition {
         name: SCRUB_RATE,
         default: "8MB",
         range: Range::Sizes(64, 16 << 20),
         description: "How much of each replica a scrub reads in a second.",
     },
-    Known {
+    Definition {
         name: COPY_RATE,
         default: "32MB",
         range: Range::Sizes(1 << 10, 16 << 20),
         description: "How much a node sends in a second to replicas that are new.",
     },
-    Known {
+    Definition {
         name: PLACEMENT,
         default: "on",
         range: Range::Switch,
         description: "Whether replicas are replaced, spread and evened out without being asked.",
     },
-    Known {
+    Definition {
         name: LOST_AFTER,
         default: "5m",
         range: Range::Durations(Duration::from_secs(5), Duration::from_secs(366 * 86_400)),
         description: "How long a node may be away before its replicas are made anew on others. A whole zone gets six times as long.",
     },
-    Known {
+    Definition {
         name: GLOBAL_AHEAD,
         default: "400ms",
         range: Range::Durations(Duration::ZERO, Duration::from_secs(1)),
         description: "How far ahead of the clock writes of GLOBAL tables are dated, and how long they take therefore. Should \
                       cover 100 ms, a commit, and the way to the farthest region.",
     },
-    Known {
+    Definition {
         name: REST,
         default: "0s",
         range: Range::Durations(Duration::from_nanos(0), Duration::from_secs(10)),
         description: "How long jobs of schema changes rest after each page of rows, in favour of other work.",
     },
-    Known {
+    Definition {
         name: SMALL_TABLE_ROWS,
         default: "100",
         range: Range::Counts(0, 1_000),
         description: "A table with fewer rows than this is changed in one step, without a job. Its writers wait for that step.",
     },
-    Known {
+    Definition {
         name: TRANSACTION_BYTES_MAX,
         default: "16TB",
-        // More than a row may have, and more than a node has on its disks.
+        // From more than the largest row to more than a node's disks.
         range: Range::Sizes(16 << 10, 16 << 30),
         description: "How much one transaction may write, keys, values and 64 bytes for each row and index entry.",
     },
-    Known {
+    Definition {
         name: VERSION,
-        // Of a cluster that never had another one.
+        // For a cluster whose version was never raised.
         default: "2",
         range: Range::Version,
         description: "What all nodes understand. It rises by itself a day after the last node was renewed.",
     },
 ];
 
-pub(super) fn known(name: &str) -> Result<&'static Known, SqlError> {
-    KNOWN.iter().find(|k| k.name == name).ok_or_else(|| {
-        let names: Vec<&str> = KNOWN.iter().map(|k| k.name).collect();
+pub(super) fn known(name: &str) -> Result<&'static Definition, SqlError> {
+    DEFINITIONS.iter().find(|k| k.name == name).ok_or_else(|| {
+        let names: Vec<&str> = DEFINITIONS.iter().map(|k| k.name).collect();
         let message = format!("unrecognized cluster setting \"{name}\"");
         SqlError::new(SqlState::UNDEFINED_OBJECT, message)
             .with_hint(format!("Cluster settings are: {}.", names.join(", ")))
     })
 }
 
-impl Known {
+impl Definition {
     pub(super) fn parse(&self, value: &str) -> Result<Value, SqlError> {
         let parsed = match self.range {
             Range::Durations(..) => parse_duration(value).map(Value::Duration),

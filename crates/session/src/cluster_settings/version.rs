@@ -17,7 +17,7 @@ const RAISE_TIMEOUT: Duration = Duration::from_secs(20);
 const RAISE_POLL: Duration = Duration::from_millis(200);
 
 impl ClusterSettings {
-    /// `SET CLUSTER SETTING version`: the members do it (`meridian-member`), as soon as all of them can.
+    /// `SET CLUSTER SETTING version`: requests the version, and waits until the members have raised it.
     pub(super) async fn raise(&self, kv: &dyn Kv, target: Version) -> Result<(), SqlError> {
         let (now, spoken) = (self.version.get(), self.version.spoken());
         if target < now {

@@ -16,10 +16,10 @@ impl Session {
         Ok("SAVEPOINT")
     }
 
-    /// Marks a place in the open transaction.
+    /// Creates a savepoint.
     pub(crate) fn mark(&mut self, name: &str) {
         let settings = self.settings.lock().mark();
-        let portals = self.portals.born();
+        let portals = self.portals.created();
         let temporary = self.temporary_mark();
         let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
         let kv = t.kv.as_ref().filter(|_| !t.kv_read_only).map(|kv| kv.savepoint());
@@ -44,12 +44,12 @@ impl Session {
         if !t.is_explicit {
             return Err(only_in_block("RELEASE SAVEPOINT"));
         }
-        self.forget_mark(name)?;
+        self.release_mark(name)?;
         Ok("RELEASE")
     }
 
-    /// Forgets the last mark of a name, and those after it.
-    pub(crate) fn forget_mark(&mut self, name: &str) -> Result<(), SqlError> {
+    /// Releases the latest savepoint of this name, and all later ones.
+    pub(crate) fn release_mark(&mut self, name: &str) -> Result<(), SqlError> {
         let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
         let at = t.find_savepoint(name)?;
         if let (Some(kv), Some(mark)) = (&t.kv, t.savepoints[at].kv) {
@@ -66,12 +66,12 @@ impl Session {
         if !t.is_explicit {
             return Err(only_in_block("ROLLBACK TO SAVEPOINT"));
         }
-        self.back_to_mark(name).await?;
+        self.roll_back_to_mark(name).await?;
         Ok("ROLLBACK")
     }
 
-    /// Undoes what came after the last mark of a name. The mark stays.
-    pub(crate) async fn back_to_mark(&mut self, name: &str) -> Result<(), SqlError> {
+    /// Rolls back to the latest savepoint of this name, which stays defined.
+    pub(crate) async fn roll_back_to_mark(&mut self, name: &str) -> Result<(), SqlError> {
         let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
         let at = t.find_savepoint(name)?;
         t.savepoints.truncate(at + 1);
@@ -80,7 +80,7 @@ impl Session {
         let outcome = match (&t.kv, mark.kv) {
             _ if t.kv_read_only => Ok(()),
             (Some(kv), Some(to)) => kv.rollback_to(to).await,
-            // The store's transaction began after the mark: nothing written before it is to be kept.
+            // The store's transaction began after the savepoint, so all of it is undone.
             (Some(_), None) => {
                 t.roll_back_kv().await;
                 Ok(())
@@ -100,7 +100,7 @@ impl Session {
         t.is_failed = false;
         t.modes.read_only = mark.read_only;
         self.note_modes();
-        self.portals.retain(|portal| portal.outlives() || portal.born <= portals);
+        self.portals.retain(|portal| portal.is_held_over() || portal.serial <= portals);
         self.settings.lock().restore(&settings);
         self.bump_settings();
         Ok(())

@@ -1,4 +1,4 @@
-//! The session's side: what it has drawn.
+//! A session's sequence state: `currval`, `lastval`, and the values that a retry reuses.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -10,8 +10,7 @@ use parking_lot::Mutex;
 
 use super::node::{NodeSequences, exhausted};
 
-/// Values that a statement remembers, to draw them again. One that draws more draws others when it is run again, and is found
-/// to differ where it has shown them.
+/// Values that a statement remembers for a retry. Beyond them a retry draws new values, which may change its answer.
 const REMEMBERED_MAX: usize = 1 << 16;
 
 /// A value that was drawn, or set.
@@ -24,14 +23,14 @@ pub(crate) struct Drawn {
 
 #[derive(Default)]
 struct State {
-    /// What `currval` answers.
+    /// The values of `currval`.
     current: HashMap<ObjectId, i64>,
-    /// What `lastval` is the value of.
+    /// The sequence of `lastval`.
     last: Option<ObjectId>,
-    /// What the statement at hand has done.
+    /// The values that the current statement has drawn or set.
     drawn: Vec<Drawn>,
-    /// What an earlier attempt at it did, and this one has not met yet.
-    again: VecDeque<Drawn>,
+    /// Values of an earlier attempt that this one has not reused yet.
+    reserved: VecDeque<Drawn>,
     /// The counters of temporary sequences.
     temporary: HashMap<ObjectId, Counter>,
 }
@@ -58,19 +57,19 @@ impl State {
         }
     }
 
-    /// What the earlier attempt did here, if it was the same.
-    fn met(&mut self, of: ObjectId, set: Option<i64>) -> Option<Drawn> {
-        let next = self.again.pop_front()?;
+    /// The next reserved value, if the earlier attempt made the same call here. Otherwise all reserved values are
+    /// dropped.
+    fn reuse(&mut self, of: ObjectId, set: Option<i64>) -> Option<Drawn> {
+        let next = self.reserved.pop_front()?;
         let is_same =
             next.of == of && next.is_set == set.is_some() && set.is_none_or(|value| value == next.value);
         if !is_same {
-            self.again.clear();
+            self.reserved.clear();
         }
         is_same.then_some(next)
     }
 }
 
-/// The sequences as a session knows them.
 pub(crate) struct SessionSequences {
     node: Arc<NodeSequences>,
     state: Mutex<State>,
@@ -87,14 +86,14 @@ impl SessionSequences {
         Arc::new(SessionSequences { node, state: Mutex::default() })
     }
 
-    /// A statement begins. Where it is an attempt at an earlier one, it draws what that drew.
-    pub(crate) fn begin(&self, again: Vec<Drawn>) {
+    /// Begins a statement. It reuses the `reserved` values of an earlier attempt before it draws new ones.
+    pub(crate) fn begin(&self, reserved: Vec<Drawn>) {
         let mut state = self.state.lock();
         state.drawn.clear();
-        state.again = again.into();
+        state.reserved = reserved.into();
     }
 
-    /// What has been drawn since.
+    /// Takes the values drawn since [`Self::begin`].
     pub(crate) fn drawn(&self) -> Vec<Drawn> {
         std::mem::take(&mut self.state.lock().drawn)
     }
@@ -108,7 +107,7 @@ impl SessionSequences {
 
     /// Takes the values that are reserved from an earlier attempt.
     pub(crate) fn take_reserved(&self) -> Vec<Drawn> {
-        std::mem::take(&mut self.state.lock().again).into()
+        std::mem::take(&mut self.state.lock().reserved).into()
     }
 
     /// `DISCARD SEQUENCES`
@@ -118,7 +117,7 @@ impl SessionSequences {
         state.last = None;
     }
 
-    /// The session's temporary sequences are gone.
+    /// Drops the counters of temporary sequences.
     pub(crate) fn discard_temporary(&self) {
         self.state.lock().temporary.clear();
     }
@@ -142,8 +141,8 @@ impl SessionSequences {
 
     async fn next(&self, of: &SequenceDesc, more: u64) -> Result<i64, SqlError> {
         let id = of.head.id;
-        let again = self.state.lock().met(id, None);
-        let drawn = match again {
+        let reserved = self.state.lock().reuse(id, None);
+        let drawn = match reserved {
             Some(drawn) => drawn,
             None => {
                 let value = if id.is_temporary() {
@@ -166,19 +165,19 @@ impl SessionSequences {
             return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
         }
         let id = of.head.id;
-        // Done again, it would take back what others have drawn since.
-        let again = self.state.lock().met(id, Some(value));
+        // A retry must not repeat `setval`: other sessions may have drawn values since.
+        let reserved = self.state.lock().reuse(id, Some(value));
         if id.is_temporary() {
             let counter = Counter { last: value, is_called, ..of.untouched() };
             self.state.lock().temporary.insert(of.counter_id(), counter);
-        } else if again.is_none() {
+        } else if reserved.is_none() {
             self.node.set(of, value, is_called).await?;
         }
         let mut state = self.state.lock();
         let known = state.current.get(&id).copied();
         state.note(Drawn { of: id, value, is_set: true });
         if !is_called {
-            // What was not given yet is nobody's current value.
+            // With `is_called` false, `setval` leaves `currval` unchanged.
             match known {
                 Some(known) => drop(state.current.insert(id, known)),
                 None => drop(state.current.remove(&id)),
@@ -187,7 +186,7 @@ impl SessionSequences {
         Ok(value)
     }
 
-    /// What the sequence has given, as the store knows it.
+    /// The sequence's stored counter.
     pub(crate) async fn counter(&self, of: &SequenceDesc) -> Result<Counter, SqlError> {
         if of.head.id.is_temporary() {
             return Ok(self.state.lock().temporary(of));

@@ -1,9 +1,9 @@
-//! Data of COPY FROM STDIN, kept so that the copy can be made again.
+//! Data of COPY FROM STDIN, kept for a retry.
 //!
-//! A transaction keeps `copy_retry_limit` bytes at most (64 MB unless set otherwise), and the transactions of a node
-//! [`NODE_BYTES_MAX`] together; one that would keep more goes on, but is not run again.
+//! A transaction keeps at most `copy_retry_limit` bytes, and a node at most [`NODE_BYTES_MAX`]. A transaction that
+//! needs more continues, but cannot be retried.
 //!
-//! Invariant: the budget's count is the sum of what all [`Copied`] hold.
+//! Invariant: the budget's count is the total size of all [`Copied`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,11 +11,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Bytes that all transactions of a node keep together.
 pub(crate) const NODE_BYTES_MAX: usize = 256 << 20;
 
-/// The data is held in blocks of this many bytes, so that it is not moved as it grows, and messages of a row each cost no
-/// allocation each.
+/// Data is kept in blocks, so growth moves nothing and small messages share an allocation.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// What the sessions of a node keep together.
+/// The bytes of COPY data that all sessions of a node keep.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CopyBudget(Arc<AtomicUsize>);
 
@@ -26,12 +25,12 @@ impl CopyBudget {
     }
 }
 
-/// Data in the order in which it came.
+/// COPY data in the order of arrival.
 #[derive(Debug)]
 pub(crate) struct Copied {
     budget: CopyBudget,
     blocks: Vec<Vec<u8>>,
-    /// Capacity of the blocks, which is what memory they take.
+    /// The total capacity of the blocks.
     bytes: usize,
 }
 
@@ -40,12 +39,11 @@ impl Copied {
         Copied { budget, blocks: Vec::new(), bytes: 0 }
     }
 
-    /// How much memory it takes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Adds a piece; false when that would be more than `limit` bytes, or than the node has left.
+    /// Appends data. Returns `false` if that would exceed `limit` or the node's budget.
     #[must_use]
     pub(crate) fn push(&mut self, data: &[u8], limit: usize) -> bool {
         if let Some(last) = self.blocks.last_mut()
@@ -65,7 +63,7 @@ impl Copied {
         true
     }
 
-    /// The data, cut somewhere.
+    /// The data in order. A piece may end in the middle of a row.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = &[u8]> {
         self.blocks.iter().map(Vec::as_slice)
     }

@@ -1,11 +1,9 @@
-//! What a statement has sent, as one number.
+//! Digests of answers, by which a replay checks that it repeats them.
 //!
-//! A transaction that is run again unnoticed must answer what it answered before. [`Digesting`] stands between
-//! a statement and the edge's sink and digests every byte that the statement appends, however often the buffer is sent
-//! meanwhile. Run again, the statement writes into the same sink, and what it wrote is digested and dropped. Digests are
-//! 64 bits of SipHash: two different answers pass for the same once in 2^64.
+//! [`Digesting`] wraps the connection's sink and hashes every byte that a statement appends. A replayed statement
+//! writes into the same sink, and its bytes are hashed and then dropped. A digest is 64 bits of SipHash.
 //!
-//! Invariant: bytes below `from` are in `hash`; those from it on are still in the buffer.
+//! Invariant: the bytes before `from` are in `hash`, and the later ones are still buffered.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -14,23 +12,22 @@ use meridian_datum::{Batch, EvalContext, SqlError};
 
 use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed};
 
-/// A sink that digests what passes through it.
 pub(crate) struct Digesting<'a> {
     inner: &'a mut dyn ResultSink,
     from: u64,
-    /// Fed byte by byte in effect: where the buffer was sent in between makes no difference.
+    /// A streaming hash, so flushes do not affect the digest.
     hash: DefaultHasher,
     discards: bool,
 }
 
 impl<'a> Digesting<'a> {
-    /// What is sent for the first time: everything goes on to the edge.
+    /// For a first run: the answer goes to the client.
     pub(crate) fn recording(inner: &'a mut dyn ResultSink) -> Self {
         let from = inner.position();
         Digesting { inner, from, hash: DefaultHasher::new(), discards: false }
     }
 
-    /// What was sent before: nothing goes on.
+    /// For a replay: the answer is dropped.
     pub(crate) fn discarding(inner: &'a mut dyn ResultSink) -> Self {
         Digesting { discards: true, ..Digesting::recording(inner) }
     }
@@ -39,12 +36,12 @@ impl<'a> Digesting<'a> {
         self.hash.write(self.inner.appended(self.from).expect("what is not digested is still buffered"));
         if self.discards {
             let dropped = self.inner.rewind(self.from);
-            assert!(dropped, "nothing is sent while a statement is rehearsed");
+            assert!(dropped, "nothing is sent while a statement is replayed");
         }
         self.from = self.inner.position();
     }
 
-    /// The digest of all that was sent, and of how it ended.
+    /// The digest of the output and of the error, if any.
     pub(crate) fn finish<T>(mut self, result: &Result<T, SqlError>) -> u64 {
         self.fold();
         if let Err(e) = result {
@@ -56,7 +53,7 @@ impl<'a> Digesting<'a> {
     }
 }
 
-/// The digest of an answer that is no error.
+/// The digest of a successful answer.
 pub(crate) fn digest_of(sent: &[u8]) -> u64 {
     let mut hash = DefaultHasher::new();
     hash.write(sent);
@@ -166,16 +163,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_rehearsal_sends_nothing_and_digests_the_same() {
+    async fn a_replay_sends_nothing_and_digests_the_same() {
         let mut sink = TextSink::default();
         sink.complete(CommandTag::Plain("before"));
         let before = sink.out.clone();
-        let mut rehearsal = Digesting::discarding(&mut sink);
+        let mut replay = Digesting::discarding(&mut sink);
         for n in 0..5 {
-            rehearsal.complete(CommandTag::Select(n));
-            rehearsal.flush().await.unwrap();
+            replay.complete(CommandTag::Select(n));
+            replay.flush().await.unwrap();
         }
-        assert_eq!(rehearsal.finish(&Ok(())), digest(usize::MAX).await);
+        assert_eq!(replay.finish(&Ok(())), digest(usize::MAX).await);
         assert_eq!((sink.out, sink.flushed), (before, 0));
     }
 

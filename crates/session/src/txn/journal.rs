@@ -1,12 +1,11 @@
-//! What a transaction block has done so far, so that it can be run again unnoticed.
+//! The journal records a transaction's steps, so that a retry can replay them.
 //!
-//! A step is a statement with its parameters, the seed of its volatile functions, and a digest of what the client was
-//! told. The journal belongs to one transaction and lives in memory: it holds `transparent_retry_limit` bytes at most (1 MB
-//! unless set otherwise), besides the data of COPY, which has a limit of its own (`copied`); a transaction that outgrows
-//! either goes on, but is not run again.
+//! A step is a statement with its parameters, the seed of its volatile functions, and a digest of its answer.
+//! Savepoints, SET and fetches are steps too. The journal lives in memory and holds at most `transparent_retry_limit`
+//! bytes, plus COPY data up to `copy_retry_limit`. A transaction that exceeds either continues, but cannot be replayed.
 //!
-//! Invariants: either `steps` is everything that the transaction has done since it began, or `lost` says why not and
-//! `steps` is empty; what is lost stays lost until the transaction ends.
+//! Invariant: either `steps` holds everything that the transaction has done, or it is empty and `lost` gives the
+//! reason.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,28 +20,27 @@ use crate::sequences::Drawn;
 use crate::txn::copied::Copied;
 use crate::volatile::Seed;
 
-/// What a step costs beside its texts and parameters.
+/// Estimated size of a step without its text and parameters.
 const STEP_BYTES: usize = 256;
-/// A parsed and planned statement that nobody else keeps, as a multiple of its text.
+/// Estimated size of a parsed and planned statement, as a multiple of its text.
 pub(crate) const PLAN_BYTES_PER_TEXT_BYTE: usize = 16;
 
-/// A statement as it was called.
+/// A statement with its parameters and result formats.
 #[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) plan: Arc<CachedPlan>,
     pub(crate) params: Vec<Datum>,
     pub(crate) rows: Option<Arc<RowDescription>>,
-    /// Rows are announced, as simple queries do.
+    /// RowDescription is sent, as in simple queries.
     pub(crate) describes: bool,
 }
 
-/// What a step does.
 pub(crate) enum Action {
     /// Runs a statement to its end.
     Run(Call),
-    /// Fetches rows from a portal; its first step makes it, unless it is a cursor.
+    /// Fetches rows from a portal. The first fetch `opens` it, unless DECLARE did.
     Fetch { portal: String, max_rows: u32, opens: Option<Unopened> },
-    /// COPY FROM STDIN, with what the client sent. That it was asked to send is no part of the answer.
+    /// COPY FROM STDIN with the client's data. The digest leaves out CopyInResponse.
     Copy { call: Call, data: Copied },
 }
 
@@ -50,10 +48,9 @@ pub(crate) enum Action {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Ending {
     Done,
-    /// With an error that says something about data; the block goes on from a savepoint.
+    /// An error that depends on the data. A replay must meet it again.
     Failed,
-    /// With an error that says nothing about data (a timeout, a lock that was not free). There is nothing to repeat: a
-    /// savepoint from before it undoes what it had done.
+    /// An error that does not depend on the data, such as a timeout. A replay skips the step.
     Interrupted,
 }
 
@@ -67,7 +64,7 @@ impl Ending {
     }
 }
 
-/// An error that says nothing about what the statement would answer.
+/// `true` for an error that says nothing about the data: a conflict, a timeout or a lost connection.
 pub(crate) fn is_transient(e: &SqlError) -> bool {
     const TRANSIENT: [SqlState; 4] = [
         SqlState::QUERY_CANCELED,
@@ -78,13 +75,12 @@ pub(crate) fn is_transient(e: &SqlError) -> bool {
     is_retry(e) || TRANSIENT.contains(&e.state)
 }
 
-/// One step.
 pub(crate) struct Step {
     pub(crate) action: Action,
     pub(crate) seed: Seed,
-    /// What it has drawn from sequences.
+    /// The sequence values that the step has drawn.
     pub(crate) drawn: Vec<Drawn>,
-    /// Digest of what was answered.
+    /// Digest of the step's answer.
     pub(crate) answer: u64,
     pub(crate) ending: Ending,
 }
@@ -98,32 +94,32 @@ pub(crate) struct LoneStep {
     pub(crate) output: Range<u64>,
 }
 
-/// Why a transaction is not run again.
+/// The reason why a transaction cannot be replayed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lost {
-    /// It is one statement, which its caller runs again as a whole.
+    /// No journal was started. A lone statement restarts from scratch instead.
     NoBlock,
     /// `transparent_retries` is off.
     Off,
-    /// Its journal would be greater than the limit.
+    /// The journal has exceeded `transparent_retry_limit`.
     TooLong,
-    /// It reads one snapshot, which never conflicts.
+    /// The block is read-only, and a snapshot never conflicts.
     Snapshot,
-    /// It has begun a schema change that goes on without it.
+    /// A schema change has begun that a rollback does not stop.
     SchemaChange,
-    /// It changes the cluster, which its end does not undo.
+    /// A statement has changed the cluster, which a rollback does not undo.
     ClusterChange,
-    /// It takes or gives up advisory locks of the session, which its end does not undo.
+    /// A statement has taken or released session-level advisory locks, which a rollback does not undo.
     SessionLock,
-    /// It has copied in more data than is kept.
+    /// COPY data has exceeded `copy_retry_limit` or the node's budget.
     CopyTooLong,
-    /// A statement of it was refused before it ran, and a savepoint brought the block back.
+    /// A statement failed before it ran, so its error is not recorded.
     Refused,
-    /// A part of the answer to the statement that met the conflict has been sent.
+    /// The statement that met the conflict had already sent a part of its answer.
     Sent,
-    /// Run again, a statement answered differently.
+    /// A replayed step has answered differently.
     Changed,
-    /// Running it again failed.
+    /// A retry was cancelled, failed or ran out of attempts.
     Interrupted,
 }
 
@@ -151,7 +147,7 @@ impl Lost {
         }
     }
 
-    /// The conflict's error, with the reason why the client has to hear of it.
+    /// Adds this reason to the detail of a conflict. Other errors pass unchanged.
     pub(crate) fn explain(self, conflict: SqlError) -> SqlError {
         if self == Lost::NoBlock || !is_retry(&conflict) {
             return conflict;
@@ -164,12 +160,11 @@ impl Lost {
     }
 }
 
-/// The steps of a block.
 #[derive(Default)]
 pub(crate) struct Journal {
     steps: Vec<Step>,
     bytes: usize,
-    /// Data of COPY, which has a limit of its own.
+    /// Bytes of COPY data, which `bytes` leaves out.
     copied: usize,
     lost: Option<Lost>,
     /// The only step so far of an implicit transaction that waits for Sync.
@@ -177,7 +172,7 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// A journal that is none.
+    /// A journal that is lost from the start.
     pub(crate) fn none(why: Lost) -> Journal {
         Journal { steps: Vec::new(), bytes: 0, copied: 0, lost: Some(why), lone: None }
     }
@@ -197,7 +192,7 @@ impl Journal {
         self.steps.push(step);
     }
 
-    /// From here on the transaction can't be run again.
+    /// Drops the steps and stops recording. The first reason is kept.
     pub(crate) fn lose(&mut self, why: Lost) {
         if self.lost.is_none() {
             *self = Journal::none(why);
@@ -222,7 +217,7 @@ impl Journal {
         self.bytes + self.copied
     }
 
-    /// Whether the last thing that happened is an error that is written down.
+    /// `true` if the last step ended with an error.
     pub(crate) fn ends_in_failure(&self) -> bool {
         self.steps.last().is_some_and(|step| step.ending != Ending::Done)
     }

@@ -1,4 +1,4 @@
-//! The transaction block.
+//! The open transaction, its [`journal`] and the [`retry`] loop. This module does not depend on the session.
 //!
 //! ```text
 //!             statement outside a block
@@ -10,9 +10,9 @@
 //!                                     error  v     | ROLLBACK TO SAVEPOINT
 //!                                           Failed ── COMMIT, ROLLBACK ──> Idle
 //! ```
-//! The store's transaction begins with the first statement that needs it, so that `BEGIN` costs nothing and a snapshot is
-//! as late as it may be. A failed block has no open reads or writes but keeps its store transaction while there is
-//! a savepoint to go back to.
+//!
+//! The store's transaction begins with the first statement that needs it, so `BEGIN` costs nothing and the snapshot is
+//! as recent as possible. A failed block keeps the store's transaction only while it has a savepoint.
 
 pub(crate) mod copied;
 pub(crate) mod digest;
@@ -40,13 +40,13 @@ use crate::txn::journal::{Journal, Lost};
 use crate::txn::modes::Modes;
 use crate::txn::store::Outlook;
 
-/// A transaction of the session.
+/// A transaction as the client sees it. It spans all attempts; each attempt has its own transaction in the store.
 pub(crate) struct Txn {
-    /// `BEGIN` was said.
+    /// The client has sent `BEGIN`.
     pub(crate) is_explicit: bool,
-    /// It was not, and the message has several statements: these are a block without a name.
+    /// The transaction began with a query string of several statements.
     pub(crate) is_implicit_block: bool,
-    /// After the statement at hand others follow that belong to the transaction.
+    /// More statements of this transaction may follow the current one.
     pub(crate) has_more: bool,
     /// A statement failed.
     pub(crate) is_failed: bool,
@@ -56,49 +56,46 @@ pub(crate) struct Txn {
     pub(crate) kv: Option<Arc<dyn KvTxn>>,
     /// The store's transaction can only read.
     pub(crate) kv_read_only: bool,
-    /// What the plain reads of the store's read-write transaction see.
+    /// How the store's read-write transaction performs plain reads.
     pub(crate) reads: Reads,
     /// How long the store's transaction waits for locks.
     pub(crate) lock_timeout: Option<Duration>,
-    /// The store's transaction was for one statement, and has had it.
+    /// The store's transaction was a snapshot for one statement. The next statement needs a new one.
     pub(crate) kv_is_spent: bool,
-    /// What an implicit transaction may still come to do.
     pub(crate) outlook: Outlook,
     /// The catalog that its statements are planned on.
     pub(crate) lease: Option<Lease>,
-    /// What SET changed is undone to here.
+    /// The settings that a rollback restores.
     pub(crate) settings: SettingsMark,
-    /// Marks, oldest first.
+    /// Oldest first.
     pub(crate) savepoints: Vec<Mark>,
     /// `now()`, in microseconds of the PostgreSQL epoch.
     pub(crate) started: i64,
     /// Enforces `transaction_timeout`.
     pub(crate) timer: Option<Timer>,
-    /// Some statement ran, so that SET TRANSACTION comes too late.
+    /// A statement has read or written, so SET TRANSACTION comes too late.
     pub(crate) has_run: bool,
-    /// What the commit has to do, when descriptors were changed.
+    /// The schema change that the commit must activate.
     pub(crate) changed_catalog: Option<BlockChange>,
-    /// The session's temporary objects as they were before.
+    /// The temporary objects that a rollback restores.
     pub(crate) temporary: Option<Temporary>,
-    /// Tables that are split once they are committed.
-    pub(crate) made: Vec<TableDesc>,
-    /// Foreign keys that are looked at later.
+    /// New tables, to be split after the commit.
+    pub(crate) new_tables: Vec<TableDesc>,
+    /// Work deferred to the commit: constraint checks, triggers, notifications and the change log.
     pub(crate) deferred: Deferred,
-    /// An earlier attempt whose age is kept.
+    /// An earlier attempt, whose wound-wait age the next one inherits.
     retry_of: Option<TxnId>,
-    /// How it was when the block began.
     pub(crate) beginning: Beginning,
-    /// What the block, or the several statements of a message, have done since then.
     pub(crate) journal: Journal,
-    /// How often it was run again.
+    /// The number of attempts before the current one.
     retries: u32,
-    /// The routine that it belongs to has committed another one before.
+    /// The running routine has already committed a transaction, so it cannot be retried.
     pub(crate) follows_commit: bool,
     /// A statement of the query string, such as PREPARE, has done something that a rollback does not undo.
     pub(crate) has_lasting_effects: bool,
 }
 
-/// What a block that is run again begins with.
+/// The state from which a retry starts.
 pub(crate) struct Beginning {
     pub(crate) modes: Modes,
     pub(crate) settings: SettingsMark,
@@ -107,18 +104,18 @@ pub(crate) struct Beginning {
 /// A savepoint.
 pub(crate) struct Mark {
     pub(crate) name: String,
-    /// Where the write buffer was; `None` when the store's transaction had not begun.
+    /// The store's savepoint; `None` if no read-write transaction had begun.
     pub(crate) kv: Option<Savepoint>,
     pub(crate) settings: SettingsMark,
-    /// How many portals there had been.
+    /// The number of portals created before the savepoint.
     pub(crate) portals: u64,
-    /// What the block had changed in the catalog, and the catalog with it.
+    /// The uncommitted schema change at the savepoint. `catalog` includes it.
     pub(crate) changed_catalog: Option<BlockChange>,
     pub(crate) catalog: Option<Arc<CatalogSnapshot>>,
     /// The session's temporary objects.
     pub(crate) temporary: Option<Temporary>,
     pub(crate) deferred: DeferredMark,
-    /// Whether the transaction was read-only: that mode ends with the savepoint that it was set in.
+    /// The access mode at the savepoint. A later READ ONLY ends with the savepoint.
     pub(crate) read_only: bool,
 }
 
@@ -151,7 +148,7 @@ impl Txn {
             has_run: false,
             changed_catalog: None,
             temporary,
-            made: Vec::new(),
+            new_tables: Vec::new(),
             deferred: Deferred::default(),
             retry_of: None,
             beginning,
@@ -162,30 +159,30 @@ impl Txn {
         }
     }
 
-    /// The moment that all its statements read, once that is chosen; `None` where each reads what is newest.
+    /// The timestamp at which all statements read; `None` if there is no common snapshot yet.
     pub(crate) fn snapshot_timestamp(&self) -> Option<Timestamp> {
         let kv = self.kv.as_ref().filter(|_| !self.kv_is_spent)?;
         kv.read_timestamp()
     }
 
-    /// Whether there may be more in it than the statement at hand.
+    /// `true` in an explicit or implicit block.
     pub(crate) fn is_block(&self) -> bool {
         self.is_explicit || self.is_implicit_block
     }
 
-    /// Several statements of one query string are a block of their own.
+    /// Makes this the transaction of a query string with several statements.
     pub(crate) fn begin_implicit_block(&mut self) {
         self.is_implicit_block = true;
         self.keep_journal();
     }
 
-    /// Several statements of one query string, or a COPY: what they do is written down, as in a block.
+    /// Starts an empty journal in an implicit transaction.
     pub(crate) fn keep_journal(&mut self) {
         assert!(!self.has_run, "a journal has everything that the transaction has done");
         self.journal = Journal::default();
     }
 
-    /// BEGIN: from here on it is a block. What ran before in the same query string can't be run again with it.
+    /// Handles BEGIN. The journal starts here, so the block cannot be retried if a statement has run before.
     pub(crate) fn begin_block(&mut self, modes: &TransactionModes, settings: SettingsMark) {
         self.is_explicit = true;
         self.modes.apply(modes);

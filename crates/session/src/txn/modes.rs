@@ -1,4 +1,4 @@
-//! The modes of a transaction: what BEGIN and SET TRANSACTION say, when they may say it, and how settings show it.
+//! Transaction modes, as set by BEGIN and SET TRANSACTION.
 
 use std::sync::Arc;
 
@@ -10,19 +10,17 @@ use meridian_plan::session::{Isolation, TransactionModes};
 use crate::settings::Effective;
 use crate::txn::Txn;
 
-/// Modes of a transaction in force.
 #[derive(Clone, Debug)]
 pub(crate) struct Modes {
     pub(crate) read_only: bool,
-    /// The level that is shown. It runs as a stronger one where the cluster has no weaker one.
+    /// The level that SHOW reports. The cluster setting `isolation.weakest` may enforce a stronger one.
     pub(crate) isolation: Arc<str>,
-    /// The level that the client has asked for, where it has.
-    said: Option<Isolation>,
+    /// The level that the client has requested, if any.
+    requested: Option<Isolation>,
     pub(crate) deferrable: bool,
     pub(crate) as_of: Option<AsOf>,
 }
 
-/// An isolation level's name.
 pub(crate) fn isolation_name(level: Isolation) -> &'static str {
     match level {
         Isolation::ReadUncommitted => "read uncommitted",
@@ -32,7 +30,6 @@ pub(crate) fn isolation_name(level: Isolation) -> &'static str {
     }
 }
 
-/// The level with this name.
 pub(crate) fn isolation_of(name: &str) -> Option<Isolation> {
     let all = [
         Isolation::ReadUncommitted,
@@ -44,37 +41,37 @@ pub(crate) fn isolation_of(name: &str) -> Option<Isolation> {
 }
 
 impl Modes {
-    /// What a transaction begins with that says nothing.
+    /// The session's default modes.
     pub(crate) fn new(effective: &Effective) -> Self {
         let isolation = effective.default_isolation.clone();
         Modes {
             read_only: effective.default_read_only,
-            said: isolation_of(&isolation).filter(|level| *level != Isolation::Serializable),
+            requested: isolation_of(&isolation).filter(|level| *level != Isolation::Serializable),
             isolation,
             deferrable: effective.default_deferrable,
             as_of: None,
         }
     }
 
-    /// Applies what was said.
-    pub(crate) fn apply(&mut self, said: &TransactionModes) {
-        if let Some(v) = said.read_only {
+    /// Overrides the modes that the statement names.
+    pub(crate) fn apply(&mut self, requested: &TransactionModes) {
+        if let Some(v) = requested.read_only {
             self.read_only = v;
         }
-        if let Some(v) = said.isolation {
+        if let Some(v) = requested.isolation {
             self.isolation = isolation_name(v).into();
-            self.said = Some(v);
+            self.requested = Some(v);
         }
-        if let Some(v) = said.deferrable {
+        if let Some(v) = requested.deferrable {
             self.deferrable = v;
         }
-        if said.as_of.is_some() {
-            self.as_of = said.as_of;
+        if requested.as_of.is_some() {
+            self.as_of = requested.as_of;
             self.read_only = true;
         }
     }
 
-    /// What plain reads see at this level, or at the cluster's weakest one if that is stronger.
+    /// The read mode for this isolation level, or for `weakest` if that is stronger.
     pub(crate) fn reads(&self, weakest: Isolation) -> Reads {
         let of = |level| match level {
             Isolation::Serializable => (2, Reads::Proved),
@@ -86,7 +83,7 @@ impl Modes {
         reads
     }
 
-    /// Settings that show a mode of the transaction.
+    /// The value of a setting that mirrors a mode; `None` for other settings.
     pub(crate) fn show(&self, name: &str) -> Option<String> {
         let on_off = |b: bool| if b { "on" } else { "off" }.to_owned();
         match name.to_ascii_lowercase().as_str() {
@@ -99,15 +96,15 @@ impl Modes {
 }
 
 impl Txn {
-    /// Whether the open transaction may still get these modes.
+    /// Checks that the transaction may still change to these modes.
     ///
     /// # Errors
-    /// 25001, as PostgreSQL has it, where it has read or written already, or has a savepoint.
+    /// 25001 after the first query or under a savepoint, as in PostgreSQL.
     pub(crate) fn check_modes(&self, wanted: &TransactionModes) -> Result<(), SqlError> {
         let refuse = |message| Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         let has_savepoint = !self.savepoints.is_empty();
-        // Clients take the level for the one of a PostgreSQL that was not set up otherwise.
-        let level = self.modes.said.unwrap_or(Isolation::ReadCommitted);
+        // Clients assume PostgreSQL's default level, so setting that one is not a change.
+        let level = self.modes.requested.unwrap_or(Isolation::ReadCommitted);
         if wanted.isolation.is_some_and(|wanted| wanted != level) {
             if self.has_run {
                 return refuse("SET TRANSACTION ISOLATION LEVEL must be called before any query");

@@ -252,7 +252,7 @@ impl Txn {
         self.savepoints.clear();
         self.lease = None;
         self.changed_catalog = None;
-        self.made.clear();
+        self.new_tables.clear();
         self.deferred = Default::default();
         self.modes = self.beginning.modes.clone();
     }
@@ -309,8 +309,9 @@ impl Txn {
         restarts
     }
 
-    /// Continues a routine after its COMMIT or ROLLBACK, with the id and the retries of the transaction before. A routine
-    /// that has committed cannot be retried, so it avoids conflicts as a retry does: by its age and by read locks.
+    /// Continues a routine after its COMMIT or ROLLBACK, with the id and the retries of the transaction before. A
+    /// routine that has committed cannot be retried, so it avoids conflicts as a retry does: by its age and by read
+    /// locks.
     pub(crate) fn continue_routine(&mut self, previous: Option<TxnId>, retries: u32) {
         self.retry_of = previous;
         self.retries = retries.max(1);

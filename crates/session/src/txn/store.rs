@@ -12,21 +12,21 @@ use super::Txn;
 use crate::cluster_settings::ClusterSettings;
 use crate::settings::Effective;
 
-/// So many attempts below SERIALIZABLE read without locks.
+/// Below SERIALIZABLE, a transaction takes read locks after this many retries.
 const WEAK_ATTEMPTS_MAX: u32 = 8;
 
-/// What every replica has heard of, wherever it is. A read-write transaction looks no further back, since each change that it
-/// misses costs it another attempt.
+/// The greatest staleness of a read-write transaction's snapshot. Even distant replicas can serve it, and an older
+/// snapshot would only cause more retries.
 const NEARBY_AGE: meridian_types::Duration = meridian_types::Duration::from_secs(1);
 
-/// What an implicit transaction may still come to do.
+/// The forecast of whether an implicit transaction will write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Outlook {
-    /// It is one statement, or several that come one by one, of which each that only reads has a snapshot of its own.
+    /// A lone statement or a pipeline. Each read-only statement gets its own snapshot.
     Unknown,
-    /// Its statements only read: they have one snapshot.
+    /// All statements only read, and share one snapshot.
     Reads,
-    /// One of its statements may write: all of them read under locks.
+    /// A statement may write, so all run in a read-write transaction.
     MayWrite,
 }
 
@@ -68,7 +68,7 @@ impl Txn {
             let bound = match past {
                 Some(at) => ReadBound::At(at),
                 None if staleness == Default::default() => ReadBound::Strong,
-                // What is planned on the present catalog reads nothing from before it.
+                // The snapshot must not be older than the catalog version of the plan.
                 None => match (staleness.bound(store.now().map_err(sql_error)?), &self.lease) {
                     (ReadBound::AtLeast(at), Some(lease)) => {
                         ReadBound::AtLeast(at.max(lease.guard().valid_from()))
@@ -86,12 +86,12 @@ impl Txn {
             kv
         } else {
             self.reads = match self.modes.reads(cluster.weakest_isolation()) {
-                // What has failed once is not left to luck again.
+                // A retry takes read locks, so it cannot fail validation again.
                 Reads::Proved if self.retries > 0 => Reads::Locked,
                 Reads::Snapshot | Reads::Statement if self.retries > WEAK_ATTEMPTS_MAX => Reads::Locked,
                 reads => reads,
             };
-            // Another attempt looks at the present. What is planned on the present catalog reads nothing from before it.
+            // Only a first attempt reads a stale snapshot, and never one older than its catalog version.
             let old = match (staleness.age(), &self.lease) {
                 (Some(age), Some(lease)) if self.is_explicit && self.retries == 0 => {
                     let at = store.now().map_err(sql_error)?.earliest().saturating_sub(age.min(NEARBY_AGE));
@@ -108,12 +108,12 @@ impl Txn {
         Ok(Arc::from(kv))
     }
 
-    /// Whether what it reads must stay as it is until it commits.
+    /// `true` if even reads must run in a read-write transaction.
     pub(crate) fn may_write(&self) -> bool {
         self.is_explicit || self.outlook == Outlook::MayWrite
     }
 
-    /// Refuses a write where what was read before has no locks; the transaction is then run again with them.
+    /// Returns a conflict for a write after reads of a shared snapshot. The retry repeats those reads under locks.
     fn check_write_after_reads(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
         let is_snapshot = !self.is_explicit && self.kv_read_only && !self.kv_is_spent;
         if !is_snapshot || planned.is_read_only || self.modes.read_only {
@@ -123,8 +123,8 @@ impl Txn {
         Err(reads_without_locks())
     }
 
-    /// The same for a pipeline, which nobody can foresee: its statements come one by one. Where it can't be run again, its reads
-    /// stay what they were.
+    /// Returns a conflict for the first write of a pipeline whose reads had a snapshot each. If the journal is lost,
+    /// the write proceeds and those reads are not validated.
     fn check_write_after_snapshots(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
         let is_pipeline = !self.is_explicit && self.outlook == Outlook::Unknown;
         if !is_pipeline || self.journal.lost().is_some() || planned.is_read_only || self.modes.read_only {
@@ -135,7 +135,7 @@ impl Txn {
     }
 }
 
-/// What has been read may have changed since.
+/// A row read without a lock may have changed since.
 fn reads_without_locks() -> SqlError {
     sql_error(KvError::Retry { reason: RetryReason::LocksLost })
 }

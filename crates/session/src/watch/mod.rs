@@ -1,8 +1,8 @@
 //! Single statements under watch: for the log of slow statements, and for the traces of clients.
 //!
-//! A watch begins with a query string, a Parse or an Execute. It ends when the session is idle or the next statement begins,
-//! so it includes the commit of a statement that is a transaction of its own. The time between the client's messages does not
-//! count. A statement that is neither traced nor under a threshold has no watch.
+//! A watch begins with a query string, a Parse or an Execute. It ends when the session is idle or the next statement
+//! begins, so it includes the commit of a statement that is a transaction of its own. The time between the client's
+//! messages does not count. A statement that is neither traced nor under a threshold has no watch.
 
 mod comment;
 mod wounds;
@@ -22,10 +22,10 @@ use crate::statistics::Took;
 /// The target of the log's events.
 pub(crate) const SLOW: &str = "slow";
 
-/// Bytes of a statement that are written.
+/// Longer statement texts are truncated in logs and traces.
 const TEXT_BYTES_MAX: usize = 4 << 10;
 
-/// What the time of a statement goes to.
+/// A statement's time, by phase.
 #[derive(Clone, Copy, Default)]
 struct Spent {
     plan: Duration,
@@ -36,16 +36,16 @@ struct Spent {
     commit_wait: Duration,
 }
 
-/// One statement so far.
+/// The measurements of one statement.
 pub(crate) struct Watch {
     text: Arc<str>,
     slow_after: Option<Duration>,
     span: Option<Span>,
-    /// It was parsed, and an Execute may go on with it.
+    /// The watch began at Parse, and an Execute of the same text continues it.
     is_parsed: bool,
     /// The time of the messages that have ended.
     took: Duration,
-    /// When the message at hand came; `None` between two.
+    /// Arrival of the current message; `None` between messages.
     since: Option<Instant>,
     spent: Spent,
     retries: u32,
@@ -54,7 +54,7 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    fn rest(&mut self) {
+    fn pause(&mut self) {
         self.took += self.since.take().map_or(Duration::ZERO, |since| since.elapsed());
     }
 
@@ -99,7 +99,7 @@ fn split(sql: &str) -> (Arc<str>, Option<Context>) {
 }
 
 impl StatementClock {
-    /// The next message about the same statement has come.
+    /// Resumes timing at the statement's next message.
     pub(crate) fn resume_watch(&mut self) {
         if let Some(watch) = self.watch.get_mut() {
             watch.since.get_or_insert_with(Instant::now);
@@ -136,7 +136,7 @@ impl StatementClock {
         }
     }
 
-    /// The statement has lost a conflict, and is run again.
+    /// Records a retry and its conflict.
     pub(crate) fn watch_retry(&mut self, conflict: &SqlError) {
         if let Some(watch) = self.watch.get_mut() {
             watch.retries += 1;
@@ -144,7 +144,7 @@ impl StatementClock {
         }
     }
 
-    /// The client gets an error.
+    /// Records the error that the client gets.
     pub(crate) fn watch_error(&self, error: &SqlError) {
         if let Some(watch) = &mut *self.watch.lock() {
             watch.state = error.state;
@@ -163,8 +163,8 @@ impl Session {
         text
     }
 
-    /// A Parse begins. Returns the text to prepare. Only the statement's next execution belongs to the trace: drivers keep
-    /// prepared statements for longer than a trace lasts.
+    /// A Parse begins. Returns the text to prepare. Only the statement's next execution belongs to the trace: drivers
+    /// keep prepared statements for longer than a trace lasts.
     pub(crate) fn watch_parse(&mut self, sql: &str) -> Arc<str> {
         let (text, parent) = split(sql);
         self.clock.parsed_trace.take_if(|(parsed, _)| *parsed == text);
@@ -213,22 +213,22 @@ impl Session {
         }));
     }
 
-    /// A message of the extended protocol has ended. A COPY goes on while the client sends its rows.
-    pub(crate) fn rest_watch(&mut self) {
+    /// Pauses timing between messages of the extended protocol, except during a COPY.
+    pub(crate) fn pause_watch(&mut self) {
         if let Some(watch) = self.clock.watch.get_mut().as_mut().filter(|_| self.copy.is_none()) {
-            watch.rest();
+            watch.pause();
         }
     }
 
-    /// The statement is over.
+    /// Ends the watch: logs a slow statement and closes its span.
     pub(crate) fn end_watch(&self) {
         let Some(mut watch) = self.clock.watch.lock().take() else { return };
-        watch.rest();
+        watch.pause();
         let is_slow = watch.slow_after.is_some_and(|after| watch.took >= after);
         if !is_slow && watch.span.is_none() {
             return;
         }
-        // Without its strings and numbers, since passwords may be among them.
+        // Literals are masked, since they may be passwords.
         let mut statement = masked(&watch.text).unwrap_or_default();
         statement.truncate(statement.floor_char_boundary(TEXT_BYTES_MAX));
         let conflict = watch.conflict.as_ref().map(|conflict| self.conflict_text(conflict, false));
@@ -250,7 +250,7 @@ impl Session {
         if let Some(conflict) = conflict {
             span = span.text("meridian.conflict", conflict);
         }
-        // Messages of errors quote values.
+        // Only the SQLSTATE is exported, since error messages quote values.
         span.end((watch.state != SqlState::SUCCESSFUL_COMPLETION).then(|| watch.state.code().to_owned()));
     }
 
