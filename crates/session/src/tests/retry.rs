@@ -116,3 +116,27 @@ async fn a_handler_catches_a_raised_40001_but_no_conflict() {
     assert_eq!(run_block(&mut session, &guarded("update t set b = 0 where a = 2")).await, "DO\n(T)\n");
     assert_eq!(retries(&world), 1);
 }
+
+#[tokio::test]
+async fn a_retry_keeps_a_set_that_came_before_the_same_sync() {
+    let (world, mut session) = world().await;
+    run_block(&mut session, "set app.b = 1").await;
+    execute(&mut session, "set local app.b = 7", &mut TextSink::default()).await;
+    let sql = "update t set b = current_setting('app.b')::int where a = 1 returning b";
+    assert_eq!(run_prepared(&mut session, sql, failing_commits(&world, 1)).await, "7\nUPDATE 1\n");
+    assert_eq!(retries(&world), 1);
+}
+
+#[tokio::test]
+async fn retries_reuse_the_sequence_values_of_the_first_attempt() {
+    let (world, mut session) = world().await;
+    run_block(&mut session, "create sequence s start 10").await;
+    let sql = "insert into t values (nextval('s'), 0) returning a";
+    assert_eq!(run_prepared(&mut session, sql, failing_commits(&world, 2)).await, "10\nINSERT 0 1\n");
+    session.simple_query(sql, &mut failing_commits(&world, 2)).await.unwrap();
+    run_block(&mut session, &format!("begin; {sql}")).await;
+    assert!(world.kv.wound(session.attempt_id().unwrap()));
+    run_block(&mut session, &format!("{sql}; commit")).await;
+    let out = run_block(&mut session, "select a from t where b = 0 order by a").await;
+    assert_eq!((&*out, retries(&world)), ("[a]\n10\n11\n12\n13\nSELECT 4\n", 5));
+}
