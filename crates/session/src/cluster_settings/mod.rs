@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use meridian_datum::{SqlError, SqlState};
+use meridian_datum::SqlError;
 use meridian_exec::ddl::Pace;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, TXN_BYTES_MAX};
@@ -356,6 +356,7 @@ impl ClusterSettings {
 
 #[cfg(test)]
 mod tests {
+    use meridian_datum::SqlState;
     use meridian_kv_api::MemoryKv;
 
     use super::*;
