@@ -120,12 +120,12 @@ impl Session {
         loop {
             // Point statements read the newest row, and a routine restarts its statements one by one.
             let runs_again = plan.point.is_none() && !is_routine(&plan.planned);
-            let again = runs_again.then(|| (params.clone(), rows.clone()));
+            let again = runs_again.then(|| ((params.clone(), rows.clone()), self.sequences.drawn_count()));
             match (
                 meridian_exec::contained(self.run_unconfirmed(plan, params, rows, describes, sink)).await,
                 again,
             ) {
-                (Err(e), Some(again)) if self.restart_statement(&e) && sink.rewind(start) => {
+                (Err(e), Some((again, drawn))) if self.restart_statement(&e, drawn) && sink.rewind(start) => {
                     (params, rows) = again;
                 }
                 (Err(e), _) => return Err(self.confirm_error(e).await),
@@ -135,8 +135,10 @@ impl Session {
     }
 
     /// See [`Txn::restart_statement`](crate::txn::Txn::restart_statement).
-    pub(crate) fn restart_statement(&self, error: &SqlError) -> bool {
-        self.transaction.as_ref().is_some_and(|t| t.restart_statement(error, &self.locks, &self.sequences))
+    pub(crate) fn restart_statement(&self, error: &SqlError, drawn_before: usize) -> bool {
+        self.transaction
+            .as_ref()
+            .is_some_and(|t| t.restart_statement(error, drawn_before, &self.locks, &self.sequences))
     }
 
     /// At READ COMMITTED the next statement moves the snapshot, so open cursors read their remaining rows first.

@@ -139,12 +139,13 @@ impl TopLevel<'_> {
                     Box::pin(session.materialize_cursors()).await?;
                 }
                 session.check_room(&planned)?;
+                let drawn = session.sequences.drawn_count();
                 loop {
                     session.preserve_cursor_snapshots().await?;
                     // This checks privileges and the access mode.
                     let statement = session.statement(&planned, params.clone())?;
                     match run_statement(statement.drawing_from(&self.statement)).await {
-                        Err(e) if session.restart_statement(&e) => {}
+                        Err(e) if session.restart_statement(&e, drawn) => {}
                         done => return done,
                     }
                 }

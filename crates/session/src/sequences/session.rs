@@ -98,11 +98,17 @@ impl SessionSequences {
         std::mem::take(&mut self.state.lock().drawn)
     }
 
-    /// Reserves the values that the statement has drawn for its next attempt, ahead of those still reserved.
-    pub(crate) fn run_again(&self) {
-        let mut values = self.drawn();
-        values.extend(self.take_reserved());
-        self.begin(values);
+    /// The number of values drawn since [`Self::begin`].
+    pub(crate) fn drawn_count(&self) -> usize {
+        self.state.lock().drawn.len()
+    }
+
+    /// Reserves the drawn values for the next attempt, except the first `kept`, whose statements do not run again.
+    pub(crate) fn run_again(&self, kept: usize) {
+        let State { drawn, reserved, .. } = &mut *self.state.lock();
+        for value in drawn.drain(kept.min(drawn.len())..).rev() {
+            reserved.push_front(value);
+        }
     }
 
     /// Takes the values that are reserved from an earlier attempt.

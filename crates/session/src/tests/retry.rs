@@ -140,3 +140,21 @@ async fn retries_reuse_the_sequence_values_of_the_first_attempt() {
     let out = run_block(&mut session, "select a from t where b = 0 order by a").await;
     assert_eq!((&*out, retries(&world)), ("[a]\n10\n11\n12\n13\nSELECT 4\n", 5));
 }
+
+#[tokio::test]
+async fn a_restarted_statement_does_not_reuse_the_sequence_values_of_earlier_ones() {
+    let (world, mut session) = world().await;
+    let mut older = world.session().await;
+    run_block(&mut session, "create sequence s start 10").await;
+    run_block(&mut session, "set cluster setting isolation.weakest = 'read committed'").await;
+    run_block(&mut session, "set default_transaction_isolation = 'read committed'").await;
+    run_block(&mut older, "begin; update t set b = 3 where a = 2").await;
+    let sql = "do $$ begin raise notice '%', nextval('s'); update t set b = 0 where b > 1; \
+               raise notice '%', nextval('s'); end $$";
+    // Reserves a range, so that the routine waits for nothing but the row.
+    run_block(&mut session, "select nextval('s')").await;
+    let mut routine = Box::pin(run_block(&mut session, sql));
+    assert!(futures::poll!(&mut routine).is_pending(), "the update waits for row 2");
+    run_block(&mut older, "commit").await;
+    assert_eq!(routine.await, "NOTICE: 11\nNOTICE: 12\nDO\n");
+}

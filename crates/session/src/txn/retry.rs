@@ -230,7 +230,7 @@ impl Txn {
 
         self.roll_back_kv().await;
         self.reset();
-        context.sequences.run_again();
+        context.sequences.run_again(0);
         // A replay keeps its advisory locks, because the client has been told that it holds them.
         if restart == Restart::FromScratch {
             context.locks.end_transaction().await;
@@ -294,9 +294,11 @@ impl Txn {
 
     /// Prepares to run only the failed statement again, on a newer snapshot and with the locks that it has taken.
     /// Returns `false` if `error` is no conflict, or the store requires a retry of the whole transaction.
+    /// `drawn_before` counts the sequence values of earlier statements, which must not be handed out again.
     pub(crate) fn restart_statement(
         &self,
         error: &SqlError,
+        drawn_before: usize,
         locks: &SessionLocks,
         sequences: &SessionSequences,
     ) -> bool {
@@ -304,7 +306,7 @@ impl Txn {
         if restarts {
             self.deferred.restart_statement();
             locks.run_again();
-            sequences.run_again();
+            sequences.run_again(drawn_before);
         }
         restarts
     }
