@@ -1,13 +1,14 @@
-//! The catalog as a transaction of the session holds it.
+//! Chooses the catalog version for a transaction's statements.
 //!
 //! ```text
 //!   reads and writes of now   the leased version; its limit bounds what is read and committed
 //!   a block's own changes     a private version
 //!   reads of the past         the version of that moment
 //! ```
-//! A block outlives versions: where a change does not touch what the block has used, its later statements are planned on
-//! the new version. Otherwise its commit is refused, and what can be run again is. A block that reads a snapshot stays with the
-//! version of that moment: what a later one knows of, an index say, may not have been there in full.
+//!
+//! The catalog may change while a block is open. If the change touches nothing that the block has used, later
+//! statements use the new version. Otherwise the commit is a conflict. A read-only block keeps the version of its
+//! snapshot, because a newer index may be incomplete at that timestamp.
 
 use std::sync::Arc;
 
@@ -25,18 +26,18 @@ use smallvec::SmallVec;
 use crate::control::timestamp_text;
 use crate::session::Session;
 
-/// What the statements of one transaction are planned on.
+/// A transaction's hold on a catalog version.
 pub(crate) struct Lease {
     guard: CatalogGuard,
     /// The catalog with the transaction's own changes.
     private: Option<Arc<CatalogSnapshot>>,
-    /// The leased catalog under the privileges of a later version, where the transaction could not move on to that one.
+    /// The leased catalog with the privileges of a newer version to which the transaction could not advance.
     guarded: Option<Guarded>,
-    /// What the plans of its statements depend on.
+    /// The objects on which the transaction's plans depend.
     used: SmallVec<[ObjectId; 4]>,
 }
 
-/// A moment of the past with its catalog.
+/// A past timestamp and the catalog that was valid then.
 #[derive(Clone, Debug)]
 pub(crate) struct Past {
     pub(crate) at: Timestamp,
@@ -49,12 +50,12 @@ pub(crate) struct Past {
 pub(crate) struct Guarded {
     /// The versions of the older catalog and of the present one.
     versions: (u64, u64),
-    /// `None` where the older one has the same.
+    /// `None` if privileges and policies have not changed.
     catalog: Option<Arc<CatalogSnapshot>>,
 }
 
 impl Guarded {
-    /// `known` is taken where it is of the same versions, so that plans on it stay good.
+    /// Reuses `known` if it has the same versions, so that its plans stay valid.
     fn new(
         older: &CatalogSnapshot,
         present: &CatalogSnapshot,
@@ -66,6 +67,38 @@ impl Guarded {
             let catalog = (versions.0 < versions.1).then(|| older.guarded_as(present, why)).flatten();
             Guarded { versions, catalog: catalog.map(Arc::new) }
         })
+    }
+}
+
+/// The catalog for reads of the past.
+#[derive(Default)]
+pub(crate) struct PastCatalog {
+    /// `Some` while the current statement reads the past.
+    pub(crate) current: Option<Past>,
+    /// The catalog of the last such read. Reusing it keeps cached plans valid.
+    last_guarded: Option<Guarded>,
+}
+
+impl PastCatalog {
+    fn enter(&mut self, at: Timestamp, catalog: Arc<CatalogSnapshot>, present: &CatalogSnapshot) {
+        let guarded = Guarded::new(&catalog, present, Outdated::Past, self.last_guarded.take());
+        self.last_guarded = Some(guarded.clone());
+        self.current = Some(Past { at, catalog, guarded });
+    }
+
+    /// Adds to an error about an unknown name that the statement uses a past schema.
+    pub(crate) fn annotate(&self, error: SqlError) -> SqlError {
+        let is_name = matches!(
+            error.state,
+            SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN | SqlState::INVALID_SCHEMA_NAME
+        );
+        match &self.current {
+            Some(past) if is_name && error.detail.is_none() => {
+                let at = timestamp_text(past.at);
+                error.with_detail(format!("The statement reads the past, with the schema of {at}."))
+            }
+            _ => error,
+        }
     }
 }
 
@@ -83,17 +116,17 @@ impl Lease {
         &self.guard
     }
 
-    /// The catalog with what the transaction has changed, if it has.
+    /// The catalog with the transaction's uncommitted changes, if it has any.
     pub(crate) fn private(&self) -> Option<&Arc<CatalogSnapshot>> {
         self.private.as_ref()
     }
 
-    /// The transaction has changed the catalog, or has gone back to a savepoint.
+    /// Replaces the private catalog after a schema change or ROLLBACK TO.
     pub(crate) fn set_private(&mut self, snapshot: Option<Arc<CatalogSnapshot>>) {
         self.private = snapshot;
     }
 
-    /// A statement whose plan depends on these objects runs in the transaction.
+    /// Records the objects that a statement's plan depends on.
     pub(crate) fn note_used(&mut self, uses: &[ObjectId]) {
         for id in uses {
             if !self.used.contains(id) {
@@ -104,7 +137,8 @@ impl Lease {
 }
 
 impl Session {
-    /// Holds the catalog for the open transaction, or a newer one for its next statement.
+    /// Leases the catalog for the open transaction. Before later statements, advances the lease to a newer version if
+    /// possible.
     pub(crate) async fn lease(&mut self) -> Result<(), SqlError> {
         self.time_transaction();
         let Some(t) = &mut self.transaction else { return Ok(()) };
@@ -121,7 +155,7 @@ impl Session {
             {
                 let fits = snapshot.is_none_or(|at| newer.valid_from() <= at);
                 let mover = t.kv.as_ref().filter(|_| !fits && !t.kv_read_only);
-                // A snapshot of which all still holds may be one of the present as well.
+                // If the rows read so far are unchanged, the snapshot can move to the present.
                 if fits || matches!(mover, Some(kv) if kv.refresh().await.unwrap_or(false)) {
                     lease.guard = newer;
                 }
@@ -134,11 +168,10 @@ impl Session {
                     Outdated::Transaction,
                     lease.guarded.take(),
                 ));
-                self.follow_roles(present.shared_roles());
+                self.identity.follow_roles(present.shared_roles(), &self.settings);
             } else {
                 lease.guarded = None;
-                let roles = lease.guard.snapshot().shared_roles().clone();
-                self.follow_roles(&roles);
+                self.identity.follow_roles(lease.guard.snapshot().shared_roles(), &self.settings);
             }
             return Ok(());
         }
@@ -146,68 +179,61 @@ impl Session {
             Ok(Some(guard)) => guard,
             _ => Box::pin(self.cancel.guard(catalog.acquire())).await?.map_err(sql_error)?,
         };
-        let changed =
-            Some(guard.snapshot().shared_roles()).filter(|roles| !Arc::ptr_eq(roles, &self.roles)).cloned();
+        self.identity.follow_roles(guard.snapshot().shared_roles(), &self.settings);
         t.lease = Some(Lease::new(guard));
-        changed.iter().for_each(|roles| self.follow_roles(roles));
         Ok(())
     }
 
-    /// Makes the catalog of its moment ready for a statement that reads the past.
-    pub(crate) async fn look_back(&mut self, parsed: &ParsedStatement) -> Result<(), SqlError> {
+    /// Loads the historical catalog if the statement reads the past, by AS OF SYSTEM TIME or by the session's
+    /// staleness.
+    pub(crate) async fn load_past_catalog(&mut self, parsed: &ParsedStatement) -> Result<(), SqlError> {
         if parsed.is_about_backups() {
-            self.past = None;
+            self.past.current = None;
             return Ok(());
         }
         let begun = self.transaction.as_ref().filter(|t| t.kv.is_some() && !t.kv_is_spent);
-        if let (Some(t), Some(past)) = (begun, &self.past) {
-            // The transaction reads at one moment, which its first statement has chosen.
+        if let (Some(t), Some(past)) = (begun, &self.past.current) {
+            // The first statement has fixed the timestamp of the whole transaction.
             if t.kv_read_only
                 && t.kv.as_ref().is_some_and(|kv| kv.read_timestamp().is_none_or(|r| r == past.at))
             {
-                self.enter_past(past.at, past.catalog.clone());
+                self.past.enter(past.at, past.catalog.clone(), &self.shared.catalog.latest());
                 return Ok(());
             }
         }
-        self.past = None;
+        self.past.current = None;
         let of_block = self.transaction.as_ref().and_then(|t| t.modes.as_of);
-        let said = if parsed.has_as_of() { parsed.as_of(&self.eval_context())? } else { None };
-        let moment = match said.or(of_block) {
+        let requested = if parsed.has_as_of() { parsed.as_of(&self.eval_context())? } else { None };
+        let moment = match requested.or(of_block) {
             Some(AsOf::At(at)) => at,
             Some(AsOf::Ago(nanos)) => {
                 let now = self.shared.kv.now().map_err(sql_error)?;
                 now.earliest().saturating_sub(Duration::from_nanos(nanos))
             }
-            None => match self.stale_moment(parsed)? {
+            None => match self.stale_timestamp(parsed)? {
                 Some(at) => at,
                 None => return Ok(()),
             },
         };
         let catalog = Box::pin(self.cancel.guard(self.shared.catalog.at(moment))).await?;
         let catalog = catalog.map_err(|e| e.into_sql(sql_error))?;
-        self.enter_past(moment, catalog);
+        self.past.enter(moment, catalog, &self.shared.catalog.latest());
         Ok(())
     }
 
-    fn enter_past(&mut self, at: Timestamp, catalog: Arc<CatalogSnapshot>) {
-        let guarded =
-            Guarded::new(&catalog, &self.shared.catalog.latest(), Outdated::Past, self.last_guarded.take());
-        self.last_guarded = Some(guarded.clone());
-        self.past = Some(Past { at, catalog, guarded });
-    }
-
-    /// Whether statements are planned on an older catalog under newer privileges, which no other session has.
+    /// `true` if planning uses an older catalog with newer privileges. Such a catalog is private to the session.
     pub(crate) fn is_guarded(&self) -> bool {
         let of_lease = || self.transaction.as_ref()?.lease.as_ref()?.guarded.as_ref();
         self.past
+            .current
             .as_ref()
             .map(|past| &past.guarded)
             .or_else(of_lease)
             .is_some_and(|guarded| guarded.catalog.is_some())
     }
 
-    /// The moment that the session's staleness names, for a query of a transaction that only reads.
-    fn stale_moment(&self, parsed: &ParsedStatement) -> Result<Option<Timestamp>, SqlError> {
+    /// The timestamp that an exact `read_staleness` gives a query in a read-only transaction.
+    fn stale_timestamp(&self, parsed: &ParsedStatement) -> Result<Option<Timestamp>, SqlError> {
         let staleness = self.settings.lock().effective().staleness;
         let may_write = self.transaction.as_ref().is_some_and(|t| t.may_write() && !t.modes.read_only);
         if staleness == Default::default() || may_write || !parsed.is_query() {
@@ -220,14 +246,14 @@ impl Session {
         })
     }
 
-    /// The catalog that a statement is planned on at this moment. Outside a transaction it may be a little old; what
-    /// runs is planned on what its transaction has leased.
+    /// The catalog for planning. Outside a transaction it may be slightly stale, so execution checks the plan against
+    /// its lease.
     pub(crate) fn snapshot(&self) -> Arc<CatalogSnapshot> {
-        if let Some(past) = &self.past {
+        if let Some(past) = &self.past.current {
             return past.guarded.catalog.as_ref().unwrap_or(&past.catalog).clone();
         }
         match self.transaction.as_ref().and_then(|t| t.lease.as_ref()) {
-            // It has them already.
+            // A private catalog already includes the temporary objects.
             Some(Lease { private: Some(private), .. }) => private.clone(),
             Some(lease) => {
                 let guarded = lease.guarded.as_ref().and_then(|guarded| guarded.catalog.as_ref());
@@ -237,24 +263,11 @@ impl Session {
         }
     }
 
-    /// Says in an error about a name that the schema is one of the past, which may not have had it.
-    pub(crate) fn of_its_time(&self, error: SqlError) -> SqlError {
-        let is_name = matches!(
-            error.state,
-            SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN | SqlState::INVALID_SCHEMA_NAME
-        );
-        match &self.past {
-            Some(past) if is_name && error.detail.is_none() => {
-                let at = timestamp_text(past.at);
-                error.with_detail(format!("The statement reads the past, with the schema of {at}."))
-            }
-            _ => error,
-        }
-    }
-
-    /// Refuses rows that were read at a timestamp for which they were not planned. Nothing of them has been sent.
+    /// Returns a conflict if the read timestamp lies beyond the validity of the plan's catalog. Called before any row
+    /// is sent.
     pub(crate) fn check_read(&self) -> Result<(), SqlError> {
-        let Some(t) = self.transaction.as_ref().filter(|t| t.kv_read_only && self.past.is_none()) else {
+        let Some(t) = self.transaction.as_ref().filter(|t| t.kv_read_only && self.past.current.is_none())
+        else {
             return Ok(());
         };
         let (Some(lease), Some(at)) = (&t.lease, t.kv.as_ref().and_then(|kv| kv.read_timestamp())) else {
@@ -266,9 +279,9 @@ impl Session {
         Err(outdated_plan())
     }
 
-    /// Commits the store's read-write transaction within the bounds of what it was planned on.
+    /// Commits the store's read-write transaction at a timestamp at which its catalog version is valid.
     pub(crate) async fn commit_planned(&mut self, kv: &dyn KvTxn) -> Result<Option<Timestamp>, SqlError> {
-        // Nothing takes effect under a lock that somebody else may have by then.
+        // The commit must precede the expiry of the session's advisory locks.
         if let Some(until) = self.locks.bound()? {
             kv.limit_commit_timestamp(until);
         }
@@ -285,9 +298,9 @@ impl Session {
         if let Some(change) = t.changed_catalog {
             t.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
             let services = self.ddl_services();
-            return services.commit_block(kv, change, &lease.guard, &lease.used, t.attempts).await;
+            return services.commit_block(kv, change, &lease.guard, &lease.used, t.retries()).await;
         }
-        // What takes long comes before the permit, which lasts no longer than the schema lease.
+        // Large writes are sent first, because the permit expires with the schema lease.
         self.cancel.guard(kv.send_ahead()).await?.map_err(sql_error)?;
         let permit = self.cancel.guard(self.shared.catalog.commit_permit(&lease.guard, &lease.used)).await?;
         let permit = permit.map_err(sql_error)?.ok_or_else(outdated_plan)?;

@@ -1,4 +1,4 @@
-//! Statements that the session carries out itself.
+//! Session commands, which need no executor: transaction control, SET, SHOW, DISCARD and others.
 
 mod prepared;
 mod savepoints;
@@ -12,11 +12,9 @@ use meridian_kv_api::{LockWait, Locking, Newer, ReadLock};
 use meridian_plan::session::{Discard, Listening, SessionStatement, TransactionModes};
 use meridian_types::Timestamp;
 
-pub(crate) use prepared::{duplicate_statement, unknown_statement};
-
 use crate::api::{CommandTag, Flow, ResultSink, RowDescription, Severity};
-use crate::modes::{Modes, isolation_name, isolation_of};
 use crate::session::Session;
+use crate::txn::modes::{Modes, isolation_name, isolation_of};
 
 fn no_transaction() -> SqlError {
     SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress")
@@ -50,7 +48,7 @@ pub(crate) fn timestamp_text(t: Timestamp) -> String {
 }
 
 impl Session {
-    /// Carries a statement out.
+    /// Runs a session command and sends its tag.
     pub(crate) async fn run_control(
         &mut self,
         (statement, params): (&SessionStatement, Vec<Datum>),
@@ -58,7 +56,7 @@ impl Session {
         rows: Option<&Arc<RowDescription>>,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        self.take_up_read_only();
+        self.adopt_read_only();
         let tag = match statement {
             SessionStatement::Empty => {
                 sink.empty_query();
@@ -130,7 +128,7 @@ impl Session {
             }
             SessionStatement::Reset(name) => self.reset(name.as_deref())?,
             SessionStatement::Prepare { name, types, statement } => {
-                self.prepare(name, types.clone(), statement.clone())?
+                self.prepare(name, types, statement.clone())?
             }
             SessionStatement::Deallocate(name) => self.deallocate(name.as_deref())?,
             SessionStatement::Discard(what) => {
@@ -147,13 +145,13 @@ impl Session {
             SessionStatement::Maintenance { command, analyze, tables, columns } => {
                 if *analyze {
                     let lease = self.transaction.as_ref().and_then(|t| t.lease.as_ref());
-                    // Statistics would wait for the end of a transaction that has changed the catalog.
+                    // Writing statistics would wait for this transaction if it has changed the catalog.
                     let has_changed = lease.is_some_and(|l| l.private().is_some());
                     let is_there = |table: &TableRef| {
                         !has_changed && lease.is_none_or(|l| l.committed().table(table.id).is_some())
                     };
                     let (there, new): (Vec<_>, Vec<_>) = tables.iter().cloned().partition(is_there);
-                    // What this transaction has made is looked at when others see it.
+                    // These tables are analyzed in the background instead.
                     new.iter().for_each(|table| self.shared.written.ask(table.id));
                     if let Some(catalog) = lease.and_then(|l| l.private()).filter(|_| tables.is_empty()) {
                         catalog.tables().for_each(|table| self.shared.written.ask(table.id));
@@ -190,7 +188,7 @@ impl Session {
         Ok(Flow::Done)
     }
 
-    /// What the open transaction does when it commits.
+    /// The work that the open transaction has deferred to its commit.
     fn deferred(&self) -> &Deferred {
         let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
         &t.deferred
@@ -225,12 +223,12 @@ impl Session {
         let lower = name.to_ascii_lowercase();
         Ok(match lower.as_str() {
             "commit_timestamp" | "spanner.commit_timestamp" => {
-                self.commit_timestamp.map_or_else(String::new, timestamp_text)
+                self.last_timestamps.commit.map_or_else(String::new, timestamp_text)
             }
             "read_timestamp" | "spanner.read_timestamp" => {
                 let open =
                     self.transaction.as_ref().and_then(|t| t.kv.as_ref()).and_then(|kv| kv.read_timestamp());
-                open.or(self.read_timestamp).map_or_else(String::new, timestamp_text)
+                open.or(self.last_timestamps.read).map_or_else(String::new, timestamp_text)
             }
             _ => self.settings.lock().show(name)?.1.to_string(),
         })
@@ -245,7 +243,7 @@ impl Session {
         if t.is_explicit {
             let e =
                 SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, "there is already a transaction in progress");
-            // What it says of the modes is for the block that there is.
+            // A nested BEGIN still applies its modes to the open block.
             t.check_modes(modes)?;
             t.modes.apply(modes);
             self.note_modes();
@@ -253,7 +251,7 @@ impl Session {
             return Ok(modes.tag());
         }
         t.check_modes(modes)?;
-        // A snapshot that was taken for one statement alone does not serve a block.
+        // A block cannot continue on a snapshot that was taken for one statement.
         if t.kv_read_only && t.kv_is_spent {
             t.kv = None;
         }
@@ -281,7 +279,7 @@ impl Session {
             "ROLLBACK"
         } else {
             if let Err(e) = self.commit_journaled(sink).await {
-                // An implicit transaction's owner may run it again, and must find its id.
+                // An implicit transaction stays open, because the caller may restart it from scratch.
                 if explicit {
                     self.roll_back().await;
                 }
@@ -315,7 +313,7 @@ impl Session {
         Ok("ROLLBACK")
     }
 
-    /// AND CHAIN: a block with the modes of the one before.
+    /// AND CHAIN: begins a block with the modes of the previous one.
     fn chain(&mut self, modes: Modes) {
         self.begin(true);
         let t = self.transaction.as_mut().expect("just begun");
@@ -373,7 +371,7 @@ impl Session {
         match name.to_ascii_lowercase().as_str() {
             "transaction_isolation" => {
                 let level = value.unwrap_or("serializable").to_ascii_lowercase();
-                // The setting knows which values there are.
+                // A trial assignment validates the value.
                 let mark = self.settings.lock().mark();
                 let mut settings = self.settings.lock();
                 let checked = settings.set(name, Some(&level), true);
@@ -422,7 +420,7 @@ impl Session {
             Discard::All => {
                 self.sequences.discard();
                 self.portals.clear();
-                self.statements.clear();
+                self.statements.by_name.clear();
                 self.note_prepared();
                 self.plans.clear();
                 self.discard_temporary();
@@ -442,7 +440,7 @@ impl Session {
             Discard::Temp => {
                 let in_block = self.transaction.as_ref().is_some_and(|t| t.is_explicit);
                 match self.temporary.as_mut().filter(|_| in_block) {
-                    // ROLLBACK brings them back.
+                    // The rows are kept, so that ROLLBACK can restore the tables.
                     Some(temporary) => temporary.restore(None),
                     None => self.discard_temporary(),
                 }

@@ -1,22 +1,24 @@
-//! COPY FROM STDIN as the session sees it: data between the statement and its completion.
+//! COPY FROM STDIN, from the first CopyData to CopyDone or CopyFail.
 //!
-//! What the client sends is kept (`copied`) while the transaction can be run again. When the copy meets a conflict, what
-//! came before it in its transaction is run again, and the data fed again; when it has ended, it is a step of the journal.
-//! Rows are parsed and written in the same order however the data is cut, so that the same data meets the same error.
+//! The session keeps the client's data while the transaction can be retried. After a conflict it replays the journal
+//! and feeds the data again. A finished COPY becomes a step of the journal. Rows are processed in the same order
+//! however the data is split, so the same data meets the same error.
 
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::copy::CopyIn;
 use meridian_exec::is_retry;
 
 use crate::api::{CommandTag, Flow, ResultSink};
-use crate::copied::Copied;
-use crate::digest::Digesting;
-use crate::journal::{Action, Call, Ending, Lost, Seed, Step};
+use crate::rerun::Work;
 use crate::session::Session;
+use crate::txn::copied::Copied;
+use crate::txn::digest::Digesting;
+use crate::txn::journal::{Action, Call, Ending, Lost, Step};
+use crate::volatile::Seed;
 
-/// A copy under way, as it would be made again.
+/// The statement and data of a running COPY, kept for a retry.
 pub(crate) struct KeptCopy {
-    call: Call,
+    pub(crate) call: Call,
     seed: Seed,
     data: Copied,
     /// How many bytes may be kept.
@@ -28,7 +30,7 @@ fn not_copying() -> SqlError {
 }
 
 impl Session {
-    /// A COPY has begun that is a step of the journal.
+    /// Starts keeping the data of the COPY that has just begun.
     pub(crate) fn keep_copy(&mut self, call: Call, seed: Seed) {
         let data = Copied::new(self.shared.copied.clone());
         let limit = self.settings.lock().effective().copy_retry_limit;
@@ -37,21 +39,22 @@ impl Session {
         self.copy.as_mut().expect("COPY has begun").kept = Some(KeptCopy { call, seed, data, limit });
     }
 
-    /// CopyData.
+    /// Handles CopyData.
     ///
     /// # Errors
-    /// What the rows fail with. In a simple query the edge then sends the error and ReadyForQuery, and drops the rest of
-    /// the data; in the extended protocol it skips to Sync.
+    /// An invalid row or a failed write. In a simple query the caller then sends ReadyForQuery and drops the remaining
+    /// data. In the extended protocol it skips to Sync.
     pub async fn copy_data(&mut self, data: &[u8], sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         self.keep_data(data);
         let Some(copy) = &mut self.copy else { return Err(not_copying()) };
         let mut result = copy.input.feed(data).await;
         if let Err(e) = result {
-            result = Err(self.confirmed(e).await);
+            result = Err(self.confirm_error(e).await);
         }
-        if result.as_ref().is_err_and(is_retry) {
-            result = Box::pin(self.go_on_after_conflict(result, sink)).await;
-        }
+        let result = match result {
+            Err(e) if is_retry(&e) => Box::pin(self.retry_copy_data(e, sink)).await,
+            result => result,
+        };
         if let Err(e) = &result {
             let kept = self.copy.as_mut().and_then(|copy| copy.kept.take());
             self.note_copy(kept, Err(e), sink);
@@ -62,7 +65,7 @@ impl Session {
         result
     }
 
-    /// Keeps a piece, or gives up keeping.
+    /// Keeps the data for a retry. Beyond the limit, gives up the journal.
     fn keep_data(&mut self, data: &[u8]) {
         let Some(copy) = &mut self.copy else { return };
         let Some(kept) = &mut copy.kept else { return };
@@ -72,76 +75,50 @@ impl Session {
         }
     }
 
-    /// The copy under way met a conflict: it is made again with what has come so far.
-    async fn go_on_after_conflict(
+    /// Retries the transaction after a CopyData message has met `conflict`.
+    async fn retry_copy_data(
         &mut self,
-        result: Result<(), SqlError>,
+        conflict: SqlError,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
         let mut copy = self.copy.take().expect("COPY is under way");
-        let result = match (result, &copy.kept) {
-            (Err(conflict), Some(kept)) => self.copy_again(conflict, kept, sink).await,
-            (result, _) => return self.explain(result),
-        };
-        // Even when it fails: what it had copied is the step that failed.
-        let result = result.map(|input| copy.input = input);
+        let Some(kept) = &copy.kept else { return self.explain(Err(conflict)) };
+        let result = self.retry(conflict, Work::CopyData { kept, input: &mut copy.input }, None, sink).await;
+        // After an error too: the kept data then becomes a failed step.
         self.copy = Some(copy);
-        result
+        result.map(drop)
     }
 
-    /// The end of a copy, which is made again where it met a conflict.
-    async fn finish_copy(
-        &mut self,
-        mut finished: Result<u64, SqlError>,
-        kept: &KeptCopy,
-        sink: &mut dyn ResultSink,
-    ) -> Result<u64, SqlError> {
-        loop {
-            match finished {
-                Err(e) if is_retry(&e) => {
-                    let input = self.copy_again(e, kept, sink).await?;
-                    finished = input.finish().await;
-                    if let Err(e) = finished {
-                        finished = Err(self.confirmed(e).await);
-                    }
-                }
-                other => return other,
-            }
+    /// Writes the last rows, and returns the number of all rows.
+    pub(crate) async fn finish_copy(&mut self, input: CopyIn) -> Result<u64, SqlError> {
+        match input.finish().await {
+            Err(e) => Err(self.confirm_error(e).await),
+            rows => rows,
         }
     }
 
-    /// Runs the transaction again, and the copy under way up to where it was.
-    async fn copy_again(
+    /// Brings the running COPY back to where it was, in a restarted transaction.
+    pub(crate) async fn resume_copy(
         &mut self,
-        mut conflict: SqlError,
         kept: &KeptCopy,
         sink: &mut dyn ResultSink,
     ) -> Result<CopyIn, SqlError> {
-        loop {
-            kept.call.plan.note_retry();
-            self.run_block_again(conflict, sink).await?;
-            match self.copy_in_again(&kept.call, kept.seed, &kept.data, sink).await {
-                Ok(input) => return Ok(input),
-                Err(e) => match self.confirmed(e).await {
-                    e if is_retry(&e) => conflict = e,
-                    e => return Err(e),
-                },
-            }
+        match self.replay_copy(&kept.call, kept.seed, &kept.data, sink).await {
+            Err(e) => Err(self.confirm_error(e).await),
+            input => input,
         }
     }
 
-    /// Begins a copy that was begun before, and feeds it what was kept. The client is not asked for data again.
-    pub(crate) async fn copy_in_again(
+    /// Starts a recorded COPY again and feeds it the kept data. The client gets no second CopyInResponse.
+    pub(crate) async fn replay_copy(
         &mut self,
         call: &Call,
         seed: Seed,
         data: &Copied,
         sink: &mut dyn ResultSink,
     ) -> Result<CopyIn, SqlError> {
-        let plan = self.refresh(&call.plan)?;
-        let call = Call { plan, ..call.clone() };
-        let mut dropped = Digesting::rehearsing(sink);
-        let begun = self.run_call(&call, seed, &mut dropped).await;
+        let mut dropped = Digesting::discarding(sink);
+        let begun = self.replay_call(call, seed, &mut dropped).await;
         dropped.finish(&begun);
         begun?;
         let mut input = self.copy.take().expect("COPY has begun").input;
@@ -151,20 +128,19 @@ impl Session {
         Ok(input)
     }
 
-    /// CopyDone: completes the COPY and goes on with the query string.
+    /// Handles CopyDone: completes the COPY and continues the query string.
     ///
     /// # Errors
-    /// What the last rows or the following statements fail with.
+    /// An error of the last rows or of a following statement.
     pub async fn copy_done(&mut self, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let Some(copy) = self.copy.take() else { return Err(not_copying()) };
         let (kept, rest, is_simple) = (copy.kept, copy.rest, copy.is_simple);
-        let mut finished = copy.input.finish().await;
-        if let Err(e) = finished {
-            finished = Err(self.confirmed(e).await);
-        }
-        let result = match &kept {
-            Some(kept) => Box::pin(self.finish_copy(finished, kept, sink)).await,
-            None => self.explain(finished),
+        let result = match (self.finish_copy(copy.input).await, &kept) {
+            (Err(e), Some(kept)) if is_retry(&e) => {
+                let mut rows = 0;
+                self.retry(e, Work::CopyDone { kept, rows: &mut rows }, None, sink).await.map(|_| rows)
+            }
+            (result, _) => self.explain(result),
         };
         self.note_copy(kept, result.as_ref().copied(), sink);
         let result = match result {
@@ -182,7 +158,7 @@ impl Session {
         result
     }
 
-    /// A copy has ended: tells the client how many rows it was, and the journal how it came about.
+    /// Ends a COPY: sends its tag if it succeeded, and records it in the journal.
     fn note_copy(
         &mut self,
         kept: Option<KeptCopy>,
@@ -195,7 +171,7 @@ impl Session {
         }
         let result = result.map_err(Clone::clone);
         let answer = recording.finish(&result);
-        // A conflict is what running it again is for; it is no ending to be met again.
+        // A conflict is not an answer that a replay should repeat.
         if let Some(KeptCopy { call, seed, data, .. }) =
             kept.filter(|_| !result.as_ref().is_err_and(is_retry))
         {
@@ -210,10 +186,10 @@ impl Session {
         }
     }
 
-    /// CopyFail: always an error.
+    /// Handles CopyFail.
     ///
     /// # Errors
-    /// 57014 with the client's words.
+    /// Always 57014, with the client's message.
     pub async fn copy_fail(&mut self, message: &str, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let error = SqlError::new(SqlState::QUERY_CANCELED, format!("COPY from stdin failed: {message}"));
         let mut kept = None;

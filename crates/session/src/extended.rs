@@ -8,55 +8,18 @@ use meridian_datum::{
 use meridian_exec::is_retry;
 use meridian_plan::planned::CommandTag as Tag;
 use meridian_plan::{ParsedStatement, StatementPlan};
-use parking_lot::Mutex;
 
 use crate::api::{BindParams, CommandTag, Flow, Format, ResultSink, RowDescription, StatementDescription};
-use crate::block::in_failed_transaction;
 use crate::cache::CachedPlan;
-use crate::control::{duplicate_statement, unknown_statement};
 use crate::cursor::source_of;
 use crate::execute::command_tag;
-use crate::pipeline::Replay;
 use crate::portal::{Portal, PortalState, Running};
+use crate::rerun::Work;
 use crate::session::Session;
-
-/// A prepared statement.
-pub(crate) struct Prepared {
-    text: Arc<str>,
-    /// `None` for an empty query string.
-    pub(crate) parsed: Option<Arc<ParsedStatement>>,
-    /// Types as the client declared them; unknown ones are inferred.
-    declared: Vec<DataType>,
-    /// The latest plan.
-    pub(crate) plan: Mutex<Arc<CachedPlan>>,
-    /// Made by PREPARE rather than by Parse.
-    pub(crate) from_sql: bool,
-    /// When, in microseconds of the PostgreSQL epoch.
-    pub(crate) created: i64,
-}
-
-impl Prepared {
-    pub(crate) fn new(
-        text: Arc<str>,
-        parsed: Option<Arc<ParsedStatement>>,
-        declared: Vec<DataType>,
-        plan: Arc<CachedPlan>,
-        from_sql: bool,
-        created: i64,
-    ) -> Self {
-        Prepared { text, parsed, declared, plan: Mutex::new(plan), from_sql, created }
-    }
-
-    /// Whether its names are looked for when it runs, as those of schema changes are.
-    fn is_late(&self) -> bool {
-        self.plan.lock().is_late
-    }
-
-    /// Its text, for `pg_prepared_statements`.
-    pub(crate) fn text(&self) -> &Arc<str> {
-        &self.text
-    }
-}
+use crate::statements::{Prepared, duplicate_statement};
+use crate::step_kind::restarts_alone;
+use crate::txn::in_failed_transaction;
+use crate::txn::journal::{Call, LoneStep};
 
 fn cannot_insert_several() -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "cannot insert multiple commands into a prepared statement")
@@ -77,10 +40,10 @@ pub(crate) fn unknown_portal(name: &str) -> SqlError {
 }
 
 impl Session {
-    /// Parse. Types of 0 or beyond the list are inferred.
+    /// Handles Parse. Parameter types that are 0 or missing are inferred.
     ///
     /// # Errors
-    /// What parsing and planning find; 42P05 for a name in use.
+    /// Errors of parsing and planning; 42P05 for a name in use.
     pub async fn parse(&mut self, name: &str, sql: &str, param_oids: &[u32]) -> Result<(), SqlError> {
         let text = self.watch_parse(sql);
         self.begin_statement(text.clone());
@@ -93,8 +56,8 @@ impl Session {
 
     async fn parse_inner(&mut self, name: &str, text: Arc<str>, param_oids: &[u32]) -> Result<(), SqlError> {
         if name.is_empty() {
-            self.statements.remove("");
-        } else if self.statements.contains_key(name) {
+            self.statements.by_name.remove("");
+        } else if self.statements.by_name.contains_key(name) {
             return Err(duplicate_statement(name));
         } else {
             self.check_held()?;
@@ -115,35 +78,32 @@ impl Session {
                         (Some(parsed), plan)
                     }
                     Some(parsed) => {
-                        self.look_back(&parsed).await?;
+                        self.load_past_catalog(&parsed).await?;
                         let plan = self.plan(&parsed, &declared).map_err(|e| self.unless_failed(e))?;
-                        let plan = self.keep(&text, &declared, &parsed, plan);
+                        let plan = self.cache_plan(&text, &declared, &parsed, plan);
                         (Some(parsed), plan)
                     }
                 }
             }
         };
         self.check_failed(&plan.planned)?;
-        let prepared = Prepared::new(text, parsed, declared, plan, false, self.now());
-        self.statements.insert(name.to_owned(), Arc::new(prepared));
+        let prepared = Prepared::new(text, parsed, plan, false, self.now());
+        self.statements.by_name.insert(name.to_owned(), Arc::new(prepared));
         if !name.is_empty() {
             self.note_prepared();
         }
         Ok(())
     }
 
-    /// One that becomes a job has a result, which its plan tells.
+    /// `true` if planning waits until Execute. A deferred schema change is planned at once, because Describe must
+    /// report its `job_id` column.
     fn is_planned_late(&self, parsed: &ParsedStatement) -> bool {
         parsed.is_planned_late()
             && !parsed.is_scheduled()
             && !self.settings.lock().effective().defers_schema_changes
     }
 
-    pub(crate) fn find_statement(&self, name: &str) -> Result<Arc<Prepared>, SqlError> {
-        self.statements.get(name).cloned().ok_or_else(|| unknown_statement(name))
-    }
-
-    /// The plan of a prepared statement, made anew where the catalog has changed.
+    /// The plan of a prepared statement, replaced if it is outdated.
     pub(crate) fn current_plan(&self, prepared: &Prepared) -> Result<Arc<CachedPlan>, SqlError> {
         let mut plan = prepared.plan.lock();
         if self.is_current(&plan) || self.is_failed() {
@@ -159,7 +119,7 @@ impl Session {
     /// # Errors
     /// 26000 for an unknown name.
     pub fn describe_statement(&mut self, name: &str) -> Result<StatementDescription, SqlError> {
-        let prepared = self.find_statement(name)?;
+        let prepared = self.statements.find(name)?;
         let plan = prepared.plan.lock().clone();
         Ok(StatementDescription {
             parameters: plan.planned.param_types.clone().into(),
@@ -167,10 +127,10 @@ impl Session {
         })
     }
 
-    /// Bind.
+    /// Handles Bind.
     ///
     /// # Errors
-    /// 26000 for an unknown statement, 42P03 for a portal in use, and what is wrong with the values.
+    /// 26000 for an unknown statement, 42P03 for a portal in use, or an invalid parameter value.
     pub async fn bind(
         &mut self,
         portal: &str,
@@ -184,13 +144,13 @@ impl Session {
         self.end_message(result).await
     }
 
-    /// The plan that a statement has, where Bind can go on with it whether or not the catalog is leased: outside of a transaction
-    /// Execute takes the lease, and looks at the plan again. Values that name objects need the catalog now.
+    /// The existing plan, if Bind can use it without a schema lease. Outside a transaction, Execute takes the lease and
+    /// checks the plan again. Parameters such as `regclass` need the catalog at Bind.
     fn plan_without_lease(&mut self, prepared: &Prepared) -> Option<Arc<CachedPlan>> {
         if self.transaction.is_some() {
             return None;
         }
-        self.past = None;
+        self.past.current = None;
         let plan = prepared.plan.lock().clone();
         (self.is_current(&plan) && !plan.planned.param_types.iter().any(DataType::is_oid_like))
             .then_some(plan)
@@ -202,7 +162,7 @@ impl Session {
         statement: &str,
         bind: BindParams<'_>,
     ) -> Result<(), SqlError> {
-        let prepared = self.find_statement(statement)?;
+        let prepared = self.statements.find(statement)?;
         let known = self.plan_without_lease(&prepared);
         if known.is_none() {
             self.fresh_catalog().await?;
@@ -211,18 +171,18 @@ impl Session {
             self.portals.remove("");
         } else if self.portals.get(portal).is_some() {
             return Err(duplicate_portal(portal));
-        } else if !Session::ends_failure(&prepared.plan.lock().planned) {
+        } else if !Session::runs_in_failed_block(&prepared.plan.lock().planned) {
             self.check_held()?;
         }
         if self.transaction.as_ref().is_some_and(|t| t.is_failed)
-            && !Session::ends_failure(&prepared.plan.lock().planned)
+            && !Session::runs_in_failed_block(&prepared.plan.lock().planned)
         {
             return Err(in_failed_transaction());
         }
         if let Some(parsed) = &prepared.parsed {
-            self.look_back(parsed).await?;
+            self.load_past_catalog(parsed).await?;
         }
-        let plan = match known.filter(|_| self.past.is_none()) {
+        let plan = match known.filter(|_| self.past.current.is_none()) {
             Some(plan) => plan,
             None if prepared.is_late() => prepared.plan.lock().clone(),
             None => self.current_plan(&prepared)?,
@@ -287,7 +247,7 @@ impl Session {
         Ok(out)
     }
 
-    /// A parameter that came as text. Names of objects are looked up in the catalog.
+    /// Decodes a text parameter. Object names are looked up in the catalog.
     fn text_param(&self, eval: &EvalContext, text: &str, ty: &DataType) -> Result<Datum, SqlError> {
         let is_name = ty.is_oid_like() && *ty != DataType::Oid;
         if !is_name {
@@ -307,29 +267,29 @@ impl Session {
         self.portals.get(name).map(|p| p.rows.clone()).ok_or_else(|| unknown_portal(name))
     }
 
-    /// Close of a statement; an unknown name is no error. Portals made from it stay, as in PostgreSQL, whatever its manual
-    /// says of the message.
+    /// Closes a statement; an unknown name is not an error. Its portals stay open. PostgreSQL does the same, although
+    /// its manual says otherwise.
     pub fn close_statement(&mut self, name: &str) {
-        if self.statements.remove(name).is_some() && !name.is_empty() {
+        if self.statements.by_name.remove(name).is_some() && !name.is_empty() {
             self.note_prepared();
         }
     }
 
-    /// Close of a portal; an unknown name is no error.
+    /// Closes a portal; an unknown name is not an error.
     pub fn close_portal(&mut self, name: &str) {
         self.portals.remove(name);
     }
 
-    /// Whether the client has sent Sync behind the next Execute already. Where it has not, more may come that belongs to the same
+    /// Tells the session whether Sync has already arrived after the next Execute. If not, more statements may join the
     /// transaction.
     pub fn expect_sync(&mut self, follows: bool) {
         self.sync_follows = follows;
     }
 
-    /// Execute. `max_rows` of 0 is no limit.
+    /// Handles Execute. A `max_rows` of 0 means no limit.
     ///
     /// # Errors
-    /// What the statement fails with.
+    /// The statement's error.
     pub async fn execute(
         &mut self,
         portal: &str,
@@ -350,21 +310,22 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
         let Some(mut portal) = self.portals.remove(name) else {
-            // The failed block may have had it.
+            // The block's failure may have closed the portal.
             return Err(if self.is_failed() { in_failed_transaction() } else { unknown_portal(name) });
         };
-        self.watch_execute(&portal.prepared.text);
-        self.begin_statement(portal.prepared.text.clone());
-        if !matches!(portal.state, PortalState::New) && self.is_failed() && !portal.outlives() {
+        self.watch_execute(portal.prepared.text());
+        self.begin_statement(portal.prepared.text().clone());
+        if !matches!(portal.state, PortalState::New) && self.is_failed() && !portal.is_held_over() {
             self.portals.insert(name, portal);
             return Err(in_failed_transaction());
         }
         if let PortalState::New = portal.state {
             if self.transaction.is_none() {
                 self.begin(false);
-                self.replay = None;
+            } else {
+                self.begin_pipeline(sink);
+                self.keep_leading_settings();
             }
-            self.begin_pipeline(sink);
             self.lease().await?;
             let has_more = !self.sync_follows;
             let t = self.transaction.as_mut().expect("the transaction is open");
@@ -373,7 +334,7 @@ impl Session {
                 if !t.is_failed {
                     t.check_alone(parsed)?;
                 }
-                self.look_back(parsed).await?;
+                self.load_past_catalog(parsed).await?;
             }
             portal.plan = self.plan_for(self.current_plan(&portal.prepared)?, &portal.params)?;
             let can_suspend = max_rows > 0 && matches!(portal.plan.planned.plan, StatementPlan::Query(_));
@@ -381,14 +342,13 @@ impl Session {
                 return self.execute_whole(name, portal, sink).await;
             }
             self.check_failed(&portal.plan.planned)?;
-            self.replay = None;
         }
         let (plan, begins) = (portal.plan.clone(), matches!(portal.state, PortalState::New));
-        let begun = self.begin_measuring();
+        let begun = self.clock.begin_run();
         let result = Box::pin(self.fetch_journaled(name, portal, max_rows, sink)).await;
         if let Some(shape) = &plan.shape {
-            let took = self.end_measuring(begun, shape);
-            shape.note(&result, begins, self.row_count, took);
+            let took = self.clock.end_run(begun, shape, self.transaction.as_ref());
+            shape.note(&result, begins, self.clock.row_count, took);
         }
         if begins {
             self.audit(&plan.planned, || plan.text(), &result);
@@ -396,7 +356,7 @@ impl Session {
         result.map(|()| Flow::Done)
     }
 
-    /// Runs a portal to its end at once.
+    /// Runs a portal to completion.
     async fn execute_whole(
         &mut self,
         name: &str,
@@ -406,36 +366,31 @@ impl Session {
         let start = sink.position();
         let is_first = self.transaction.as_ref().is_some_and(|t| !t.is_explicit && !t.has_run);
         let params = std::mem::take(&mut portal.params);
-        let can_replay = is_first && self.is_own_transaction(&portal.plan);
-        let kept = if can_replay { params.clone() } else { Vec::new() };
-        let mut replay = portal.prepared.parsed.clone().filter(|_| can_replay).map(|parsed| Replay {
-            parsed,
-            plan: portal.plan.clone(),
-            params: kept,
-            rows: portal.rows.clone(),
-            declared: portal.prepared.declared.clone(),
-            seed: self.new_seed(),
+        let mut lone = (is_first && restarts_alone(&portal.plan.planned)).then(|| LoneStep {
+            call: Call {
+                plan: portal.plan.clone(),
+                params: params.clone(),
+                rows: portal.rows.clone(),
+                describes: false,
+            },
+            seed: self.volatile.new_seed(self.clock.started),
             drawn: Vec::new(),
-            start,
-            end: start,
+            output: start..start,
         });
-        self.seed = replay.as_ref().map(|r| r.seed);
-        let mut result = self.run_plan(&portal.plan, params, portal.rows.clone(), false, sink).await;
-        self.seed = None;
-        if let Some(r) = &mut replay {
-            r.drawn = self.sequences.drawn();
+        self.volatile.pinned = lone.as_ref().map(|step| step.seed);
+        let result = self.run_plan(&portal.plan, params, portal.rows.clone(), false, sink).await;
+        self.volatile.pinned = None;
+        let flow = match (result, &mut lone) {
+            (Err(e), Some(step)) if is_retry(&e) => {
+                self.retry(e, Work::Lone { step, commits: false }, Some(start), sink).await?
+            }
+            (result, _) => result?,
+        };
+        if let (Some(step), Some(t)) = (&mut lone, &mut self.transaction) {
+            step.drawn = self.sequences.drawn();
+            step.output.end = sink.position();
+            t.journal.lone = lone;
         }
-        if let (Err(e), Some(r)) = (&result, &replay)
-            && is_retry(e)
-            && self.retries_transparently()
-        {
-            result = Box::pin(self.run_again(r, e.clone(), sink)).await;
-        }
-        let flow = result?;
-        if let Some(r) = &mut replay {
-            r.end = sink.position();
-        }
-        self.replay = replay;
         // Control statements may have ended the transaction and all portals with it.
         let tag = command_tag(&portal.plan.planned.tag, 0, 0);
         portal.state = PortalState::Done(tag);
@@ -445,7 +400,7 @@ impl Session {
         Ok(flow)
     }
 
-    /// Begins to run a portal of a query, unless it has begun.
+    /// Starts the query of a new portal.
     pub(crate) async fn open_portal(&mut self, portal: &mut Portal) -> Result<(), SqlError> {
         let is_query =
             matches!(portal.plan.planned.plan, StatementPlan::Query(_) | StatementPlan::PointSelect(_));
@@ -454,7 +409,7 @@ impl Session {
         }
         portal.plan = self.refresh(&portal.plan)?;
         let planned = portal.plan.planned.clone();
-        self.keep_cursors().await?;
+        self.preserve_cursor_snapshots().await?;
         let statement = Arc::new(self.statement(&planned, portal.params.clone())?);
         let source = source_of(&planned, &statement).await?;
         let running = Running::new(source, statement, None);
@@ -462,7 +417,7 @@ impl Session {
         Ok(())
     }
 
-    /// Sends up to `max_rows` rows of a portal, which begins to run if it does not yet.
+    /// Sends up to `max_rows` rows of a portal, and starts it first if it is new.
     pub(crate) async fn fetch(
         &mut self,
         name: &str,
@@ -491,10 +446,10 @@ impl Session {
             let Some(batch) = batch else { break };
             if batch.len() > left {
                 let given = batch.slice(0..left);
-                sink.batch(&rows, &running.give(&given), &running.statement.eval)?;
+                sink.batch(&rows, &running.deliver(&given), &running.statement.eval)?;
                 running.pending = Some(batch.slice(left..batch.len()));
                 running.passed += left as u64;
-                self.row_count = sent + left as u64;
+                self.clock.row_count = sent + left as u64;
                 self.send_warnings(sink);
                 sink.suspended();
                 return Ok(());
@@ -502,10 +457,10 @@ impl Session {
             left -= batch.len();
             sent += batch.len() as u64;
             running.passed += batch.len() as u64;
-            sink.batch(&rows, &running.give(&batch), &running.statement.eval)?;
+            sink.batch(&rows, &running.deliver(&batch), &running.statement.eval)?;
             self.drain(sink).await?;
             if left == 0 {
-                self.row_count = sent;
+                self.clock.row_count = sent;
                 // PostgreSQL does not look ahead: the portal is suspended even when no row is left.
                 self.send_warnings(sink);
                 sink.suspended();
@@ -522,35 +477,30 @@ impl Session {
         Ok(())
     }
 
-    /// Sync: the implicit transaction is committed.
+    /// Handles Sync: commits the implicit transaction.
     ///
     /// # Errors
-    /// A commit that failed; its statement has been run again as often as it made sense.
+    /// The commit's error, after all possible retries.
     pub async fn sync(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
-        self.resume_watch();
-        let replay = self.replay.take().filter(|r| sink.position() == r.end);
-        // The time that the client took to send Sync is not the commit's.
+        self.clock.resume_watch();
+        let end = sink.position();
+        // The wait for the client's Sync does not count against the commit.
         self.start_timeout();
-        let mut result = self.end_implicit(sink).await;
-        if let (Err(e), Some(r)) = (&result, replay)
-            && is_retry(e)
-            && self.retries_transparently()
-        {
-            result = Box::pin(self.commit_again(&r, e.clone(), sink)).await;
-        }
+        let result = match self.end_implicit(sink).await {
+            Err(e) if is_retry(&e) => Box::pin(self.retry_at_sync(e, end, sink)).await.map(drop),
+            result => result,
+        };
         if let Err(e) = &result {
             self.note_error(e);
             Box::pin(self.fail()).await;
         }
-        self.tell_settings(sink);
+        self.report_settings(sink);
         self.note_idle();
         result.map_err(|e| self.with_wound(e))
     }
 
-    /// The edge refused a message that it could not make sense of (a text that is not UTF-8): fails the transaction as a
-    /// failed statement does.
+    /// Fails the transaction because the caller could not decode a message, such as text that is not UTF-8.
     pub async fn refuse(&mut self) {
-        self.replay = None;
         self.fail().await;
     }
 
@@ -565,14 +515,13 @@ impl Session {
         })
     }
 
-    /// A message of the extended protocol ends; an error fails the transaction.
+    /// Ends a message of the extended protocol. An error fails the transaction.
     async fn end_message<T>(&mut self, result: Result<T, SqlError>) -> Result<T, SqlError> {
         if let Err(e) = &result {
             self.note_error(e);
-            self.replay = None;
             Box::pin(self.fail()).await;
         }
-        self.rest_watch();
+        self.pause_watch();
         result.map_err(|e| self.with_wound(e))
     }
 }

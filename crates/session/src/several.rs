@@ -1,142 +1,107 @@
-//! Several statements of one message.
+//! Query strings of several statements.
 //!
-//! Outside of a block they are one transaction. What its first statements read must still hold when a later one commits, so
-//! they read under locks, as in a block. Where none can write, locks are of no use and all read one snapshot. Which of both
-//! it is, is in the statements' plans: each is planned once more for that before the first one runs.
+//! Outside a block they form one transaction. If any of them may write, all run in a read-write transaction, so that
+//! the earlier reads still hold at the commit. Otherwise all read one snapshot. To find out, each statement is planned
+//! once more before the first runs.
 //!
-//! A schema change is a part of the transaction when others follow it, or anything has happened before. One that comes last
-//! and alone is made online.
+//! That forecast, the [`Outlook`], can be wrong: the string may replace a prepared statement, for example. A write
+//! after snapshot reads is then a conflict, and the retry reads under locks. So the forecast affects cost, never
+//! correctness.
 //!
-//! The plans may turn out to be others when the statements run (a prepared statement is replaced on the way). A write that
-//! comes after reads of a snapshot is a conflict, after which all of them are run again under locks: [`Outlook`]
-//! decides what is cheap, never what is right.
+//! A conflict first replays the journal. If that fails and all answers are still buffered, the transaction restarts
+//! from scratch.
 //!
-//! ```text
-//!   statement, statement, ... ──end of the message, COMMIT──> committed
-//!        | 40001 that running it again with the same answers has not cured (`replay`)
-//!        +── answers still buffered ──> dropped; the transaction begins anew under its age, with its first statement
-//!        +── a part was sent ──> the client
-//! ```
+//! A schema change joins the transaction, unless it is the last statement and nothing has run before it. Then it runs
+//! online.
 
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_datum::SqlError;
-use meridian_exec::{is_retry, sql_error};
-use meridian_kv_api::{KvError, RetryReason};
+use meridian_exec::is_retry;
 use meridian_plan::session::SessionStatement;
-use meridian_plan::{ParsedStatement, PlanContext, PlannedStatement, StatementPlan};
+use meridian_plan::{ParsedStatement, PlanContext, StatementPlan};
 
 use crate::api::{Flow, ResultSink};
-use crate::block::Transaction;
-use crate::journal::{Kind, Lost};
+use crate::rerun::Work;
 use crate::session::Session;
-use crate::transaction::ATTEMPTS_MAX;
+use crate::step_kind::Kind;
+use crate::txn::journal::Lost;
+use crate::txn::store::Outlook;
 
-/// What an implicit transaction may still come to do.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Outlook {
-    /// It is one statement, or several that come one by one, of which each that only reads has a snapshot of its own.
-    Unknown,
-    /// Its statements only read: they have one snapshot.
-    Reads,
-    /// One of its statements may write: all of them read under locks.
-    MayWrite,
-}
-
-/// What one statement says about the transaction.
+/// One statement's contribution to the [`Outlook`].
 enum Effect {
     Reads,
     MayWrite,
-    /// The transaction ends with it.
+    /// COMMIT or ROLLBACK.
     Ends,
 }
 
-impl Transaction {
-    /// Whether what it reads must stay as it is until it commits.
-    pub(crate) fn may_write(&self) -> bool {
-        self.is_explicit || self.outlook == Outlook::MayWrite
-    }
-
-    /// Refuses a write where what was read before has no locks; the transaction is then run again with them.
-    pub(crate) fn check_write_after_reads(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
-        let is_snapshot = !self.is_explicit && self.kv_read_only && !self.kv_is_spent;
-        if !is_snapshot || planned.is_read_only || self.modes.read_only {
-            return Ok(());
-        }
-        self.outlook = Outlook::MayWrite;
-        Err(reads_without_locks())
-    }
-
-    /// The same for a pipeline, which nobody can foresee: its statements come one by one. Where it can't be run again, its reads
-    /// stay what they were.
-    pub(crate) fn check_write_after_snapshots(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
-        let is_pipeline = !self.is_explicit && self.outlook == Outlook::Unknown;
-        if !is_pipeline || self.journal.lost().is_some() || planned.is_read_only || self.modes.read_only {
-            return Ok(());
-        }
-        self.outlook = Outlook::MayWrite;
-        Err(reads_without_locks())
-    }
-}
-
-/// What has been read may have changed since.
-fn reads_without_locks() -> SqlError {
-    sql_error(KvError::Retry { reason: RetryReason::LocksLost })
-}
-
-/// Where in the message the open transaction began.
-struct Beginning {
-    statement: usize,
-    /// Of the sink.
-    position: u64,
-    attempts: u32,
-    /// Whether all that it has done goes away when it is rolled back.
-    is_undone: bool,
+/// The statements of a query string.
+pub(crate) struct QueryString {
+    statements: Vec<Arc<ParsedStatement>>,
+    /// Index of the first statement that has not run.
+    next: usize,
 }
 
 impl Session {
-    /// Runs statements as one implicit transaction, as far as they do not say otherwise.
+    /// Runs the statements. Those outside explicit blocks form implicit transactions.
     pub(crate) fn run_several<'a>(
         &'a mut self,
         statements: Vec<Arc<ParsedStatement>>,
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, Result<Flow, SqlError>> {
         Box::pin(async move {
-            let mut next = 0;
-            let mut beginning = None;
-            loop {
-                if self.transaction.is_none() && next < statements.len() {
+            let mut query = QueryString { statements, next: 0 };
+            while query.next < query.statements.len() {
+                let (first, start) = (query.next, sink.position());
+                // Only a transaction that begins here can be restarted from here.
+                let begins = self.transaction.is_none();
+                if begins {
                     self.begin(false);
                     self.transaction.as_mut().expect("just begun").begin_implicit_block();
-                    let position = sink.position();
-                    beginning = Some(Beginning { statement: next, position, attempts: 1, is_undone: true });
                 }
-                let result = match statements.get(next) {
-                    Some(_) => self.run_next(&statements[next..], beginning.as_mut(), sink).await,
-                    None => self.end_implicit(sink).await.map(|()| (Flow::Done, 0)),
-                };
-                match result {
-                    Ok((Flow::CopyIn, _)) => {
-                        let copy = self.copy.as_mut().expect("COPY has begun");
-                        copy.rest = statements[next + 1..].to_vec();
-                        copy.is_simple = true;
-                        return Ok(Flow::CopyIn);
+                let flow = match self.try_statements(&mut query, first, sink).await {
+                    Err(e) if begins && is_retry(&e) => {
+                        self.retry(e, Work::Several { query: &mut query, first }, Some(start), sink).await?
                     }
-                    Ok((Flow::Done, _)) if next == statements.len() => return Ok(Flow::Done),
-                    Ok((Flow::CopyBoth, _)) => unreachable!("a command of replication is no statement"),
-                    Ok((Flow::Done, done)) => next += done,
-                    Err(e) => next = self.begin_again(beginning.as_mut(), e, sink).await?,
+                    result => result?,
+                };
+                if flow == Flow::CopyIn {
+                    let copy = self.copy.as_mut().expect("COPY has begun");
+                    copy.rest = query.statements.split_off(query.next);
+                    copy.is_simple = true;
+                    return Ok(flow);
                 }
             }
+            Ok(Flow::Done)
         })
     }
 
-    /// Runs the first of the statements that are left, and those that are done together with it; how many these are.
+    /// Runs statements from index `first` until the transaction ends or a COPY awaits data. At the end of the query
+    /// string, commits an implicit transaction.
+    pub(crate) async fn try_statements(
+        &mut self,
+        query: &mut QueryString,
+        first: usize,
+        sink: &mut dyn ResultSink,
+    ) -> Result<Flow, SqlError> {
+        query.next = first;
+        while query.next < query.statements.len() {
+            let (flow, count) = self.run_next(&query.statements[query.next..], sink).await?;
+            query.next += count;
+            if flow != Flow::Done || self.transaction.is_none() {
+                return Ok(flow);
+            }
+        }
+        self.end_implicit(sink).await.map(|()| Flow::Done)
+    }
+
+    /// Runs the first statement of `left`. Returns how many it has consumed, since consecutive CREATE INDEX statements
+    /// merge.
     async fn run_next(
         &mut self,
         left: &[Arc<ParsedStatement>],
-        mut beginning: Option<&mut Beginning>,
         sink: &mut dyn ResultSink,
     ) -> Result<(Flow, usize), SqlError> {
         let statement = &left[0];
@@ -147,58 +112,25 @@ impl Session {
             let outlook = self.outlook(left);
             self.transaction.as_mut().expect("the transaction is open").outlook = outlook;
         }
-        self.look_back(statement).await?;
+        self.load_past_catalog(statement).await?;
         let plan = self.plan(statement, &[]).map_err(|e| self.unless_failed(e))?;
-        let (plan, more) = self.with_indexes_that_follow(plan, &left[1..]);
+        let (plan, more) = self.merge_following_indexes(plan, &left[1..]);
         let plan = Arc::new(plan);
         self.transaction.as_mut().expect("the transaction is open").has_more = left.len() > 1 + more;
         let kind = self.kind(&plan);
-        if let Some(beginning) = &mut beginning {
-            // A schema change that meets a conflict has not begun.
-            beginning.is_undone &= !matches!(kind, Kind::Once(why) if why != Lost::SchemaChange);
+        let result = self.run_in_transaction(&plan, Vec::new(), sink).await;
+        if let Some(t) = &mut self.transaction {
+            t.has_lasting_effects |= match kind {
+                Kind::Step => false,
+                // These have had no effect if they meet a conflict.
+                Kind::NoStep | Kind::Once(Lost::SchemaChange) => result.is_ok(),
+                Kind::Once(_) => true,
+            };
         }
-        let flow = self.run_in_transaction(&plan, Vec::new(), sink).await?;
-        if let Some(beginning) = beginning {
-            beginning.is_undone &= kind == Kind::Step;
-        }
-        Ok((flow, 1 + more))
+        Ok((result?, 1 + more))
     }
 
-    /// After an error: begins the open transaction anew, if it is a conflict and the client has seen nothing of it. The
-    /// statement to go on with.
-    async fn begin_again(
-        &mut self,
-        beginning: Option<&mut Beginning>,
-        e: SqlError,
-        sink: &mut dyn ResultSink,
-    ) -> Result<usize, SqlError> {
-        let Some(beginning) = beginning else { return Err(e) };
-        let Some(t) = self.transaction.as_ref().filter(|t| !t.is_explicit) else { return Err(e) };
-        let can_retry = is_retry(&e)
-            && self.retries_transparently()
-            && beginning.is_undone
-            && beginning.attempts < ATTEMPTS_MAX
-            && !self.cancel.is_cancelled();
-        let retry_of = self.attempt_id().or(t.retry_of);
-        if !can_retry || !sink.rewind(beginning.position) {
-            return Err(e);
-        }
-        beginning.attempts += 1;
-        self.shared.retries.note_statement();
-        self.roll_back().await;
-        self.locks.run_again();
-        self.cancel.guard(tokio::time::sleep(self.backoff(beginning.attempts))).await?;
-        self.begin(false);
-        let t = self.transaction.as_mut().expect("just begun");
-        t.begin_implicit_block();
-        t.retry_of = retry_of;
-        t.attempts = beginning.attempts - 1;
-        // What was thought of it may have been wrong.
-        t.outlook = Outlook::MayWrite;
-        Ok(beginning.statement)
-    }
-
-    /// What the transaction that the first of these statements begins will do, as far as the others belong to it.
+    /// Forecasts whether the transaction that begins with these statements will write.
     fn outlook(&self, statements: &[Arc<ParsedStatement>]) -> Outlook {
         for statement in statements {
             match self.effect(statement) {
@@ -211,7 +143,7 @@ impl Session {
     }
 
     fn effect(&self, statement: &ParsedStatement) -> Effect {
-        // It is planned on the catalog of its moment, and writes nothing.
+        // A read of the past writes nothing, and cannot be planned on the present catalog.
         if statement.has_as_of() {
             return Effect::Reads;
         }
@@ -232,7 +164,7 @@ impl Session {
             checks_bodies: effective.checks_bodies,
             steering: Default::default(),
         };
-        // It may be fit for planning once the statements before it have run.
+        // Planning may fail only because the earlier statements have not run yet.
         let Ok(planned) = meridian_plan::plan_statement(&context, statement) else { return Effect::MayWrite };
         match &planned.plan {
             StatementPlan::Session(s) => self.control_effect(s, planned.is_read_only),
@@ -245,7 +177,7 @@ impl Session {
         match statement {
             SessionStatement::Commit { .. } | SessionStatement::Rollback { .. } => Effect::Ends,
             SessionStatement::Execute { name, .. } => {
-                let found = self.statements.get(name);
+                let found = self.statements.by_name.get(name);
                 let only_reads = found.is_some_and(|prepared| prepared.plan.lock().planned.is_read_only);
                 if only_reads { Effect::Reads } else { Effect::MayWrite }
             }

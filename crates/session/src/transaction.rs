@@ -1,145 +1,59 @@
-//! Beginning, committing and undoing transactions.
-
-use std::sync::Arc;
-use std::time::Duration;
+//! Begins, commits and rolls back the session's transaction.
 
 use futures::future::BoxFuture;
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::{is_retry, sql_error};
-use meridian_kv_api::{KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, Reads};
-use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_plan::PlannedStatement;
 use meridian_types::TxnId;
-use rand::Rng;
 
 use crate::api::{Flow, ResultSink};
-use crate::block::{Transaction, in_failed_transaction};
-use crate::cache::CachedPlan;
-use crate::journal::{Lost, is_transient};
-use crate::modes::Modes;
-use crate::routines::is_routine;
 use crate::session::Session;
-use crate::several::Outlook;
+use crate::settings::Effective;
 use crate::simple::Simple;
-
-/// Attempts of a statement that conflicts. Its age grows with every one, so that it wins in the end; the number only
-/// bounds a store that does not recover.
-pub(crate) const ATTEMPTS_MAX: u32 = 1000;
-
-/// So many attempts below SERIALIZABLE read without locks.
-const WEAK_ATTEMPTS_MAX: u32 = 8;
-
-/// What every replica has heard of, wherever it is. A read-write transaction looks no further back, since each change that it
-/// misses costs it another attempt.
-const NEARBY_AGE: meridian_types::Duration = meridian_types::Duration::from_secs(1);
+use crate::txn::journal::{Lost, is_transient};
+use crate::txn::modes::Modes;
+use crate::txn::{Txn, in_failed_transaction};
 
 impl Session {
-    /// The pause before an attempt: none at first, then up to a tenth of a second, at random.
-    pub(crate) fn backoff(&self, attempt: u32) -> Duration {
-        if attempt <= 2 {
-            return Duration::ZERO;
-        }
-        let ceiling = 1u64 << attempt.min(10);
-        Duration::from_micros(self.rng.lock().random_range(0..=ceiling * 100))
-    }
-
-    /// Begins a transaction of the session; the store's begins with its first statement.
+    /// Opens a transaction. The store's transaction begins later, with the first statement that needs it.
     pub(crate) fn begin(&mut self, is_explicit: bool) {
         let settings = self.settings.lock();
-        let effective = settings.effective().clone();
-        let mark = settings.mark();
+        let (modes, mark) = (Modes::new(settings.effective()), settings.mark());
         drop(settings);
-        let modes = Modes::new(&effective);
         let mut info = self.info.lock();
         info.transactions += 1;
         info.has_id = false;
         info.modes = Some(modes.clone());
-        info.transaction_started = Some(self.statement_started);
+        info.transaction_started = Some(self.clock.started);
         drop(info);
         let temporary = self.temporary_mark();
-        self.transaction = Some(Transaction {
-            temporary,
-            ..Transaction::new(modes, mark, self.statement_started, is_explicit)
-        });
+        self.transaction = Some(Txn::new(modes, mark, temporary, self.clock.started, is_explicit));
     }
 
-    /// Shows the modes of the open transaction in settings.
+    /// Publishes the transaction's modes, for `current_setting` and its like.
     pub(crate) fn note_modes(&self) {
         self.info.lock().modes = self.transaction.as_ref().map(|t| t.modes.clone());
     }
 
-    /// Makes the transaction read-only where `set_config` has said so, which reaches only the modes that are shown.
-    pub(crate) fn take_up_read_only(&mut self) {
+    /// Applies a `transaction_read_only` from `set_config`, which can change only the published modes.
+    pub(crate) fn adopt_read_only(&mut self) {
         if let Some(t) = &mut self.transaction {
             t.modes.read_only |= self.info.lock().modes.as_ref().is_some_and(|modes| modes.read_only);
         }
     }
 
-    /// Begins the store's transaction, if the session's has none.
-    pub(crate) fn begin_kv(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
-        let shared = self.shared.clone();
-        let effective = self.settings.lock().effective().clone();
-        let staleness = effective.staleness;
+    /// Begins the store's transaction, unless the open one can serve this statement.
+    pub(crate) fn begin_kv(
+        &mut self,
+        planned: &PlannedStatement,
+        effective: &Effective,
+    ) -> Result<(), SqlError> {
         let t = self.transaction.as_mut().expect("a transaction of the session is open");
-        if t.kv.is_some() {
-            if planned.as_of.is_some() {
-                return Err(SqlError::unsupported(
-                    "AS OF SYSTEM TIME after the first statement of a transaction",
-                ));
-            }
-            if !t.kv_is_spent {
-                return if t.modes.read_only { Ok(()) } else { t.check_write_after_reads(planned) };
-            }
-            t.check_write_after_snapshots(planned)?;
-            // The statement before was to be alone. What follows reads a snapshot of its own.
-            t.kv = None;
-            t.kv_is_spent = false;
+        if !t.needs_new_kv(planned)? {
+            return Ok(());
         }
-        let as_of = planned.as_of.or(t.modes.as_of);
-        let stays_read_only = t.modes.read_only && t.savepoints.iter().all(|mark| mark.read_only);
-        let only_reads = as_of.is_some() || stays_read_only || (planned.is_read_only && !t.may_write());
-        let kv = if only_reads {
-            let bound = match &self.past {
-                Some(past) => ReadBound::At(past.at),
-                None if staleness == Default::default() => ReadBound::Strong,
-                // What is planned on the present catalog reads nothing from before it.
-                None => match (staleness.bound(shared.kv.now().map_err(sql_error)?), &t.lease) {
-                    (ReadBound::AtLeast(at), Some(lease)) => {
-                        ReadBound::AtLeast(at.max(lease.guard().valid_from()))
-                    }
-                    (bound, _) => bound,
-                },
-            };
-            let is_shared = t.is_explicit || (t.outlook != Outlook::Unknown && planned.as_of.is_none());
-            let single_operation = !is_shared && planned.single_operation;
-            t.kv_is_spent = !is_shared;
-            let kv = shared.kv.begin_read_only(ReadOnlyOptions { bound, single_operation });
-            if !effective.hedged_reads {
-                kv.set_hedging(false);
-            }
-            kv
-        } else {
-            t.reads = match t.modes.reads(shared.server.cluster.weakest_isolation()) {
-                // What has failed once is not left to luck again.
-                Reads::Proved if t.attempts > 0 => Reads::Locked,
-                Reads::Snapshot | Reads::Statement if t.attempts > WEAK_ATTEMPTS_MAX => Reads::Locked,
-                reads => reads,
-            };
-            // Another attempt looks at the present. What is planned on the present catalog reads nothing from before it.
-            let old = match (staleness.age(), &t.lease) {
-                (Some(age), Some(lease)) if t.is_explicit && t.attempts == 0 => {
-                    let at =
-                        shared.kv.now().map_err(sql_error)?.earliest().saturating_sub(age.min(NEARBY_AGE));
-                    Some(at.max(lease.guard().valid_from()))
-                }
-                _ => None,
-            };
-            let kv = shared.kv.begin(ReadWriteOptions { retry_of: t.retry_of, reads: t.reads, old });
-            kv.limit_bytes(shared.server.cluster.transaction_bytes_max());
-            kv
-        };
-        t.kv_read_only = only_reads;
-        t.lock_timeout = None;
-        let kv: Arc<dyn KvTxn> = Arc::from(kv);
+        let past = self.past.current.as_ref().map(|past| past.at);
+        let kv = t.new_kv(&*self.shared.kv, &self.shared.server.cluster, effective, planned, past)?;
         self.info.lock().txn = kv.id();
         t.kv = Some(match &self.temporary {
             Some(temporary) => temporary.beside(kv),
@@ -148,53 +62,21 @@ impl Session {
         Ok(())
     }
 
-    /// Runs one statement as a transaction of its own, again and again while it conflicts and nothing of its result has
-    /// left the buffer.
-    pub(crate) async fn run_autocommit(
+    /// Runs a statement in the implicit transaction that was opened for it, and commits. Makes one attempt.
+    pub(crate) async fn try_autocommit(
         &mut self,
-        mut statement: Simple,
+        statement: &mut Simple,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        let start = sink.position();
-        let mut retry_of: Option<TxnId> = None;
-        for attempt in 1.. {
-            self.begin(false);
-            if let Some(t) = &mut self.transaction {
-                t.retry_of = retry_of;
-                t.attempts = attempt - 1;
-            }
-            self.plan_on_lease(&mut statement).await?;
-            let params = statement.params.clone();
-            let result = match self.run_in_transaction(&statement.plan, params, sink).await {
-                Ok(Flow::Done) => self.end_implicit(sink).await.map(|()| Flow::Done),
-                other => other,
-            };
-            let Err(e) = result else { return result };
-            let can_retry = is_retry(&e)
-                && self.retries_transparently()
-                && attempt < ATTEMPTS_MAX
-                && !self.cancel.is_cancelled();
-            if !can_retry || !self.is_own_transaction(&statement.plan) || !sink.rewind(start) {
-                return Err(e);
-            }
-            self.shared.retries.note_statement();
-            statement.plan.note_retry();
-            self.watch_retry(&e);
-            retry_of = self.attempt_id().or(retry_of);
-            self.roll_back().await;
-            self.locks.run_again();
-            self.sequences.run_again();
-            self.cancel.guard(tokio::time::sleep(self.backoff(attempt))).await?;
+        self.plan_on_lease(statement).await?;
+        let flow = self.run_in_transaction(&statement.plan, statement.params.clone(), sink).await?;
+        if flow == Flow::Done {
+            self.end_implicit(sink).await?;
         }
-        unreachable!("the loop returns")
+        Ok(flow)
     }
 
-    /// A statement that is not itself about transactions.
-    pub(crate) fn is_own_transaction(&self, plan: &CachedPlan) -> bool {
-        !matches!(plan.planned.plan, StatementPlan::Session(_)) || is_routine(&plan.planned)
-    }
-
-    /// The id of the attempt under way.
+    /// The id of the store's current read-write transaction.
     pub(crate) fn attempt_id(&self) -> Option<TxnId> {
         self.transaction.as_ref().and_then(|t| t.kv.as_ref()).and_then(|kv| kv.id())
     }
@@ -205,7 +87,7 @@ impl Session {
             Some(t) if !t.is_explicit => {
                 let committed = self.commit_journaled(sink).await;
                 if committed.is_err() {
-                    self.take_tag_back(sink);
+                    self.withdraw_tag(sink);
                 }
                 committed
             }
@@ -213,7 +95,7 @@ impl Session {
         }
     }
 
-    /// Commits. On an error the transaction is gone.
+    /// Makes one attempt to commit. If the store refuses, the transaction stays open for a retry or a rollback.
     pub(crate) async fn commit(&mut self) -> Result<(), SqlError> {
         self.commit_store().await?;
         self.locks.end_transaction().await;
@@ -221,10 +103,9 @@ impl Session {
     }
 
     async fn commit_store(&mut self) -> Result<(), SqlError> {
-        // The implicit transaction of a retried statement must still be known when its commit fails.
         let Some(t) = &self.transaction else { return Ok(()) };
         if !t.deferred.is_empty() {
-            Box::pin(self.look_at_deferred(true)).await?;
+            Box::pin(self.check_deferred(true)).await?;
         }
         let Some(t) = &self.transaction else { return Ok(()) };
         let told = match t.deferred.news() {
@@ -232,7 +113,7 @@ impl Session {
             None => None,
         };
         let Some(t) = &self.transaction else { return Ok(()) };
-        // A transaction that only reads may have emitted messages.
+        // A read-only transaction may still have emitted logical messages.
         if (t.kv.is_none() || t.kv_read_only)
             && let Some(log) = t.deferred.log()
         {
@@ -241,13 +122,15 @@ impl Session {
         if let Some(kv) = t.kv.clone() {
             if t.kv_read_only {
                 kv.commit().await.map_err(sql_error)?;
-                self.read_timestamp = kv.read_timestamp().or(self.read_timestamp);
+                self.last_timestamps.read = kv.read_timestamp().or(self.last_timestamps.read);
             } else {
                 let committed = Box::pin(self.commit_measured(&*kv)).await?;
-                self.commit_timestamp = committed.or(self.commit_timestamp);
+                self.last_timestamps.commit = committed.or(self.last_timestamps.commit);
             }
         }
-        let made = self.transaction.take().map(|t| t.made).unwrap_or_default();
+        let new_tables =
+            self.transaction.as_mut().map(|t| std::mem::take(&mut t.new_tables)).unwrap_or_default();
+        self.transaction = None;
         if let Some(temporary) = &mut self.temporary {
             temporary.end_transaction();
         }
@@ -257,14 +140,14 @@ impl Session {
         if let Some(told) = told {
             Box::pin(self.tell(told)).await?;
         }
-        if !made.is_empty() {
-            // Apart, so that the future of every other commit stays small.
-            Box::pin(self.split_new_tables(made)).await;
+        if !new_tables.is_empty() {
+            // Boxed, so that the future of every other commit stays small.
+            Box::pin(self.split_new_tables(new_tables)).await;
         }
         Ok(())
     }
 
-    /// Undoes the open transaction, if there is one.
+    /// Rolls back the open transaction, if there is one.
     pub(crate) async fn roll_back(&mut self) {
         let Some(t) = self.transaction.take() else { return };
         self.close_portals(false);
@@ -285,10 +168,10 @@ impl Session {
         self.stop_listening();
     }
 
-    /// The error of a statement as it may be told. It says something about rows that the statement has read, and these may be of a
-    /// transaction whose own commit is not decided yet: the store knows, and where they turn out never to have been, the
-    /// statement is to be run again. A block that goes on from a savepoint learns that at its COMMIT.
-    pub(crate) fn confirmed(&mut self, e: SqlError) -> BoxFuture<'_, SqlError> {
+    /// Confirms the reads behind an error before the client gets it. They may have seen a commit that is not decided
+    /// yet. If that commit is lost, the error becomes a conflict. A block with a savepoint may continue, so its COMMIT
+    /// checks instead.
+    pub(crate) fn confirm_error(&mut self, e: SqlError) -> BoxFuture<'_, SqlError> {
         Box::pin(async move {
             if is_transient(&e) {
                 return e;
@@ -303,25 +186,25 @@ impl Session {
         })
     }
 
-    /// An error goes to the client.
+    /// Records an error that goes to the client.
     pub(crate) fn note_error(&self, e: &SqlError) {
-        self.watch_error(e);
+        self.clock.watch_error(e);
         if is_retry(e) {
             self.shared.retries.note_shown();
         }
     }
 
-    /// An error: an implicit transaction is undone, a block fails.
+    /// After an error, rolls back an implicit transaction or marks a block as failed.
     pub(crate) async fn fail(&mut self) {
         self.copy = None;
         match &mut self.transaction {
             Some(t) if t.is_explicit => {
-                // Nobody looks whether it would be refused again.
+                // The error is not in the journal, so a replay could not check that it happens again.
                 if !t.is_failed && !t.journal.ends_in_failure() {
                     t.journal.lose(Lost::Refused);
                 }
                 t.is_failed = true;
-                // Nothing can bring the block back without a savepoint, so its locks need not wait for ROLLBACK.
+                // Without a savepoint the block cannot recover, so its locks are released before ROLLBACK.
                 let is_over = t.savepoints.is_empty();
                 let kv = if is_over { t.kv.take() } else { None };
                 if let Some(kv) = kv {
@@ -337,15 +220,15 @@ impl Session {
         }
     }
 
-    /// Refuses what a failed block does not allow.
+    /// Returns 25P02 for a statement that a failed block does not allow.
     pub(crate) fn check_failed(&self, planned: &PlannedStatement) -> Result<(), SqlError> {
         let failed = self.transaction.as_ref().is_some_and(|t| t.is_failed);
-        if failed && !Session::ends_failure(planned) { Err(in_failed_transaction()) } else { Ok(()) }
+        if failed && !Session::runs_in_failed_block(planned) { Err(in_failed_transaction()) } else { Ok(()) }
     }
 
-    /// Plans made under other settings are not found any more.
+    /// Tells the plan cache that the settings may have changed.
     pub(crate) fn bump_settings(&mut self) {
-        self.settings_generation = self.settings.lock().generation();
+        self.plans.settings_generation = self.settings.lock().generation();
     }
 }
 

@@ -1,60 +1,46 @@
-//! What a transaction block has done so far, so that it can be run again unnoticed.
+//! The journal records a transaction's steps, so that a retry can replay them.
 //!
-//! A step is a statement with its parameters, the seed of its volatile functions, and a digest of what the client was
-//! told. The journal belongs to one transaction and lives in memory: it holds `transparent_retry_limit` bytes at most (1 MB
-//! unless set otherwise), besides the data of COPY, which has a limit of its own (`copied`); a transaction that outgrows
-//! either goes on, but is not run again.
+//! A step is a statement with its parameters, the seed of its volatile functions, and a digest of its answer.
+//! Savepoints, SET and fetches are steps too. The journal lives in memory and holds at most `transparent_retry_limit`
+//! bytes, plus COPY data up to `copy_retry_limit`. A transaction that exceeds either continues, but cannot be replayed.
 //!
-//! Invariants: either `steps` is everything that the transaction has done since it began, or `lost` says why not and
-//! `steps` is empty; what is lost stays lost until the transaction ends.
+//! Invariant: either `steps` holds everything that the transaction has done, or it is empty and `lost` gives the
+//! reason.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_datum::{Datum, SecretKey, SqlError, SqlState};
+use meridian_datum::{Datum, SqlError, SqlState};
 use meridian_exec::is_retry;
-use meridian_plan::ddl::CopyDirection;
-use meridian_plan::session::SessionStatement;
-use meridian_plan::{PlannedStatement, StatementPlan};
 
 use crate::api::RowDescription;
 use crate::cache::CachedPlan;
-use crate::copied::Copied;
 use crate::portal::Unopened;
 use crate::sequences::Drawn;
+use crate::txn::copied::Copied;
+use crate::volatile::Seed;
 
-/// What a step costs beside its texts and parameters.
+/// Estimated size of a step without its text and parameters.
 const STEP_BYTES: usize = 256;
-/// A parsed and planned statement that nobody else keeps, as a multiple of its text.
+/// Estimated size of a parsed and planned statement, as a multiple of its text.
 pub(crate) const PLAN_BYTES_PER_TEXT_BYTE: usize = 16;
 
-/// What volatile functions of a statement start from.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Seed {
-    /// `statement_timestamp()`, in microseconds of the PostgreSQL epoch.
-    pub(crate) now: i64,
-    /// Of `random()` and its like.
-    pub(crate) random: u64,
-    /// Of `gen_random_uuid()`.
-    pub(crate) key: SecretKey,
-}
-
-/// A statement as it was called.
+/// A statement with its parameters and result formats.
 #[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) plan: Arc<CachedPlan>,
     pub(crate) params: Vec<Datum>,
     pub(crate) rows: Option<Arc<RowDescription>>,
-    /// Rows are announced, as simple queries do.
+    /// RowDescription is sent, as in simple queries.
     pub(crate) describes: bool,
 }
 
-/// What a step does.
 pub(crate) enum Action {
     /// Runs a statement to its end.
     Run(Call),
-    /// Fetches rows from a portal; its first step makes it, unless it is a cursor.
+    /// Fetches rows from a portal. The first fetch `opens` it, unless DECLARE did.
     Fetch { portal: String, max_rows: u32, opens: Option<Unopened> },
-    /// COPY FROM STDIN, with what the client sent. That it was asked to send is no part of the answer.
+    /// COPY FROM STDIN with the client's data. The digest leaves out CopyInResponse.
     Copy { call: Call, data: Copied },
 }
 
@@ -62,10 +48,9 @@ pub(crate) enum Action {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Ending {
     Done,
-    /// With an error that says something about data; the block goes on from a savepoint.
+    /// An error that depends on the data. A replay must meet it again.
     Failed,
-    /// With an error that says nothing about data (a timeout, a lock that was not free). There is nothing to repeat: a
-    /// savepoint from before it undoes what it had done.
+    /// An error that does not depend on the data, such as a timeout. A replay skips the step.
     Interrupted,
 }
 
@@ -79,7 +64,7 @@ impl Ending {
     }
 }
 
-/// An error that says nothing about what the statement would answer.
+/// `true` for an error that says nothing about the data: a conflict, a timeout or a lost connection.
 pub(crate) fn is_transient(e: &SqlError) -> bool {
     const TRANSIENT: [SqlState; 4] = [
         SqlState::QUERY_CANCELED,
@@ -90,43 +75,51 @@ pub(crate) fn is_transient(e: &SqlError) -> bool {
     is_retry(e) || TRANSIENT.contains(&e.state)
 }
 
-/// One step.
 pub(crate) struct Step {
     pub(crate) action: Action,
     pub(crate) seed: Seed,
-    /// What it has drawn from sequences.
+    /// The sequence values that the step has drawn.
     pub(crate) drawn: Vec<Drawn>,
-    /// Digest of what was answered.
+    /// Digest of the step's answer.
     pub(crate) answer: u64,
     pub(crate) ending: Ending,
 }
 
-/// Why a transaction is not run again.
+/// The first Execute of an implicit transaction. Most transactions have no second one, so its answer is not digested.
+pub(crate) struct LoneStep {
+    pub(crate) call: Call,
+    pub(crate) seed: Seed,
+    pub(crate) drawn: Vec<Drawn>,
+    /// The position of its answer in the sink.
+    pub(crate) output: Range<u64>,
+}
+
+/// The reason why a transaction cannot be replayed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lost {
-    /// It is one statement, which its caller runs again as a whole.
+    /// No journal was started. A lone statement restarts from scratch instead.
     NoBlock,
     /// `transparent_retries` is off.
     Off,
-    /// Its journal would be greater than the limit.
+    /// The journal has exceeded `transparent_retry_limit`.
     TooLong,
-    /// It reads one snapshot, which never conflicts.
+    /// The block is read-only, and a snapshot never conflicts.
     Snapshot,
-    /// It has begun a schema change that goes on without it.
+    /// A schema change has begun that a rollback does not stop.
     SchemaChange,
-    /// It changes the cluster, which its end does not undo.
+    /// A statement has changed the cluster, which a rollback does not undo.
     ClusterChange,
-    /// It takes or gives up advisory locks of the session, which its end does not undo.
+    /// A statement has taken or released session-level advisory locks, which a rollback does not undo.
     SessionLock,
-    /// It has copied in more data than is kept.
+    /// COPY data has exceeded `copy_retry_limit` or the node's budget.
     CopyTooLong,
-    /// A statement of it was refused before it ran, and a savepoint brought the block back.
+    /// A statement failed before it ran, so its error is not recorded.
     Refused,
-    /// A part of the answer to the statement that met the conflict has been sent.
+    /// The statement that met the conflict had already sent a part of its answer.
     Sent,
-    /// Run again, a statement answered differently.
+    /// A replayed step has answered differently.
     Changed,
-    /// Running it again failed.
+    /// A retry was cancelled, failed or ran out of attempts.
     Interrupted,
 }
 
@@ -154,7 +147,7 @@ impl Lost {
         }
     }
 
-    /// The conflict's error, with the reason why the client has to hear of it.
+    /// Adds this reason to the detail of a conflict. Other errors pass unchanged.
     pub(crate) fn explain(self, conflict: SqlError) -> SqlError {
         if self == Lost::NoBlock || !is_retry(&conflict) {
             return conflict;
@@ -167,20 +160,21 @@ impl Lost {
     }
 }
 
-/// The steps of a block.
 #[derive(Default)]
 pub(crate) struct Journal {
     steps: Vec<Step>,
     bytes: usize,
-    /// Data of COPY, which has a limit of its own.
+    /// Bytes of COPY data, which `bytes` leaves out.
     copied: usize,
     lost: Option<Lost>,
+    /// The only step so far of an implicit transaction that waits for Sync.
+    pub(crate) lone: Option<LoneStep>,
 }
 
 impl Journal {
-    /// A journal that is none.
+    /// A journal that is lost from the start.
     pub(crate) fn none(why: Lost) -> Journal {
-        Journal { steps: Vec::new(), bytes: 0, copied: 0, lost: Some(why) }
+        Journal { steps: Vec::new(), bytes: 0, copied: 0, lost: Some(why), lone: None }
     }
 
     /// Adds a step, unless the journal is lost or would be greater than `limit` bytes.
@@ -198,7 +192,7 @@ impl Journal {
         self.steps.push(step);
     }
 
-    /// From here on the transaction can't be run again.
+    /// Drops the steps and stops recording. The first reason is kept.
     pub(crate) fn lose(&mut self, why: Lost) {
         if self.lost.is_none() {
             *self = Journal::none(why);
@@ -223,7 +217,7 @@ impl Journal {
         self.bytes + self.copied
     }
 
-    /// Whether the last thing that happened is an error that is written down.
+    /// `true` if the last step ended with an error.
     pub(crate) fn ends_in_failure(&self) -> bool {
         self.steps.last().is_some_and(|step| step.ending != Ending::Done)
     }
@@ -254,87 +248,10 @@ fn params_bytes(params: &[Datum]) -> usize {
     params.iter().map(|p| size_of::<Datum>() + p.heap_size()).sum()
 }
 
-/// What a statement means for the journal.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
-    /// A step.
-    Step,
-    /// Begins or ends the transaction, or leaves it alone, or (EXECUTE) runs another statement that is the step.
-    NoStep,
-    /// Nothing that could be done twice.
-    Once(Lost),
-}
-
-impl Kind {
-    pub(crate) fn of(planned: &PlannedStatement) -> Kind {
-        match &planned.plan {
-            StatementPlan::Query(_) if planned.changes_cluster() => Kind::Once(Lost::ClusterChange),
-            _ if planned.locks_for_session => Kind::Once(Lost::SessionLock),
-            StatementPlan::Query(_)
-            | StatementPlan::PointSelect(_)
-            | StatementPlan::PointUpdate(_)
-            | StatementPlan::PointDelete(_)
-            | StatementPlan::PointInsert(_)
-            | StatementPlan::Explain(_) => Kind::Step,
-            // Unless it is a part of the open transaction, which the session knows.
-            StatementPlan::Ddl(_) => Kind::Once(Lost::SchemaChange),
-            StatementPlan::Session(s) => Kind::of_control(s),
-        }
-    }
-
-    fn of_control(statement: &SessionStatement) -> Kind {
-        match statement {
-            SessionStatement::Declare { query, .. } if query.locks_for_session => {
-                Kind::Once(Lost::SessionLock)
-            }
-            SessionStatement::Savepoint(_)
-            | SessionStatement::Release(_)
-            | SessionStatement::RollbackTo(_)
-            | SessionStatement::SetTransaction(_)
-            | SessionStatement::SetSessionCharacteristics(_)
-            | SessionStatement::SetConstraints { .. }
-            | SessionStatement::Set { .. }
-            | SessionStatement::Reset(_)
-            | SessionStatement::Show(_)
-            | SessionStatement::ShowCluster(_)
-            | SessionStatement::ShowAll
-            | SessionStatement::Declare { .. }
-            | SessionStatement::Fetch { .. }
-            | SessionStatement::Close(_)
-            | SessionStatement::Copy(_)
-            | SessionStatement::Do { .. }
-            | SessionStatement::Call { .. }
-            | SessionStatement::Listen(_)
-            | SessionStatement::Notify { .. }
-            | SessionStatement::LockTable { .. } => Kind::Step,
-            SessionStatement::Empty
-            | SessionStatement::Subscription(_)
-            | SessionStatement::Backup(_)
-            | SessionStatement::Begin(_)
-            | SessionStatement::Commit { .. }
-            | SessionStatement::Rollback { .. }
-            | SessionStatement::SetCluster { .. }
-            | SessionStatement::Prepare { .. }
-            | SessionStatement::Execute { .. }
-            | SessionStatement::Deallocate(_)
-            | SessionStatement::Discard(_)
-            | SessionStatement::Maintenance { .. }
-            | SessionStatement::Job { .. } => Kind::NoStep,
-        }
-    }
-}
-
-/// Whether a statement is COPY FROM STDIN.
-pub(crate) fn copies_in(planned: &PlannedStatement) -> bool {
-    let StatementPlan::Session(statement) = &planned.plan else { return false };
-    match &**statement {
-        SessionStatement::Copy(copy) => matches!(copy.direction, CopyDirection::From { .. }),
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use meridian_datum::SecretKey;
+
     use super::*;
 
     fn step(bytes: usize) -> Step {

@@ -1,0 +1,141 @@
+//! Chooses the store's transaction: a snapshot or a read-write transaction, and how the latter reads.
+
+use std::sync::Arc;
+
+use meridian_datum::SqlError;
+use meridian_exec::sql_error;
+use meridian_kv_api::{Kv, KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, Reads, RetryReason};
+use meridian_plan::PlannedStatement;
+use meridian_types::Timestamp;
+
+use super::Txn;
+use crate::cluster_settings::ClusterSettings;
+use crate::settings::Effective;
+
+/// Below SERIALIZABLE, a transaction takes read locks after this many retries.
+const WEAK_ATTEMPTS_MAX: u32 = 8;
+
+/// The greatest staleness of a read-write transaction's snapshot. Even distant replicas can serve it, and an older
+/// snapshot would only cause more retries.
+const NEARBY_AGE: meridian_types::Duration = meridian_types::Duration::from_secs(1);
+
+/// The forecast of whether an implicit transaction will write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Outlook {
+    /// A lone statement or a pipeline. Each read-only statement gets its own snapshot.
+    Unknown,
+    /// All statements only read, and share one snapshot.
+    Reads,
+    /// A statement may write, so all run in a read-write transaction.
+    MayWrite,
+}
+
+impl Txn {
+    /// `true` if the statement cannot run in the store's transaction that is open, or none is open.
+    pub(crate) fn needs_new_kv(&mut self, planned: &PlannedStatement) -> Result<bool, SqlError> {
+        if self.kv.is_none() {
+            return Ok(true);
+        }
+        if planned.as_of.is_some() {
+            return Err(SqlError::unsupported(
+                "AS OF SYSTEM TIME after the first statement of a transaction",
+            ));
+        }
+        if !self.kv_is_spent {
+            self.check_write_after_reads(planned)?;
+            return Ok(false);
+        }
+        self.check_write_after_snapshots(planned)?;
+        self.kv = None;
+        self.kv_is_spent = false;
+        Ok(true)
+    }
+
+    /// Begins a transaction in the store for `planned`. `past` is the timestamp of a read of the past.
+    pub(crate) fn new_kv(
+        &mut self,
+        store: &dyn Kv,
+        cluster: &ClusterSettings,
+        effective: &Effective,
+        planned: &PlannedStatement,
+        past: Option<Timestamp>,
+    ) -> Result<Arc<dyn KvTxn>, SqlError> {
+        let staleness = effective.staleness;
+        let as_of = planned.as_of.or(self.modes.as_of);
+        let stays_read_only = self.modes.read_only && self.savepoints.iter().all(|mark| mark.read_only);
+        let only_reads = as_of.is_some() || stays_read_only || (planned.is_read_only && !self.may_write());
+        let kv = if only_reads {
+            let bound = match past {
+                Some(at) => ReadBound::At(at),
+                None if staleness == Default::default() => ReadBound::Strong,
+                // The snapshot must not be older than the catalog version of the plan.
+                None => match (staleness.bound(store.now().map_err(sql_error)?), &self.lease) {
+                    (ReadBound::AtLeast(at), Some(lease)) => {
+                        ReadBound::AtLeast(at.max(lease.guard().valid_from()))
+                    }
+                    (bound, _) => bound,
+                },
+            };
+            let is_shared = self.is_explicit || (self.outlook != Outlook::Unknown && planned.as_of.is_none());
+            let single_operation = !is_shared && planned.single_operation;
+            self.kv_is_spent = !is_shared;
+            let kv = store.begin_read_only(ReadOnlyOptions { bound, single_operation });
+            if !effective.hedged_reads {
+                kv.set_hedging(false);
+            }
+            kv
+        } else {
+            self.reads = match self.modes.reads(cluster.weakest_isolation()) {
+                // A retry takes read locks, so it cannot fail validation again.
+                Reads::Proved if self.retries > 0 => Reads::Locked,
+                Reads::Snapshot | Reads::Statement if self.retries > WEAK_ATTEMPTS_MAX => Reads::Locked,
+                reads => reads,
+            };
+            // Only a first attempt reads a stale snapshot, and never one older than its catalog version.
+            let old = match (staleness.age(), &self.lease) {
+                (Some(age), Some(lease)) if self.is_explicit && self.retries == 0 => {
+                    let at = store.now().map_err(sql_error)?.earliest().saturating_sub(age.min(NEARBY_AGE));
+                    Some(at.max(lease.guard().valid_from()))
+                }
+                _ => None,
+            };
+            let kv = store.begin(ReadWriteOptions { retry_of: self.retry_of, reads: self.reads, old });
+            kv.limit_bytes(cluster.transaction_bytes_max());
+            kv
+        };
+        self.kv_read_only = only_reads;
+        self.lock_timeout = None;
+        Ok(Arc::from(kv))
+    }
+
+    /// `true` if even reads must run in a read-write transaction.
+    pub(crate) fn may_write(&self) -> bool {
+        self.is_explicit || self.outlook == Outlook::MayWrite
+    }
+
+    /// Returns a conflict for a write after reads of a shared snapshot. The retry repeats those reads under locks.
+    fn check_write_after_reads(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
+        let is_snapshot = !self.is_explicit && self.kv_read_only && !self.kv_is_spent;
+        if !is_snapshot || planned.is_read_only || self.modes.read_only {
+            return Ok(());
+        }
+        self.outlook = Outlook::MayWrite;
+        Err(reads_without_locks())
+    }
+
+    /// Returns a conflict for the first write of a pipeline whose reads had a snapshot each. If the journal is lost,
+    /// the write proceeds and those reads are not validated.
+    fn check_write_after_snapshots(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
+        let is_pipeline = !self.is_explicit && self.outlook == Outlook::Unknown;
+        if !is_pipeline || self.journal.lost().is_some() || planned.is_read_only || self.modes.read_only {
+            return Ok(());
+        }
+        self.outlook = Outlook::MayWrite;
+        Err(reads_without_locks())
+    }
+}
+
+/// A row read without a lock may have changed since.
+fn reads_without_locks() -> SqlError {
+    sql_error(KvError::Retry { reason: RetryReason::LocksLost })
+}
