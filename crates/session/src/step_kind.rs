@@ -106,7 +106,8 @@ pub(crate) fn copies_in(planned: &PlannedStatement) -> bool {
 }
 
 /// `true` if the statement may be restarted from scratch when it is alone in its transaction. Session commands may not,
-/// except DO and CALL: a rollback does not undo all of them.
+/// except DO, CALL and EXECUTE: a rollback does not undo all of them.
 pub(crate) fn restarts_alone(planned: &PlannedStatement) -> bool {
-    !matches!(planned.plan, StatementPlan::Session(_)) || is_routine(planned)
+    let StatementPlan::Session(statement) = &planned.plan else { return true };
+    matches!(**statement, SessionStatement::Execute { .. }) || is_routine(planned)
 }

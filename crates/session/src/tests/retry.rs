@@ -158,3 +158,12 @@ async fn a_restarted_statement_does_not_reuse_the_sequence_values_of_earlier_one
     run_block(&mut older, "commit").await;
     assert_eq!(routine.await, "NOTICE: 11\nNOTICE: 12\nDO\n");
 }
+
+#[tokio::test]
+async fn a_lone_execute_is_retried() {
+    let (world, mut session) = world().await;
+    run_block(&mut session, "prepare bump (int) as update t set b = b + $1 where a = 1 returning b").await;
+    session.simple_query("execute bump (10)", &mut failing_commits(&world, 1)).await.unwrap();
+    let out = run_prepared(&mut session, "execute bump (100)", failing_commits(&world, 1)).await;
+    assert_eq!((&*out, retries(&world)), ("111\nUPDATE 1\n", 2));
+}
