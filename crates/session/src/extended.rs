@@ -324,7 +324,7 @@ impl Session {
                 self.begin(false);
             } else {
                 self.begin_pipeline(sink);
-                self.keep_leading_settings();
+                self.keep_leading_commands();
             }
             self.lease().await?;
             let has_more = !self.sync_follows;

@@ -16,7 +16,6 @@ use crate::api::{Flow, ResultSink};
 use crate::rerun::Work;
 use crate::session::Session;
 use crate::step_kind::Kind;
-use crate::txn::Beginning;
 use crate::txn::digest::digest_of;
 use crate::txn::journal::{Action, Ending, Journal, LoneStep, Lost, Step};
 
@@ -26,11 +25,11 @@ impl Session {
     }
 
     /// Commands such as SET may precede the first statement, and no journal has them. A retry therefore starts from the
-    /// settings and modes that they have left.
-    pub(crate) fn keep_leading_settings(&mut self) {
+    /// settings, modes and notifications that they have left.
+    pub(crate) fn keep_leading_commands(&mut self) {
         let Some(t) = self.transaction.as_mut().filter(|t| !t.has_run) else { return };
         if t.journal.lost() == Some(Lost::NoBlock) {
-            t.beginning = Beginning { modes: t.modes.clone(), settings: self.settings.lock().mark() };
+            t.mark_beginning(self.settings.lock().mark());
         }
     }
 

@@ -167,3 +167,12 @@ async fn a_lone_execute_is_retried() {
     let out = run_prepared(&mut session, "execute bump (100)", failing_commits(&world, 1)).await;
     assert_eq!((&*out, retries(&world)), ("111\nUPDATE 1\n", 2));
 }
+
+#[tokio::test]
+async fn a_retry_keeps_a_listen_that_came_before_the_same_sync() {
+    let (world, mut session) = world().await;
+    execute(&mut session, "listen orders", &mut TextSink::default()).await;
+    run_prepared(&mut session, "update t set b = 7 where a = 1", failing_commits(&world, 1)).await;
+    let out = run_block(&mut session, "select pg_listening_channels() as name").await;
+    assert_eq!((&*out, retries(&world)), ("[name]\norders\nSELECT 1\n", 1));
+}

@@ -99,6 +99,8 @@ pub(crate) struct Txn {
 pub(crate) struct Beginning {
     pub(crate) modes: Modes,
     pub(crate) settings: SettingsMark,
+    /// The effects of a NOTIFY or LISTEN that came before the journal's first step.
+    deferred: Option<DeferredMark>,
 }
 
 /// A savepoint.
@@ -127,7 +129,7 @@ impl Txn {
         started: i64,
         is_explicit: bool,
     ) -> Self {
-        let beginning = Beginning { modes: modes.clone(), settings: settings.clone() };
+        let beginning = Beginning { modes: modes.clone(), settings: settings.clone(), deferred: None };
         Txn {
             is_explicit,
             is_implicit_block: false,
@@ -186,8 +188,14 @@ impl Txn {
     pub(crate) fn begin_block(&mut self, modes: &TransactionModes, settings: SettingsMark) {
         self.is_explicit = true;
         self.modes.apply(modes);
-        self.beginning = Beginning { modes: self.modes.clone(), settings };
+        self.mark_beginning(settings);
         self.journal = if self.has_run { Journal::none(Lost::NoBlock) } else { Journal::default() };
+    }
+
+    /// Makes the present state the one from which a retry starts.
+    pub(crate) fn mark_beginning(&mut self, settings: SettingsMark) {
+        self.beginning =
+            Beginning { modes: self.modes.clone(), settings, deferred: Some(self.deferred.mark()) };
     }
 
     /// `true` if the journal is still complete. It is given up here if `retries_enabled` is `false`.

@@ -254,6 +254,9 @@ impl Txn {
         self.changed_catalog = None;
         self.new_tables.clear();
         self.deferred = Default::default();
+        if let Some(mark) = &self.beginning.deferred {
+            self.deferred.restore(mark);
+        }
         self.modes = self.beginning.modes.clone();
     }
 
