@@ -55,13 +55,14 @@ async fn write(world: &World, session: &mut Session) -> usize {
             format!("update # set id = id + 200000 where id = {}", old + 1),
             format!("delete from # where id = {}", old + 2),
             format!("delete from # where id = {new}"),
-            format!("update # set b = 7 where a between {old} and {}", old + 3),
+            format!("update # set b = b * 0 + 7 where a between {old} and {}", old + 3),
         ];
         let write = &writes[n % writes.len()];
         let both = format!("begin; {}; {}; commit", write.replace('#', "t"), write.replace('#', "u"));
         let out = run_block(session, &both).await;
         if out.contains("ERROR") {
-            assert!(out.contains("ERROR 40001"), "{both}: {out}");
+            // 42883: the column has become text since the look at the jobs.
+            assert!(out.contains("ERROR 40001") || out.contains("ERROR 42883"), "{both}: {out}");
             run_block(session, "rollback").await;
         } else {
             written += 1;
