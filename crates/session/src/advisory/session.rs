@@ -40,11 +40,11 @@ struct Held {
     by_transaction: u64,
 }
 
-/// What was done by session: locks taken, less locks given up. Nothing is kept where they are equal.
+/// For each session-level lock, the times it was taken less the times it was released. Zeros are not stored.
 #[derive(Default)]
-struct Deeds(BTreeMap<Place, i64>);
+struct LockChanges(BTreeMap<Place, i64>);
 
-impl Deeds {
+impl LockChanges {
     fn add(&mut self, place: Place, n: i64) {
         let count = self.0.entry(place).or_default();
         *count += n;
@@ -71,10 +71,10 @@ struct State {
     asked: Option<Left>,
     /// Counts requests.
     number: u64,
-    /// What the running statement has done.
-    deeds: Deeds,
-    /// What an attempt of it did that did not commit, and that the present one has not met yet.
-    earlier: Deeds,
+    /// The changes of the running statement.
+    changes: LockChanges,
+    /// The changes of a failed attempt that the current attempt has not repeated yet.
+    earlier: LockChanges,
     /// What the client of the running statement is to be warned of. Unlocking is limited by nothing, warnings are: the
     /// rest of them says the same.
     warnings: Vec<(Severity, SqlError)>,
@@ -183,13 +183,13 @@ impl SessionLocks {
         {
             let mut state = self.state.lock();
             if !wanted.is_of_transaction && state.earlier.take(place, 1) {
-                state.deeds.add(place, 1);
+                state.changes.add(place, 1);
                 return Ok(true);
             }
             if let Some(held) = state.held.get_mut(&place) {
                 self.count(held, wanted);
                 if !wanted.is_of_transaction {
-                    state.deeds.add(place, 1);
+                    state.changes.add(place, 1);
                 }
                 return Ok(true);
             }
@@ -224,7 +224,7 @@ impl SessionLocks {
             self.count(&mut held, wanted);
             state.held.insert(place, held);
             if !wanted.is_of_transaction {
-                state.deeds.add(place, 1);
+                state.changes.add(place, 1);
             }
         } else if state.held.is_empty() {
             state.incarnation = None;
@@ -303,7 +303,7 @@ impl SessionLocks {
         let gone = {
             let mut state = self.state.lock();
             if state.earlier.take(place, -1) {
-                state.deeds.add(place, -1);
+                state.changes.add(place, -1);
                 return Ok(true);
             }
             let Some(held) = state.held.get_mut(&place).filter(|held| held.by_session > 0) else {
@@ -312,7 +312,7 @@ impl SessionLocks {
                 return Ok(false);
             };
             held.by_session -= 1;
-            state.deeds.add(place, -1);
+            state.changes.add(place, -1);
             take_unused(&mut state)
         };
         self.node.give_up(gone).await;
@@ -324,7 +324,7 @@ impl SessionLocks {
         let gone = {
             let mut state = self.state.lock();
             state.held.values_mut().for_each(|held| held.by_session = 0);
-            (state.deeds, state.earlier) = (Deeds::default(), Deeds::default());
+            (state.changes, state.earlier) = (LockChanges::default(), LockChanges::default());
             take_unused(&mut state)
         };
         self.node.give_up(gone).await;
@@ -376,16 +376,16 @@ impl SessionLocks {
         std::mem::take(&mut self.state.lock().warnings)
     }
 
-    /// A statement begins that is no attempt at an earlier one.
+    /// A new request of the client begins.
     pub(crate) fn begin_statement(&self) {
         let mut state = self.state.lock();
         state.warnings.clear();
-        if !state.deeds.0.is_empty() {
-            state.deeds = Deeds::default();
+        if !state.changes.0.is_empty() {
+            state.changes = LockChanges::default();
         }
     }
 
-    /// The statement's transaction was undone, and the statement is run again: what it has done by session is done.
+    /// Prepares a retry of the whole request. Session-level locks survive the rollback, so the retry takes them over.
     pub(crate) fn run_again(&self) {
         let mut state = self.state.lock();
         assert!(
@@ -393,7 +393,7 @@ impl SessionLocks {
             "the transaction's end has dealt with what the attempt before left"
         );
         state.warnings.clear();
-        state.earlier = std::mem::take(&mut state.deeds);
+        state.earlier = std::mem::take(&mut state.changes);
         if !state.earlier.0.is_empty() {
             self.has_end.store(true, Ordering::SeqCst);
         }
