@@ -120,7 +120,7 @@ impl Session {
         loop {
             // Point statements read the newest row, and a routine restarts its statements one by one.
             let runs_again = plan.point.is_none() && !is_routine(&plan.planned);
-            let again = runs_again.then(|| ((params.clone(), rows.clone()), self.sequences.drawn_count()));
+            let again = runs_again.then(|| ((params.clone(), rows.clone()), self.begin_restartable()));
             match (
                 meridian_exec::contained(self.run_unconfirmed(plan, params, rows, describes, sink)).await,
                 again,
@@ -132,6 +132,12 @@ impl Session {
                 (done, _) => return done,
             }
         }
+    }
+
+    /// Marks the start of a statement that may be restarted alone. Returns the number of sequence values drawn so far.
+    pub(crate) fn begin_restartable(&self) -> usize {
+        self.locks.begin_restartable();
+        self.sequences.drawn_count()
     }
 
     /// See [`Txn::restart_statement`](crate::txn::Txn::restart_statement).

@@ -139,7 +139,7 @@ impl TopLevel<'_> {
                     Box::pin(session.materialize_cursors()).await?;
                 }
                 session.check_room(&planned)?;
-                let drawn = session.sequences.drawn_count();
+                let drawn = session.begin_restartable();
                 loop {
                     session.preserve_cursor_snapshots().await?;
                     // This checks privileges and the access mode.

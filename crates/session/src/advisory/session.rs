@@ -53,6 +53,13 @@ impl LockChanges {
         }
     }
 
+    /// Moves all changes of `other` here.
+    fn absorb(&mut self, other: &mut LockChanges) {
+        while let Some((place, n)) = other.0.pop_first() {
+            self.add(place, n);
+        }
+    }
+
     /// Takes one of those in the direction of `n` out, if there is one.
     fn take(&mut self, place: Place, n: i64) -> bool {
         let found = self.0.get(&place).is_some_and(|count| count.signum() == n.signum());
@@ -73,6 +80,8 @@ struct State {
     number: u64,
     /// The changes of the running statement.
     changes: LockChanges,
+    /// The changes of earlier statements of the same request, such as those of a routine.
+    finished: LockChanges,
     /// The changes of a failed attempt that the current attempt has not repeated yet.
     earlier: LockChanges,
     /// What the client of the running statement is to be warned of. Unlocking is limited by nothing, warnings are: the
@@ -324,7 +333,7 @@ impl SessionLocks {
         let gone = {
             let mut state = self.state.lock();
             state.held.values_mut().for_each(|held| held.by_session = 0);
-            (state.changes, state.earlier) = (LockChanges::default(), LockChanges::default());
+            (state.changes, state.finished, state.earlier) = Default::default();
             take_unused(&mut state)
         };
         self.node.give_up(gone).await;
@@ -380,8 +389,8 @@ impl SessionLocks {
     pub(crate) fn begin_statement(&self) {
         let mut state = self.state.lock();
         state.warnings.clear();
-        if !state.changes.0.is_empty() {
-            state.changes = LockChanges::default();
+        if !state.changes.0.is_empty() || !state.finished.0.is_empty() {
+            (state.changes, state.finished) = Default::default();
         }
     }
 
@@ -392,8 +401,22 @@ impl SessionLocks {
             state.earlier.0.is_empty(),
             "the transaction's end has dealt with what the attempt before left"
         );
+        state.earlier = std::mem::take(&mut state.finished);
+        drop(state);
+        self.restart_statement();
+    }
+
+    /// A statement begins that may be restarted alone. Its restart leaves the locks of earlier statements as they are.
+    pub(crate) fn begin_restartable(&self) {
+        let state = &mut *self.state.lock();
+        state.finished.absorb(&mut state.changes);
+    }
+
+    /// Prepares a restart of the running statement within its transaction.
+    pub(crate) fn restart_statement(&self) {
+        let state = &mut *self.state.lock();
         state.warnings.clear();
-        state.earlier = std::mem::take(&mut state.changes);
+        state.earlier.absorb(&mut state.changes);
         if !state.earlier.0.is_empty() {
             self.has_end.store(true, Ordering::SeqCst);
         }

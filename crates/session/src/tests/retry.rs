@@ -176,3 +176,21 @@ async fn a_retry_keeps_a_listen_that_came_before_the_same_sync() {
     let out = run_block(&mut session, "select pg_listening_channels() as name").await;
     assert_eq!((&*out, retries(&world)), ("[name]\norders\nSELECT 1\n", 1));
 }
+
+#[tokio::test]
+async fn a_restarted_statement_keeps_the_advisory_locks_of_earlier_ones() {
+    let (world, mut session) = world().await;
+    let mut older = world.session().await;
+    run_block(&mut session, "set cluster setting isolation.weakest = 'read committed'").await;
+    run_block(&mut session, "set default_transaction_isolation = 'read committed'").await;
+    run_block(&mut older, "begin; update t set b = 3 where a = 2").await;
+    // The routine takes the lock a second time, so that it waits for nothing but the row.
+    run_block(&mut session, "select pg_advisory_lock(1)").await;
+    let sql = "do $$ begin perform pg_advisory_lock(1); update t set b = 0 where b > 1; end $$";
+    let mut routine = Box::pin(run_block(&mut session, sql));
+    assert!(futures::poll!(&mut routine).is_pending(), "the update waits for row 2");
+    run_block(&mut older, "commit").await;
+    assert_eq!(routine.await, "DO\n");
+    let out = run_block(&mut session, "select pg_advisory_unlock(1) as a, pg_advisory_unlock(1) as b").await;
+    assert_eq!(out, "[a | b]\nt | t\nSELECT 1\n");
+}

@@ -308,7 +308,7 @@ impl Txn {
         let restarts = is_retry(error) && self.kv.as_ref().is_some_and(|kv| kv.begin_again());
         if restarts {
             self.deferred.restart_statement();
-            locks.run_again();
+            locks.restart_statement();
             sequences.run_again(drawn_before);
         }
         restarts
