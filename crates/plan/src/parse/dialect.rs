@@ -27,7 +27,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 use super::cursor::is_word;
 use super::keywords::{Category, KeyWord, key_word};
-use super::nested::opens_query;
+use super::rewrite::nested::opens_query;
 
 /// The prefix of the lower bound in `BETWEEN SYMMETRIC`.
 pub(crate) const SYMMETRIC: &str = "SYMMETRIC";

@@ -5,7 +5,7 @@
 //!
 //! - statements of the session (`BEGIN`, `SET`, `SHOW`, `COPY`, ...) are read from the tokens here, since their grammar is
 //!   PostgreSQL's own and small ([`commands`]);
-//! - clauses that sqlparser does not know are taken out of the token stream before it sees them ([`hooks`]):
+//! - clauses that sqlparser does not know are taken out of the token stream before it sees them ([`rewrite`]):
 //!   `AS OF SYSTEM TIME`, `INTERLEAVE IN PARENT`, `PARTITION BY`, `PARTITION OF`, `ON CONFLICT (...) WHERE`, `ON DELETE SET NULL (...)`, `OPERATOR(schema.op)`; and spellings that it does not know are
 //!   changed to ones that it does.
 //!
@@ -16,10 +16,8 @@ mod backups;
 mod buckets;
 mod commands;
 mod comment;
-mod conflict;
 mod copy;
 mod copy_options;
-mod current_of;
 mod cursor;
 mod cursors;
 mod defined;
@@ -27,10 +25,8 @@ mod dialect;
 mod domains;
 pub(crate) mod dotted;
 mod error;
-mod exclusion;
 mod grants;
 mod hints;
-mod hooks;
 mod keywords;
 mod lexer;
 mod like;
@@ -38,13 +34,10 @@ mod limits;
 mod lock;
 mod maintenance;
 mod masked;
-mod merge;
-mod nested;
 mod objects;
 mod opaque;
 mod owner;
 mod partitions;
-mod parts;
 mod placement;
 pub(crate) mod plpgsql;
 mod policies;
@@ -53,11 +46,10 @@ mod range_types;
 mod rebuild;
 mod references;
 mod regions;
+mod rewrite;
 mod roles;
 mod routines;
-mod search_cycle;
 mod sequences;
-mod spellings;
 mod strings;
 mod subject;
 mod subscriptions;
@@ -66,7 +58,6 @@ mod triggers;
 mod types;
 mod utility;
 mod views;
-mod whole_rows;
 
 use std::sync::Arc;
 
@@ -78,26 +69,20 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 pub(crate) use buckets::BucketClause;
 pub(crate) use commands::{AlterSyntax, Command, MaintainedTable, TableName};
-pub(crate) use conflict::{ConflictElements, target_number};
 pub(crate) use copy::{CopySource, CopySyntax};
 pub(crate) use copy_options::ForcedColumns;
-pub(crate) use current_of::CURRENT_OF;
 pub(crate) use defined::{DefinedSyntax, Setting};
 pub(crate) use dialect::{SYMMETRIC, VARIADIC};
 pub(crate) use domains::{DomainChange, DomainRule, DomainSyntax};
-pub(crate) use exclusion::{exclusion, without_name};
 pub(crate) use grants::{GrantSyntax, GrantTarget, PrivilegeSyntax};
 pub(crate) use hints::{HintSyntax, HintedPart};
-pub(crate) use hooks::{Hooks, InterleaveClause, is_empty_list, is_mere_name};
 pub(crate) use keywords::{Category, all as key_words, key_word};
 pub(crate) use like::{LikeClause, like_number};
 pub(crate) use limits::too_complex;
 pub use masked::{masked, without_passwords};
-pub(crate) use merge::inserts_defaults;
 pub(crate) use opaque::Opaque;
 pub(crate) use owner::OwnerSyntax;
 pub(crate) use partitions::{BoundSyntax, KeySyntax, PartitionAction};
-pub(crate) use parts::part_number;
 pub(crate) use placement::{Placed, PlacementSyntax};
 pub(crate) use policies::{PolicyAction, PolicyRest, PolicySyntax};
 pub(crate) use publications::{MemberSyntax, OptionSyntax, PublicationSyntax};
@@ -105,6 +90,14 @@ pub(crate) use range_types::RangeOptions;
 pub(crate) use rebuild::Rebuilt;
 pub(crate) use references::SetColumns;
 pub(crate) use regions::{LocalityClause, NewRegions, RegionChange, RegionName, RegionSyntax};
+pub(crate) use rewrite::conflict::{ConflictElements, target_number};
+pub(crate) use rewrite::current_of::CURRENT_OF;
+pub(crate) use rewrite::exclusion::{exclusion, without_name};
+pub(crate) use rewrite::merge::inserts_defaults;
+pub(crate) use rewrite::parts::part_number;
+pub(crate) use rewrite::spellings::{JOIN_ALIAS, ROWS_FROM};
+pub(crate) use rewrite::whole_rows::WHOLE_ROW;
+pub(crate) use rewrite::{Hooks, InterleaveClause, is_empty_list, is_mere_name};
 pub(crate) use roles::{Members, RoleName, RoleSyntax};
 pub(crate) use routines::{
     CreateRoutine, ParameterSyntax, ResultType, RoutineChange, RoutineName, RoutineSyntax, TYPE_OF,
@@ -114,13 +107,11 @@ pub(crate) use sequences::{
     IdentityChange, Overriding, SequenceChange, SequenceOption, SequenceOptions, identity_change,
     options_number,
 };
-pub(crate) use spellings::{JOIN_ALIAS, ROWS_FROM};
 pub(crate) use subject::Subject;
 pub(crate) use table_forms::new_collation;
 pub(crate) use triggers::{CreateTrigger, TriggerAction, TriggerSyntax};
 pub(crate) use types::{Beside, TypeChange, TypeSyntax};
 pub(crate) use views::{AlterView, CreateMaterialized, CreateView, Refresh, ViewAction};
-pub(crate) use whole_rows::WHOLE_ROW;
 
 static DIALECT: dialect::Postgres = dialect::Postgres { is_lenient: false };
 static STORED: dialect::Postgres = dialect::Postgres { is_lenient: true };
@@ -181,11 +172,12 @@ impl ParsedStatement {
             let message = format!("AT TIMESTAMP '{}' is no time to come", clause.value);
             SqlError::invalid_parameter(message).with_position(clause.position)
         };
-        let crate::planned::AsOf::At(at) = hooks::as_of_value(&clause.value, eval).map_err(|_| invalid())?
+        let crate::planned::AsOf::At(at) =
+            rewrite::as_of_value(&clause.value, eval).map_err(|_| invalid())?
         else {
             return Err(invalid());
         };
-        let now = u64::try_from(eval.statement_timestamp.saturating_add(hooks::EPOCH_MICROS)).unwrap_or(0);
+        let now = u64::try_from(eval.statement_timestamp.saturating_add(rewrite::EPOCH_MICROS)).unwrap_or(0);
         if at <= Timestamp::from_nanos(now.saturating_mul(1_000)) {
             return Err(invalid());
         }
@@ -341,7 +333,7 @@ fn parse_statement(
     if let Some(shown) = &shown {
         tokens = lexer::tokens(&shown.query)?;
     }
-    let mut hooks = hooks::apply(&mut tokens, source)?;
+    let mut hooks = rewrite::apply(&mut tokens, source)?;
     hooks.shown_database = shown.and_then(|shown| shown.database);
     let whole = range == (0, source.len());
     let text: Arc<str> = if whole { source.clone() } else { Arc::from(source[range.0..range.1].trim()) };

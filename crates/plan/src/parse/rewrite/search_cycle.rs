@@ -15,8 +15,8 @@ use meridian_catalog::quote_ident;
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
-use super::cursor::{Cursor, is_word};
-use super::lexer;
+use crate::parse::cursor::{Cursor, is_word};
+use crate::parse::lexer;
 
 /// What the two SELECTs are called.
 const ONE: &str = "\"*one*\"";

@@ -4,8 +4,8 @@ use meridian_datum::Result;
 use sqlparser::ast;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::cursor::is_word;
-use super::error;
+use crate::parse::cursor::is_word;
+use crate::parse::error;
 
 /// The rows that may conflict: those of an index on these elements, with this condition.
 #[derive(Clone, Debug)]
@@ -84,7 +84,7 @@ fn read(tokens: &[TokenWithSpan], source: &str) -> Result<ast::Expr> {
     if before.is_empty() {
         return Err(error::near(last, source));
     }
-    let mut parser = super::parser(tokens.to_vec());
+    let mut parser = crate::parse::parser(tokens.to_vec());
     let expr = parser.parse_expr().map_err(|e| error::syntax(e, source, &parser))?;
     let rest = parser.peek_token();
     if rest.span != last.span {

@@ -2,7 +2,7 @@
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::cursor::is_word;
+use crate::parse::cursor::is_word;
 
 /// The function that `ROWS FROM (f(), g())` becomes a call of. No client can write the name.
 pub(crate) const ROWS_FROM: &str = "\0rows from";
@@ -71,7 +71,7 @@ pub(super) fn rows_from(tokens: &mut Vec<TokenWithSpan>, at: usize) {
             || has_at(tokens, at - 1, &Token::Comma));
     // `SELECT a, rows FROM (SELECT ...)` has no call there.
     let is_call = matches!(tokens.get(at + 3).map(|t| &t.token), Some(Token::Word(w))
-        if super::key_word(&w.value).is_none_or(|k| k.category == super::Category::Unreserved))
+        if crate::parse::key_word(&w.value).is_none_or(|k| k.category == crate::parse::Category::Unreserved))
         && (has_at(tokens, at + 4, &Token::LParen)
             || has_at(tokens, at + 6, &Token::LParen) && has_at(tokens, at + 4, &Token::Period));
     if begins_item && is_at(tokens, at + 1, "FROM") && has_at(tokens, at + 2, &Token::LParen) && is_call {

@@ -7,7 +7,7 @@ use sqlparser::ast::{Ident, WindowSpec};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
-use super::cursor::is_word;
+use crate::parse::cursor::is_word;
 use crate::physical::FrameExclusion;
 
 /// No client can write this character, since text holds no zero byte.

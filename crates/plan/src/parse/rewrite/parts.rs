@@ -6,8 +6,8 @@ use meridian_datum::Result;
 use sqlparser::ast;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::cursor::is_word;
-use super::error;
+use crate::parse::cursor::is_word;
+use crate::parse::error;
 
 /// A name that no client can write: the number of a target that was taken out.
 const PART: &str = "\0part";
@@ -141,7 +141,7 @@ impl Parts<'_> {
         if !has_brackets {
             return Ok(end);
         }
-        let mut parser = super::parser(self.tokens[from..end].to_vec());
+        let mut parser = crate::parse::parser(self.tokens[from..end].to_vec());
         let part = parser.parse_expr().map_err(|e| error::syntax(e, self.source, &parser))?;
         let rest = parser.peek_token();
         if rest.token != Token::EOF {

@@ -3,7 +3,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
-use super::cursor::is_word;
+use crate::parse::cursor::is_word;
 
 /// The name in the place of the star, which no column has.
 pub(crate) const WHOLE_ROW: &str = "\0row *";

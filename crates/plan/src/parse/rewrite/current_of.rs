@@ -2,7 +2,7 @@
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::cursor::is_word;
+use crate::parse::cursor::is_word;
 
 /// The name that stands for the row of a cursor. No client can write it.
 pub(crate) const CURRENT_OF: &str = "\0current of";

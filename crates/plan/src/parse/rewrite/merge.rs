@@ -7,9 +7,9 @@ use meridian_datum::Result;
 use sqlparser::ast;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::cursor::is_word;
-use super::error;
-use super::sequences::Overriding;
+use crate::parse::cursor::is_word;
+use crate::parse::error;
+use crate::parse::sequences::Overriding;
 
 /// A name that no client can write: the only column of `INSERT DEFAULT VALUES`.
 const DEFAULTS: &str = "\0";

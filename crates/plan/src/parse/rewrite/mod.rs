@@ -1,21 +1,28 @@
 //! Clauses that are taken out of the token stream before sqlparser reads it.
 
-use super::spellings;
+pub(super) mod conflict;
+pub(super) mod current_of;
+pub(super) mod exclusion;
+pub(super) mod merge;
+pub(super) mod nested;
+pub(super) mod parts;
+pub(super) mod search_cycle;
+pub(super) mod spellings;
+pub(super) mod whole_rows;
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::buckets::BucketClause;
-use super::conflict::ConflictElements;
-use super::cursor::is_word;
-use super::like::LikeClause;
-use super::nested;
-use super::partitions::{self, PartitionClauses};
-use super::references::{self, SetColumns};
-use super::regions::{self, LocalityClause, RegionName};
-use super::sequences::{self, IdentityChange, Overriding, SequenceOptions};
+use crate::parse::buckets::BucketClause;
+use crate::parse::cursor::is_word;
+use crate::parse::like::LikeClause;
+use crate::parse::partitions::{self, PartitionClauses};
+use crate::parse::references::{self, SetColumns};
+use crate::parse::regions::{self, LocalityClause, RegionName};
+use crate::parse::sequences::{self, IdentityChange, Overriding, SequenceOptions};
 use crate::planned::AsOf;
+use conflict::ConflictElements;
 
 /// What was taken out of a statement.
 #[derive(Clone, Debug, Default)]
@@ -108,7 +115,7 @@ pub(crate) struct InterleaveClause {
 fn take_force(tokens: &mut Vec<TokenWithSpan>) -> bool {
     let is_forced = words(tokens, 0, &["DROP", "DATABASE"])
         && matches!(&tokens[2..], [_, .., open, word, close]
-            if (&open.token, &close.token) == (&Token::LParen, &Token::RParen) && super::cursor::is_word(&word.token, "FORCE"));
+            if (&open.token, &close.token) == (&Token::LParen, &Token::RParen) && crate::parse::cursor::is_word(&word.token, "FORCE"));
     if is_forced {
         let with = usize::from(words(tokens, tokens.len() - 4, &["WITH"]));
         tokens.truncate(tokens.len() - 3 - with);
@@ -123,9 +130,9 @@ pub(super) fn apply(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Hoo
     expand_table(tokens);
     spellings::select_into(tokens);
     spellings::explain_options(tokens);
-    super::table_forms::apply(tokens, source)?;
+    crate::parse::table_forms::apply(tokens, source)?;
     begin_options_of_extension(tokens);
-    super::search_cycle::expand(tokens, source)?;
+    search_cycle::expand(tokens, source)?;
     // Nobody waits for the removal of an index anyway; sqlparser does not know the word here.
     if words(tokens, 0, &["DROP", "INDEX", "CONCURRENTLY"]) {
         tokens.remove(2);
@@ -133,14 +140,14 @@ pub(super) fn apply(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Hoo
     }
     hooks.force = take_force(tokens);
     unwrap_insert_source(tokens);
-    super::merge::take(tokens, source, &mut hooks.overriding)?;
-    super::current_of::replace(tokens);
-    super::whole_rows::mark(tokens);
-    super::parts::take(tokens, source, &mut hooks.parts)?;
+    merge::take(tokens, source, &mut hooks.overriding)?;
+    current_of::replace(tokens);
+    whole_rows::mark(tokens);
+    parts::take(tokens, source, &mut hooks.parts)?;
     hooks.locality = regions::take(tokens, source)?;
-    super::buckets::take(tokens, source, &mut hooks.buckets)?;
+    crate::parse::buckets::take(tokens, source, &mut hooks.buckets)?;
     hooks.partition = partitions::take(tokens, source)?;
-    super::like::take(tokens, source, &mut hooks.likes)?;
+    crate::parse::like::take(tokens, source, &mut hooks.likes)?;
     type_columns_of_query(tokens);
     nested::explain(tokens);
     nested::mark(tokens);
@@ -182,9 +189,9 @@ pub(super) fn apply(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Hoo
             Keyword::ARRAY => bracket_array(tokens, i),
             Keyword::FOR => shorten_lock(tokens, i),
             Keyword::FETCH => nested::fetch(tokens, i),
-            Keyword::EXCLUDE => super::exclusion::take(tokens, i),
+            Keyword::EXCLUDE => exclusion::take(tokens, i),
             Keyword::ON if words(tokens, i, &["ON", "CONFLICT"]) => {
-                super::conflict::take(tokens, i, source, &mut hooks.conflict_targets)?;
+                conflict::take(tokens, i, source, &mut hooks.conflict_targets)?;
             }
             Keyword::ON => references::take(tokens, i, &mut hooks.set_columns)?,
             Keyword::SELECT => name_empty_list(tokens, i),
@@ -672,7 +679,7 @@ impl AsOfClause {
     /// The moment that the literal names: an interval before now (`-10s`), nanoseconds since 1970 as a decimal, or a
     /// timestamp.
     pub(crate) fn resolve(&self, eval: &meridian_datum::EvalContext) -> Result<AsOf> {
-        crate::parse::hooks::as_of_value(&self.value, eval).map_err(|e| e.or_position(self.position))
+        as_of_value(&self.value, eval).map_err(|e| e.or_position(self.position))
     }
 }
 

@@ -3,13 +3,13 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::cursor::is_word;
+use crate::parse::cursor::is_word;
 
 /// The line that marks a parenthesis as a subquery's. All other tokens stand in line 1, since positions count in characters.
 const QUERY_LINE: u64 = 2;
 
 /// Whether [`mark`] found that the parenthesis opens a subquery.
-pub(super) fn opens_query(token: &TokenWithSpan) -> bool {
+pub(in crate::parse) fn opens_query(token: &TokenWithSpan) -> bool {
     token.span.start.line == QUERY_LINE
 }
 
