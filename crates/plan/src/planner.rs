@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast::{self, Statement};
 
-use crate::bind::{Binder, BoundCommand, BoundQuery, Scope, variables_scope};
+use crate::bind::{Binder, BoundDdl, BoundQuery, Byproducts, DdlBinder, Scope, variables_scope};
 use crate::ddl::{CopyDirection, Ddl};
 use crate::explain::Form;
 use crate::lower::{Lowerer, is_single_operation, shorten};
@@ -63,17 +63,13 @@ fn plan(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<PlannedSta
             declare(ctx, name, (*scroll, *hold), query)
         }
         Syntax::Command(c) => {
-            let mut binder = Binder::new(ctx, &statement.source);
-            binder.only = &statement.hooks.only;
-            let bound = binder.command(c, as_of)?;
-            let planned = match bound {
-                BoundCommand::Session(s) => session_statement(s),
-                BoundCommand::Ddl(ddl, tag) => {
-                    binder.permit(&ddl)?;
-                    ddl_statement(ddl, tag)
-                }
-            };
-            finish(ctx, planned, binder)
+            let mut binder = DdlBinder::new(ctx, statement);
+            if let Some(bound) = binder.command(c, as_of)? {
+                return ddl_statement(ctx, binder, bound);
+            }
+            let mut binder = Binder::for_statement(ctx, statement);
+            let planned = session_statement(binder.command(c, as_of)?);
+            finish(ctx, planned, binder.finish())
         }
         Syntax::Ast(s) => {
             let mut planned = plan_ast(ctx, statement, s)?;
@@ -138,13 +134,13 @@ pub fn plan_value(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Option<
     contain(|| {
         let mut binder = Binder::new(ctx, &statement.source);
         let mut expr = binder.value(e, ctx.variables)?;
-        if !binder.ctes.is_empty() || expr.has_subquery() {
+        if !binder.draft.ctes.is_empty() || expr.has_subquery() {
             return Ok(None);
         }
         expr = Lowerer::new(ctx.snapshot).expr_alone(&expr)?;
         parameters_to_columns(&mut expr);
-        let (needs, uses) = (binder.finish_needs().into(), binder.take_uses());
-        Ok(Some(PlannedValue { expr, needs, uses }))
+        let mut effects = binder.finish().effects;
+        Ok(Some(PlannedValue { expr, needs: effects.take_needs().into(), uses: effects.uses }))
     })
     .ok()
     .flatten()
@@ -158,18 +154,10 @@ fn parameters_to_columns(e: &mut Expr) {
 }
 
 fn plan_ast(ctx: &PlanContext<'_>, parsed: &ParsedStatement, s: &Statement) -> Result<PlannedStatement> {
-    let mut binder = Binder::new(ctx, &parsed.source);
-    binder.conflict_targets = &parsed.hooks.conflict_targets;
-    binder.set_columns = &parsed.hooks.set_columns;
-    binder.overriding = &parsed.hooks.overriding;
-    binder.parts = &parsed.hooks.parts;
+    let mut binder = Binder::for_statement(ctx, parsed);
     binder.keeps_keys = parsed.hooks.keeps_keys;
-    binder.only = &parsed.hooks.only;
-    binder.sequence_options = &parsed.hooks.sequence_options;
-    binder.identity_changes = &parsed.hooks.identity_changes;
-    binder.buckets = &parsed.hooks.buckets;
     if let Some(database) = &parsed.hooks.shown_database {
-        binder.database_named(&database.name, database.position)?;
+        binder.resolver.database_named(&database.name, database.position)?;
     }
     match s {
         Statement::Query(_)
@@ -186,7 +174,7 @@ fn plan_ast(ctx: &PlanContext<'_>, parsed: &ParsedStatement, s: &Statement) -> R
                 _ => (binder.write(s, &scope)?, CommandTag::Delete),
             };
             let planned = query_statement(ctx, &mut binder, bound, tag, parsed.hints.as_deref())?;
-            finish(ctx, planned, binder)
+            finish(ctx, planned, binder.finish())
         }
         Statement::Explain { analyze, verbose, statement, options, format, .. } => {
             if format.is_some() {
@@ -194,13 +182,11 @@ fn plan_ast(ctx: &PlanContext<'_>, parsed: &ParsedStatement, s: &Statement) -> R
             }
             explain(ctx, parsed, statement, (*analyze, *verbose), options.as_deref().unwrap_or(&[]))
         }
-        other => match binder.ddl(other, &parsed.hooks)? {
-            Some((ddl, tag)) => {
-                binder.permit(&ddl)?;
-                finish(ctx, ddl_statement(ddl, tag), binder)
-            }
-            None => Err(unsupported(other)),
-        },
+        other => {
+            let mut binder = DdlBinder::new(ctx, parsed);
+            let bound = binder.statement(other)?.ok_or_else(|| unsupported(other))?;
+            ddl_statement(ctx, binder, bound)
+        }
     }
 }
 
@@ -228,10 +214,13 @@ fn query_statement(
     }
     binder.name_objects(&mut bound)?;
     let guide = Guide::new(ctx.steering, hints);
-    binder.notices.extend(guide.hints.unknown.iter().map(|hint| format!("hint \"{hint}\" is not followed")));
+    binder
+        .effects
+        .notices
+        .extend(guide.hints.unknown.iter().map(|hint| format!("hint \"{hint}\" is not followed")));
     let mut lowerer = Lowerer::guided(Estimator { snapshot: ctx.snapshot, guide: &guide });
     let mut ctes = Vec::new();
-    for rel in std::mem::take(&mut binder.ctes) {
+    for rel in std::mem::take(&mut binder.draft.ctes) {
         ctes.push(lowerer.cte(rel)?);
     }
     let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
@@ -251,7 +240,7 @@ fn query_statement(
     let is_read_only = !is_write && is_read(&plan) && ctes.iter().all(is_read);
     let writes_apart = ctes.iter().any(has_write) || reads_while_writing(&plan);
     // Only operator trees can leave the thread of their session.
-    let plan = if binder.is_costly { StatementPlan::Query(plan) } else { shorten(plan) };
+    let plan = if binder.effects.is_costly { StatementPlan::Query(plan) } else { shorten(plan) };
     let single_operation = is_read_only && ctes.is_empty() && is_single_operation(&plan);
     let probes = if matches!(plan, StatementPlan::Query(_)) { guide.into_probes() } else { Vec::new() };
     Ok(PlannedStatement {
@@ -280,28 +269,28 @@ fn query_statement(
 fn finish(
     ctx: &PlanContext<'_>,
     mut planned: PlannedStatement,
-    mut binder: Binder<'_>,
+    Byproducts { mut effects, params, ctes }: Byproducts,
 ) -> Result<PlannedStatement> {
     // A query takes its own; these belong to the query of a COPY or of a CREATE TABLE AS.
     let mut lowerer = Lowerer::new(ctx.snapshot);
-    for rel in std::mem::take(&mut binder.ctes) {
+    for rel in ctes {
         planned.ctes.push(lowerer.cte(rel)?);
     }
     if let Some(query) = copied(&planned.plan) {
         planned.is_read_only = is_read(query) && planned.ctes.iter().all(is_read);
     }
-    planned.param_types = binder.finish_params()?;
-    planned.uses = binder.take_uses();
-    planned.needs = binder.finish_needs().into();
-    planned.notices = std::mem::take(&mut binder.notices);
+    planned.param_types = params.finish()?;
+    planned.needs = effects.take_needs().into();
+    planned.uses = effects.uses;
+    planned.notices = effects.notices;
     // What a function does is not known here. One that may write runs in a transaction that may.
-    planned.single_operation &= !binder.calls_routine;
-    planned.writes_by_calls = planned.is_read_only && binder.calls_volatile;
-    planned.is_read_only &= !binder.calls_volatile;
-    planned.is_costly = binder.is_costly;
-    planned.cacheable &= !binder.time_dependent;
-    planned.has_effects = binder.has_effects;
-    planned.locks_for_session = binder.locks_for_session;
+    planned.single_operation &= !effects.calls_routine;
+    planned.writes_by_calls = planned.is_read_only && effects.calls_volatile;
+    planned.is_read_only &= !effects.calls_volatile;
+    planned.is_costly = effects.is_costly;
+    planned.cacheable &= !effects.time_dependent;
+    planned.has_effects = effects.has_effects;
+    planned.locks_for_session = effects.locks_for_session;
     Ok(planned)
 }
 
@@ -338,8 +327,13 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
     }
 }
 
-fn ddl_statement(ddl: Ddl, tag: &'static str) -> PlannedStatement {
-    plain(StatementPlan::Ddl(Box::new(ddl)), CommandTag::Plain(tag))
+fn ddl_statement(
+    ctx: &PlanContext<'_>,
+    binder: DdlBinder<'_>,
+    (ddl, tag): BoundDdl,
+) -> Result<PlannedStatement> {
+    let byproducts = binder.finish(&ddl)?;
+    finish(ctx, plain(StatementPlan::Ddl(Box::new(ddl)), CommandTag::Plain(tag)), byproducts)
 }
 
 fn session_statement(s: SessionStatement) -> PlannedStatement {

@@ -42,8 +42,8 @@ impl Binder<'_> {
             if !enclosing.takes_aggregates {
                 return Err(misplaced(enclosing.clause).at(at));
             }
-            let id = self.next_col;
-            self.next_col += 1;
+            let id = self.draft.next_col;
+            self.draft.next_col += 1;
             enclosing.aggregates.push((id, bound));
             return Ok(Expr::column(id, ty));
         }
@@ -52,7 +52,7 @@ impl Binder<'_> {
         let id = match known {
             Some(id) => id,
             None => {
-                let id = self.new_col();
+                let id = self.draft.new_col();
                 aggregates.calls.push((id, bound));
                 id
             }

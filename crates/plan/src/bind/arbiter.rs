@@ -34,13 +34,13 @@ impl Binder<'_> {
         alias: Option<String>,
         names: &[ast::Ident],
     ) -> Result<Vec<IndexId>> {
-        let cols = self.new_cols(table.columns.len());
+        let cols = self.draft.new_cols(table.columns.len());
         let row = Row { table, cols: &cols };
         let scope = Scope { from: self.target_scope(table, alias, &cols), ..Scope::default() };
         let mut wanted = Wanted { columns: Vec::new(), expressions: Vec::new(), conds: Vec::new() };
         match names {
             [single] if target_number(single).is_some() => {
-                let targets = self.conflict_targets;
+                let targets = self.clauses.conflict_targets;
                 let target =
                     target_number(single).and_then(|n| targets.get(n)).expect("the parser took it out");
                 for e in &target.elements {

@@ -1,31 +1,27 @@
 //! Statements of the session.
 
-use meridian_catalog::{ColumnId, TableRef};
-use meridian_datum::{DataType, Result, SqlError};
+use std::sync::Arc;
+
+use meridian_catalog::{ColumnId, TableRef, Timing};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::expr::{Clause, Cx};
 use super::scope::Scope;
-use super::{At, Binder};
+use super::{At, Binder, Resolver};
 use crate::backup::{BackupAction, BackupStatement};
 use crate::expr::Expr;
 use crate::lower::Lowerer;
 use crate::needs::Need;
-use crate::parse::{Command, GrantTarget, MaintainedTable, Placed, TableName};
+use crate::parse::{Command, MaintainedTable, RoutineSyntax, TableName};
 use crate::planned::AsOf;
 use crate::session::SessionStatement;
 
-/// What a command is bound to.
-pub(crate) enum BoundCommand {
-    Session(SessionStatement),
-    Ddl(crate::ddl::Ddl, &'static str),
-}
-
 impl Binder<'_> {
-    pub(crate) fn command(&mut self, c: &Command, as_of: Option<AsOf>) -> Result<BoundCommand> {
-        Ok(BoundCommand::Session(match c {
+    pub(crate) fn command(&mut self, c: &Command, as_of: Option<AsOf>) -> Result<SessionStatement> {
+        Ok(match c {
             Command::Session(s) => {
                 if matches!(s, SessionStatement::SetCluster { .. } | SessionStatement::Job { .. }) {
-                    self.needs.push(Need::Superuser("the cluster"));
+                    self.effects.needs.push(Need::Superuser("the cluster"));
                 }
                 with_snapshot(s.clone(), as_of)
             }
@@ -37,7 +33,7 @@ impl Binder<'_> {
                     columns.extend((!some.is_empty()).then_some((table.id, some)));
                     named.push(table);
                 }
-                let named = self.with_partitions(named);
+                let named = self.resolver.with_partitions(named);
                 let verb = if *command == "VACUUM" { "vacuum" } else { "analyze" };
                 let own = self.maintained(named, verb);
                 // No table at all means every one.
@@ -48,13 +44,13 @@ impl Binder<'_> {
             Command::Lock { tables, exclusive, nowait, enough } => {
                 let tables = tables.iter().map(|t| self.command_table(t)).collect::<Result<Vec<_>>>()?;
                 tables.iter().try_for_each(|t| self.may_lock(t, *enough))?;
-                let tables = self.with_partitions(tables);
+                let tables = self.resolver.with_partitions(tables);
                 SessionStatement::LockTable { tables, exclusive: *exclusive, nowait: *nowait }
             }
             Command::Prepare { name, types, statement } => {
                 let types = types
                     .iter()
-                    .map(|t| Ok(self.data_type(t)?.without_modifier().base()))
+                    .map(|t| Ok(self.resolver.data_type(t)?.without_modifier().base()))
                     .collect::<Result<Vec<DataType>>>()?;
                 SessionStatement::Prepare { name: name.clone(), types, statement: statement.clone() }
             }
@@ -70,7 +66,7 @@ impl Binder<'_> {
                 SessionStatement::Execute { name: name.clone(), args: bound, types, explain: explain.clone() }
             }
             Command::Backup(statement) => {
-                self.needs.push(match statement.action {
+                self.effects.needs.push(match statement.action {
                     BackupAction::Restore { .. } | BackupAction::Undrop { .. } => Need::Superuser("RESTORE"),
                     BackupAction::Unschedule(_) => Need::Superuser("schedules"),
                     BackupAction::Write(_) | BackupAction::Schedule { .. } => {
@@ -87,112 +83,20 @@ impl Binder<'_> {
                 }))
             }
             Command::Copy(c) => SessionStatement::Copy(Box::new(self.copy(c)?)),
-            Command::AlterTable { table, if_exists, action } => {
-                return Ok(BoundCommand::Ddl(self.alter_command(table, *if_exists, action)?, "ALTER TABLE"));
-            }
-            Command::Partition { table, if_exists, action } => {
-                let ddl = self.partition_command(table, *if_exists, action)?;
-                return Ok(BoundCommand::Ddl(ddl, "ALTER TABLE"));
-            }
-            Command::AttachIndex { index, partition } => {
-                return Ok(BoundCommand::Ddl(self.attach_index(index, partition)?, "ALTER INDEX"));
-            }
-            Command::IndexParameters { index, parameters } => {
-                return Ok(BoundCommand::Ddl(self.set_index_parameters(index, parameters)?, "ALTER INDEX"));
-            }
-            Command::Hint(s) => return Ok(BoundCommand::Ddl(self.hint(s)?, "ALTER TABLE")),
-            Command::AlterSequence { name, if_exists, change } => {
-                return Ok(BoundCommand::Ddl(
-                    self.alter_sequence(name, *if_exists, change)?,
-                    "ALTER SEQUENCE",
-                ));
-            }
-            Command::CreateSequence { name, if_not_exists, options } => {
-                let ddl = self.create_sequence(name, *if_not_exists, options)?;
-                return Ok(BoundCommand::Ddl(ddl, "CREATE SEQUENCE"));
-            }
-            Command::Comment { on, text } => {
-                return Ok(BoundCommand::Ddl(self.comment(on, text.as_deref())?, "COMMENT"));
-            }
             Command::SetConstraints { names, is_deferred } => {
-                let constraints = names.as_ref().map(|names| self.deferrable(names)).transpose()?;
+                let constraints = names.as_ref().map(|names| self.resolver.deferrable(names)).transpose()?;
                 SessionStatement::SetConstraints { constraints, is_deferred: *is_deferred }
             }
-            Command::Grant(g) => {
-                let tag = match (&g.on, g.revoke) {
-                    (GrantTarget::ToCome { .. }, _) => "ALTER DEFAULT PRIVILEGES",
-                    (_, true) => "REVOKE",
-                    (_, false) => "GRANT",
-                };
-                return Ok(BoundCommand::Ddl(self.grant(g)?, tag));
+            Command::Routine(RoutineSyntax::Call(call)) => self.call_procedure(call)?,
+            Command::Routine(RoutineSyntax::Do { body }) => {
+                SessionStatement::Do { block: Arc::new(crate::routine::parse_body(body)?) }
             }
-            Command::Owner(s, tag) => return Ok(BoundCommand::Ddl(self.owner_statement(s)?, tag)),
-            Command::Policy(s, tag) => return Ok(BoundCommand::Ddl(self.policy_statement(s)?, tag)),
-            Command::Publication(s, tag) => {
-                return Ok(BoundCommand::Ddl(self.publication_statement(s)?, tag));
-            }
-            Command::Trigger(s, tag) => return Ok(BoundCommand::Ddl(self.trigger_statement(s)?, tag)),
-            Command::Role(s, tag) => return Ok(BoundCommand::Ddl(self.role_statement(s)?, tag)),
-            Command::Region(s) => {
-                return Ok(BoundCommand::Ddl(self.change_regions(s)?, "ALTER DATABASE"));
-            }
-            Command::LimitConnections { database, position, limit } => {
-                let ddl = self.limit_connections(database, *limit).map_err(|e| e.or_position(*position))?;
-                return Ok(BoundCommand::Ddl(ddl, "ALTER DATABASE"));
-            }
-            Command::DatabaseSetting { database, setting, value } => {
-                let ddl = self.set_for_database(database, setting.as_deref(), value.as_deref())?;
-                return Ok(BoundCommand::Ddl(ddl, "ALTER DATABASE"));
-            }
-            Command::Placement(s) => {
-                let tag = match s.kind {
-                    Placed::Database => "ALTER DATABASE",
-                    Placed::Table => "ALTER TABLE",
-                    Placed::Index => "ALTER INDEX",
-                };
-                return Ok(BoundCommand::Ddl(self.set_placement(s)?, tag));
-            }
-            Command::Locality { table, if_exists, locality } => {
-                let ddl = self.set_locality(table, *if_exists, locality)?;
-                return Ok(BoundCommand::Ddl(ddl, "ALTER TABLE"));
-            }
-            Command::CreateDatabase { name, position, if_not_exists, owner, connection_limit, regions } => {
-                let ddl = self
-                    .create_database(name, *if_not_exists, owner.as_ref(), *connection_limit, regions)
-                    .map_err(|e| e.or_position(*position))?;
-                return Ok(BoundCommand::Ddl(ddl, "CREATE DATABASE"));
-            }
-            Command::Domain(statement) => {
-                let (ddl, tag) = self.domain_statement(statement)?;
-                return Ok(BoundCommand::Ddl(ddl, tag));
-            }
-            Command::Type(statement) => return self.type_statement(statement),
-            Command::Defined(statement) => return self.defined_statement(statement),
-            Command::Routine(statement) => return self.routine_statement(statement),
-            Command::CreateView(v) => {
-                if as_of.is_some() {
-                    return Err(SqlError::unsupported("AS OF SYSTEM TIME in a view"));
-                }
-                return Ok(BoundCommand::Ddl(self.create_view(v)?, "CREATE VIEW"));
-            }
-            Command::AlterMaterialized(statement) => {
-                return Ok(BoundCommand::Ddl(self.alter_materialized(statement)?, "ALTER MATERIALIZED VIEW"));
-            }
-            Command::CreateMaterialized(v) => {
-                if as_of.is_some() {
-                    return Err(SqlError::unsupported("AS OF SYSTEM TIME in a view"));
-                }
-                return Ok(BoundCommand::Ddl(self.create_materialized(v)?, "CREATE MATERIALIZED VIEW"));
-            }
-            Command::Refresh(r) => {
-                return Ok(BoundCommand::Ddl(self.refresh_materialized(r)?, "REFRESH MATERIALIZED VIEW"));
-            }
-            Command::AlterView(v) => return Ok(BoundCommand::Ddl(self.alter_view(v)?, "ALTER VIEW")),
             Command::Unsupported(what, at) => return Err(SqlError::unsupported(what).at(*at)),
             Command::UnsupportedObject { verb, kind, position } => {
                 return Err(SqlError::unsupported(format!("{verb} {kind}")).at(*position));
             }
-        }))
+            _ => unreachable!("the planner has dispatched schema changes"),
+        })
     }
 
     /// The table, and its columns that are named.
@@ -204,8 +108,8 @@ impl Binder<'_> {
     }
 
     pub(super) fn command_table(&mut self, t: &TableName) -> Result<meridian_catalog::TableRef> {
-        let table = self.stored_table(&t.parts, t.position)?;
-        self.note_table(&table);
+        let table = self.resolver.stored_table(&t.parts, t.position)?;
+        self.effects.note_table(&table);
         Ok(table)
     }
 }
@@ -216,4 +120,54 @@ fn with_snapshot(mut s: SessionStatement, as_of: Option<AsOf>) -> SessionStateme
         m.as_of = as_of.or(m.as_of);
     }
     s
+}
+
+impl Resolver<'_> {
+    /// The oids of constraints that SET CONSTRAINTS names: all of a name in the first schema that has one.
+    pub(super) fn deferrable(&self, names: &[TableName]) -> Result<Vec<u32>> {
+        let snapshot = self.ctx.snapshot;
+        let database = snapshot.database(self.ctx.database).map(|d| d.id);
+        let mut found = Vec::new();
+        for wanted in names {
+            let name = wanted.parts.last().map_or("", String::as_str);
+            let path = self.ctx.search_path.iter().map(|s| if s == "$user" { self.ctx.user } else { s });
+            let schemas: Vec<&str> = match wanted.parts.as_slice() {
+                [.., schema, _] => vec![schema],
+                _ => ["pg_temp"].into_iter().chain(path).collect(),
+            };
+            let in_schema = |schema: &str| {
+                let schema = match schema {
+                    "pg_temp" => meridian_catalog::SchemaId::TEMPORARY,
+                    _ => snapshot.schema(database?, schema)?.id,
+                };
+                let tables = snapshot.tables().filter(|t| t.schema == schema);
+                let of = |t: &TableRef| constraints_of(t, name);
+                let constraints: Vec<(u32, bool)> = tables.flat_map(of).collect();
+                (!constraints.is_empty()).then_some(constraints)
+            };
+            let Some(constraints) = schemas.into_iter().find_map(in_schema) else {
+                let message = format!("constraint \"{}\" does not exist", wanted.parts.join("."));
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+            };
+            if constraints.iter().any(|(_, is_deferrable)| !is_deferrable) {
+                let message = format!("constraint \"{name}\" is not deferrable");
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            found.extend(constraints.into_iter().map(|(oid, _)| oid));
+        }
+        Ok(found)
+    }
+}
+
+/// The constraints of a table with a name, and whether they are deferrable.
+fn constraints_of(table: &TableRef, name: &str) -> Vec<(u32, bool)> {
+    let checks = table.checks.iter().filter(|c| c.name == name).map(|c| (c.oid, false));
+    let indexes = table.all_indexes().filter(|i| i.name == name);
+    let indexes = indexes.filter_map(|i| Some((i.constraint_oid?, i.timing() != Timing::Immediate)));
+    let keys = table.foreign_keys.iter().filter(|k| k.name == name);
+    let keys = keys.map(|k| (k.oid, k.timing));
+    let triggers = table.notes.triggers.iter().filter(|t| t.name == name);
+    let triggers = triggers.filter_map(|t| Some((t.oid, t.constraint?)));
+    let timed = keys.chain(triggers).map(|(oid, timing)| (oid, timing != Timing::Immediate));
+    checks.chain(indexes).chain(timed).collect()
 }

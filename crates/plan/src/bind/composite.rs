@@ -1,15 +1,13 @@
 //! Composite types: rows that are cast to them, and fields that are taken out of them.
 
-use super::{NamedExpr, row};
-use crate::parse::WHOLE_ROW;
-use meridian_datum::Field;
 use meridian_datum::{
-    CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
-    TypeCategory, Volatility, to_text,
+    CastContext, DataType, Datum, EvalContext, Field, FunctionDef, ResolvedFunction, Result, SqlError,
+    SqlState, Ty, TypeCategory, Volatility, to_text,
 };
 
-use super::{At, Binder};
+use super::{At, Binder, NamedExpr, row};
 use crate::expr::Expr;
+use crate::parse::WHOLE_ROW;
 
 impl Binder<'_> {
     /// `ROW(...)` as a value of another type.

@@ -50,7 +50,7 @@ impl Binder<'_> {
                 let ordinals = self.copy_columns(&table, columns)?;
                 let get = self.get(&table, meridian_kv_api::Locking::PLAIN);
                 self.reach_table(&table, &get.cols);
-                self.read.extend(ordinals.iter().map(|o| get.cols[*o]));
+                self.effects.accesses.read.extend(ordinals.iter().map(|o| get.cols[*o]));
                 let columns = ordinals
                     .iter()
                     .map(|o| {
@@ -77,7 +77,7 @@ impl Binder<'_> {
                 let ordinals = self.copy_columns(&table, columns)?;
                 self.refuse_policies(&table, "COPY FROM")?;
                 let target = self.reach_target(&table);
-                self.target_inserts(target, ordinals.iter().copied());
+                self.effects.accesses.target_inserts(target, ordinals.iter().copied());
                 self.copy_from(table, ordinals, c.filter.as_ref())?
             }
         };
@@ -139,7 +139,7 @@ impl Binder<'_> {
         columns: Vec<usize>,
         filter: Option<&ast::Expr>,
     ) -> Result<CopyDirection> {
-        let cols = self.new_cols(columns.len());
+        let cols = self.draft.new_cols(columns.len());
         let mut row = Vec::with_capacity(table.columns.len());
         for (o, desc) in table.columns.iter().enumerate() {
             row.push(match columns.iter().position(|c| *c == o) {

@@ -41,9 +41,11 @@ impl Binder<'_> {
         };
         let parts = names_of(name)?;
         let is_named = matches!(parts.as_slice(), [single] if parent.cte(single).is_some());
-        let (Some(Relation::Table(table)), [own], true) =
-            (self.find_relation(&parts)?, scope.from.tables.as_slice(), joins.is_empty() && !is_named)
-        else {
+        let (Some(Relation::Table(table)), [own], true) = (
+            self.resolver.find_relation(&parts)?,
+            scope.from.tables.as_slice(),
+            joins.is_empty() && !is_named,
+        ) else {
             return Ok(Vec::new());
         };
         if table.partitioning.is_some() {

@@ -4,8 +4,9 @@
 //! PostgreSQL prints. The binder keeps the expression as it was written for this ([`Binder::verbatim`]): constants are not
 //! folded, AND is not flattened.
 
-use meridian_catalog::{Callee, Mode};
-use meridian_catalog::{CatalogFunction, FUNCTION_MARK, extension_of, quote_ident, stored_constant};
+use meridian_catalog::{
+    Callee, CatalogFunction, FUNCTION_MARK, Mode, extension_of, quote_ident, stored_constant,
+};
 use meridian_datum::{DataType, Datum, EvalContext, TimeZone, to_text};
 
 use super::extension::{extension_of_rows, stored_operator};

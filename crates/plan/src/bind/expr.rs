@@ -384,7 +384,7 @@ impl Binder<'_> {
         if matches!(kind, ast::CastKind::TryCast | ast::CastKind::SafeCast) {
             return Err(SqlError::unsupported("TRY_CAST"));
         }
-        let to = self.data_type(data_type).at(position(e))?;
+        let to = self.resolver.data_type(data_type).at(position(e))?;
         if let (ast::Expr::Array(a), DataType::Array(element)) = (strip_nested(e), &to) {
             return self.typed_array(a, element, cx);
         }

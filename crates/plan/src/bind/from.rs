@@ -1,6 +1,5 @@
 //! FROM: tables, joins, subqueries, functions.
 
-use crate::parse::JOIN_ALIAS;
 use std::sync::Arc;
 
 use meridian_catalog::{Mark, Object, Relation, SEQUENCE_COLUMNS, SequenceDesc, TableRef, VirtualTable};
@@ -14,6 +13,7 @@ use super::{At, Binder, name_of, names_of, pos, position_of, undefined_table};
 use crate::expr::Expr;
 use crate::logical::{ColId, Get, Rel};
 use crate::needs::Need;
+use crate::parse::JOIN_ALIAS;
 use crate::physical::{JoinKind, SetFunction};
 use crate::routine::Variables;
 
@@ -43,7 +43,7 @@ impl Binder<'_> {
     }
 
     fn cross(&mut self, left: FromItem, right: FromItem) -> Result<FromItem> {
-        self.size.join()?;
+        self.draft.size.join()?;
         cross(left, right)
     }
 
@@ -72,7 +72,7 @@ impl Binder<'_> {
         parent: &Scope<'_>,
     ) -> Result<FromItem> {
         use JoinOperator as J;
-        self.size.join()?;
+        self.draft.size.join()?;
         let (kind, constraint) = match operator {
             J::Join(c) | J::Inner(c) => (JoinKind::Inner, c),
             J::Left(c) | J::LeftOuter(c) => (JoinKind::Left, c),
@@ -141,7 +141,9 @@ impl Binder<'_> {
     /// The names that a column in USING has on both sides.
     fn using_names(&self, name: &str) -> (String, String) {
         match Mark::of(name) {
-            Some(Mark::Merged(left, right)) => (self.side_name(left), self.side_name(right)),
+            Some(Mark::Merged(left, right)) => {
+                (self.resolver.side_name(left), self.resolver.side_name(right))
+            }
             _ => (name.to_owned(), name.to_owned()),
         }
     }
@@ -160,8 +162,8 @@ impl Binder<'_> {
         for ((on_left, on_right), (_, at)) in sides.iter().zip(names) {
             let l = using_column(left, on_left, "left").at(*at)?;
             let r = using_column(right, on_right, "right").at(*at)?;
-            l.0.expr.collect_cols(&mut self.read);
-            r.0.expr.collect_cols(&mut self.read);
+            l.0.expr.collect_cols(&mut self.effects.accesses.read);
+            r.0.expr.collect_cols(&mut self.effects.accesses.read);
             pairs.push((l.0.expr.clone(), r.0.expr.clone()));
             let expr = match kind {
                 JoinKind::Right => r.0.expr.clone(),
@@ -274,7 +276,7 @@ impl Binder<'_> {
         {
             return Ok(item);
         }
-        let relation = self.relation(&parts, at)?;
+        let relation = self.resolver.relation(&parts, at)?;
         if let Some(findings) = &mut self.findings {
             findings.note_relation(name, &relation);
         }
@@ -323,7 +325,7 @@ impl Binder<'_> {
         let Some(at) = given_at(variables, name) else { return Ok(None) };
         let index = variables.0[..at].iter().map(|row| row.values.len()).sum();
         let Some((rows, own)) = variables.0[at].values.split_first() else { return Ok(None) };
-        let cols = self.new_cols(own.len());
+        let cols = self.draft.new_cols(own.len());
         let types = own.iter().map(|column| column.ty.clone()).collect();
         let rel = Rel::Function {
             function: SetFunction::Given(types),
@@ -353,8 +355,8 @@ impl Binder<'_> {
         alias: Option<&ast::TableAlias>,
     ) -> Result<FromItem> {
         let id = sequence.head.id;
-        self.note_use(id);
-        let cols = self.new_cols(SEQUENCE_COLUMNS.len());
+        self.effects.note_use(id);
+        let cols = self.draft.new_cols(SEQUENCE_COLUMNS.len());
         self.reach(id, Vec::new(), &cols);
         let columns = SEQUENCE_COLUMNS.iter().zip(&cols).zip(1..);
         let mut columns: Vec<ScopeColumn> = columns
@@ -379,9 +381,9 @@ impl Binder<'_> {
 
     /// A table with fresh identities.
     pub(super) fn get(&mut self, table: &TableRef, locking: Locking) -> Get {
-        self.note_table(table);
-        let cols = self.new_cols(table.columns.len());
-        let virtuals = self.new_cols(table.expressions().count());
+        self.effects.note_table(table);
+        let cols = self.draft.new_cols(table.columns.len());
+        let virtuals = self.draft.new_cols(table.expressions().count());
         Get {
             table: table.clone(),
             alias: table.name.as_str().into(),
@@ -428,13 +430,13 @@ impl Binder<'_> {
     /// Notes the rights that reading a virtual table takes, whether it is written as a table or as a function.
     pub(super) fn note_virtual_read(&mut self, v: &Arc<VirtualTable>) {
         if v.readers != meridian_catalog::Readers::All {
-            self.needs.push(Need::Virtual(v.clone()));
+            self.effects.needs.push(Need::Virtual(v.clone()));
         }
     }
 
     fn virtual_item(&mut self, v: &Arc<VirtualTable>, alias: Option<&ast::TableAlias>) -> Result<FromItem> {
         self.note_virtual_read(v);
-        let cols = self.new_cols(v.columns.len());
+        let cols = self.draft.new_cols(v.columns.len());
         let mut columns: Vec<ScopeColumn> = v
             .columns
             .iter()
@@ -475,19 +477,19 @@ impl Binder<'_> {
         let Some(entry) = parent.cte(name) else { return Err(undefined_table(&[name.to_owned()]).at(at)) };
         let (rel, cols) = match &entry.source {
             CteSource::Materialized { index } => {
-                let cols = self.new_cols(entry.columns.len());
+                let cols = self.draft.new_cols(entry.columns.len());
                 let types = entry.columns.iter().map(|(_, t)| t.clone()).collect();
                 (Rel::Cte { index: *index, cols: cols.clone(), types }, cols)
             }
             CteSource::Inline { rel, cols } => {
-                self.size.inline(rel)?;
+                self.draft.size.inline(rel)?;
                 self.refresh(rel, cols)
             }
             CteSource::Work { index, depth } => {
                 if *depth != self.subquery_depth {
                     return Err(super::recursive::within(name, "a subquery").at(at));
                 }
-                let cols = self.new_cols(entry.columns.len());
+                let cols = self.draft.new_cols(entry.columns.len());
                 let types = entry.columns.iter().map(|(_, t)| t.clone()).collect();
                 (Rel::Work { index: *index, cols: cols.clone(), types }, cols)
             }

@@ -12,7 +12,7 @@ use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 use super::arguments::{Named, has_parameters, in_order};
 use super::expr::{Cx, position};
 use super::json::{JsonRows, makes_json};
-use super::{At, Binder, function_names, name_of, pos, position_of};
+use super::{At, Binder, Resolver, function_names, name_of, pos, position_of};
 use crate::expr::Expr;
 use crate::parse::{VARIADIC, WHOLE_ROW};
 
@@ -81,7 +81,7 @@ impl Binder<'_> {
         if schema != "pg_catalog" && extension_with(name).is_some() && self.of_extension(&parts).is_none() {
             call.name = crate::parse::dotted::join(&parts);
             call.written.clone_from(&call.name);
-            if self.routines_on_path(&call.name).is_empty() {
+            if self.resolver.routines_on_path(&call.name).is_empty() {
                 return Err(no_such_function(&parts, call.position));
             }
         }
@@ -163,7 +163,8 @@ impl Binder<'_> {
         {
             return Ok(e);
         }
-        let is_set = super::table_function::is_set_returning(&call.name) && !self.is_free_name(&call.name);
+        let is_set =
+            super::table_function::is_set_returning(&call.name) && !self.resolver.is_free_name(&call.name);
         let is_populated = JsonRows::named(&call.name).is_some() && cx.functions.is_some();
         if is_set || is_populated || self.yields_rows(&call.written) {
             return match &cx.functions {
@@ -247,13 +248,14 @@ impl Binder<'_> {
                     self.coerce(a, t, CastContext::Assignment, at)?
                 });
             }
-            self.has_effects |= function.is_volatile();
-            self.locks_for_session |= AdvisoryCall::of(function).is_some_and(AdvisoryCall::is_of_session);
+            self.effects.has_effects |= function.is_volatile();
+            self.effects.locks_for_session |=
+                AdvisoryCall::of(function).is_some_and(AdvisoryCall::is_of_session);
             if function.is_about_sequences()
                 && let Some(Expr::Const(Datum::Int(oid), _)) = cast.first()
             {
                 let (id, sets) = (ObjectId(*oid as u32), name == "setval");
-                self.note_use(id);
+                self.effects.note_use(id);
                 // An identity's own sequence is its table's matter.
                 let is_asked = self.ctx.snapshot.sequence(id).is_some_and(|s| {
                     sets || !matches!(s.owned_by, Some((.., meridian_catalog::Bond::Internal)))
@@ -261,7 +263,7 @@ impl Binder<'_> {
                 if is_asked {
                     use meridian_catalog::Privileges;
                     let wanted = if sets { Privileges::UPDATE } else { Privileges::USAGE };
-                    self.needs.push(crate::needs::Need::On(id, wanted));
+                    self.effects.needs.push(crate::needs::Need::On(id, wanted));
                 }
             }
             return Ok(Expr::Session { function, args: cast });
@@ -292,9 +294,10 @@ impl Binder<'_> {
                     return self.field(row.clone(), name, at);
                 }
                 // `int4(x)` and `text(x)` are casts.
-                let to = DataType::from_name(name).filter(|ty| self.has_type(ty, None));
-                let of_user =
-                    || self.user_type(&[name.to_owned()]).ok().flatten().filter(|ty| !ty.is_composite());
+                let to = DataType::from_name(name).filter(|ty| self.resolver.has_type(ty, None));
+                let of_user = || {
+                    self.resolver.user_type(&[name.to_owned()]).ok().flatten().filter(|ty| !ty.is_composite())
+                };
                 let to = to.or_else(of_user);
                 if let ([_], Some(to)) = (args.as_slice(), to) {
                     let arg = args.into_iter().next().expect("one");
@@ -326,6 +329,25 @@ impl Binder<'_> {
         }
     }
 
+    /// Casts between texts and object identifiers that need the catalog. `None`: an ordinary cast.
+    pub(super) fn reg_cast(&mut self, expr: &Expr, from: &DataType, to: &DataType) -> Result<Option<Expr>> {
+        let named = |t: &DataType| t.is_oid_like() && *t != DataType::Oid;
+        if from.is_string() && named(to) {
+            if let Expr::Const(Datum::Text(s), _) = expr {
+                return Ok(Some(Expr::Const(self.resolver.reg_literal(s, to)?, to.clone())));
+            }
+            let function = meridian_catalog::reg_input(to);
+            return Ok(Some(Expr::Session { function, args: vec![expr.clone()] }));
+        }
+        if named(from) && to.is_string() {
+            let function = meridian_catalog::reg_output(from);
+            return Ok(Some(Expr::Session { function, args: vec![expr.clone()] }));
+        }
+        Ok(None)
+    }
+}
+
+impl Resolver<'_> {
     /// A name of the catalog as its oid: `'t'::regclass`. PostgreSQL looks literals up while parsing, and so the plan
     /// depends on the catalog's version, which every cached plan is checked against.
     pub(super) fn reg_literal(&self, text: &str, to: &DataType) -> Result<Datum> {
@@ -338,23 +360,6 @@ impl Binder<'_> {
             to,
         )
         .map(|oid| Datum::Int(i64::from(oid)))
-    }
-
-    /// Casts between texts and object identifiers that need the catalog. `None`: an ordinary cast.
-    pub(super) fn reg_cast(&mut self, expr: &Expr, from: &DataType, to: &DataType) -> Result<Option<Expr>> {
-        let named = |t: &DataType| t.is_oid_like() && *t != DataType::Oid;
-        if from.is_string() && named(to) {
-            if let Expr::Const(Datum::Text(s), _) = expr {
-                return Ok(Some(Expr::Const(self.reg_literal(s, to)?, to.clone())));
-            }
-            let function = meridian_catalog::reg_input(to);
-            return Ok(Some(Expr::Session { function, args: vec![expr.clone()] }));
-        }
-        if named(from) && to.is_string() {
-            let function = meridian_catalog::reg_output(from);
-            return Ok(Some(Expr::Session { function, args: vec![expr.clone()] }));
-        }
-        Ok(None)
     }
 }
 

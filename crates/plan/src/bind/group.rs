@@ -122,7 +122,7 @@ impl Binder<'_> {
         }
         if has_sets && self.asks_grouping {
             for key in 0..keys.len() {
-                let marker = Key { col: self.new_col(), expr: marker(&keys[key].expr), item: None };
+                let marker = Key { col: self.draft.new_col(), expr: marker(&keys[key].expr), item: None };
                 keys.push(marker);
                 let number = keys.len() - 1;
                 product.iter_mut().filter(|set| set.contains(&key)).for_each(|set| set.push(number));
@@ -162,7 +162,7 @@ impl Binder<'_> {
                         {
                             *index
                         }
-                        _ => self.new_col(),
+                        _ => self.draft.new_col(),
                     };
                     keys.push(Key { col: id, expr, item });
                     keys.len() - 1

@@ -25,7 +25,7 @@ pub(super) fn is_hstore(ty: &DataType) -> bool {
 
 impl Binder<'_> {
     fn has_hstore(&self) -> bool {
-        EXTENSIONS.iter().any(|e| e.name == "hstore" && self.has_extension(e))
+        EXTENSIONS.iter().any(|e| e.name == "hstore" && self.resolver.has_extension(e))
     }
 
     /// A call that takes a row, or `None` for others.

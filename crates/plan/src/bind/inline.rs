@@ -3,10 +3,8 @@
 //! That saves the call, and lets indexes and generated columns have such functions. Their expressions are computed wherever a
 //! row is written, where no statement can run.
 
-use std::sync::Arc;
-
-use meridian_catalog::{Language, ObjectId, Part, RoutineDesc, RoutineVolatility, TableId};
-use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState};
+use meridian_catalog::{Language, RoutineDesc, RoutineVolatility};
+use meridian_datum::{CastContext, DataType};
 
 use super::Binder;
 use super::expr::{disjunction, strip_nested};
@@ -113,7 +111,7 @@ impl Binder<'_> {
             None if self.ctx.search_path.is_empty() => vec![schema.name.clone(), "public".to_owned()],
             None => self.ctx.search_path.to_vec(),
         };
-        let path = self.authority().open_path(snapshot, self.ctx.database, self.ctx.user, path);
+        let path = self.resolver.authority().open_path(snapshot, self.ctx.database, self.ctx.user, path);
         let variables = variables_of(desc);
         let types = variables.types();
         let ctx = PlanContext {
@@ -135,39 +133,15 @@ impl Binder<'_> {
         };
         if body.has_subquery()
             || body.is_volatile()
-            || inner.time_dependent
-            || inner.is_costly
+            || inner.effects.time_dependent
+            || inner.effects.is_costly
             || body.any(&mut |e| needs_more(e))
         {
             return None;
         }
-        inner.take_uses().into_iter().for_each(|id| self.note_use(id));
-        self.needs.append(&mut inner.needs);
+        let effects = inner.finish().effects;
+        effects.uses.into_iter().for_each(|id| self.effects.note_use(id));
+        self.effects.needs.extend(effects.needs);
         Some(body)
-    }
-
-    /// Refuses another body for a function whose values an index holds: its entries would not be found again.
-    pub(super) fn check_replaceable(&self, old: &Arc<RoutineDesc>, new: &RoutineDesc) -> Result<()> {
-        let snapshot = self.ctx.snapshot;
-        let is_kept = |(id, part): &(ObjectId, Part)| match part {
-            Part::Index(_) => true,
-            Part::Default(column) => snapshot
-                .table(TableId(id.0))
-                .is_some_and(|t| t.columns.iter().any(|c| c.id == *column && c.generated)),
-            _ => false,
-        };
-        let words = |r: &RoutineDesc| r.body.split_whitespace().collect::<Vec<_>>().join(" ");
-        let meaning = |r: &RoutineDesc| {
-            (words(r), r.language, r.volatility, r.is_strict, r.is_definer, r.settings.clone())
-        };
-        match snapshot.users(old.head.id).iter().map(|user| user.from).find(is_kept) {
-            Some(user) if meaning(old) != meaning(new) => {
-                let (function, user) = (self.describe((old.head.id, Part::Whole)), self.describe(user));
-                let message = format!("cannot change {function} because {user} holds its values");
-                Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                    .with_hint("Make a function of another name, and an index or a column with that."))
-            }
-            _ => Ok(()),
-        }
     }
 }

@@ -37,9 +37,9 @@ impl Binder<'_> {
         let alias = i.table_alias.as_ref().map(|a| name_of(&a.alias));
         let columns = self.insert_columns(&table, &i.columns, parent)?;
         let target = self.reach_target(&table);
-        self.target_inserts(target, columns.iter().map(|place| place.ordinal));
+        self.effects.accesses.target_inserts(target, columns.iter().map(|place| place.ordinal));
         let overriding =
-            self.overriding.iter().find(|(at, _)| *at == position_of(name)).map(|(_, kind)| *kind);
+            self.clauses.overriding.iter().find(|(at, _)| *at == position_of(name)).map(|(_, kind)| *kind);
         let outer = std::mem::replace(&mut self.overrides, overriding);
         let source = self.insert_source(&table, &columns, !i.columns.is_empty(), i.source.as_deref(), parent);
         self.overrides = outer;
@@ -57,18 +57,18 @@ impl Binder<'_> {
             }
             Some(_) => return Err(SqlError::unsupported("ON DUPLICATE KEY UPDATE")),
         };
-        self.target_known_as(target, &new_cols);
+        self.effects.accesses.target_known_as(target, &new_cols);
         let (mut scope, _) = self.written_scope(&table, alias, &new_cols)?;
         if let Some(update) = on_conflict.as_mut().and_then(|c| c.update.as_mut())
             && i.returning.is_some()
             && !self.spreads(&table)
         {
-            let met = self.new_col();
+            let met = self.draft.new_col();
             update.met = Some(met);
             scope.tell_met(met);
         }
         let (returning, out) = self.returning(i.returning.as_deref(), scope, parent)?;
-        let reads = self.reads_target(target);
+        let reads = self.effects.accesses.reads_target(target);
         let written = |b: &mut Self| b.policy_checks(&table, &new_cols, PolicyCommand::Insert, reads);
         checks.extend(self.behind_view(written)?);
         let view_checks = self.view_checks(&table, &new_cols)?;
@@ -238,7 +238,7 @@ impl Binder<'_> {
             }
             rows.push(row);
         }
-        let cols = self.new_cols(width);
+        let cols = self.draft.new_cols(width);
         let given = columns
             .iter()
             .zip(&cols)
@@ -298,7 +298,7 @@ impl Binder<'_> {
             Some(ConflictTarget::OnConstraint(name)) => Some(self.arbiter_by_name(table, name)?),
         };
         // A conflict tells of the values in the arbiter's columns.
-        let cols = self.new_cols(table.columns.len());
+        let cols = self.draft.new_cols(table.columns.len());
         let indexes = arbiters.iter().flatten().filter_map(|id| table.index(*id));
         let ordinals = indexes.flat_map(|index| {
             index
@@ -306,8 +306,8 @@ impl Binder<'_> {
                 .iter()
                 .filter_map(|part| table.columns.iter().position(|c| c.id == part.column && !c.hidden))
         });
-        self.read.extend(ordinals.map(|ordinal| cols[ordinal]));
-        self.target_known_as(target, &cols);
+        self.effects.accesses.read.extend(ordinals.map(|ordinal| cols[ordinal]));
+        self.effects.accesses.target_known_as(target, &cols);
         super::arbiter::refuse_deferrable(table, arbiters.as_deref())?;
         let update = match &c.action {
             OnConflictAction::DoNothing => None,
@@ -348,8 +348,8 @@ impl Binder<'_> {
         u: &ast::DoUpdate,
         parent: &Scope<'_>,
     ) -> Result<LogicalConflictUpdate> {
-        let old_cols: Vec<ColId> = self.new_cols(table.columns.len());
-        let excluded_cols: Vec<ColId> = self.new_cols(table.columns.len());
+        let old_cols: Vec<ColId> = self.draft.new_cols(table.columns.len());
+        let excluded_cols: Vec<ColId> = self.draft.new_cols(table.columns.len());
         // An unqualified name is ambiguous, since both rows have it.
         let excluded = FromScope::of_table(ScopeTable {
             alias: "excluded".into(),
@@ -361,10 +361,10 @@ impl Binder<'_> {
         let mut scope = Scope::child(parent);
         // A table of that name is ambiguous where it is mentioned.
         scope.from = self.target_scope(table, alias, &old_cols).beside(excluded);
-        self.target_known_as(target, &old_cols);
-        self.target_known_as(target, &excluded_cols);
+        self.effects.accesses.target_known_as(target, &old_cols);
+        self.effects.accesses.target_known_as(target, &excluded_cols);
         let assignments = self.assignments(table, &u.assignments, &scope, &old_cols)?;
-        self.target_updates(target, assignments.iter().map(|(o, _)| *o));
+        self.effects.accesses.target_updates(target, assignments.iter().map(|(o, _)| *o));
         let filter = match &u.selection {
             Some(w) => Some(self.condition(w, &mut Cx::new(&scope, Clause::Where))?),
             None => None,

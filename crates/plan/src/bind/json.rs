@@ -146,7 +146,7 @@ impl Binder<'_> {
         let fields: Vec<Field> = if rows.has_definitions {
             let columns = alias.map_or(&[][..], |a| &a.columns);
             let field = |c: &ast::TableAliasColumnDef| match &c.data_type {
-                Some(ty) => Ok(Field { name: name_of(&c.name), ty: self.data_type(ty)? }),
+                Some(ty) => Ok(Field { name: name_of(&c.name), ty: self.resolver.data_type(ty)? }),
                 None => Err(needs_definitions(at)),
             };
             columns.iter().map(field).collect::<Result<_>>()?
@@ -168,7 +168,7 @@ impl Binder<'_> {
                     let defined = alias.iter().flat_map(|a| &a.columns);
                     let typed = defined.filter_map(|c| Some((name_of(&c.name), c.data_type.as_ref()?)));
                     typed
-                        .map(|(name, ty)| Ok(Field { name, ty: self.data_type(ty)? }))
+                        .map(|(name, ty)| Ok(Field { name, ty: self.resolver.data_type(ty)? }))
                         .collect::<Result<_>>()?
                 }
                 other => other.map(|row| row.ty().base().fields().to_vec()).unwrap_or_default(),

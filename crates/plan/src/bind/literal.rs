@@ -62,7 +62,7 @@ impl Binder<'_> {
 
     /// `DATE '2020-01-01'`.
     pub(super) fn typed_string(&mut self, t: &ast::TypedString) -> Result<Expr> {
-        let ty = self.data_type(&t.data_type)?;
+        let ty = self.resolver.data_type(&t.data_type)?;
         let value = self.literal(&t.value)?;
         self.coerce(value, &ty, CastContext::Explicit, pos(t.value.span))
     }

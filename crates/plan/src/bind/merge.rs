@@ -51,7 +51,7 @@ impl Binder<'_> {
         let (target, old_cols) = self.locked_target(&table)?;
         let target = self.guarded(&table, target, &old_cols)?;
         let reached = self.reach_target(&table);
-        self.target_known_as(reached, &old_cols);
+        self.effects.accesses.target_known_as(reached, &old_cols);
         let names = self.target_scope(&table, alias, &old_cols);
         let mut hidden = names.clone();
         hidden.tables.iter_mut().for_each(|t| t.invisible = true);
@@ -73,13 +73,13 @@ impl Binder<'_> {
             clauses.push(self.merge_clause(clause, &rows, &mut written)?);
         }
         if let Some(columns) = written.inserted {
-            self.target_inserts(reached, columns.into_iter());
+            self.effects.accesses.target_inserts(reached, columns.into_iter());
         }
         if let Some(columns) = written.updated {
-            self.target_updates(reached, columns.into_iter());
+            self.effects.accesses.target_updates(reached, columns.into_iter());
         }
         if written.deletes {
-            self.target_deletes(reached);
+            self.effects.accesses.target_deletes(reached);
         }
         let keeps_unmatched = clauses.iter().any(|c| !c.matched);
         let kind = if keeps_unmatched { JoinKind::Left } else { JoinKind::Inner };
@@ -97,7 +97,7 @@ impl Binder<'_> {
     /// Views are not merged into, whatever they show.
     fn merge_target(&mut self, name: &ast::ObjectName) -> Result<TableRef> {
         let parts = names_of(name)?;
-        let kind = match self.find_relation(&parts)? {
+        let kind = match self.resolver.find_relation(&parts)? {
             Some(Relation::Object(Object::View(_))) => "views",
             Some(Relation::Table(table)) if table.materialized.is_some() => "materialized views",
             _ => return self.target(name, Write::Update),
@@ -168,7 +168,7 @@ impl Binder<'_> {
         self.check_width(&columns, !insert.columns.is_empty(), row.content.len(), extra)?;
         inserted.extend(columns.iter().map(|place| place.ordinal));
         let at = pos(insert.insert_token.0.span);
-        let overriding = self.overriding.iter().find(|(o, _)| *o == at).map(|(_, kind)| *kind);
+        let overriding = self.clauses.overriding.iter().find(|(o, _)| *o == at).map(|(_, kind)| *kind);
         let outer = std::mem::replace(&mut self.overrides, overriding);
         let given = self.merge_values(&columns, &row.content, rows, overriding);
         self.overrides = outer;

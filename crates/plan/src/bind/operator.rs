@@ -1,17 +1,15 @@
-//! Operators that users define: CREATE OPERATOR, and which one an expression means.
+//! Resolves user-defined operators.
 
 use std::sync::Arc;
 
-use meridian_catalog::{Object, OperatorDesc};
+use meridian_catalog::OperatorDesc;
 use meridian_datum::{
     CastContext, DataType, ResolvedFunction, Result, SqlError, SqlState, can_cast, lookup_operator,
 };
 use sqlparser::ast::BinaryOperator;
 
-use super::{At, Binder};
-use crate::ddl::Ddl;
+use super::{Binder, Resolver};
 use crate::expr::Expr;
-use crate::parse::{Setting, Subject, TableName};
 
 /// The built-in operator for one operand or two.
 pub(super) fn built_in(symbol: &str, operands: &[DataType]) -> Result<ResolvedFunction> {
@@ -50,9 +48,9 @@ fn fit(operator: &OperatorDesc, operands: &[DataType]) -> Option<usize> {
         .then(|| operands.iter().zip(&operator.operands).map(exact).sum())?
 }
 
-impl Binder<'_> {
+impl Resolver<'_> {
     /// The users' operators of a symbol that are in a schema, or else in the search path.
-    fn operators_named(&self, schema: Option<&str>, symbol: &str) -> Vec<Arc<OperatorDesc>> {
+    pub(super) fn operators_named(&self, schema: Option<&str>, symbol: &str) -> Vec<Arc<OperatorDesc>> {
         let snapshot = self.ctx.snapshot;
         let is_visible = |operator: &OperatorDesc| {
             // Stored SQL keeps the operators that it was made with, wherever they have moved.
@@ -66,7 +64,9 @@ impl Binder<'_> {
         };
         snapshot.operators().filter(|o| o.head.name == symbol && is_visible(o)).cloned().collect()
     }
+}
 
+impl Binder<'_> {
     /// The user's operator that an expression means. A built-in one comes first, unless it fits worse.
     pub(super) fn user_operator(
         &self,
@@ -74,8 +74,10 @@ impl Binder<'_> {
         symbol: &str,
         operands: &[DataType],
     ) -> Result<Option<Arc<OperatorDesc>>> {
-        schema.filter(|_| self.stored.is_none()).map_or(Ok(()), |schema| self.check_schema(schema))?;
-        let named = self.operators_named(schema, symbol).into_iter();
+        schema
+            .filter(|_| self.resolver.stored.is_none())
+            .map_or(Ok(()), |schema| self.resolver.check_schema(schema))?;
+        let named = self.resolver.operators_named(schema, symbol).into_iter();
         let mut fits: Vec<_> = named.filter_map(|o| Some((fit(&o, operands)?, o))).collect();
         let Some(best) = fits.iter().map(|(exact, _)| *exact).max() else { return Ok(None) };
         if let (None, Ok(usual)) = (schema, built_in(symbol, operands)) {
@@ -103,63 +105,12 @@ impl Binder<'_> {
         operands: Vec<Expr>,
         at: u32,
     ) -> Result<Expr> {
-        self.note_use(operator.head.id);
+        self.effects.note_use(operator.head.id);
         let cast = |(operand, ty): (Expr, &DataType)| match ty.polymorphic() {
             Some(_) => Ok(operand),
             None => self.coerce(operand, ty, CastContext::Implicit, at),
         };
         let args = operands.into_iter().zip(&operator.operands).map(cast).collect::<Result<_>>()?;
         self.call_callee(&operator.function, args, at)
-    }
-
-    /// The operator that DROP, ALTER and COMMENT name.
-    pub(super) fn named_operator(&self, s: &Subject) -> Result<Arc<OperatorDesc>> {
-        let (symbol, schema) = s.name.parts.split_last().expect("an operator has a symbol");
-        let operands =
-            s.arguments.iter().flatten().map(|ty| self.routine_type(ty)).collect::<Result<Vec<_>>>()?;
-        let is_it = |o: &Arc<OperatorDesc>| {
-            o.operands.iter().map(DataType::oid).eq(operands.iter().map(DataType::oid))
-        };
-        self.operators_named(schema.last().map(String::as_str), symbol).into_iter().find(is_it).ok_or_else(
-            || {
-                let message =
-                    format!("operator does not exist: {}", shown(&s.name.parts.join("."), &operands));
-                SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
-            },
-        )
-    }
-
-    pub(super) fn create_operator(&mut self, name: &TableName, options: &[Setting]) -> Result<Ddl> {
-        let (schema, symbol) = self.place_of(&name.parts).at(name.position)?;
-        let invalid = |message: String| SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message);
-        let (mut left, mut right, mut function, mut planning) = (None, None, None, Vec::new());
-        for option in options {
-            let ty =
-                || Ok::<_, SqlError>(self.routine_type(&option.data_type(self.source)?)?.without_modifier());
-            match option.name.as_str() {
-                "leftarg" => left = Some(ty()?),
-                "rightarg" => right = Some(ty()?),
-                "function" | "procedure" => function = Some(option.function(self.source)?),
-                "commutator" | "negator" => planning.push((option.name.clone(), option.symbol())),
-                "restrict" | "join" | "hashes" | "merges" => {
-                    planning.push((option.name.clone(), option.text()))
-                }
-                other => return Err(invalid(format!("operator attribute \"{other}\" not recognized"))),
-            }
-        }
-        let function = function.ok_or_else(|| invalid("operator function must be specified".to_owned()))?;
-        let right =
-            right.ok_or_else(|| invalid("operator right argument type must be specified".to_owned()))?;
-        let operands: Vec<DataType> = left.into_iter().chain([right]).collect();
-        let (function, result) = self.callee(&function, &operands)?;
-        let head = super::user_type::new_head(schema, symbol);
-        let operator = OperatorDesc { head, operands, result, function, planning };
-        let is_same =
-            |o: &Arc<OperatorDesc>| o.head.schema == schema && o.signature() == operator.signature();
-        if self.ctx.snapshot.operators().any(is_same) {
-            let message = format!("operator {} already exists", operator.head.name);
-            return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));
-        }
-        Ok(Ddl::CreateObject(Object::Operator(Arc::new(operator))))
     }
 }

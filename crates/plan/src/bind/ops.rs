@@ -1,6 +1,5 @@
 //! Operators: overloads, AND and OR, comparisons of rows, IN, BETWEEN, LIKE, ANY and ALL over arrays.
 
-use super::operator::built_in;
 use std::sync::Arc;
 
 use meridian_datum::{
@@ -10,6 +9,7 @@ use meridian_datum::{
 use sqlparser::ast::{self, BinaryOperator};
 
 use super::expr::{Clause, Cx, conjunction, disjunction, negate, position, strip_nested};
+use super::operator::built_in;
 use super::{At, Binder};
 use crate::expr::Expr;
 use crate::parse::SYMMETRIC;
@@ -236,7 +236,7 @@ impl Binder<'_> {
             }
             cast.push(self.coerce_argument(a, t, at)?);
         }
-        self.is_costly |= function.def.is_costly();
+        self.effects.is_costly |= function.def.is_costly();
         if function.def.volatility == Volatility::Immutable && !self.verbatim && !function.def.is_costly() {
             let constants: Option<Vec<Datum>> = cast.iter().map(|a| a.as_const().cloned()).collect();
             if let Some(values) = constants
@@ -460,7 +460,7 @@ impl Binder<'_> {
         let is_list = symbol == if all { "<>" } else { "=" };
         if is_list
             && !self.verbatim
-            && (self.stored.is_some()
+            && (self.resolver.stored.is_some()
                 || matches!(
                     cx.clause,
                     Clause::Check | Clause::IndexPredicate | Clause::IndexExpression | Clause::Generated

@@ -142,7 +142,7 @@ impl Binder<'_> {
         if !q.locks.is_empty() || counts().any(Expr::is_volatile) {
             return Err(SqlError::unsupported("WITH TIES together with a lock or a volatile count"));
         }
-        let rank = self.new_col();
+        let rank = self.draft.new_col();
         let (zero, ranked) = (Expr::Const(Datum::Int(0), COUNT), Expr::column(rank, COUNT));
         let skipped =
             Expr::Coalesce { args: offset.iter().cloned().chain([zero.clone()]).collect(), ty: COUNT };

@@ -89,7 +89,7 @@ impl Binder<'_> {
         let Some(first) = name.0.first().and_then(|p| p.as_ident()) else {
             return Err(SqlError::unsupported("this assignment target"));
         };
-        let taken = part_number(first).and_then(|n| self.parts.get(n)).cloned();
+        let taken = part_number(first).and_then(|n| self.clauses.parts.get(n)).cloned();
         let (column, chain) = match &taken {
             Some(ast::Expr::CompoundFieldAccess { root, access_chain }) => match &**root {
                 ast::Expr::Identifier(column) => (column.clone(), access_chain.clone()),

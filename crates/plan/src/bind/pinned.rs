@@ -1,18 +1,14 @@
 //! SQL that is stored as it was written. Its names are pinned to what they mean now, since a dump is restored without a
 //! search path.
 
-use std::ops::ControlFlow::Continue;
-
-use meridian_catalog::{
-    Callee, FUNCTION_MARK, Object, ObjectId, Relation, SchemaId, extension_of, extension_of_type, quote_ident,
-};
-use meridian_datum::Result;
+use meridian_catalog::{Callee, FUNCTION_MARK, extension_of};
+use meridian_datum::{DataType, Result};
 use sqlparser::ast::{self, VisitMut};
 
 use super::func::{is_row_constructor, marked_rows};
-use super::{Binder, function_names, name_of, position_of};
-use crate::parse::{Syntax, dotted, parse, parse_type, slice};
-use crate::walk::{Step, StepMut, rewrite_exprs, walk, walk_mut};
+use super::{Binder, Resolver, function_names};
+use crate::parse::{dotted, parse_type};
+use crate::walk::{rewrite_exprs, try_rewrite_exprs};
 
 /// A copy in which the `t.*` of `f(t.*)` is an expression. The binder would make a copy of its own, and its findings
 /// would then be about that.
@@ -28,19 +24,10 @@ pub(super) fn with_marked_rows<T: VisitMut + Clone>(tree: &T) -> T {
     copy
 }
 
-/// The name of a type that is no key word, or of its elements.
-fn type_name(ty: &ast::DataType) -> Option<&ast::ObjectName> {
-    match ty {
-        ast::DataType::Custom(name, _) => Some(name),
-        ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) => type_name(element),
-        _ => None,
-    }
-}
-
 impl Binder<'_> {
     /// The text of an expression that was just bound, with marks for the functions, types and relations that it names.
     pub(super) fn pinned_text(&self, e: &ast::Expr) -> Result<String> {
-        let mut copy = self.with_oids(e)?;
+        let mut copy = self.resolver.with_oids(e)?;
         rewrite_exprs(&mut copy, |e| match e {
             ast::Expr::Function(f) => {
                 if let Some(mark) = self.function_mark(&f.name) {
@@ -48,7 +35,7 @@ impl Binder<'_> {
                 }
             }
             ast::Expr::Cast { data_type, .. } => {
-                let named = self.data_type(data_type).ok().filter(|ty| ty.named_oid().is_some());
+                let named = self.resolver.data_type(data_type).ok().filter(|ty| ty.named_oid().is_some());
                 if let Some(marked) = named.and_then(|ty| parse_type(&ty.stored_name()).ok()) {
                     *data_type = marked;
                 }
@@ -61,8 +48,8 @@ impl Binder<'_> {
     fn function_mark(&self, name: &ast::ObjectName) -> Option<String> {
         let parts = function_names(name).ok()?;
         let own = parts.last()?;
-        let mut used = self.routines_named(&dotted::join(&parts));
-        used.retain(|routine| self.uses.contains(&routine.head.id));
+        let mut used = self.resolver.routines_named(&dotted::join(&parts));
+        used.retain(|routine| self.effects.uses.contains(&routine.head.id));
         match used.as_slice() {
             [] => extension_of(own).map(|_| format!("{FUNCTION_MARK}{own}")),
             [one] if !meridian_datum::is_function(own) => Some(Callee::Routine(one.head.id).name()),
@@ -70,82 +57,71 @@ impl Binder<'_> {
             _ => None,
         }
     }
+}
 
-    /// The body of a routine that was written without quotes, with schemas before its relations, functions and types.
-    /// `used` are the objects that its statements use.
-    pub(super) fn qualified_body(&self, body: &str, used: &[ObjectId]) -> Result<String> {
-        let mut places: Vec<(u32, SchemaId)> = Vec::new();
-        for statement in parse(body)? {
-            let Syntax::Ast(tree) = &*statement.syntax else { continue };
-            let mut ctes = Vec::new();
-            let _ = walk_mut(&mut tree.clone(), &mut |step| {
-                if let StepMut::Query(query) = step {
-                    ctes.extend(
-                        query
-                            .with
-                            .iter()
-                            .flat_map(|with| &with.cte_tables)
-                            .map(|cte| name_of(&cte.alias.name)),
-                    );
-                }
-                Continue(())
-            });
-            let _ = walk(tree, &mut |step| {
-                places.extend(self.missing_schema(&step, used, &ctes));
-                Continue(())
-            });
-        }
-        places.sort_unstable();
-        places.dedup();
-        let mut out = body.to_owned();
-        for (position, schema) in places.into_iter().rev().filter(|(position, _)| *position > 0) {
-            if let Some(schema) =
-                self.ctx.snapshot.schema_by_id(schema).filter(|s| s.id != SchemaId::TEMPORARY)
-            {
-                out.insert_str(
-                    slice(body, 1, position.into()).len(),
-                    &format!("{}.", quote_ident(&schema.name)),
-                );
-            }
-        }
-        Ok(out)
+impl Resolver<'_> {
+    /// A default in which relations stand by their oids, so that it needs no change when they get other names.
+    pub(super) fn with_oids(&self, e: &ast::Expr) -> Result<ast::Expr> {
+        let mut copy = e.clone();
+        try_rewrite_exprs(&mut copy, |e| self.name_by_oid(e))?;
+        Ok(copy)
     }
 
-    /// The position of a name that the search path has resolved, and the schema in which it was found.
-    fn missing_schema(&self, step: &Step<'_>, used: &[ObjectId], ctes: &[String]) -> Option<(u32, SchemaId)> {
-        let name = match step {
-            Step::Relation(name) => *name,
-            Step::Expr(ast::Expr::Function(f)) => &f.name,
-            Step::Expr(ast::Expr::Cast { data_type, .. }) => type_name(data_type)?,
-            _ => return None,
-        };
-        let parts = function_names(name).ok().filter(|parts| parts.len() == 1)?;
-        let of_extension = |extension| self.ctx.snapshot.extension_schema(self.ctx.database, extension);
-        let of_relation = || match self.find_relation(&parts).ok()?? {
-            Relation::Table(table) => Some(table.schema),
-            Relation::Object(object) => Some(object.head().schema),
-            Relation::Virtual(_) | Relation::Index(..) => None,
-        };
-        let of_function = || {
-            let routine =
-                self.routines_named(&dotted::join(&parts)).into_iter().find(|r| used.contains(&r.head.id));
-            match routine {
-                Some(routine) => (!meridian_datum::is_function(&parts[0])).then_some(routine.head.schema),
-                None => of_extension(extension_of(&parts[0])?),
+    fn name_by_oid(&self, e: &mut ast::Expr) -> Result<()> {
+        if let ast::Expr::Function(f) = e
+            && let Some(name) = function_names(&f.name)?.pop()
+            && matches!(name.as_str(), "nextval" | "currval" | "setval")
+            && let ast::FunctionArguments::List(list) = &mut f.args
+            && let Some(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(first))) = list.args.first_mut()
+        {
+            if let Some(text) = literal(first) {
+                *first = self.class_literal(text)?;
             }
-        };
-        let schema = match step {
-            Step::Relation(_) if ctes.contains(&parts[0]) => None,
-            Step::Relation(_) => of_relation().or_else(of_function),
-            Step::Expr(ast::Expr::Cast { data_type, .. }) => {
-                let ty = self.data_type(data_type).ok()?;
-                let own = self.ctx.snapshot.object(ObjectId(ty.named_oid()?)).map(Object::head);
-                own.map(|head| head.schema)
-                    .or_else(|| of_extension(extension_of_type(&ty)?))
-                    .or_else(of_relation)
+            f.name = ast::ObjectName::from(vec![ast::Ident::new(name)]);
+            return Ok(());
+        }
+        let text = match e {
+            ast::Expr::Cast { expr, data_type, .. } if is_regclass(data_type) => literal(expr),
+            ast::Expr::TypedString(typed) if is_regclass(&typed.data_type) => {
+                typed.value.value.clone().into_string()
             }
-            _ => of_function(),
+            _ => None,
         };
-        Some((position_of(name), schema?))
+        if let Some(text) = text {
+            *e = self.class_literal(text)?;
+        }
+        Ok(())
+    }
+
+    /// `'16390'::regclass`
+    fn class_literal(&self, text: String) -> Result<ast::Expr> {
+        let oid = self.reg_literal(&text, &DataType::RegClass)?.as_int().unwrap_or_default();
+        let regclass = ast::ObjectName::from(vec![ast::Ident::new("regclass")]);
+        Ok(ast::Expr::Cast {
+            kind: ast::CastKind::DoubleColon,
+            expr: Box::new(ast::Expr::Value(ast::Value::SingleQuotedString(oid.to_string()).into())),
+            data_type: ast::DataType::Custom(regclass, Vec::new()),
+            format: None,
+        })
+    }
+}
+
+fn is_regclass(ty: &ast::DataType) -> bool {
+    match ty {
+        ast::DataType::Regclass => true,
+        ast::DataType::Custom(name, _) => {
+            function_names(name).is_ok_and(|parts| parts.last().is_some_and(|n| n == "regclass"))
+        }
+        _ => false,
+    }
+}
+
+fn literal(e: &ast::Expr) -> Option<String> {
+    match super::expr::strip_nested(e) {
+        ast::Expr::Value(value) => match &value.value {
+            ast::Value::SingleQuotedString(text) => Some(text.clone()),
+            _ => None,
+        },
+        _ => None,
     }
 }

@@ -6,161 +6,22 @@
 //! A condition of the statement may be looked at before the policies' (to use an index, say) only where it can tell nobody of a
 //! row that they hide: comparisons can't, but whatever has errors of its own can ([`Rel::Guard`]).
 
-use meridian_catalog::{
-    Authority, Part, PolicyCommand, PolicyDesc, RoleId, RowSecurity, Sql, TableRef, must_be_owner,
-};
+use meridian_catalog::{Authority, Part, PolicyCommand, PolicyDesc, RoleId, Sql, TableRef};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
-use sqlparser::ast;
 
 use super::expr::{Clause, Cx, conjunction, disjunction};
 use super::from::conjuncts;
 use super::scope::Scope;
 use super::{At, Binder};
-use crate::ddl::Ddl;
 use crate::expr::Expr;
 use crate::logical::{ColId, Rel};
 use crate::modify::POLICY_CHECK;
-use crate::parse::{PolicyAction, PolicyRest, PolicySyntax};
 
-fn policy_error(state: SqlState, name: &str, table: &str, what: &str) -> SqlError {
+pub(super) fn policy_error(state: SqlState, name: &str, table: &str, what: &str) -> SqlError {
     SqlError::new(state, format!("policy \"{name}\" for table \"{table}\" {what}"))
 }
 
 impl Binder<'_> {
-    pub(super) fn policy_statement(&mut self, s: &PolicySyntax) -> Result<Ddl> {
-        let table = match self.stored_table(&s.table.parts, s.table.position) {
-            Err(e)
-                if matches!(s.action, PolicyAction::Drop { if_exists: true, .. })
-                    && super::drop::is_missing(&e) =>
-            {
-                self.notices.push(format!("{}, skipping", e.message));
-                return Ok(Ddl::Nothing);
-            }
-            found => found?,
-        };
-        if !self.authority().is(&table.owner) {
-            return Err(must_be_owner("table", &table.name));
-        }
-        let mut security = table.notes.security.clone();
-        let find = |security: &RowSecurity, name: &str| {
-            let at = security.policies.iter().position(|p| p.name == name);
-            at.ok_or_else(|| policy_error(SqlState::UNDEFINED_OBJECT, name, &table.name, "does not exist"))
-        };
-        let is_free = |security: &RowSecurity, name: &str| match find(security, name) {
-            Ok(_) => Err(policy_error(SqlState::DUPLICATE_OBJECT, name, &table.name, "already exists")),
-            Err(_) => Ok(()),
-        };
-        match &s.action {
-            PolicyAction::Enable(enabled) => security.enabled = *enabled,
-            PolicyAction::Force(forced) => security.forced = *forced,
-            PolicyAction::Create { name, permissive, command, rest } => {
-                let refused = match command {
-                    PolicyCommand::Insert if rest.using.is_some() => {
-                        Some("only WITH CHECK expression allowed for INSERT")
-                    }
-                    PolicyCommand::Select | PolicyCommand::Delete if rest.check.is_some() => {
-                        Some("WITH CHECK cannot be applied to SELECT or DELETE")
-                    }
-                    _ => None,
-                };
-                if let Some(message) = refused {
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-                }
-                is_free(&security, name)?;
-                let mut policy = PolicyDesc {
-                    oid: 0,
-                    name: name.clone(),
-                    command: *command,
-                    permissive: *permissive,
-                    roles: vec![RoleId::PUBLIC],
-                    using: None,
-                    check: None,
-                };
-                self.fill(&mut policy, rest, &table)?;
-                security.policies.push(policy);
-                security.policies.sort_by(|a, b| a.name.cmp(&b.name));
-            }
-            PolicyAction::Alter { name, rest } => {
-                let at = find(&security, name)?;
-                let refused = match security.policies[at].command {
-                    PolicyCommand::Insert if rest.using.is_some() => {
-                        Some("only WITH CHECK expression allowed for INSERT")
-                    }
-                    PolicyCommand::Select | PolicyCommand::Delete if rest.check.is_some() => {
-                        Some("only USING expression allowed for SELECT, DELETE")
-                    }
-                    _ => None,
-                };
-                if let Some(message) = refused {
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-                }
-                self.fill(&mut security.policies[at], rest, &table)?;
-            }
-            PolicyAction::Rename { name, to } => {
-                let at = find(&security, name)?;
-                is_free(&security, to)?;
-                security.policies[at].name.clone_from(to);
-                security.policies.sort_by(|a, b| a.name.cmp(&b.name));
-            }
-            PolicyAction::Drop { name, if_exists } => match find(&security, name) {
-                Ok(at) => drop(security.policies.remove(at)),
-                Err(_) if *if_exists => {
-                    let message =
-                        format!("policy \"{name}\" for relation \"{}\" does not exist, skipping", table.name);
-                    self.notices.push(message);
-                    return Ok(Ddl::Nothing);
-                }
-                Err(e) => return Err(e),
-            },
-        }
-        Ok(Ddl::Secure { table: table.id.into(), security })
-    }
-
-    fn fill(&mut self, policy: &mut PolicyDesc, rest: &PolicyRest, table: &TableRef) -> Result<()> {
-        if let Some(roles) = &rest.roles {
-            policy.roles = Vec::with_capacity(roles.len());
-            for role in roles {
-                policy.roles.push(match role {
-                    None => RoleId::PUBLIC,
-                    Some(name) => self.role(name)?.id,
-                });
-            }
-        }
-        if let Some(using) = &rest.using {
-            policy.using = Some(self.policy_text(using, table)?);
-        }
-        if let Some(check) = &rest.check {
-            policy.check = Some(self.policy_text(check, table)?);
-        }
-        Ok(())
-    }
-
-    fn policy_text(&mut self, e: &ast::Expr, table: &TableRef) -> Result<Sql> {
-        Ok(self.condition_to_keep(e, table, Clause::Policy)?.0)
-    }
-
-    /// The text that the catalog keeps of a condition on a table's rows, once that is known to be one, and the condition.
-    pub(super) fn condition_to_keep(
-        &mut self,
-        e: &ast::Expr,
-        table: &TableRef,
-        clause: Clause,
-    ) -> Result<(Sql, Expr)> {
-        let cols = self.new_cols(table.columns.len());
-        let row = self.target_scope(table, None, &cols);
-        self.only_defines = true;
-        let e = &super::pinned::with_marked_rows(e);
-        let outer = self.findings.replace(Box::default());
-        let scope = Scope { from: row.clone(), ..Scope::default() };
-        let bound = self.condition(e, &mut Cx::new(&scope, clause));
-        let findings = std::mem::replace(&mut self.findings, outer).expect("put there above");
-        let bound = bound?;
-        let sql = self.condition_text(e, &findings, table.id.into(), &row.tables[0])?;
-        // It has to read back before anything depends on it.
-        self.kept_condition(&sql, table, &cols).map_err(SqlError::without_position)?;
-        Ok((sql, bound))
-    }
-
     /// A stored condition over a row of its table.
     pub(super) fn kept_condition(&mut self, sql: &Sql, table: &TableRef, cols: &[ColId]) -> Result<Expr> {
         // Within the text the table is called by its mark.

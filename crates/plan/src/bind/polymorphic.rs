@@ -3,16 +3,13 @@
 //! A call is bound to a copy of the function in which the polymorphic types have become others, so that nothing behind the binder
 //! knows of them.
 
-use crate::routine::syntax::TypeName;
 use std::sync::Arc;
 
 use meridian_catalog::{Memo, Mode, Parameter, RoutineDesc};
 use meridian_datum::plain::{element_of, multirange_of, range_in};
 use meridian_datum::{DataType, Polymorphic, Result, SqlError, SqlState, TypeCategory};
-use sqlparser::ast;
 
 use super::types::common_type;
-use super::{Binder, names_of};
 
 /// What the polymorphic types of one call stand for.
 #[derive(Default)]
@@ -160,26 +157,4 @@ pub(super) fn check_result<'t>(
         .with_detail(format!("A result of type {output} requires at least one input of type {needed}.")));
     }
     Ok(())
-}
-
-impl Binder<'_> {
-    /// The type of a parameter or a result, which may be polymorphic.
-    pub(super) fn routine_type(&self, ty: &ast::DataType) -> Result<DataType> {
-        if let ast::DataType::Custom(name, modifiers) = ty
-            && modifiers.is_empty()
-            && let [name] | [_, name] = names_of(name)?.as_slice()
-            && let Some(ty) = DataType::polymorphic_named(name)
-        {
-            return Ok(ty);
-        }
-        if let ast::DataType::Custom(name, modifiers) = ty
-            && modifiers.first().is_some_and(|modifier| modifier == crate::parse::TYPE_OF)
-        {
-            return match super::plan_type(self.ctx, &TypeName::TypeOf(names_of(name)?))? {
-                super::VariableType::Value(ty) => Ok(ty),
-                _ => Err(SqlError::unsupported("%TYPE of a column that holds rows")),
-            };
-        }
-        self.data_type(ty)
-    }
 }

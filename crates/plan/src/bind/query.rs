@@ -180,7 +180,7 @@ impl Binder<'_> {
                 column.push((bound, position(e)));
             }
         }
-        let cols = self.new_cols(width);
+        let cols = self.draft.new_cols(width);
         let mut out = Vec::with_capacity(width);
         for (i, (column, id)) in columns.iter_mut().zip(&cols).enumerate() {
             let ty = self.unify("VALUES", column)?;
@@ -230,7 +230,7 @@ impl Binder<'_> {
         }
         let left_cols = self.convert(&mut l, &types, at)?;
         let right_cols = self.convert(&mut r, &types, at)?;
-        let cols = self.new_cols(types.len());
+        let cols = self.draft.new_cols(types.len());
         let columns = l
             .columns
             .iter()
@@ -266,7 +266,7 @@ impl Binder<'_> {
         let mut exprs = Vec::with_capacity(types.len());
         let mut cols = Vec::with_capacity(types.len());
         for (c, t) in q.columns.iter_mut().zip(types) {
-            let id = self.new_col();
+            let id = self.draft.new_col();
             let (value, at) = c.untyped.take().unwrap_or_else(|| (Expr::column(c.col, c.ty.clone()), at));
             let cast = self.coerce(value, t, CastContext::Implicit, at)?;
             exprs.push((id, cast));
@@ -356,14 +356,14 @@ impl Binder<'_> {
             return CteSource::Inline { rel: Box::new(bound.rel), cols };
         }
         if writes && bound.columns.is_empty() {
-            self.ctes.push(bound.rel);
+            self.draft.ctes.push(bound.rel);
             return CteSource::NoRows;
         }
-        let index = self.ctes.len();
+        let index = self.draft.ctes.len();
         // The stored rows have exactly the output columns, in order.
         let exprs =
-            bound.columns.iter().map(|c| (self.new_col(), Expr::column(c.col, c.ty.clone()))).collect();
-        self.ctes.push(Rel::Project { input: Box::new(bound.rel), exprs });
+            bound.columns.iter().map(|c| (self.draft.new_col(), Expr::column(c.col, c.ty.clone()))).collect();
+        self.draft.ctes.push(Rel::Project { input: Box::new(bound.rel), exprs });
         CteSource::Materialized { index }
     }
 
@@ -372,7 +372,7 @@ impl Binder<'_> {
         let mut copy = rel.clone();
         let mut map: HashMap<ColId, ColId> = HashMap::new();
         for c in rel.deep_cols().iter() {
-            map.insert(c, self.new_col());
+            map.insert(c, self.draft.new_col());
         }
         copy.rename(&map);
         let cols = cols.iter().map(|c| map.get(c).copied().unwrap_or(*c)).collect();

@@ -1,103 +1,13 @@
-//! Users' range types: `CREATE TYPE ... AS RANGE`, and the constructors that have their names.
+//! Constructor functions of user-defined range types.
 
-use meridian_catalog::{
-    AccessMethod, Object, ObjectId, RangeDesc, SchemaId, TypeKind, operator_class, quote_ident,
-};
-use meridian_datum::plain::{is_subtype, range_constructor};
-use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, can_cast};
+use meridian_datum::plain::range_constructor;
+use meridian_datum::{CastContext, DataType, Result, can_cast};
 
-use super::user_type::{new_type, no_function};
+use super::user_type::no_function;
 use super::{At, Binder};
-use crate::ddl::Ddl;
 use crate::expr::Expr;
-use crate::parse::{RangeOptions, TableName};
-
-/// `floatmultirange` for `floatrange`, `hours_multirange` for `hours`.
-fn multirange_name(range: &str) -> String {
-    const NAME_BYTES_MAX: usize = 63;
-    const SUFFIX: &str = "_multirange";
-    let name = match range.find("range") {
-        Some(at) => format!("{}multi{}", &range[..at], &range[at..]),
-        None => format!("{}{SUFFIX}", &range[..range.floor_char_boundary(NAME_BYTES_MAX - SUFFIX.len())]),
-    };
-    name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned()
-}
-
-/// The schema in which a new range type makes its multirange; `None` for other objects.
-pub(super) fn multirange_schema(object: &Object) -> Option<SchemaId> {
-    let Object::Type(desc) = object else { return None };
-    let TypeKind::Range(range) = &desc.kind else { return None };
-    range.new_multirange.as_ref().map(|(schema, _)| *schema)
-}
-
-/// Refuses to drop a multirange type, which has no life of its own.
-pub(super) fn refuse_multirange(binder: &Binder<'_>, object: &Object) -> Result<()> {
-    let Object::Type(desc) = object else { return Ok(()) };
-    let TypeKind::Multirange(range) = desc.kind else { return Ok(()) };
-    let range = binder.ctx.snapshot.object(range).map_or_else(String::new, |r| quote_ident(&r.head().name));
-    let message =
-        format!("cannot drop type {} because type {range} requires it", quote_ident(&desc.head.name));
-    Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-        .with_hint(format!("You can drop type {range} instead.")))
-}
 
 impl Binder<'_> {
-    pub(super) fn create_range(&mut self, name: &TableName, options: &RangeOptions) -> Result<Ddl> {
-        let (schema, own) = self.new_type_name(name)?;
-        let subtype = self.subtype(options)?;
-        let parts = options.multirange.clone().unwrap_or_else(|| {
-            name.parts[..name.parts.len() - 1].iter().cloned().chain([multirange_name(&own)]).collect()
-        });
-        let multirange = self.new_type_name(&TableName { parts, ..name.clone() })?;
-        if multirange == (schema, own.clone()) {
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("type \"{own}\" already exists")));
-        }
-        let range = RangeDesc { subtype, multirange: ObjectId(0), new_multirange: Some(multirange) };
-        Ok(new_type(schema, own, TypeKind::Range(range)))
-    }
-
-    /// The type of the bounds, if the other options go with it.
-    fn subtype(&self, options: &RangeOptions) -> Result<DataType> {
-        let missing = || SqlError::new(SqlState::SYNTAX_ERROR, "type attribute \"subtype\" is required");
-        let subtype = self.data_type(options.subtype.as_ref().ok_or_else(missing)?)?.without_modifier();
-        if !subtype.is_comparable() {
-            let message =
-                format!("data type {subtype} has no default operator class for access method \"btree\"");
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-        }
-        if !is_subtype(&subtype) {
-            return Err(SqlError::unsupported(format!("a range of type {subtype}")));
-        }
-        if options.canonical.is_some() {
-            return Err(SqlError::unsupported("a canonical function of a range type"));
-        }
-        if let Some(class) = options.operator_class.as_ref().and_then(|name| name.last())
-            && operator_class(AccessMethod::Btree, class, &subtype)?.is_some()
-        {
-            return Err(SqlError::unsupported(format!("a range with operator class {class}")));
-        }
-        let written =
-            |name: &[String]| name.iter().map(|part| quote_ident(part)).collect::<Vec<_>>().join(".");
-        if let Some(collation) = &options.collation {
-            if !subtype.is_collatable() {
-                let message = "range collation specified but subtype does not support collation";
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
-            // All that there are order by bytes.
-            self.reg_literal(&written(collation), &DataType::RegCollation)?;
-        }
-        // This function only tells PostgreSQL's indexes where to put a range. No answer depends on it.
-        if let Some(function) = &options.difference
-            && !(subtype == DataType::Float8 && function.last().is_some_and(|name| name == "float8mi"))
-        {
-            self.reg_literal(
-                &format!("{}({subtype},{subtype})", written(function)),
-                &DataType::RegProcedure,
-            )?;
-        }
-        Ok(subtype)
-    }
-
     /// The user's range or multirange whose constructor a function's name means. Built-in functions come first.
     pub(super) fn constructed_range(&self, name: &str) -> Option<DataType> {
         if meridian_datum::is_function(name) {
@@ -106,7 +16,7 @@ impl Binder<'_> {
         let (schema, name) = crate::parse::dotted::split(name);
         let parts: Vec<String> = schema.into_iter().chain([name]).collect();
         let is_range = |ty: &DataType| matches!(ty, DataType::Plain(_)) && ty.user_type().is_some();
-        self.user_type(&parts).ok().flatten().filter(is_range)
+        self.resolver.user_type(&parts).ok().flatten().filter(is_range)
     }
 
     /// `floatrange(1, 2, '[]')`

@@ -6,7 +6,7 @@
 use meridian_catalog::{Relation, TableRef, must_be_owner};
 use meridian_datum::{Result, SqlError, SqlState};
 
-use super::schema::undefined_schema;
+use super::resolver::undefined_schema;
 use super::{At, Binder, undefined_table};
 use crate::parse::{Rebuilt, TableName};
 use crate::session::SessionStatement;
@@ -19,7 +19,7 @@ impl Binder<'_> {
         };
         match what {
             Rebuilt::Index(name) => {
-                let table = match self.find_relation(&name.parts)? {
+                let table = match self.resolver.find_relation(&name.parts)? {
                     Some(Relation::Index(table, _)) => table,
                     Some(_) => return Err(wrong(name, "is not an index")),
                     None => return Err(undefined_table(&name.parts).at(name.position)),
@@ -51,9 +51,9 @@ impl Binder<'_> {
     }
 
     fn rebuilt_table(&mut self, name: &TableName) -> Result<TableRef> {
-        match self.find_relation(&name.parts)? {
+        match self.resolver.find_relation(&name.parts)? {
             Some(Relation::Table(table)) => Ok(table),
-            Some(Relation::Virtual(_)) => self.stored_table(&name.parts, name.position),
+            Some(Relation::Virtual(_)) => self.resolver.stored_table(&name.parts, name.position),
             Some(_) => Err(wrong(name, "is not a table or materialized view")),
             None => Err(undefined_table(&name.parts).at(name.position)),
         }

@@ -77,8 +77,7 @@ impl Binder<'_> {
         self.keeps_untyped = false;
         let base = self.set_expr(left, &scope)?;
         let columns = cte_columns(name, &base, cte)?;
-        let index = self.recursions;
-        self.recursions += 1;
+        let index = self.draft.new_work_table();
         let source = CteSource::Work { index, depth: self.subquery_depth };
         scope.ctes.insert(name.to_owned(), CteEntry { columns: columns.clone(), source });
         self.keeps_untyped = true;
@@ -109,7 +108,7 @@ impl Binder<'_> {
             types.iter().enumerate().try_for_each(|(i, t)| needs_equality(t, base_position(left, i)))?;
         }
         let step_cols = self.convert(&mut step, &types, step_at)?;
-        let cols = self.new_cols(types.len());
+        let cols = self.draft.new_cols(types.len());
         let out = base.columns.iter().zip(&cols).zip(&types);
         let out = out.map(|((c, id), ty)| OutCol::typed(c.name.clone(), *id, ty.clone(), (0, 0))).collect();
         let recursive = LogicalRecursive {

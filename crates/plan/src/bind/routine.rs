@@ -2,27 +2,29 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::Callee;
 use meridian_catalog::{
-    Mode, Object, ObjectId, Parameter, Privileges, Relation, Returns, RoutineDesc, RoutineVolatility,
-    SchemaId,
+    Callee, Mode, Object, ObjectId, Parameter, Privileges, Relation, Returns, RoutineDesc, RoutineVolatility,
+    SchemaId, TableRef,
 };
-use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, TypeCategory, can_cast};
-use meridian_datum::{lookup_aggregate, lookup_function};
+use meridian_datum::{
+    CastContext, DataType, Result, SqlError, SqlState, TypeCategory, can_cast, lookup_aggregate,
+    lookup_function,
+};
 use sqlparser::ast;
 
-use super::expr::{Clause, Cx};
+use super::expr::{Clause, Cx, position};
 use super::func::CallSyntax;
 use super::polymorphic::{is_polymorphic, made_for};
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
-use super::{At, Binder};
+use super::{At, Binder, Resolver};
 use crate::PlanContext;
 use crate::expr::Expr;
 use crate::needs::Need;
 use crate::parse::dotted;
 use crate::physical::SetFunction;
 use crate::routine::syntax::TypeName;
-use crate::routine::{Routine, Variables};
+use crate::routine::{Routine, Variable, VariableRow, Variables};
+use crate::session::SessionStatement;
 
 /// The names of a routine's variables, as if they were columns around the statement.
 pub(crate) fn variables_scope(variables: &Variables) -> FromScope {
@@ -74,106 +76,9 @@ impl Binder<'_> {
         self.typed_expr(e, &mut Cx::new(&scope, Clause::Select))
     }
 
-    /// The routines that a call of a name may mean. A built-in function hides one with the same arguments, unless the search path
-    /// has that one's schema before `pg_catalog`: else any role that may create functions could have all others run one.
-    pub(super) fn routines_named(&self, name: &str) -> Vec<Arc<RoutineDesc>> {
-        let mut found = self.routines_on_path(name);
-        if !found.is_empty() && dotted::split(name).0.is_none() && Callee::marked(name).is_none() {
-            let path = self.ctx.search_path;
-            let earlier = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
-            let is_earlier = |routine: &RoutineDesc| {
-                let schema = self.ctx.snapshot.schema_by_id(routine.head.schema);
-                let is_it = |s: &str| {
-                    schema.is_some_and(|schema| schema.name == if s == "$user" { self.ctx.user } else { s })
-                };
-                earlier.iter().any(|s| is_it(s))
-            };
-            found.retain(|routine| !super::builtin::has_signature_of(routine) || is_earlier(routine));
-        }
-        found
-    }
-
-    /// The routines of a name, which may have its schema in front. One hides those with the same arguments in later schemas.
-    pub(super) fn routines_on_path(&self, name: &str) -> Vec<Arc<RoutineDesc>> {
-        let snapshot = self.ctx.snapshot;
-        if let Some(id) = Callee::marked(name) {
-            let Some(Object::Routine(routine)) = snapshot.object(id) else { return Vec::new() };
-            return vec![routine.clone()];
-        }
-        let Some(database) = snapshot.database(self.ctx.database) else { return Vec::new() };
-        let (schema, name) = dotted::split(name);
-        let (is_qualified, name) = (schema.is_some(), name.as_str());
-        let (schemas, name): (Vec<&str>, &str) = match &schema {
-            Some(schema) => (vec![schema], name),
-            None => {
-                let path = self.ctx.search_path.iter();
-                (path.map(|s| if s == "$user" { self.ctx.user } else { s.as_str() }).collect(), name)
-            }
-        };
-        let mut found: Vec<Arc<RoutineDesc>> = Vec::new();
-        let schema_named = |schema: &str| match schema {
-            // Temporary functions are never found by the search path, so that they can't stand in for others.
-            "pg_temp" if is_qualified => snapshot.schema_by_id(SchemaId::TEMPORARY),
-            _ => snapshot.schema(database.id, schema),
-        };
-        for schema in schemas.into_iter().filter_map(schema_named) {
-            for routine in snapshot.routines_in(schema.id, name) {
-                if !found.iter().any(|other| other.signature() == routine.signature()) {
-                    found.push(routine.clone());
-                }
-            }
-        }
-        found
-    }
-
     /// Whether a user's function of this name yields rows.
     pub(super) fn yields_rows(&self, name: &str) -> bool {
-        self.routines_named(name).iter().any(|r| r.returns_set)
-    }
-
-    /// The user's routine that a call means, with the types that polymorphic ones stand for; `None` where it means none.
-    pub(super) fn chosen_routine(
-        &self,
-        name: &str,
-        given: &[(Option<String>, DataType)],
-        is_variadic: bool,
-    ) -> Result<Option<Arc<RoutineDesc>>> {
-        let named = self.routines_named(name);
-        if named.is_empty() {
-            return Ok(None);
-        }
-        dotted::split(name).0.map_or(Ok(()), |schema| self.check_schema(&schema))?;
-        let (mut fits, mut undetermined) = (Vec::new(), None);
-        for routine in named {
-            match fit(routine, given, is_variadic) {
-                Ok(found) => fits.extend(found),
-                Err(e) => undetermined = Some(e),
-            }
-        }
-        if let Some(e) = undetermined.filter(|_| fits.is_empty()) {
-            return Err(e);
-        }
-        let best = fits.iter().map(|f| f.score).max();
-        fits.retain(|f| Some(f.score) == best);
-        // What is built in comes first, unless it fits worse.
-        let types: Vec<DataType> = given.iter().map(|(_, ty)| ty.clone()).collect();
-        if lookup_function(name, &types).is_ok() && !self.is_free_name(name)
-            || lookup_aggregate(name, &types).is_ok()
-        {
-            // One that takes any types gives way to a user's with the same name, whose types are declared.
-            let takes_any = lookup_function(name, &types)
-                .is_ok_and(|f| f.def.variadic && f.def.args.last() == Some(&meridian_datum::Ty::Any));
-            // A variadic function must not stand in for a built-in one that takes the same arguments.
-            let is_fixed = |f: &Fit| f.desc.inputs().all(|p| p.mode != Mode::Variadic);
-            fits.retain(|f| f.is_exact && is_fixed(f) || takes_any && f.is_uncast);
-        }
-        if fits.len() > 1 {
-            let message = format!("function {} is not unique", shown_call(name, given));
-            return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(
-                "Could not choose a best candidate function. You might need to add explicit type casts.",
-            ));
-        }
-        Ok(fits.pop().map(|fit| fit.desc))
+        self.resolver.routines_named(name).iter().any(|r| r.returns_set)
     }
 
     /// The same as something that the statement calls.
@@ -185,7 +90,9 @@ impl Binder<'_> {
         is_call: bool,
         at: u32,
     ) -> Result<Option<Routine>> {
-        let Some(desc) = self.chosen_routine(name, given, is_variadic).at(at)? else { return Ok(None) };
+        let Some(desc) = self.resolver.chosen_routine(name, given, is_variadic).at(at)? else {
+            return Ok(None);
+        };
         let shown = || shown_call(name, given);
         if desc.is_procedure != is_call {
             let (message, hint) = if is_call {
@@ -199,13 +106,13 @@ impl Binder<'_> {
             let message = "trigger functions can only be called as triggers";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
-        self.note_use(desc.head.id);
-        self.needs.push(Need::On(desc.head.id, Privileges::EXECUTE));
-        self.calls_routine = true;
-        self.calls_volatile |= desc.volatility == RoutineVolatility::Volatile;
+        self.effects.note_use(desc.head.id);
+        self.effects.needs.push(Need::On(desc.head.id, Privileges::EXECUTE));
+        self.effects.calls_routine = true;
+        self.effects.calls_volatile |= desc.volatility == RoutineVolatility::Volatile;
         let row = match desc.returns {
             Returns::RowOf(id) => {
-                self.note_use(id);
+                self.effects.note_use(id);
                 Some(
                     self.ctx
                         .snapshot
@@ -216,16 +123,6 @@ impl Binder<'_> {
             _ => None,
         };
         Ok(Some(Routine::new(desc, row)))
-    }
-
-    /// The columns of a table's or a view's rows.
-    fn row_of(&self, id: ObjectId) -> Result<Vec<(Arc<str>, DataType)>> {
-        let row = self
-            .ctx
-            .snapshot
-            .user_type(id.0)
-            .ok_or_else(|| SqlError::internal("a relation has a row type"))?;
-        Ok(row.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect())
     }
 
     /// The arguments of a call as the routine takes them: one for each parameter that goes in.
@@ -283,7 +180,7 @@ impl Binder<'_> {
         call: &CallSyntax<'_>,
         args: &[(Expr, u32)],
     ) -> Result<Option<Expr>> {
-        if self.routines_named(&call.written).is_empty() {
+        if self.resolver.routines_named(&call.written).is_empty() {
             return Ok(None);
         }
         let given = args.iter().enumerate().map(|(i, (a, _))| (call.name_of_argument(i), a.clone()));
@@ -329,7 +226,7 @@ impl Binder<'_> {
         if routine.columns.is_empty() && routine.result == DataType::Record {
             let defined = alias.map_or(&[][..], |a| &a.columns);
             for column in defined {
-                let ty = column.data_type.as_ref().map(|ty| self.data_type(ty)).transpose()?;
+                let ty = column.data_type.as_ref().map(|ty| self.resolver.data_type(ty)).transpose()?;
                 routine.columns.extend(ty.map(|ty| (Arc::from(super::name_of(&column.name)), ty)));
             }
             if routine.columns.is_empty() {
@@ -345,6 +242,161 @@ impl Binder<'_> {
             columns => columns.to_vec(),
         };
         Ok(Some((SetFunction::Routine(Arc::new(routine)), args, outputs)))
+    }
+
+    fn call_procedure(&mut self, call: &ast::Function) -> Result<SessionStatement> {
+        let call = super::func::call_syntax(call)?;
+        let scope = Scope { from: variables_scope(self.ctx.variables), ..Scope::default() };
+        let mut cx = Cx::new(&scope, Clause::Execute);
+        let mut args = Vec::with_capacity(call.args.len());
+        for a in &call.args {
+            args.push((self.expr(a, &mut cx)?, position(a)));
+        }
+        // CALL has an argument for each OUT parameter, too, whose value does not count.
+        let is_out = |r: &RoutineDesc, at: usize| {
+            let named =
+                call.name_of_argument(at).and_then(|name| r.parameters.iter().find(|p| p.name == name));
+            named.or(r.parameters.get(at)).is_some_and(|p| p.mode == Mode::Out)
+        };
+        let named = self.resolver.routines_named(&call.name);
+        let with_outs = named.iter().find(|r| r.is_procedure && r.parameters.len() == args.len());
+        let args = args.into_iter().enumerate().filter(|(at, _)| !with_outs.is_some_and(|r| is_out(r, *at)));
+        let args: Vec<_> = args.map(|(at, (a, _))| (call.name_of_argument(at), a)).collect();
+        let given: Vec<_> = args.iter().map(|(name, a)| (name.clone(), a.ty())).collect();
+        let found = self.find_routine(&call.name, &given, call.variadic, true, call.position)?;
+        let Some(routine) = found else {
+            let types: Vec<String> = given.iter().map(|(_, ty)| ty.without_modifier().to_string()).collect();
+            let message = format!("procedure {}({}) does not exist", call.name, types.join(", "));
+            return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
+                .with_hint(
+                    "No procedure matches the given name and argument types. You might need to add explicit type casts.",
+                )
+                .at(call.position));
+        };
+        let args = self.routine_arguments(&routine, args, call.variadic, call.position)?;
+        let lowerer = crate::lower::Lowerer::new;
+        let args = args.iter().map(|a| lowerer(self.ctx.snapshot).expr_alone(a)).collect::<Result<_>>()?;
+        let target = |(place, parameter): (usize, &Parameter)| {
+            let is_its =
+                |at: &usize| call.name_of_argument(*at).map_or(*at == place, |name| name == parameter.name);
+            match call.args[(0..call.args.len()).find(is_its)?] {
+                ast::Expr::Identifier(name) => Some(vec![super::name_of(name)]),
+                ast::Expr::CompoundIdentifier(path) => Some(path.iter().map(super::name_of).collect()),
+                _ => None,
+            }
+        };
+        let outputs = routine.desc.parameters.iter().enumerate().filter(|(_, p)| p.mode.is_output());
+        let targets = outputs.map(target).collect();
+        Ok(SessionStatement::Call { routine: Arc::new(routine), args, targets })
+    }
+}
+
+impl Resolver<'_> {
+    /// The routines that a call of a name may mean. A built-in function hides one with the same arguments, unless the search path
+    /// has that one's schema before `pg_catalog`: else any role that may create functions could have all others run one.
+    pub(super) fn routines_named(&self, name: &str) -> Vec<Arc<RoutineDesc>> {
+        let mut found = self.routines_on_path(name);
+        if !found.is_empty() && dotted::split(name).0.is_none() && Callee::marked(name).is_none() {
+            let path = self.ctx.search_path;
+            let earlier = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
+            let is_earlier = |routine: &RoutineDesc| {
+                let schema = self.ctx.snapshot.schema_by_id(routine.head.schema);
+                let is_it = |s: &str| {
+                    schema.is_some_and(|schema| schema.name == if s == "$user" { self.ctx.user } else { s })
+                };
+                earlier.iter().any(|s| is_it(s))
+            };
+            found.retain(|routine| !super::builtin::has_signature_of(routine) || is_earlier(routine));
+        }
+        found
+    }
+
+    /// The routines of a name, which may have its schema in front. One hides those with the same arguments in later schemas.
+    pub(super) fn routines_on_path(&self, name: &str) -> Vec<Arc<RoutineDesc>> {
+        let snapshot = self.ctx.snapshot;
+        if let Some(id) = Callee::marked(name) {
+            let Some(Object::Routine(routine)) = snapshot.object(id) else { return Vec::new() };
+            return vec![routine.clone()];
+        }
+        let Some(database) = snapshot.database(self.ctx.database) else { return Vec::new() };
+        let (schema, name) = dotted::split(name);
+        let (is_qualified, name) = (schema.is_some(), name.as_str());
+        let (schemas, name): (Vec<&str>, &str) = match &schema {
+            Some(schema) => (vec![schema], name),
+            None => {
+                let path = self.ctx.search_path.iter();
+                (path.map(|s| if s == "$user" { self.ctx.user } else { s.as_str() }).collect(), name)
+            }
+        };
+        let mut found: Vec<Arc<RoutineDesc>> = Vec::new();
+        let schema_named = |schema: &str| match schema {
+            // Temporary functions are never found by the search path, so that they can't stand in for others.
+            "pg_temp" if is_qualified => snapshot.schema_by_id(SchemaId::TEMPORARY),
+            _ => snapshot.schema(database.id, schema),
+        };
+        for schema in schemas.into_iter().filter_map(schema_named) {
+            for routine in snapshot.routines_in(schema.id, name) {
+                if !found.iter().any(|other| other.signature() == routine.signature()) {
+                    found.push(routine.clone());
+                }
+            }
+        }
+        found
+    }
+
+    /// The user's routine that a call means, with the types that polymorphic ones stand for; `None` where it means none.
+    pub(super) fn chosen_routine(
+        &self,
+        name: &str,
+        given: &[(Option<String>, DataType)],
+        is_variadic: bool,
+    ) -> Result<Option<Arc<RoutineDesc>>> {
+        let named = self.routines_named(name);
+        if named.is_empty() {
+            return Ok(None);
+        }
+        dotted::split(name).0.map_or(Ok(()), |schema| self.check_schema(&schema))?;
+        let (mut fits, mut undetermined) = (Vec::new(), None);
+        for routine in named {
+            match fit(routine, given, is_variadic) {
+                Ok(found) => fits.extend(found),
+                Err(e) => undetermined = Some(e),
+            }
+        }
+        if let Some(e) = undetermined.filter(|_| fits.is_empty()) {
+            return Err(e);
+        }
+        let best = fits.iter().map(|f| f.score).max();
+        fits.retain(|f| Some(f.score) == best);
+        // What is built in comes first, unless it fits worse.
+        let types: Vec<DataType> = given.iter().map(|(_, ty)| ty.clone()).collect();
+        if lookup_function(name, &types).is_ok() && !self.is_free_name(name)
+            || lookup_aggregate(name, &types).is_ok()
+        {
+            // One that takes any types gives way to a user's with the same name, whose types are declared.
+            let takes_any = lookup_function(name, &types)
+                .is_ok_and(|f| f.def.variadic && f.def.args.last() == Some(&meridian_datum::Ty::Any));
+            // A variadic function must not stand in for a built-in one that takes the same arguments.
+            let is_fixed = |f: &Fit| f.desc.inputs().all(|p| p.mode != Mode::Variadic);
+            fits.retain(|f| f.is_exact && is_fixed(f) || takes_any && f.is_uncast);
+        }
+        if fits.len() > 1 {
+            let message = format!("function {} is not unique", shown_call(name, given));
+            return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(
+                "Could not choose a best candidate function. You might need to add explicit type casts.",
+            ));
+        }
+        Ok(fits.pop().map(|fit| fit.desc))
+    }
+
+    /// The columns of a table's or a view's rows.
+    fn row_of(&self, id: ObjectId) -> Result<Vec<(Arc<str>, DataType)>> {
+        let row = self
+            .ctx
+            .snapshot
+            .user_type(id.0)
+            .ok_or_else(|| SqlError::internal("a relation has a row type"))?;
+        Ok(row.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect())
     }
 
     /// The table or view that a type's name means.
@@ -387,20 +439,20 @@ pub enum VariableType {
 /// # Errors
 /// 42704 for a type that does not exist, 42P01 and 42703 for a table and a column.
 pub fn plan_type(ctx: &PlanContext<'_>, name: &TypeName) -> Result<VariableType> {
-    let binder = Binder::new(ctx, "");
+    let resolver = Resolver::new(ctx);
     match name {
         TypeName::Record => Ok(VariableType::Record),
         TypeName::Cursor => Ok(VariableType::Cursor),
         TypeName::Named(text) => {
             let ast = crate::parse::parse_type(text)?;
-            match binder.data_type(&ast) {
+            match resolver.data_type(&ast) {
                 Ok(ty) if ty.is_composite() && !ty.is_array() => {
                     let fields = ty.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone()));
                     Ok(VariableType::Row(fields.collect()))
                 }
                 Ok(ty) => Ok(VariableType::Value(ty)),
-                Err(e) => match binder.relation_type(&ast)? {
-                    Some(id) => Ok(VariableType::Row(binder.row_of(id)?.into())),
+                Err(e) => match resolver.relation_type(&ast)? {
+                    Some(id) => Ok(VariableType::Row(resolver.row_of(id)?.into())),
                     None => Err(e),
                 },
             }
@@ -416,9 +468,9 @@ pub fn plan_type(ctx: &PlanContext<'_>, name: &TypeName) -> Result<VariableType>
             };
             let parts = table.iter().map(|p| ast::ObjectNamePart::Identifier(ast::Ident::with_quote('"', p)));
             let ast = ast::DataType::Custom(ast::ObjectName(parts.collect()), Vec::new());
-            let id = binder.relation_type(&ast)?;
+            let id = resolver.relation_type(&ast)?;
             let id = id.ok_or_else(|| super::undefined_table(table))?;
-            let row = binder.row_of(id)?;
+            let row = resolver.row_of(id)?;
             let Some(column) = column else { return Ok(VariableType::Row(row.into())) };
             let found = row.into_iter().find(|(name, _)| **name == **column);
             let (_, ty) = found.ok_or_else(|| {
@@ -511,4 +563,19 @@ fn refuse_aggregate(routine: &Routine, at: u32) -> Result<()> {
 fn is_row_for(given: &DataType, wanted: &DataType) -> bool {
     given.is_composite()
         && (*wanted == DataType::Record || super::row::is_record(given) && wanted.is_composite())
+}
+
+/// What the conditions of a table's triggers see: the rows `new` and `old`.
+pub fn trigger_rows(table: &TableRef) -> Variables {
+    let column = |c: &meridian_catalog::ColumnDesc| Variable {
+        name: Arc::from(c.name.as_str()),
+        ty: c.ty.clone(),
+        is_bare: false,
+    };
+    let row = |name: &str| VariableRow {
+        name: name.into(),
+        values: table.columns.iter().map(column).collect(),
+        is_absent: false,
+    };
+    Variables(vec![row("new"), row("old")], crate::routine::Conflict::Column)
 }

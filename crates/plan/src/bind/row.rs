@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use meridian_datum::{
-    CastContext, DataType, Datum, Field, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
-    UserKind, UserType, Volatility,
+    CastContext, DataType, Datum, Field, FunctionDef, ResolvedFunction, Result, Ty, UserKind, UserType,
+    Volatility,
 };
 use sqlparser::ast;
 
@@ -81,7 +81,7 @@ impl Binder<'_> {
     pub(super) fn row_value(&mut self, table: &ScopeTable) -> Expr {
         let visible = || table.columns.iter().filter(|c| !c.hidden);
         let items: Vec<Expr> = visible().map(|c| c.expr.clone()).collect();
-        visible().for_each(|column| self.note_read(column));
+        visible().for_each(|column| self.effects.accesses.note_read(column));
         // Only tables have `tableoid`, which is NULL where an outer join has found no row.
         let table_oid = table.columns.iter().find(|c| c.hidden && &*c.name == "tableoid");
         let own =
@@ -105,19 +105,6 @@ impl Binder<'_> {
         let function =
             ResolvedFunction { def, arg_types: vec![DataType::Record], result_type: DataType::Bool };
         self.call(function, vec![row], 0)
-    }
-
-    /// Refuses a type whose values can't be stored, for a column or a field.
-    pub(super) fn check_storable(&self, name: &str, ty: &DataType) -> Result<()> {
-        if matches!(ty, DataType::Unknown | DataType::Void) || is_record(ty) {
-            let message = format!("column \"{name}\" has pseudo-type {ty}");
-            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-        }
-        if self.ctx.snapshot.relation_of_type(ty).is_some() {
-            return Err(SqlError::unsupported(format!("storing rows of relation {ty} in \"{name}\""))
-                .with_hint("Use a composite type of CREATE TYPE, or to_jsonb()."));
-        }
-        Ok(())
     }
 }
 

@@ -28,7 +28,7 @@ impl Binder<'_> {
         let parts = names_of(name)?;
         let is_named = matches!(parts.as_slice(), [single] if parent.cte(single).is_some());
         // The key tells rows apart; those of partitions and of the catalog are told apart by all columns.
-        let key = match self.find_relation(&parts)? {
+        let key = match self.resolver.find_relation(&parts)? {
             Some(Relation::Table(table)) if !is_named && table.partitioning.is_none() => {
                 table.key_ordinals().to_vec()
             }

@@ -144,7 +144,7 @@ impl Binder<'_> {
         name: &str,
         position: u32,
     ) -> Result<Option<Expr>> {
-        let name = &*self.unmarked(name);
+        let name = &*self.resolver.unmarked(name);
         let mut level = Some(scope);
         while let Some(s) = level {
             let mut found: Option<&(ScopeColumn, usize)> = None;
@@ -176,12 +176,12 @@ impl Binder<'_> {
             level = s.parent;
         }
         let found = self.find_system_column(scope, name, position)?;
-        found.iter().for_each(|column| column.collect_cols(&mut self.read));
+        found.iter().for_each(|column| column.collect_cols(&mut self.effects.accesses.read));
         Ok(found)
     }
 
     fn note_ref(&mut self, column: &ScopeColumn, table: &Arc<str>, position: u32) {
-        self.note_read(column);
+        self.effects.accesses.note_read(column);
         if let Expr::Column { index, .. } = column.expr {
             let in_aggregate = self.in_aggregate > 0;
             let name = column.name.clone();
@@ -214,7 +214,7 @@ impl Binder<'_> {
         name: &str,
         position: u32,
     ) -> Result<Expr> {
-        let name = &*self.unmarked(name);
+        let name = &*self.resolver.unmarked(name);
         let (schema, table) = match qualifier {
             [t] => (None, t),
             [s, t] => (Some(s.as_str()), t),
@@ -263,10 +263,10 @@ impl Binder<'_> {
         }
         let Some(c) = found else {
             if let Some(column) = self.system_column(t, name)? {
-                column.collect_cols(&mut self.read);
+                column.collect_cols(&mut self.effects.accesses.read);
                 return Ok(column);
             }
-            if !self.routines_named(name).is_empty() {
+            if !self.resolver.routines_named(name).is_empty() {
                 let row = self.row_value(t);
                 if let Some(call) = self.computed_field(row, name, position)? {
                     return Ok(call);

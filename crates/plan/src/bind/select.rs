@@ -238,7 +238,7 @@ impl Binder<'_> {
     }
 
     fn note_star(&mut self, c: &super::scope::ScopeColumn, table: &std::sync::Arc<str>, position: u32) {
-        self.note_read(c);
+        self.effects.accesses.note_read(c);
         if let Expr::Column { index, .. } = c.expr {
             self.col_refs.push(super::ColRef {
                 col: index,
@@ -529,7 +529,7 @@ impl Binder<'_> {
         }
         let id = match &e {
             Expr::Column { index, .. } if made.contains(*index) => *index,
-            _ => self.new_col(),
+            _ => self.draft.new_col(),
         };
         exprs.push((id, e));
         id

@@ -4,14 +4,12 @@
 //! query below the projection. Functions of one level step together, and one whose argument is another comes a level above
 //! it, as in PostgreSQL.
 
-use super::json::JsonRows;
-use super::row;
-use meridian_datum::DataType;
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::expr::{Cx, position};
 use super::func::CallSyntax;
-use super::{At, Binder};
+use super::json::JsonRows;
+use super::{At, Binder, row};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel};
 use crate::physical::{JoinKind, SetFunction};
@@ -110,7 +108,7 @@ impl Binder<'_> {
         let base = args.first().map(|(a, _)| a.ty()).filter(|_| JsonRows::named(&call.name).is_some());
         let (function, args, outputs) =
             self.function_rows(&call.written, args, &call.names, None, call.position)?;
-        let cols = self.new_cols(outputs.len());
+        let cols = self.draft.new_cols(outputs.len());
         let mut values: Vec<Expr> =
             cols.iter().zip(&outputs).map(|(col, (_, ty))| Expr::column(*col, ty.clone())).collect();
         // Several columns are one row here, which is missing where the function has ended before others of the list.

@@ -57,7 +57,7 @@ impl Binder<'_> {
         match operand {
             _ if self.verbatim || !operand.is_volatile() => operand,
             Expr::Row(items) => Expr::Row(items.into_iter().map(|item| self.shared(item)).collect()),
-            _ => Expr::Shared { input: Box::new(operand), id: self.new_col() },
+            _ => Expr::Shared { input: Box::new(operand), id: self.draft.new_col() },
         }
     }
 

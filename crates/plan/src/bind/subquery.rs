@@ -122,7 +122,7 @@ impl Binder<'_> {
             let message = format!("subquery has too {what} columns");
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
         }
-        let left_cols = self.new_cols(left.len());
+        let left_cols = self.draft.new_cols(left.len());
         let mut typed_left = Vec::with_capacity(left.len());
         let mut parts = Vec::with_capacity(left.len());
         let mut is_equality = symbol == "=";
@@ -195,7 +195,7 @@ impl Binder<'_> {
         let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
         let mut out = Vec::with_capacity(cols.len());
         for (i, column) in bound.columns.into_iter().enumerate() {
-            self.size.inline(&bound.rel)?;
+            self.draft.size.inline(&bound.rel)?;
             let (rel, cols) = self.refresh(&bound.rel, &cols);
             let ty = column.ty.clone();
             let column = super::query::OutCol { col: cols[i], ..column };

@@ -1,6 +1,5 @@
 //! Functions that yield rows, in FROM and in select lists.
 
-use crate::parse::ROWS_FROM;
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogFunction, VirtualSource, virtual_table};
@@ -19,7 +18,7 @@ use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{At, Binder, name_of, names_of, position_of};
 use crate::expr::Expr;
 use crate::logical::Rel;
-use crate::parse::Category;
+use crate::parse::{Category, ROWS_FROM};
 use crate::physical::{ACCESS_COLUMNS, ClusterFunction, SetFunction, column_type};
 
 /// Functions that yield rows.
@@ -100,7 +99,7 @@ impl Binder<'_> {
                     name: ast::Expr::Identifier(name),
                     arg: FunctionArgExpr::Expr(e),
                     ..
-                } if !self.routines_named(&function).is_empty() => {
+                } if !self.resolver.routines_named(&function).is_empty() => {
                     names.push(Some(name_of(name)));
                     exprs.push(e);
                 }
@@ -147,7 +146,7 @@ impl Binder<'_> {
         if ordinality {
             outputs.push(("ordinality".into(), DataType::Int8));
         }
-        let cols = self.new_cols(outputs.len());
+        let cols = self.draft.new_cols(outputs.len());
         // A function's only column takes the alias of the table.
         let is_named = matches!(&function, SetFunction::Rows(def) if def.columns[0].0 != def.name)
             || matches!(&function, SetFunction::Routine(r) if r.output_name().is_some());
@@ -171,7 +170,7 @@ impl Binder<'_> {
         let rel = match function {
             SetFunction::JsonRecords { .. } if outputs.iter().any(|(_, ty)| ty.user_type().is_some()) => {
                 // Values from JSON have met no check of a domain yet.
-                let read = self.new_cols(cols.len());
+                let read = self.draft.new_cols(cols.len());
                 let mut exprs = Vec::with_capacity(cols.len());
                 for ((col, read), (_, ty)) in cols.into_iter().zip(&read).zip(&outputs) {
                     exprs.push((
@@ -292,7 +291,7 @@ impl Binder<'_> {
             vec![text(k.word), text(code), Expr::bool(k.is_bare_label), text(description), text(label)]
         });
         let rows: Vec<Vec<Expr>> = rows.collect();
-        let cols = self.new_cols(5);
+        let cols = self.draft.new_cols(5);
         let names = ["word", "catcode", "barelabel", "catdesc", "baredesc"];
         let columns = names.iter().zip(&cols).zip(&rows[0]).map(|((name, id), value)| ScopeColumn {
             name: (*name).into(),
@@ -548,7 +547,7 @@ impl Binder<'_> {
             | ClusterFunction::MoveReplica
             | ClusterFunction::ChangeReplica(_)
             | ClusterFunction::TransferLeader => {
-                self.needs.push(crate::needs::Need::Superuser("the cluster"));
+                self.effects.needs.push(crate::needs::Need::Superuser("the cluster"));
             }
         }
         let is_one = function == ClusterFunction::CheckTable;

@@ -42,7 +42,7 @@ impl Binder<'_> {
             let message = format!("relation \"{single}\" cannot be the target of a modifying statement");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        if let Some(Relation::Object(Object::View(view))) = self.find_relation(&parts)? {
+        if let Some(Relation::Object(Object::View(view))) = self.resolver.find_relation(&parts)? {
             let event = match write {
                 Write::Insert => TriggerEvent::Insert,
                 Write::Update => TriggerEvent::Update,
@@ -51,12 +51,12 @@ impl Binder<'_> {
             let triggers = &view.head.notes.triggers;
             if triggers.iter().any(|t| t.time == TriggerTime::Instead && t.is_about(event)) {
                 let table = Arc::new(view.as_table());
-                self.note_table(&table);
+                self.effects.note_table(&table);
                 return Ok(table);
             }
             return self.written_view(&view, write);
         }
-        let table = self.stored_table(&parts, at).map_err(|e| {
+        let table = self.resolver.stored_table(&parts, at).map_err(|e| {
             if e.state == SqlState::INSUFFICIENT_PRIVILEGE {
                 let what = parts.last().map_or("", String::as_str);
                 SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied for table {what}"))
@@ -68,7 +68,7 @@ impl Binder<'_> {
             let message = format!("cannot change materialized view \"{}\"", table.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
-        self.note_table(&table);
+        self.effects.note_table(&table);
         Ok(table)
     }
 
@@ -108,7 +108,7 @@ impl Binder<'_> {
         if column.generated {
             return Ok(Expr::null(column.ty.clone()));
         }
-        let Some(text) = column.default.clone().or_else(|| self.domain_default(&column.ty)) else {
+        let Some(text) = column.default.clone().or_else(|| self.resolver.domain_default(&column.ty)) else {
             return self.coerce(Expr::null(DataType::Unknown), &column.ty, CastContext::Assignment, 0);
         };
         if column.hidden && text == super::definition::ROW_ID {
@@ -169,7 +169,7 @@ impl Binder<'_> {
         let mut exprs = Vec::with_capacity(list.len());
         let mut columns = Vec::with_capacity(list.len());
         for (named, origin) in self.returning_list(list, &scope)? {
-            let col = self.new_col();
+            let col = self.draft.new_col();
             columns.push(OutCol::typed(named.name, col, named.expr.ty(), origin));
             exprs.push((col, named.expr));
         }
@@ -181,19 +181,17 @@ impl Binder<'_> {
         self.note_concerned(&m);
         BoundQuery { rel: Rel::Modify(Box::new(m)), columns }
     }
-}
 
-impl Binder<'_> {
     /// A write is planned anew when a table changes that foreign keys make it look at.
     pub(super) fn note_concerned(&mut self, m: &LogicalModify) {
         for table in crate::foreign_keys::concerned(self.ctx.snapshot, m) {
-            self.note_use(table.into());
+            self.effects.note_use(table.into());
         }
     }
 
     /// A condition kept as text, over all columns of its table.
     pub(crate) fn table_condition(&mut self, table: &TableRef, ast: &ast::Expr) -> Result<Expr> {
-        let cols = self.new_cols(table.columns.len());
+        let cols = self.draft.new_cols(table.columns.len());
         let scope = Scope { from: self.target_scope(table, None, &cols), ..Scope::default() };
         let bound = self.condition(ast, &mut Cx::new(&scope, Clause::Check))?;
         crate::lower::Lowerer::new(self.ctx.snapshot).expr_over(&bound, &cols)
@@ -216,7 +214,7 @@ impl Binder<'_> {
                     meridian_datum::CastContext::Explicit,
                     0,
                 )?;
-                c.col = self.new_col();
+                c.col = self.draft.new_col();
                 c.ty = e.ty();
                 exprs.push((c.col, e));
             } else if !exprs.iter().any(|(k, _)| *k == c.col) {

@@ -1,13 +1,13 @@
 //! Coercion: casts that are written, casts that are implied, untyped literals and parameters.
 
-use super::row::is_record;
 use meridian_datum::{
     CastContext, DataType, Datum, Result, SqlError, SqlState, TimeType, can_cast, cast, parse_text,
     resolve_common_type,
 };
 use sqlparser::ast::{self, ArrayElemTypeDef, CharacterLength, ExactNumberInfo, TimezoneInfo};
 
-use super::{At, Binder, names_of};
+use super::row::is_record;
+use super::{At, Binder, Resolver, names_of};
 use crate::expr::Expr;
 
 /// A built-in type by its name.
@@ -52,7 +52,7 @@ impl Binder<'_> {
         context: CastContext,
         position: u32,
     ) -> Result<Expr> {
-        if let Some(cast) = self.user_cast(&expr.ty(), to, context) {
+        if let Some(cast) = self.resolver.user_cast(&expr.ty(), to, context) {
             return self.apply_cast(&cast, expr, to, position);
         }
         self.built_in_cast(expr, to, context, position)
@@ -143,7 +143,7 @@ impl Binder<'_> {
             Expr::Const(Datum::Null, _) => Ok(Expr::Const(Datum::Null, to.clone())),
             Expr::Const(Datum::Text(s), _) => self.read_literal(&s, to, context, position),
             Expr::Param { index, .. } => {
-                let known = &mut self.params[index];
+                let known = &mut self.params.types[index];
                 let base = to.without_modifier();
                 if *known == DataType::Unknown {
                     *known = base.clone();
@@ -183,7 +183,7 @@ impl Binder<'_> {
             return Ok(Expr::Const(Datum::text(text), DataType::Unknown));
         }
         if to.is_oid_like() && *to != DataType::Oid {
-            let datum = self.reg_literal(text, to).at(position)?;
+            let datum = self.resolver.reg_literal(text, to).at(position)?;
             return Ok(Expr::Const(datum, to.clone()));
         }
         let base = to.without_modifier();
@@ -191,7 +191,7 @@ impl Binder<'_> {
         let read_as = if matches!(to, DataType::Rounded(..)) { to } else { &base };
         let value = parse_text(self.ctx.eval, text, read_as).at(position)?;
         if depends_on_time(&base, text) {
-            self.time_dependent = true;
+            self.effects.time_dependent = true;
         }
         if base == *to {
             return Ok(Expr::Const(value, base));
@@ -247,7 +247,7 @@ impl Binder<'_> {
         let has_cast = || {
             can_cast(&from, to, CastContext::Assignment)
                 || is_record(&from) && to.base().is_composite()
-                || self.user_cast(&from, to, CastContext::Assignment).is_some()
+                || self.resolver.user_cast(&from, to, CastContext::Assignment).is_some()
         };
         if from != DataType::Unknown && !from.same_type(to) && !has_cast() {
             let message = format!("column \"{column}\" is of type {to} but expression is of type {from}");
@@ -272,18 +272,11 @@ impl Binder<'_> {
                     .at(position)
             })?;
         let index = number - 1;
-        if self.params.len() <= index {
-            self.params.resize(index + 1, DataType::Unknown);
-        }
-        if self.param_positions.len() <= index {
-            self.param_positions.resize(index + 1, 0);
-        }
-        if self.param_positions[index] == 0 {
-            self.param_positions[index] = position;
-        }
-        Ok(Expr::Param { index, ty: self.params[index].clone() })
+        Ok(Expr::Param { index, ty: self.params.mention(index, position) })
     }
+}
 
+impl Resolver<'_> {
     /// The type that the text names.
     pub(super) fn data_type(&self, ty: &ast::DataType) -> Result<DataType> {
         use ast::DataType as A;

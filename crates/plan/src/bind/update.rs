@@ -30,7 +30,7 @@ impl Binder<'_> {
         let (table, alias) = self.write_target(&u.table.relation, Write::Update)?;
         let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table))?;
         let reached = self.reach_target(&table);
-        self.target_known_as(reached, &old_cols);
+        self.effects.accesses.target_known_as(reached, &old_cols);
         let (target, shown) = self.written_scope(&table, alias.clone(), &old_cols)?;
         let from = match &u.from {
             None => &[][..],
@@ -40,14 +40,14 @@ impl Binder<'_> {
         let mut scope = Scope::child(parent);
         scope.from = target.join(others.clone())?;
         let assignments = self.assignments(&table, &u.assignments, &scope, &old_cols)?;
-        self.target_updates(reached, assignments.iter().map(|(o, _)| *o));
+        self.effects.accesses.target_updates(reached, assignments.iter().map(|(o, _)| *o));
         let selected = self.selection(u.selection.as_ref(), &table, &old_cols, &scope)?;
         let new_cols = self.row_cols(&table);
-        self.target_known_as(reached, &new_cols);
+        self.effects.accesses.target_known_as(reached, &new_cols);
         let mut checks = self.checks(&table, &new_cols)?;
         let visible = self.written_scope(&table, alias, &new_cols)?.0.join(others)?;
         let (returning, out) = self.returning(u.returning.as_deref(), visible, parent)?;
-        let reads = self.reads_target(reached);
+        let reads = self.effects.accesses.reads_target(reached);
         let written = |b: &mut Self| b.policy_checks(&table, &new_cols, PolicyCommand::Update, reads);
         checks.extend(self.behind_view(written)?);
         let rel = self.writable_rows(&table, (rel, &old_cols), PolicyCommand::Update, reads, shown)?;
@@ -73,8 +73,8 @@ impl Binder<'_> {
         let (table, alias) = self.write_target(&only.relation, Write::Delete)?;
         let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table))?;
         let reached = self.reach_target(&table);
-        self.target_known_as(reached, &old_cols);
-        self.target_deletes(reached);
+        self.effects.accesses.target_known_as(reached, &old_cols);
+        self.effects.accesses.target_deletes(reached);
         let (target, shown) = self.written_scope(&table, alias, &old_cols)?;
         let using = d.using.as_deref().unwrap_or(&[]);
         let (joined, others) = self.other_tables(using, parent)?;
@@ -83,7 +83,7 @@ impl Binder<'_> {
         let selected = self.selection(d.selection.as_ref(), &table, &old_cols, &scope)?;
         let visible = std::mem::take(&mut scope.from);
         let (returning, out) = self.returning(d.returning.as_deref(), visible, parent)?;
-        let reads = self.reads_target(reached);
+        let reads = self.effects.accesses.reads_target(reached);
         let rel = self.writable_rows(&table, (rel, &old_cols), PolicyCommand::Delete, reads, shown)?;
         let rel = cross(rel, joined).filter(selected);
         let new_cols = old_cols.clone();
@@ -110,9 +110,9 @@ impl Binder<'_> {
         if let Some(Object::View(view)) = self.ctx.snapshot.object(table.id.into()).cloned() {
             // Triggers get its rows; what these do to tables is theirs to lock.
             let item = self.view_item(&view, None, 0)?;
-            self.reached_as_target();
+            self.effects.accesses.reached_as_target();
             let columns: Vec<_> = item.scope.tables.into_iter().flat_map(|t| t.columns).collect();
-            let cols = self.new_cols(columns.len());
+            let cols = self.draft.new_cols(columns.len());
             let exprs = cols.iter().copied().zip(columns.into_iter().map(|column| column.expr)).collect();
             return Ok((Rel::Project { input: Box::new(item.rel), exprs }, cols));
         }

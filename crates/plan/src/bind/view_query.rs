@@ -16,7 +16,9 @@ use super::{At, Binder, BoundQuery};
 use crate::PlanContext;
 use crate::expr::Expr;
 use crate::logical::Rel;
+use crate::lower::Lowerer;
 use crate::parse::{ParsedStatement, parse_stored, too_complex};
+use crate::physical::Plan;
 
 /// Views within views. Each takes as much stack as a subquery, and more.
 const DEPTH_MAX: usize = 200;
@@ -44,7 +46,7 @@ impl Binder<'_> {
         at: u32,
     ) -> Result<FromItem> {
         let id = view.head.id;
-        self.note_use(id);
+        self.effects.note_use(id);
         if self.views.contains(&id) {
             let message = format!("infinite recursion detected in rules for relation \"{}\"", view.head.name);
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
@@ -86,7 +88,7 @@ impl Binder<'_> {
     /// Binds the query of a stored text.
     pub(super) fn stored_query(&mut self, sql: &Sql) -> Result<BoundQuery> {
         let bound = self.within(sql, |b, query| b.query(query, &Scope::default()))?;
-        self.size.view(&bound.rel)?;
+        self.draft.size.view(&bound.rel)?;
         Ok(bound)
     }
 
@@ -132,33 +134,24 @@ impl Binder<'_> {
         let query = parsed.query().ok_or_else(|| SqlError::internal("a stored query is a query"))?;
         let ctx = PlanContext { search_path: &[], param_types: &[], ..self.ctx.clone() };
         let mut inner = Binder::new(&ctx, &parsed.source);
-        inner.stored = Some(sql.refs.as_slice().into());
+        inner.resolver.stored = Some(sql.refs.as_slice().into());
         inner.only_defines = self.only_defines;
-        inner.next_col = self.next_col;
-        inner.recursions = self.recursions;
+        inner.draft = std::mem::take(&mut self.draft);
         inner.views = std::mem::take(&mut self.views);
-        inner.uses = std::mem::take(&mut self.uses);
-        inner.ctes = std::mem::take(&mut self.ctes);
-        inner.size = std::mem::take(&mut self.size);
         inner.acting_as.clone_from(&self.acting_as);
         inner.invoker.clone_from(&self.invoker);
         inner.policing.clone_from(&self.policing);
         let bound = bind(&mut inner, query);
-        self.next_col = inner.next_col;
-        self.recursions = inner.recursions;
-        self.time_dependent |= inner.time_dependent;
-        self.has_effects |= inner.has_effects;
-        self.locks_for_session |= inner.locks_for_session;
-        self.calls_routine |= inner.calls_routine;
-        self.is_costly |= inner.is_costly;
-        self.calls_volatile |= inner.calls_volatile;
-        self.views = std::mem::take(&mut inner.views);
-        self.uses = std::mem::take(&mut inner.uses);
-        self.ctes = std::mem::take(&mut inner.ctes);
-        self.size = std::mem::take(&mut inner.size);
-        self.needs.append(&mut inner.needs);
-        self.reached.append(&mut inner.reached);
-        self.read.union(&inner.read);
+        self.draft = inner.draft;
+        self.views = inner.views;
+        self.effects.absorb(inner.effects);
         bound
+    }
+
+    /// The plan of a stored query.
+    pub(super) fn rows_of(&mut self, query: &Sql) -> Result<Plan> {
+        let bound = self.stored_query(query)?;
+        let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
+        Lowerer::new(self.ctx.snapshot).query(bound.rel, &cols)
     }
 }

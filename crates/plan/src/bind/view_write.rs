@@ -16,7 +16,7 @@ use super::permission::ThroughView;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::table_function::is_set_returning;
 use super::view_query::is_set;
-use super::{At, Binder, function_names, name_of, pos};
+use super::{At, Binder, Resolver, function_names, name_of, pos};
 use crate::expr::Expr;
 use crate::logical::{ColId, Rel};
 use crate::walk::{Step, walk};
@@ -89,7 +89,7 @@ impl Binder<'_> {
         let mut ordinals: Vec<Option<ColumnId>> = view.columns.iter().map(|c| c.source).collect();
         let mut next = view.clone();
         let table = loop {
-            self.note_use(next.head.id);
+            self.effects.note_use(next.head.id);
             let Some(base) = next.base else { return Err(self.refused(&next, write)) };
             match self.ctx.snapshot.object(base) {
                 Some(Object::View(below)) => {
@@ -101,7 +101,7 @@ impl Binder<'_> {
             }
         };
         let table = table.ok_or_else(|| SqlError::internal("a view's table is there"))?;
-        self.note_table(&table);
+        self.effects.note_table(&table);
         let ordinals = ordinals.into_iter().map(|o| o.map(|id| table.ordinal(id))).collect();
         self.written =
             Some(Arc::new(WrittenView { view: view.clone(), table: table.clone(), write, ordinals }));
@@ -239,10 +239,10 @@ impl Binder<'_> {
             let condition = select.selection.as_ref();
             let condition =
                 condition.map(|e| b.condition(e, &mut Cx::new(&scope, Clause::Where))).transpose()?;
-            Ok((exprs, condition, b.named_columns(view.base.ok_or_else(unwritable)?)))
+            Ok((exprs, condition, b.effects.accesses.named_columns(view.base.ok_or_else(unwritable)?)))
         };
         let (exprs, condition, read) = self.as_view(view, |b| b.within(&view.query, bind))?;
-        self.read_by_views.insert(view.head.id, read);
+        self.effects.accesses.read_by_views.insert(view.head.id, read);
         let always = Expr::Const(meridian_datum::Datum::Bool(true), DataType::Bool);
         conditions.push((view.clone(), condition.unwrap_or(always)));
         let column = |(i, (c, expr)): (usize, (&meridian_catalog::ViewColumn, Expr))| ScopeColumn {
@@ -267,7 +267,9 @@ impl Binder<'_> {
             None => self.default_of(column),
         }
     }
+}
 
+impl Resolver<'_> {
     /// The relation whose rows a view to be made shows one by one. `None`: it is none of which that is true.
     pub(super) fn base_of(&self, query: &ast::Query) -> Option<ObjectId> {
         if why_not_written(query).is_some() {

@@ -1,6 +1,5 @@
 //! Window functions: gathered while the select list and ORDER BY are bound, computed after grouping.
 
-use crate::physical::Aggregation;
 use std::borrow::Cow;
 use std::collections::HashMap;
 
@@ -17,7 +16,9 @@ use super::{At, Binder, COUNT, name_of, pos};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Order, Rel};
 use crate::parse::exclusion;
-use crate::physical::{FrameBound, FrameExclusion, FrameUnit, WindowCall, WindowFrame, WindowFunction};
+use crate::physical::{
+    Aggregation, FrameBound, FrameExclusion, FrameUnit, WindowCall, WindowFrame, WindowFunction,
+};
 use crate::same::same_expr;
 
 /// The window functions of a query level, by partitioning and order.
@@ -206,7 +207,7 @@ impl Binder<'_> {
             let message = "GROUPS mode requires an ORDER BY clause";
             return Err(SqlError::new(SqlState::WINDOWING_ERROR, message).at(at));
         }
-        let col = self.new_col();
+        let col = self.draft.new_col();
         let mut args = args;
         let range = self.range_values(&frame, &order)?;
         let frame_args = range.len();
@@ -519,7 +520,7 @@ impl Binder<'_> {
                 // One of an outer query is a value like others.
                 Expr::Column { index, .. } if own.contains(index) => index,
                 other => {
-                    let id = b.new_col();
+                    let id = b.draft.new_col();
                     extra.push((id, other));
                     id
                 }

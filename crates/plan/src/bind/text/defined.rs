@@ -18,7 +18,9 @@ impl<'q> Writer<'_, 'q> {
     ) -> Result<Option<(String, Vec<Node<'q>>)>> {
         let given: Vec<_> =
             args.iter().enumerate().map(|(at, a)| (names.get(at).cloned().flatten(), self.ty(a))).collect();
-        let Some(routine) = self.b.chosen_routine(name, &given, is_variadic)? else { return Ok(None) };
+        let Some(routine) = self.b.resolver.chosen_routine(name, &given, is_variadic)? else {
+            return Ok(None);
+        };
         self.reference(routine.head.id, Part::Whole);
         let mut nodes = Vec::with_capacity(args.len());
         for (at, (arg, (name, _))) in args.iter().zip(given).enumerate() {

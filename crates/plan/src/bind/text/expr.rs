@@ -60,7 +60,7 @@ impl<'q> Writer<'_, 'q> {
             let Node::Const { value, .. } = node else { return Ok(node) };
             let value = match &value {
                 Datum::Text(text) if ty.is_oid_like() && ty != DataType::Oid => {
-                    self.b.reg_literal(text, &ty)?
+                    self.b.resolver.reg_literal(text, &ty)?
                 }
                 Datum::Text(text) if matches!(to, DataType::Rounded(..)) => {
                     parse_text(self.b.ctx.eval, text, to)?
@@ -446,7 +446,7 @@ impl<'q> Writer<'_, 'q> {
     }
 
     fn explicit_cast(&mut self, e: &'q ast::Expr, ty: &ast::DataType) -> Result<Node<'q>> {
-        let to = self.b.data_type(ty)?;
+        let to = self.b.resolver.data_type(ty)?;
         if let Some(row) = self.typed_row(e, &to)? {
             return Ok(Node::Syntax(vec![
                 Piece::Node(row),

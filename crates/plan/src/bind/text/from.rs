@@ -179,7 +179,7 @@ impl<'q> Writer<'_, 'q> {
                     columns.push(format!(
                         "{} {}",
                         quote_ident(&name),
-                        self.type_name(&self.b.data_type(ty)?)
+                        self.type_name(&self.b.resolver.data_type(ty)?)
                     ));
                 }
                 self.texts(&["(", &columns.join(", "), ")"]);
@@ -217,7 +217,7 @@ impl<'q> Writer<'_, 'q> {
         self.text(if args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
         let mut parts = names_of(name)?;
         let mut function = crate::parse::dotted::join(&parts);
-        if self.b.routines_named(&function).is_empty() {
+        if self.b.resolver.routines_named(&function).is_empty() {
             function = parts.pop().unwrap_or_default();
         }
         if function == crate::parse::ROWS_FROM {

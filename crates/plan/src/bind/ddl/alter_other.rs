@@ -1,0 +1,176 @@
+//! ALTER INDEX, indexes that become constraints, and ALTER TABLE of what is no table.
+//!
+//! PostgreSQL lets ALTER TABLE rename and move any relation, and migration tools rename sequences so.
+
+use meridian_catalog::{Direction, IndexDesc, IndexId, IndexState, Object, Relation, TableRef};
+use meridian_datum::{Result, SqlError, SqlState};
+use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation};
+
+use super::DdlBinder;
+use super::definition::refuse_deferrable;
+use crate::bind::definition::Definition;
+use crate::bind::{At, name_of, names_of, pos, position_of, undefined_table};
+use crate::ddl::{AlterAction, Ddl};
+use crate::parse::{AlterSyntax, AlterView, SequenceChange, TableName, ViewAction};
+
+impl DdlBinder<'_> {
+    /// ALTER TABLE of a view, a sequence or an index; `None` for tables, and for operations that only tables have.
+    pub(super) fn alter_other(
+        &mut self,
+        name: &TableName,
+        operations: &[AlterTableOperation],
+    ) -> Result<Option<Ddl>> {
+        use AlterTableOperation as O;
+        let action = match operations {
+            [O::RenameTable { table_name }] => {
+                let (ast::RenameTableNameKind::To(new) | ast::RenameTableNameKind::As(new)) = table_name;
+                ViewAction::Rename(names_of(new)?.pop().unwrap_or_default())
+            }
+            [O::RenameColumn { old_column_name, new_column_name }] => {
+                ViewAction::RenameColumn { from: name_of(old_column_name), to: name_of(new_column_name) }
+            }
+            [O::AlterColumn { column_name, op: AlterColumnOperation::SetDefault { value } }] => {
+                ViewAction::SetDefault {
+                    column: name_of(column_name),
+                    default: Some(Box::new(value.clone())),
+                }
+            }
+            [O::AlterColumn { column_name, op: AlterColumnOperation::DropDefault }] => {
+                ViewAction::SetDefault { column: name_of(column_name), default: None }
+            }
+            _ => return Ok(None),
+        };
+        self.alter_relation(name, action)
+    }
+
+    /// The same for the actions that sqlparser does not read.
+    pub(super) fn alter_other_by_command(
+        &mut self,
+        name: &TableName,
+        action: &AlterSyntax,
+    ) -> Result<Option<Ddl>> {
+        match action {
+            AlterSyntax::SetSchema(schema) => {
+                self.alter_relation(name, ViewAction::SetSchema(schema.clone()))
+            }
+            AlterSyntax::SetParameters(list) => {
+                self.alter_relation(name, ViewAction::SetOptions(list.clone()))
+            }
+            AlterSyntax::SetTiming(..) => Ok(None),
+        }
+    }
+
+    /// Views have all of these actions, sequences and indexes some.
+    fn alter_relation(&mut self, name: &TableName, action: ViewAction) -> Result<Option<Ddl>> {
+        let ddl = match (self.resolver.find_relation(&name.parts)?, action) {
+            (Some(Relation::Object(Object::View(_))), action) => {
+                self.alter_view(&AlterView { name: name.clone(), if_exists: false, action })
+            }
+            (Some(Relation::Object(Object::Sequence(_))), ViewAction::Rename(new)) => {
+                self.alter_sequence(name, false, &SequenceChange::Rename(new))
+            }
+            (Some(Relation::Object(Object::Sequence(_))), ViewAction::SetSchema(schema)) => {
+                self.alter_sequence(name, false, &SequenceChange::Schema(schema))
+            }
+            (Some(Relation::Index(table, index)), ViewAction::Rename(new)) => {
+                self.rename_index(table, index, new)
+            }
+            (Some(Relation::Index(..)), ViewAction::SetOptions(list)) => {
+                self.set_index_parameters(name, &list)
+            }
+            _ => return Ok(None),
+        };
+        ddl.map(Some)
+    }
+
+    /// The index of `USING INDEX`, and the name of the constraint, which is free now.
+    pub(super) fn adopted_index<'t>(
+        &mut self,
+        table: &'t TableRef,
+        u: &ast::ConstraintUsingIndex,
+        d: &mut Definition,
+        out: &[AlterAction],
+    ) -> Result<(&'t IndexDesc, String)> {
+        refuse_deferrable(u.characteristics.as_ref())?;
+        let index_name = name_of(&u.index_name);
+        let is_gone = |id: IndexId| {
+            let has_other_name = |action: &AlterAction| match action {
+                AlterAction::AdoptIndex { index, .. } => *index == id,
+                _ => false,
+            };
+            out.iter().any(|action| action.drops_index(id) || has_other_name(action))
+        };
+        let named = |i: &&IndexDesc| i.name == index_name && !i.is_internal && !is_gone(i.id);
+        let Some(index) = table.indexes.iter().find(named) else {
+            let message = format!("index \"{index_name}\" does not exist");
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(pos(u.index_name.span)));
+        };
+        let not_ready = |what: &str| {
+            let message = format!("index \"{index_name}\" is {what}");
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        };
+        if index.constraint_oid.is_some() {
+            return Err(not_ready("already associated with a constraint"));
+        }
+        if index.state != IndexState::Public {
+            return Err(not_ready("not valid"));
+        }
+        if let Some(message) = unfit(index) {
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_detail("Cannot create a primary key or unique constraint using such an index."));
+        }
+        d.free_relation(&index_name);
+        let name = u.name.as_ref().map_or_else(|| index_name.clone(), name_of);
+        if name != index_name {
+            self.effects.notices.push(format!(
+                "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{index_name}\" to \"{name}\""
+            ));
+        }
+        Ok((index, name))
+    }
+
+    pub(super) fn alter_index(
+        &mut self,
+        name: &ast::ObjectName,
+        if_exists: bool,
+        op: &ast::AlterIndexOperation,
+    ) -> Result<Ddl> {
+        let parts = names_of(name)?;
+        let (table, index) = match self.resolver.find_relation(&parts)? {
+            Some(Relation::Index(table, index)) => (table, index),
+            None if if_exists => {
+                self.effects
+                    .notices
+                    .push(format!("relation \"{}\" does not exist, skipping", parts.join(".")));
+                return Ok(Ddl::Nothing);
+            }
+            _ => return Err(undefined_table(&parts).at(position_of(name))),
+        };
+        let ast::AlterIndexOperation::RenameIndex { index_name } = op;
+        self.rename_index(table, index, names_of(index_name)?.pop().unwrap_or_default())
+    }
+
+    fn rename_index(&self, table: TableRef, index: IndexId, name: String) -> Result<Ddl> {
+        if self.ctx.snapshot.relation_in(table.schema, &name).is_some() {
+            let message = format!("relation \"{name}\" already exists");
+            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+        }
+        Ok(Ddl::RenameIndex { table, index, name })
+    }
+}
+
+/// What keeps an index from being a constraint's: that is one of columns in ascending order, and holds for all rows.
+fn unfit(index: &IndexDesc) -> Option<String> {
+    let name = &index.name;
+    if !index.unique {
+        return Some(format!("\"{name}\" is not a unique index"));
+    }
+    if !index.expressions.is_empty() {
+        return Some(format!("index \"{name}\" contains expressions"));
+    }
+    if index.predicate.is_some() {
+        return Some(format!("\"{name}\" is a partial index"));
+    }
+    let at = index.columns.iter().position(|c| c.direction == Direction::Descending)?;
+    Some(format!("index \"{name}\" column number {} does not have default sorting behavior", at + 1))
+}

@@ -1,0 +1,83 @@
+//! What a table keeps as text about its columns, when one of them gets another name.
+
+use meridian_catalog::{CatalogSnapshot, CheckDesc, ColumnDesc, TableRef, quote_ident};
+use meridian_datum::Result;
+use sqlparser::ast;
+
+use crate::bind::name_of;
+use crate::ddl::RenamedText;
+use crate::expr::Expr;
+use crate::parse::{parse_expression, slice};
+use crate::walk::any_expr;
+
+/// The checks that mention a column, with its name replaced.
+pub(super) fn renamed_checks(table: &TableRef, from: &str, to: &str) -> Result<Vec<(String, String)>> {
+    let renamed = |k: &CheckDesc| Ok(renamed(&k.expr, from, to)?.map(|text| (k.name.clone(), text)));
+    table.checks.iter().filter_map(|k| renamed(k).transpose()).collect()
+}
+
+/// The conditions of triggers that mention a column, with its name replaced: by the triggers' oids.
+pub(super) fn renamed_conditions(table: &TableRef, from: &str, to: &str) -> Result<Vec<(u32, String)>> {
+    let conditions = table.notes.triggers.iter().filter_map(|t| Some((t.oid, t.condition.as_deref()?)));
+    let renamed = |(oid, text)| Ok(renamed(text, from, to)?.map(|text| (oid, text)));
+    conditions.filter_map(|condition| renamed(condition).transpose()).collect()
+}
+
+/// The generated columns that mention a column, with its name replaced.
+pub(super) fn renamed_generated(table: &TableRef, from: &str, to: &str) -> Result<Vec<(usize, String)>> {
+    let generated = table.columns.iter().enumerate().filter(|(_, c)| c.generated);
+    let renamed = |(at, c): (usize, &ColumnDesc)| {
+        Ok(renamed(c.default.as_deref().unwrap_or_default(), from, to)?.map(|text| (at, text)))
+    };
+    generated.filter_map(|c| renamed(c).transpose()).collect()
+}
+
+/// The generated columns that read a column: ordinals and names.
+pub(super) fn generated_over(
+    snapshot: &CatalogSnapshot,
+    table: &TableRef,
+    column: &str,
+) -> Result<Vec<(usize, String)>> {
+    let Some((read, _)) = table.column_by_name(column) else { return Ok(Vec::new()) };
+    let reads = |e: &Expr| e.any(&mut |e| matches!(e, Expr::Column { index, .. } if *index == read));
+    let readers =
+        crate::bind::stored::generated_columns(snapshot, table)?.into_iter().filter(|(_, e)| reads(e));
+    Ok(readers.map(|(ordinal, _)| (ordinal, table.columns[ordinal].name.clone())).collect())
+}
+
+/// The same of the predicates and the expressions of indexes.
+pub(super) fn renamed_texts(table: &TableRef, from: &str, to: &str) -> Result<Vec<RenamedText>> {
+    let mut out = Vec::new();
+    for i in &table.indexes {
+        if let Some(text) = i.predicate.as_deref().and_then(|t| renamed(t, from, to).transpose()) {
+            out.push(RenamedText::Predicate(i.id, text?));
+        }
+        for e in &i.expressions {
+            out.extend(renamed(&e.text, from, to)?.map(|text| RenamedText::Expression(e.id, text)));
+        }
+    }
+    Ok(out)
+}
+
+/// An expression's text with a column's name replaced; `None` where it does not mention the column.
+fn renamed(text: &str, from: &str, to: &str) -> Result<Option<String>> {
+    let mut places = Vec::new();
+    any_expr(&parse_expression(text)?, |e| {
+        let ident = match e {
+            ast::Expr::Identifier(i) => Some(i),
+            ast::Expr::CompoundIdentifier(parts) => parts.last(),
+            _ => None,
+        };
+        let spans = ident.filter(|i| name_of(i) == from).map(|i| [i.span.start, i.span.end]);
+        places.extend(spans.map(|span| span.map(|at| slice(text, 1, at.column).len())));
+        false
+    });
+    // `(value).name` is a field, and no column.
+    places.retain(|[start, _]| !text[..*start].ends_with(")."));
+    places.sort_unstable();
+    places.dedup();
+    // Only the names are replaced: printing the tree would lose PostgreSQL's layout and the marks of operators.
+    let mut out = text.to_owned();
+    places.iter().rev().for_each(|[start, end]| out.replace_range(start..end, &quote_ident(to)));
+    Ok((!places.is_empty()).then_some(out))
+}

@@ -1,0 +1,145 @@
+//! `ALTER TABLE ... ALTER COLUMN ... TYPE`.
+
+use meridian_catalog::TableRef;
+use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::DdlBinder;
+use super::access_method::check_retyped;
+use super::alter_rename::generated_over;
+use super::stored::{plain_ident, reads_column, unqualified};
+use crate::bind::definition::{Definition, definition_of};
+use crate::bind::expr::{Clause, Cx};
+use crate::bind::scope::Scope;
+use crate::ddl::{AlterAction, NewColumn};
+
+impl DdlBinder<'_> {
+    pub(super) fn set_type(
+        &mut self,
+        table: &TableRef,
+        column: usize,
+        data_type: &ast::DataType,
+        using: Option<&ast::Expr>,
+        d: &mut Definition,
+    ) -> Result<AlterAction> {
+        let ty = self.resolver.data_type(data_type)?;
+        self.check_storable(&ty.to_string(), &ty)?;
+        let desc = &table.columns[column];
+        if d.columns[column].ty != desc.ty {
+            let message = format!("cannot alter type of column \"{}\" twice", desc.name);
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        self.keep_keys(table, desc, &ty, using.is_some())?;
+        self.refuse_new_type(table, desc)?;
+        if let Some((_, reader)) = generated_over(self.ctx.snapshot, table, &desc.name)?.first() {
+            let message = "cannot alter type of a column used by a generated column";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_detail(format!("Column \"{}\" is used by generated column \"{reader}\".", desc.name)));
+        }
+        if desc.generated && using.is_some() {
+            let message = "cannot specify USING when altering type of generated column";
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
+                .with_detail(format!("Column \"{}\" is a generated column.", desc.name)));
+        }
+        let own = ast::Expr::Identifier(plain_ident(&desc.name));
+        let value = using.unwrap_or(&own);
+        let bound = self.with_binder(|b| b.transformed(table, value, &ty)).map_err(|e| {
+            if e.state != SqlState::CANNOT_COERCE {
+                return e;
+            }
+            let what = if using.is_some() { "result of USING clause for column" } else { "column" };
+            let message = format!("{what} \"{}\" cannot be cast automatically to type {ty}", desc.name);
+            SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                .with_hint(format!("You might need to specify \"USING {}::{ty}\".", desc.name))
+        })?;
+        self.check_default_as(&d.columns[column], &ty)?;
+        d.columns[column].ty = ty.clone();
+        let text = unqualified(value).to_string();
+        Ok(AlterAction::SetType { column, ty, using: bound, text })
+    }
+
+    /// What is kept as text and stays is read again where it mentions a column that has another type now: checks have to hold
+    /// for the new values, and keys of indexes may have other types.
+    pub(super) fn read_again(
+        &mut self,
+        table: &TableRef,
+        d: &Definition,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let retyped: Vec<usize> = out
+            .iter()
+            .filter_map(|a| if let AlterAction::SetType { column, .. } = a { Some(*column) } else { None })
+            .collect();
+        if retyped.is_empty() {
+            return Ok(());
+        }
+        let before = definition_of(self.ctx.snapshot, table);
+        for check in &table.checks {
+            if out.iter().any(|a| a.drops_check(&check.name)) {
+                continue;
+            }
+            let ast = crate::parse::parse_expression(&check.expr)?;
+            let (_, used) = self.row_condition(&ast, &before)?;
+            if !used.iter().any(|o| retyped.contains(o)) {
+                continue;
+            }
+            let (condition, _) = self.row_condition(&ast, d)?;
+            if check.validated {
+                out.push(AlterAction::ValidateCheck { name: check.name.clone(), condition });
+            }
+        }
+        for index in table.all_indexes() {
+            if out.iter().any(|a| a.drops_index(index.id)) {
+                continue;
+            }
+            for (at, key) in index.columns.iter().enumerate() {
+                let column = table.columns.iter().position(|c| c.id == key.column);
+                if let Some(column) = column.filter(|o| retyped.contains(o)) {
+                    check_retyped(index, at, &d.columns[column].ty)?;
+                }
+            }
+            let mut is_read = false;
+            for &column in &retyped {
+                is_read |= reads_column(self.ctx.snapshot, table, index, column)?;
+            }
+            if !is_read {
+                continue;
+            }
+            if let Some(text) = &index.predicate {
+                self.stored_text(&crate::parse::parse_expression(text)?, d, Clause::IndexPredicate)?;
+            }
+            for e in &index.expressions {
+                let ast = crate::parse::parse_expression(&e.text)?;
+                let (_, ty) = self.stored_text(&ast, d, Clause::IndexExpression)?;
+                let at = index.columns.iter().position(|c| c.column == e.id);
+                check_retyped(index, at.expect("expressions are of the key"), &ty)?;
+                out.push(AlterAction::SetExpressionType { expression: e.id, ty });
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a column's default can be one of another type.
+    fn check_default_as(&mut self, column: &NewColumn, ty: &DataType) -> Result<()> {
+        let is_plain = column.identity.is_none() && !column.generated;
+        let Some(text) = column.default.as_deref().filter(|_| is_plain) else {
+            return Ok(());
+        };
+        let ast = crate::parse::parse_expression(text)?;
+        // The cast to the column's type so far does not count, but an untyped literal has taken that type.
+        let own = self.with_binder(|b| b.expr(&ast, &mut Cx::new(&Scope::default(), Clause::Default)))?;
+        let bound = if own.ty() == DataType::Unknown {
+            self.with_binder(|b| b.default_bound(&ast, column))?
+        } else {
+            own
+        };
+        self.with_binder(|b| b.coerce(bound, ty, CastContext::Assignment, 0)).map(drop).map_err(|e| {
+            if e.state != SqlState::CANNOT_COERCE {
+                return e;
+            }
+            let name = &column.name;
+            let message = format!("default for column \"{name}\" cannot be cast automatically to type {ty}");
+            SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+        })
+    }
+}

@@ -1,0 +1,219 @@
+//! CREATE, ALTER and DROP DOMAIN.
+
+use std::sync::Arc;
+
+use meridian_catalog::{DomainCheck, DomainDesc, Object, ObjectId, Part, TableRef, TypeDesc, TypeKind};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::DdlBinder;
+use super::definition::choose_name;
+use super::user_type::{new_type, undefined_type};
+use crate::bind::At;
+use crate::bind::expr::position;
+use crate::ddl::{AlteredDomain, Ddl, DomainColumn};
+use crate::expr::Expr;
+use crate::parse::{DomainChange, DomainRule, DomainSyntax, TableName};
+
+/// How many domains may lie one beneath the other.
+const DEPTH_MAX: usize = 32;
+
+impl DdlBinder<'_> {
+    pub(super) fn domain_statement(&mut self, s: &DomainSyntax) -> Result<(Ddl, &'static str)> {
+        Ok(match s {
+            DomainSyntax::Create { name, base, rules } => {
+                (self.create_domain(name, base, rules)?, "CREATE DOMAIN")
+            }
+            DomainSyntax::Alter { name, change } => (self.alter_domain(name, change)?, "ALTER DOMAIN"),
+            DomainSyntax::Drop { names, if_exists, cascade } => {
+                (self.drop_objects(super::drop::DOMAIN, names, *if_exists, *cascade)?, "DROP DOMAIN")
+            }
+        })
+    }
+
+    fn create_domain(&mut self, name: &TableName, base: &ast::DataType, rules: &[DomainRule]) -> Result<Ddl> {
+        let (schema, own) = self.new_type_name(name)?;
+        let base = self.resolver.data_type(base)?;
+        if self.ctx.snapshot.relation_of_type(&base).is_some() {
+            return Err(SqlError::unsupported(format!("a domain over the rows of relation {base}")));
+        }
+        if matches!(base, DataType::Unknown | DataType::Record | DataType::Void) {
+            let message = format!("\"{base}\" is not a valid base type for a domain");
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        let beneath = |ty: &DataType| ty.user_type().and_then(|t| t.base()).cloned();
+        if std::iter::successors(Some(base.clone()), beneath).count() > DEPTH_MAX {
+            let message = format!("more than {DEPTH_MAX} domains lie one beneath the other");
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+        }
+        let mut domain = DomainDesc { base, not_null: false, default: None, checks: Vec::new() };
+        let mut said_null = None;
+        for rule in rules {
+            match rule {
+                DomainRule::Default(e) => {
+                    if domain.default.is_some() {
+                        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "multiple default expressions"));
+                    }
+                    domain.default = self.domain_default_text(e, &own, &domain.base)?;
+                }
+                DomainRule::Null(nullable) => {
+                    if said_null.is_some_and(|said| said != *nullable) {
+                        let message = "conflicting NULL/NOT NULL constraints";
+                        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+                    }
+                    said_null = Some(*nullable);
+                    domain.not_null = !nullable;
+                }
+                DomainRule::Check { name, condition, .. } => {
+                    let check = self.domain_check(&own, &domain, name.as_deref(), condition)?;
+                    domain.checks.push(check);
+                }
+            }
+        }
+        Ok(new_type(schema, own, TypeKind::Domain(domain)))
+    }
+
+    /// A default as it was written, once it has been found to be one of the base type.
+    fn domain_default_text(&mut self, e: &ast::Expr, name: &str, base: &DataType) -> Result<Option<String>> {
+        let column = crate::ddl::NewColumn::plain(name.to_owned(), base.clone());
+        self.default_text(e, &column)
+    }
+
+    fn domain_check(
+        &mut self,
+        of: &str,
+        domain: &DomainDesc,
+        name: Option<&str>,
+        condition: &ast::Expr,
+    ) -> Result<DomainCheck> {
+        let (_, expr) = self.with_binder(|b| b.value_condition(condition, &domain.base))?;
+        let is_taken = |n: &str| domain.checks.iter().any(|c| c.name == n);
+        let name = match name {
+            Some(name) if is_taken(name) => {
+                let message = format!("constraint \"{name}\" for domain \"{of}\" already exists");
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message).at(position(condition)));
+            }
+            Some(name) => name.to_owned(),
+            None => choose_name(of, &[], "check", &is_taken),
+        };
+        Ok(DomainCheck { name, expr, validated: true })
+    }
+
+    fn alter_domain(&mut self, name: &TableName, change: &DomainChange) -> Result<Ddl> {
+        let Some(Object::Type(found)) = self.resolver.find_type(&name.parts)? else {
+            return Err(undefined_type(&name.parts));
+        };
+        let own = &found.head.name;
+        let mut desc = TypeDesc::clone(&found);
+        let TypeKind::Domain(domain) = &mut desc.kind else {
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("{own} is not a domain")));
+        };
+        let missing = |constraint: &str| {
+            let message = format!("constraint \"{constraint}\" of domain \"{own}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+        };
+        let mut proven = None;
+        match change {
+            DomainChange::SetDefault(e) => {
+                domain.default = match e {
+                    Some(e) => self.domain_default_text(e, own, &domain.base)?,
+                    None => None,
+                };
+            }
+            DomainChange::SetNotNull(not_null) => {
+                if domain.not_null == *not_null {
+                    return Ok(Ddl::Nothing);
+                }
+                domain.not_null = *not_null;
+                proven = not_null.then_some(Expr::IsNull {
+                    input: Box::new(Expr::column(0, domain.base.of_values())),
+                    negated: true,
+                });
+            }
+            DomainChange::Add(DomainRule::Check { name, condition, not_valid }) => {
+                let mut check = self.domain_check(own, domain, name.as_deref(), condition)?;
+                check.validated = !not_valid;
+                if !not_valid {
+                    proven = Some(self.with_binder(|b| b.value_condition(condition, &domain.base))?.0);
+                }
+                domain.checks.push(check);
+            }
+            DomainChange::Add(DomainRule::Null(_) | DomainRule::Default(_)) => {
+                return Err(SqlError::unsupported("ALTER DOMAIN ADD of this constraint"));
+            }
+            DomainChange::DropConstraint { name, if_exists } => {
+                if !domain.checks.iter().any(|c| c.name == *name) {
+                    let missing = missing(name);
+                    if *if_exists {
+                        self.effects.notices.push(format!("{}, skipping", missing.message));
+                        return Ok(Ddl::Nothing);
+                    }
+                    return Err(missing);
+                }
+                domain.checks.retain(|c| c.name != *name);
+                let gone = Part::Constraint(desc.check_oid(name));
+                desc.head.notes.comments.remove(&gone);
+            }
+            DomainChange::RenameConstraint { from, to } => {
+                if domain.checks.iter().any(|c| c.name == *to) {
+                    let message = format!("constraint \"{to}\" for domain {own} already exists");
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                }
+                let check =
+                    domain.checks.iter_mut().find(|c| c.name == *from).ok_or_else(|| missing(from))?;
+                check.name.clone_from(to);
+                let (before, after) = (desc.check_oid(from), desc.check_oid(to));
+                if let Some(text) = desc.head.notes.comments.remove(&Part::Constraint(before)) {
+                    desc.head.notes.comments.insert(Part::Constraint(after), text);
+                }
+            }
+            DomainChange::Validate(name) => {
+                let (base, checks) = (&domain.base, &mut domain.checks);
+                let check = checks.iter_mut().find(|c| c.name == *name).ok_or_else(|| missing(name))?;
+                check.validated = true;
+                let ast = crate::parse::parse_expression(&check.expr)?;
+                proven = Some(self.with_binder(|b| b.value_condition(&ast, base))?.0);
+            }
+        }
+        let after = Object::Type(Arc::new(desc));
+        let Some(condition) = proven else { return Ok(Ddl::ReplaceObject(after)) };
+        let before = Object::Type(found);
+        self.refuse_use_in_fields(&before)?;
+        let columns = self.columns_of(before.id());
+        Ok(Ddl::AlterDomain(Box::new(AlteredDomain { before, after, condition, columns })))
+    }
+
+    /// Stored fields of composite values are not checked against a new rule, so the rule is refused, as in PostgreSQL.
+    fn refuse_use_in_fields(&self, domain: &Object) -> Result<()> {
+        fn is_within(ty: &DataType, oid: u32, is_field: bool) -> bool {
+            let ty = ty.element().unwrap_or_else(|| ty.clone());
+            let Some(own) = ty.user_type() else { return false };
+            is_field && own.oid == oid
+                || own.base().is_some_and(|base| is_within(base, oid, is_field))
+                || ty.fields().iter().any(|field| is_within(&field.ty, oid, true))
+        }
+        for table in self.ctx.snapshot.tables() {
+            if let Some(column) = table.columns.iter().find(|c| is_within(&c.ty, domain.id().oid(), false)) {
+                let (domain, table, column) = (&domain.head().name, &table.name, &column.name);
+                let message =
+                    format!("cannot alter type \"{domain}\" because column \"{table}.{column}\" uses it");
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// The columns whose values are of a domain, or of one that lies on it.
+    fn columns_of(&self, id: ObjectId) -> Vec<DomainColumn> {
+        let is_on = |ty: &DataType| {
+            let beneath = |ty: &DataType| ty.user_type().and_then(|t| t.base()).cloned();
+            std::iter::successors(Some(ty.clone()), beneath)
+                .any(|ty| ty.user_type().is_some_and(|t| t.oid == id.oid()))
+        };
+        let of_table = |table: &TableRef| {
+            let columns = table.columns.iter().enumerate().filter(|(_, c)| is_on(&c.ty));
+            columns.map(|(column, _)| DomainColumn { table: table.clone(), column }).collect::<Vec<_>>()
+        };
+        self.ctx.snapshot.tables().flat_map(of_table).collect()
+    }
+}

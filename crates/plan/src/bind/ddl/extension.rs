@@ -1,0 +1,118 @@
+//! CREATE EXTENSION and DROP EXTENSION.
+//!
+//! What an extension brings is there in every database, or nowhere. That one was made is remembered, for catalogs and dumps to tell;
+//! one that is not there is refused by its name.
+
+use std::collections::BTreeMap;
+
+use meridian_catalog::{EXTENSIONS, ObjectId, SchemaId, TableId};
+use meridian_datum::inverted::Class;
+use meridian_datum::{Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::DdlBinder;
+use crate::bind::resolver::undefined_schema;
+use crate::bind::{At, name_of, pos};
+use crate::ddl::Ddl;
+
+const DROP_HINT: &str = "Drop the objects first. DROP EXTENSION without CASCADE lists them.";
+
+impl DdlBinder<'_> {
+    pub(super) fn create_extension(&mut self, c: &ast::CreateExtension) -> Result<Ddl> {
+        let name = name_of(&c.name);
+        let Some(extension) = EXTENSIONS.iter().find(|e| e.name == name) else {
+            let there: Vec<&str> = EXTENSIONS.iter().map(|e| e.name).collect();
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("extension \"{name}\" is not available"),
+            )
+            .with_hint(format!("These are built in: {}.", there.join(", ")))
+            .at(pos(c.name.span)));
+        };
+        let mut made = self.made_extensions();
+        if extension.oid.is_some() || made.contains_key(&name) {
+            let message = format!("extension \"{name}\" already exists");
+            if !c.if_not_exists {
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+            }
+            self.effects.notices.push(format!("{message}, skipping"));
+            return Ok(Ddl::Nothing);
+        }
+        made.insert(name, self.extension_schema(c.schema.as_ref())?);
+        self.have_extensions(made)
+    }
+
+    fn extension_schema(&self, named: Option<&ast::Ident>) -> Result<SchemaId> {
+        let (snapshot, database) = (self.ctx.snapshot, self.ctx.database);
+        let found = match named {
+            Some(schema) => snapshot.database(database).and_then(|d| snapshot.schema(d.id, &name_of(schema))),
+            None => snapshot.creation_schema(database, self.ctx.search_path, self.ctx.user),
+        };
+        found.map(|schema| schema.id).ok_or_else(|| match named {
+            Some(schema) => undefined_schema(&name_of(schema)),
+            None => SqlError::new(SqlState::INVALID_SCHEMA_NAME, "no schema has been selected to create in"),
+        })
+    }
+
+    /// Refuses an operator class of an extension that was not made.
+    pub(super) fn check_class(&self, class: Option<u32>) -> Result<()> {
+        let Some(class) = class.and_then(Class::by_oid) else { return Ok(()) };
+        let extension = class.extension().and_then(|oid| EXTENSIONS.iter().find(|e| e.object == oid));
+        if extension.is_none_or(|extension| self.resolver.has_extension(extension)) {
+            return Ok(());
+        }
+        let message = format!("operator class \"{}\" does not exist for access method \"gin\"", class.name);
+        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+    }
+
+    fn made_extensions(&self) -> BTreeMap<String, SchemaId> {
+        let database = self.ctx.snapshot.database(self.ctx.database);
+        database.map(|d| d.notes.extensions.clone()).unwrap_or_default()
+    }
+
+    fn have_extensions(&self, extensions: BTreeMap<String, SchemaId>) -> Result<Ddl> {
+        let database = self.ctx.snapshot.database(self.ctx.database);
+        let database = database.ok_or_else(|| SqlError::internal("the session's database is there"))?.id;
+        Ok(Ddl::Extensions { database, extensions })
+    }
+
+    pub(super) fn drop_extensions(&mut self, d: &ast::DropExtension) -> Result<Ddl> {
+        let mut made = self.made_extensions();
+        let mut gone = Vec::new();
+        for ident in &d.names {
+            let name = name_of(ident);
+            if EXTENSIONS.iter().any(|e| e.name == name && e.oid.is_some()) {
+                let message = format!("cannot drop extension {name} because the database system requires it");
+                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+            }
+            if made.remove(&name).is_some() {
+                let extension = EXTENSIONS.iter().find(|e| e.name == name);
+                gone.extend(extension.map(|e| ObjectId(e.object)));
+                continue;
+            }
+            let message = format!("extension \"{name}\" does not exist");
+            if !d.if_exists {
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+            }
+            self.effects.notices.push(format!("{message}, skipping"));
+        }
+        let cascade = matches!(d.cascade_or_restrict, Some(ast::ReferentialAction::Cascade));
+        if let Err(error) = self.with_users(&gone, false) {
+            let message = "DROP EXTENSION ... CASCADE of what other objects depend on";
+            return Err(if cascade { SqlError::unsupported(message).with_hint(DROP_HINT) } else { error });
+        }
+        if made == self.made_extensions() { Ok(Ddl::Nothing) } else { self.have_extensions(made) }
+    }
+
+    /// Whether something lies in the session's database. What extensions bring is in each of them.
+    pub(super) fn is_here(&self, ObjectId(id): ObjectId) -> bool {
+        let snapshot = self.ctx.snapshot;
+        let database = match (snapshot.table(TableId(id)), snapshot.object(ObjectId(id))) {
+            (Some(table), _) => snapshot.schema_by_id(table.schema).map(|s| s.database),
+            (None, Some(object)) => snapshot.database_of(object),
+            (None, None) => return true,
+        };
+        let database = database.and_then(|id| snapshot.database_by_id(id));
+        database.is_some_and(|database| database.name == self.ctx.database)
+    }
+}

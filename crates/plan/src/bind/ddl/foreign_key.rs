@@ -1,0 +1,326 @@
+//! `FOREIGN KEY ... REFERENCES`.
+
+use std::borrow::Cow;
+
+use meridian_catalog::{
+    ColumnDesc, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, Matching, Part, Relation, TableRef, Timing,
+};
+use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, can_cast};
+use sqlparser::ast::{self, ConstraintReferenceMatchKind as Match, DeferrableInitial, ReferentialAction};
+
+use super::DdlBinder;
+use super::definition::choose_name;
+use crate::bind::definition::{Definition, unique_keys};
+use crate::bind::{At, name_of, names_of, position_of, undefined_table};
+use crate::ddl::{AlterAction, NewColumn, NewForeignKey};
+
+/// The table that a foreign key refers to.
+enum Parent {
+    /// The one that is being defined.
+    Itself,
+    Other(TableRef),
+}
+
+fn invalid(message: impl Into<Cow<'static, str>>) -> SqlError {
+    SqlError::new(SqlState::INVALID_FOREIGN_KEY, message)
+}
+
+impl DdlBinder<'_> {
+    /// A foreign key: of a column, or of those that it names. What it may refer to is defined already.
+    pub(super) fn foreign_key(
+        &mut self,
+        k: &ast::ForeignKeyConstraint,
+        name: Option<String>,
+        column: Option<usize>,
+        not_valid: bool,
+        d: &mut Definition,
+    ) -> Result<()> {
+        let columns = match column {
+            Some(column) => vec![column],
+            None => ordinals(&k.columns, &d.columns)?,
+        };
+        let at = position_of(&k.foreign_table);
+        let parent = self.parent(&k.foreign_table, d)?;
+        let parents: Vec<NewColumn> = match &parent {
+            Parent::Itself => d.columns.clone(),
+            Parent::Other(table) => crate::bind::definition::new_columns(table),
+        };
+        let parent_name = match &parent {
+            Parent::Itself => d.table.clone(),
+            Parent::Other(table) => table.name.clone(),
+        };
+        // Keys, of which the first is the primary one where there is one.
+        let (keys, has_primary) = match &parent {
+            Parent::Itself => (d.keys.clone(), d.has_primary),
+            Parent::Other(table) => unique_keys(table),
+        };
+        let referenced = match k.referred_columns.as_slice() {
+            [] if has_primary => keys[0].clone(),
+            [] => {
+                let message = format!("there is no primary key for referenced table \"{parent_name}\"");
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(at));
+            }
+            named => ordinals(named, &parents)?,
+        };
+        let is_repeated = |(at, o): (usize, &usize)| referenced[..at].contains(o);
+        if referenced.iter().enumerate().any(is_repeated) {
+            return Err(invalid("foreign key referenced-columns list must not contain duplicates"));
+        }
+        let is_key =
+            |key: &Vec<usize>| key.len() == referenced.len() && key.iter().all(|o| referenced.contains(o));
+        if !keys.iter().any(is_key) {
+            if let Parent::Other(table) = &parent
+                && table
+                    .indexes
+                    .iter()
+                    .any(|i| i.is_shown_unique() && !i.unique && is_key(&table.index_ordinals(i)))
+            {
+                let message = format!(
+                    "cannot use a deferrable unique constraint for referenced table \"{parent_name}\""
+                );
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+            let message = "there is no unique constraint matching given keys for referenced table";
+            return Err(invalid(format!("{message} \"{parent_name}\"")));
+        }
+        if columns.len() != referenced.len() {
+            return Err(invalid("number of referencing and referenced columns for foreign key disagree"));
+        }
+        let names: Vec<String> = columns.iter().map(|o| d.columns[*o].name.clone()).collect();
+        let name = match name {
+            Some(name) if d.constraints.contains(&name) => {
+                let message = format!("constraint \"{name}\" for relation \"{}\" already exists", d.table);
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+            }
+            Some(name) => name,
+            None => choose_name(&d.table, &names, "fkey", &|n| d.constraints.iter().any(|taken| taken == n)),
+        };
+        for (own, theirs) in
+            columns.iter().map(|o| &d.columns[*o]).zip(referenced.iter().map(|o| &parents[*o]))
+        {
+            if !can_refer(&own.ty, &theirs.ty) {
+                let (from, to) = (own.ty.without_modifier(), theirs.ty.without_modifier());
+                let message = format!("foreign key constraint \"{name}\" cannot be implemented");
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(format!(
+                    "Key columns \"{}\" and \"{}\" are of incompatible types: {from} and {to}.",
+                    own.name, theirs.name
+                )));
+            }
+            super::definition::key_type(&own.ty)?;
+        }
+        let matching = match k.match_kind {
+            None | Some(Match::Simple) => Matching::Simple,
+            Some(Match::Full) => Matching::Full,
+            Some(Match::Partial) => {
+                let message = "MATCH PARTIAL not yet implemented";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+            }
+        };
+        let sets = |a: KeyAction| matches!(a, KeyAction::SetNull | KeyAction::SetDefault);
+        let (on_update, on_delete) = (action(k.on_update), action(k.on_delete));
+        if columns.iter().any(|o| d.columns[*o].generated)
+            && (sets(on_update) || on_update == KeyAction::Cascade || sets(on_delete))
+        {
+            let message = "invalid action for foreign key constraint containing generated column";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        d.constraints.push(name.clone());
+        d.foreign_keys.push(NewForeignKey {
+            name,
+            set_columns: self.set_columns(at, &columns, d)?,
+            columns,
+            parent: match parent {
+                Parent::Itself => None,
+                Parent::Other(table) => Some(table),
+            },
+            referenced,
+            matching,
+            on_update,
+            on_delete,
+            timing: timing(k.characteristics.as_ref())?,
+            not_valid,
+        });
+        Ok(())
+    }
+
+    fn parent(&mut self, name: &ast::ObjectName, d: &Definition) -> Result<Parent> {
+        let (parts, at) = (names_of(name)?, position_of(name));
+        let is_own = parts.last() == Some(&d.table)
+            && parts.len().checked_sub(2).and_then(|schema| parts.get(schema)).is_none_or(|s| *s == d.schema);
+        match self.resolver.find_relation(&parts)? {
+            Some(Relation::Table(t))
+                if t.name == d.table && self.ctx.snapshot.schema_name(&t) == d.schema =>
+            {
+                Ok(Parent::Itself)
+            }
+            Some(Relation::Table(t)) if t.id.is_temporary() != d.is_temporary => {
+                let kind = if d.is_temporary { "temporary" } else { "permanent" };
+                let message = format!("constraints on {kind} tables may reference only {kind} tables");
+                Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).at(at))
+            }
+            Some(Relation::Table(t)) => Ok(Parent::Other(t)),
+            Some(Relation::Virtual(_)) => self.resolver.stored_table(&parts, at).map(Parent::Other),
+            Some(_) => {
+                let message = format!(
+                    "referenced relation \"{}\" is not a table",
+                    parts.last().map_or("", String::as_str)
+                );
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at))
+            }
+            None if is_own => Ok(Parent::Itself),
+            None => Err(undefined_table(&parts).at(at)),
+        }
+    }
+
+    /// The columns behind `ON DELETE SET NULL`, which the foreign key's table at `at` tells apart.
+    fn set_columns(&self, at: u32, columns: &[usize], d: &Definition) -> Result<Vec<usize>> {
+        let Some(set) = self.clauses.set_columns.iter().find(|s| s.table == at) else {
+            return Ok(Vec::new());
+        };
+        let ordinals = ordinals(&set.columns, &d.columns)?;
+        if let Some(other) = ordinals.iter().find(|o| !columns.contains(o)) {
+            let name = &d.columns[*other].name;
+            let message =
+                format!("column \"{name}\" referenced in ON DELETE SET action must be part of foreign key");
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+        }
+        Ok(ordinals)
+    }
+
+    /// The foreign keys that go with a column: the table's own, and with CASCADE those that refer to it.
+    pub(super) fn drop_keys_of_column(
+        &mut self,
+        table: &TableRef,
+        column: &ColumnDesc,
+        cascade: bool,
+        d: &mut Definition,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let own = table.foreign_keys.iter().filter(|k| k.columns.contains(&column.id));
+        for key in own {
+            d.constraints.retain(|taken| *taken != key.name);
+            out.push(AlterAction::DropForeignKey { table: table.id, oid: key.oid });
+        }
+        let what = format!("column {} of table {}", column.name, table.name);
+        self.drop_keys(table, &what, &what, |k| k.referenced.contains(&column.id), cascade, out)
+    }
+
+    /// The foreign keys that need the index of a constraint which goes.
+    pub(super) fn drop_keys_on(
+        &mut self,
+        table: &TableRef,
+        dropped: Option<&AlterAction>,
+        cascade: bool,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let index: Option<&IndexDesc> = match dropped {
+            Some(AlterAction::DropPrimaryKey { .. }) => table.index(IndexId::PRIMARY),
+            Some(AlterAction::DropUnique { index }) => table.index(*index),
+            _ => None,
+        };
+        let Some(index) = index else { return Ok(()) };
+        let what = format!("constraint {} on table {}", index.name, table.name);
+        if index.id == IndexId::PRIMARY {
+            self.drop_grouping_views(table, &what, cascade, out)?;
+        }
+        let needed = format!("index {}", index.name);
+        let needs = |k: &ForeignKeyDesc| table.unique_on(&k.referenced).is_some_and(|i| i.id == index.id);
+        self.drop_keys(table, &what, &needed, needs, cascade, out)
+    }
+
+    /// Refuses another type for a column of a foreign key, unless its values stay what they are.
+    pub(super) fn keep_keys(
+        &self,
+        table: &TableRef,
+        column: &ColumnDesc,
+        ty: &DataType,
+        is_converted: bool,
+    ) -> Result<()> {
+        let refers = table.foreign_keys.iter().any(|k| k.columns.contains(&column.id));
+        let keys = self.ctx.snapshot.keys_to(table.id);
+        let is_used = refers || keys.iter().any(|(_, k)| k.referenced.contains(&column.id));
+        let are_kept = column.ty.same_type(ty)
+            || column.ty.is_integer() && ty.is_integer()
+            || column.ty.is_string() && ty.is_string();
+        if is_used && (is_converted || !are_kept) {
+            return Err(SqlError::unsupported("another type for a column of a foreign key")
+                .with_hint("Drop the foreign key first, and add it again afterwards."));
+        }
+        Ok(())
+    }
+
+    fn drop_keys(
+        &self,
+        table: &TableRef,
+        what: &str,
+        needed: &str,
+        needs: impl Fn(&ForeignKeyDesc) -> bool,
+        cascade: bool,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let is_gone = |oid: u32| {
+            out.iter()
+                .any(|action| matches!(action, AlterAction::DropForeignKey { oid: gone, .. } if *gone == oid))
+        };
+        let keys = self.ctx.snapshot.keys_to(table.id);
+        let keys: Vec<_> = keys.into_iter().filter(|(_, k)| needs(k) && !is_gone(k.oid)).collect();
+        if !keys.is_empty() && !cascade {
+            let users = keys.iter().map(|(child, key)| {
+                format!("{} depends on {needed}", self.describe((child.id.into(), Part::Constraint(key.oid))))
+            });
+            let message = format!("cannot drop {what} because other objects depend on it");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(users.collect::<Vec<_>>().join("\n"))
+                .with_hint(super::drop::CASCADE_HINT));
+        }
+        out.extend(keys.iter().map(|(t, key)| AlterAction::DropForeignKey { table: t.id, oid: key.oid }));
+        Ok(())
+    }
+}
+
+fn ordinals(names: &[ast::Ident], columns: &[NewColumn]) -> Result<Vec<usize>> {
+    let ordinal = |i: &ast::Ident| {
+        let name = name_of(i);
+        columns.iter().position(|c| c.name == name && !c.hidden).ok_or_else(|| {
+            let message = format!("column \"{name}\" referenced in foreign key constraint does not exist");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })
+    };
+    names.iter().map(ordinal).collect()
+}
+
+/// Whether values of one type can be looked for among those of another: the two can be compared as they are, or the first
+/// becomes the second without being asked to.
+fn can_refer(from: &DataType, to: &DataType) -> bool {
+    let both = |is: &dyn Fn(&DataType) -> bool| is(from) && is(to);
+    both(&|t| t.is_integer())
+        || both(&|t| matches!(t, DataType::Float4 | DataType::Float8))
+        || can_cast(from, to, CastContext::Implicit)
+}
+
+fn action(written: Option<ReferentialAction>) -> KeyAction {
+    match written {
+        None | Some(ReferentialAction::NoAction) => KeyAction::NoAction,
+        Some(ReferentialAction::Restrict) => KeyAction::Restrict,
+        Some(ReferentialAction::Cascade) => KeyAction::Cascade,
+        Some(ReferentialAction::SetNull) => KeyAction::SetNull,
+        Some(ReferentialAction::SetDefault) => KeyAction::SetDefault,
+    }
+}
+
+/// `[NOT] DEFERRABLE [INITIALLY DEFERRED | IMMEDIATE]`
+pub(super) fn timing(written: Option<&ast::ConstraintCharacteristics>) -> Result<Timing> {
+    let Some(c) = written else { return Ok(Timing::Immediate) };
+    if c.enforced.is_some() {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"enforced\""));
+    }
+    match (c.deferrable, c.initially) {
+        (Some(false), Some(DeferrableInitial::Deferred)) => {
+            let message = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
+            Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
+        }
+        (_, Some(DeferrableInitial::Deferred)) => Ok(Timing::Deferred),
+        (Some(true), _) => Ok(Timing::Deferrable),
+        _ => Ok(Timing::Immediate),
+    }
+}

@@ -1,0 +1,260 @@
+//! GRANT, REVOKE and ALTER DEFAULT PRIVILEGES: on what, for whom, and as whom.
+
+use meridian_catalog::{
+    Authority, GrantChange, ObjectId, Part, Privileges, RoleId, SchemaId, Securable, permission_denied,
+};
+use meridian_datum::{Result, SqlError, SqlState};
+
+use super::DdlBinder;
+use crate::bind::At;
+use crate::bind::resolver::undefined_schema;
+use crate::ddl::{Ddl, GrantList, Granted};
+use crate::parse::{GrantSyntax, GrantTarget, PrivilegeSyntax, RoleName, Subject};
+
+/// An object whose privileges change.
+struct Secured {
+    id: ObjectId,
+    kind: Securable,
+    name: String,
+}
+
+fn invalid(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_GRANT_OPERATION, message)
+}
+
+/// A privilege that is about whole objects of a kind, or the error that PostgreSQL has for it.
+fn known(p: &PrivilegeSyntax, all: Privileges, kind: &str) -> Result<Privileges> {
+    let Some(name) = &p.name else { return Ok(all) };
+    let Some(found) = Privileges::named(name) else {
+        let message = format!("unrecognized privilege type \"{name}\"");
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    };
+    if !all.has(found) {
+        return Err(invalid(format!("invalid privilege type {found} for {kind}")));
+    }
+    Ok(found)
+}
+
+impl DdlBinder<'_> {
+    pub(super) fn grant(&mut self, g: &GrantSyntax) -> Result<Ddl> {
+        let mut to = Vec::with_capacity(g.to.len());
+        for name in &g.to {
+            to.push(match name {
+                None => RoleId::PUBLIC,
+                Some(name) => self.role(name)?.id,
+            });
+        }
+        if g.options && !g.revoke && to.contains(&RoleId::PUBLIC) {
+            return Err(invalid("grant options can only be granted to roles".to_owned()));
+        }
+        let who = self.resolver.authority();
+        if let Some(by) = &g.by
+            && self.role(by)?.id != who.role
+        {
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
+        }
+        let granted = match &g.on {
+            GrantTarget::ToCome { kind, makers, schemas } => {
+                self.grant_to_come(g, (kind, makers, schemas), &to, &who)?
+            }
+            GrantTarget::Objects(kind, names) => {
+                let objects = names.iter().map(|of| self.secured(kind, of)).collect::<Result<Vec<_>>>()?;
+                self.grant_on(g, &objects, &to, &who)?
+            }
+            GrantTarget::InSchemas(kind, schemas) => {
+                let mut objects = Vec::new();
+                for schema in schemas {
+                    objects.extend(self.all_in(kind, self.schema_named(schema)?));
+                }
+                self.grant_on(g, &objects, &to, &who)?
+            }
+        };
+        Ok(if granted.is_empty() { Ddl::Nothing } else { Ddl::Grant(granted) })
+    }
+
+    fn schema_named(&self, name: &str) -> Result<SchemaId> {
+        let snapshot = self.ctx.snapshot;
+        let found = snapshot.database(self.ctx.database).and_then(|d| snapshot.schema(d.id, name));
+        found.map(|schema| schema.id).ok_or_else(|| undefined_schema(name))
+    }
+
+    fn secured(&self, kind: &'static str, of: &Subject) -> Result<Secured> {
+        // ON TABLE is about whatever has rows, and in PostgreSQL about sequences.
+        let id = if kind == "TABLE" {
+            self.relation_of_any_kind(&of.name)?
+        } else {
+            self.subject(of, "GRANT and REVOKE on")?.0
+        };
+        let (_, found, _) = self.ctx.snapshot.owned(id).unwrap_or_default();
+        let kind = self.ctx.snapshot.securable(id).unwrap_or(Securable::Table);
+        Ok(Secured { id, kind, name: found.to_owned() })
+    }
+
+    fn all_in(&self, kind: &str, schema: SchemaId) -> Vec<Secured> {
+        let snapshot = self.ctx.snapshot;
+        let wanted = match kind {
+            "SEQUENCE" => Securable::Sequence,
+            "TYPE" => Securable::Type,
+            "TABLE" => Securable::Table,
+            "FUNCTION" | "PROCEDURE" | "ROUTINE" => Securable::Function,
+            _ => return Vec::new(),
+        };
+        let tables = snapshot.tables().filter(|t| t.schema == schema && wanted == Securable::Table);
+        let tables = tables.map(|t| Secured { id: t.id.into(), kind: wanted, name: t.name.clone() });
+        let objects = snapshot.objects().filter(|o| o.head().schema == schema && o.securable() == wanted);
+        let objects = objects.filter(|o| match o {
+            meridian_catalog::Object::Routine(r) => {
+                kind == "ROUTINE" || r.is_procedure == (kind == "PROCEDURE")
+            }
+            _ => true,
+        });
+        let objects = objects.map(|o| Secured { id: o.id(), kind: wanted, name: o.head().name.clone() });
+        tables.chain(objects).collect()
+    }
+
+    fn grant_on(
+        &mut self,
+        g: &GrantSyntax,
+        objects: &[Secured],
+        to: &[RoleId],
+        who: &Authority,
+    ) -> Result<Vec<Granted>> {
+        let mut granted = Vec::new();
+        for object in objects {
+            let mut whole = Privileges::NONE;
+            for p in &g.privileges {
+                if p.columns.is_empty() {
+                    whole = whole.and(known(p, object.kind.all(), object.kind.word())?);
+                    continue;
+                }
+                if object.kind != Securable::Table {
+                    return Err(invalid("column privileges are only valid for relations".to_owned()));
+                }
+                let wanted = known(p, Securable::Column.all(), "column")?;
+                for (column, at) in &p.columns {
+                    let part = self.column_part(object, column).map_err(|e| e.at(*at))?;
+                    self.grant_one(g, (object, part, wanted), to, who, &mut granted)?;
+                }
+            }
+            if whole.is_empty() {
+                continue;
+            }
+            self.grant_one(g, (object, Part::Whole, whole), to, who, &mut granted)?;
+            if g.revoke {
+                // What was granted on single columns goes as well.
+                let notes = self.ctx.snapshot.notes(object.id);
+                let parts = notes.into_iter().flat_map(|notes| notes.grants.keys().copied());
+                let columns: Vec<Part> = parts.filter(|part| matches!(part, Part::Column(_))).collect();
+                for part in columns {
+                    let wanted = whole.common(Securable::Column.all());
+                    self.grant_one(g, (object, part, wanted), to, who, &mut granted)?;
+                }
+            }
+        }
+        Ok(granted)
+    }
+
+    fn column_part(&self, object: &Secured, column: &str) -> Result<Part> {
+        let snapshot = self.ctx.snapshot;
+        let table = snapshot.table(meridian_catalog::TableId(object.id.0));
+        let of_table = || table.and_then(|t| t.column_by_name(column)).filter(|(_, c)| !c.hidden);
+        let of_object = || snapshot.object(object.id).and_then(|o| o.column(column));
+        of_table().map(|(_, c)| c.id).or_else(of_object).map(Part::Column).ok_or_else(|| {
+            let message = format!("column \"{column}\" of relation \"{}\" does not exist", object.name);
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })
+    }
+
+    /// The changes of one list, as far as the current role may make them.
+    fn grant_one(
+        &mut self,
+        g: &GrantSyntax,
+        (object, part, wanted): (&Secured, Part, Privileges),
+        to: &[RoleId],
+        who: &Authority,
+        out: &mut Vec<Granted>,
+    ) -> Result<()> {
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let snapshot = self.ctx.snapshot;
+        let (by, available) = who.grantor(snapshot, object.id, part, wanted);
+        if available.is_empty() && who.may(snapshot, object.id, part).is_empty() {
+            return Err(permission_denied(object.kind.word(), &object.name));
+        }
+        let privileges = wanted.common(available);
+        let is_all = g.privileges.iter().all(|p| p.name.is_none());
+        let verb = if g.revoke { "could be revoked" } else { "were granted" };
+        if privileges.is_empty() {
+            self.effects.notices.push(format!("no privileges {verb} for \"{}\"", object.name));
+            return Ok(());
+        }
+        if privileges != wanted && !is_all {
+            self.effects.notices.push(format!("not all privileges {verb} for \"{}\"", object.name));
+        }
+        for &to in to {
+            let (revoke, options, cascade) = (g.revoke, g.options, g.cascade);
+            let change = GrantChange { to, by, privileges, revoke, options, cascade };
+            out.push(Granted { object: object.id, list: GrantList::Of(part), change });
+        }
+        Ok(())
+    }
+
+    /// ALTER DEFAULT PRIVILEGES.
+    fn grant_to_come(
+        &mut self,
+        g: &GrantSyntax,
+        (kind, makers, schemas): (&str, &[RoleName], &[String]),
+        to: &[RoleId],
+        who: &Authority,
+    ) -> Result<Vec<Granted>> {
+        let (kind, word) = match kind {
+            "SEQUENCE" => (Securable::Sequence, "sequence"),
+            "TYPE" => (Securable::Type, "type"),
+            "SCHEMA" => (Securable::Schema, "schema"),
+            "FUNCTION" | "PROCEDURE" | "ROUTINE" => (Securable::Function, "function"),
+            _ => (Securable::Table, "relation"),
+        };
+        let mut privileges = Privileges::NONE;
+        for p in &g.privileges {
+            if !p.columns.is_empty() {
+                return Err(invalid("default privileges cannot be set for columns".to_owned()));
+            }
+            privileges = privileges.and(known(p, kind.all(), word)?);
+        }
+        if kind == Securable::Schema && !schemas.is_empty() {
+            let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
+            return Err(invalid(message.to_owned()));
+        }
+        let mut roles = Vec::new();
+        for maker in makers {
+            let maker = self.role(maker)?;
+            if !who.is_member(maker.id) {
+                let message = format!("must be member of role \"{}\"", maker.name);
+                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+            }
+            roles.push(maker.id);
+        }
+        if makers.is_empty() {
+            roles.push(who.role);
+        }
+        let mut places: Vec<ObjectId> = Vec::new();
+        for schema in schemas {
+            places.push(self.schema_named(schema)?.into());
+        }
+        if schemas.is_empty() {
+            places.extend(self.ctx.snapshot.database(self.ctx.database).map(|d| ObjectId::from(d.id)));
+        }
+        let mut out = Vec::new();
+        for &object in &places {
+            for &by in &roles {
+                for &to in to {
+                    let (revoke, options) = (g.revoke, g.options);
+                    let change = GrantChange { to, by, privileges, revoke, options, cascade: true };
+                    out.push(Granted { object, list: GrantList::ToCome(by, kind), change });
+                }
+            }
+        }
+        Ok(out)
+    }
+}

@@ -1,0 +1,180 @@
+//! `CREATE TABLE ... (LIKE t INCLUDING ...)`: the definition of a table taken over into another one.
+
+use std::sync::Arc;
+
+use meridian_catalog::{Bond, ColumnDesc, ColumnId, IndexDesc, Part, TableDesc, TableRef};
+use meridian_datum::{Result, SqlError, SqlState};
+
+use super::DdlBinder;
+use super::definition::choose_name;
+use super::sequence::NEXT_OF_NEW;
+use crate::bind::definition::Definition;
+use crate::ddl::{KeyPart, NewColumn, NewExpression, NewIndex, NewNear};
+use crate::parse::LikeClause;
+
+/// A table that is taken over, and where its columns are.
+pub(super) struct Likened {
+    clause: LikeClause,
+    table: TableRef,
+    places: Vec<(ColumnId, usize)>,
+}
+
+impl DdlBinder<'_> {
+    /// Takes the columns over. The rest needs all columns, and comes with [`Binder::like_rest`].
+    pub(super) fn like_columns(&mut self, clause: &LikeClause, d: &mut Definition) -> Result<Likened> {
+        let table = self.resolver.stored_table(&clause.table.parts, clause.table.position)?;
+
+        if !self.resolver.authority().is(&table.owner) {
+            self.may_use(table.id.into(), meridian_catalog::Privileges::SELECT)?;
+        }
+        let mut places = Vec::new();
+        for column in table.columns.iter().filter(|c| !c.hidden) {
+            if d.columns.iter().any(|known| known.name == column.name) {
+                let message = format!("column \"{}\" specified more than once", column.name);
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+            }
+            super::definition::room_for_column(d.columns.len())?;
+            let new = self.like_column(clause, &table, column, d)?;
+            places.push((column.id, d.columns.len()));
+            if let Some(text) = table.notes.comments.get(&Part::Column(column.id)).filter(|_| clause.comments)
+            {
+                d.comments.push((d.columns.len(), text.clone()));
+            }
+            d.columns.push(new);
+        }
+        Ok(Likened { clause: clause.clone(), table, places })
+    }
+
+    fn like_column(
+        &mut self,
+        clause: &LikeClause,
+        table: &TableRef,
+        column: &ColumnDesc,
+        d: &mut Definition,
+    ) -> Result<NewColumn> {
+        let is_taken = if column.identity.is_some() {
+            clause.identity
+        } else if column.generated {
+            clause.generated
+        } else {
+            clause.defaults
+        };
+        let mut new = NewColumn {
+            name: column.name.clone(),
+            ty: column.ty.clone(),
+            nullable: column.nullable,
+            default: column.default.clone().filter(|_| is_taken),
+            identity: column.identity.filter(|_| is_taken),
+            generated: column.generated && is_taken,
+            hidden: false,
+            collation: table.collation(column.id),
+            sequence: None,
+        };
+        let own = self.ctx.snapshot.sequences_of(table.id, column.id).next();
+        if let Some(own) = own.filter(|_| new.identity.is_some()) {
+            let own = Arc::clone(own);
+            let mut sequence = self.column_sequence(&new.name, &new.ty, Bond::Internal, &Vec::new(), d)?;
+            (sequence.start, sequence.first, sequence.increment) = (own.start, own.start, own.increment);
+            (sequence.min, sequence.max) = (own.min, own.max);
+            (sequence.cache, sequence.cycle) = (own.cache, own.cycle);
+            new.sequence = Some(sequence);
+            new.default = Some(NEXT_OF_NEW.to_owned());
+        }
+        Ok(new)
+    }
+
+    /// Takes over what is said of several columns.
+    pub(super) fn like_rest(&mut self, likened: &Likened, d: &mut Definition) -> Result<()> {
+        let Likened { clause, table, places } = likened;
+        for check in table.checks.iter().filter(|_| clause.constraints) {
+            let ast = crate::parse::parse_expression(&check.expr)?;
+            self.check(Some(check.name.clone()), &ast, false, d)?;
+        }
+        let indexes = table.all_indexes().filter(|i| table.is_named(i));
+        for index in indexes.filter(|_| clause.indexes) {
+            self.like_index((table, index), places, d)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn like_index(
+        &mut self,
+        (table, index): (&TableDesc, &IndexDesc),
+        places: &[(ColumnId, usize)],
+        d: &mut Definition,
+    ) -> Result<()> {
+        let place = |id: ColumnId| {
+            let column = places.iter().find(|(own, _)| *own == id).map(|(_, place)| *place);
+            let expression =
+                || index.expressions.iter().position(|e| e.id == id).map(|e| d.columns.len() + e);
+            let missing = || SqlError::internal("an index has a column that its table has not");
+            column.or_else(expression).ok_or_else(missing)
+        };
+        let key = index.columns.iter().map(|c| Ok((place(c.column)?, c.direction)));
+        let columns = key.collect::<Result<Vec<_>>>()?;
+        let storing = index.storing.iter().map(|id| place(*id)).collect::<Result<Vec<_>>>()?;
+        if table.is_key(index) {
+            self.primary_key(None, &columns, &storing, d)?;
+            d.primary.as_mut().expect("it was just defined").buckets = index.buckets;
+            return Ok(());
+        }
+        if index.constraint_oid.is_some() && index.excluded.is_none() {
+            self.unique(None, &columns, &storing, d)?;
+            let new = d.indexes.last_mut().expect("it was just defined");
+            (new.buckets, new.nulls_equal) = (index.buckets, index.nulls_equal);
+            return Ok(());
+        }
+        let names: Vec<String> = columns
+            .iter()
+            .map(|(place, _)| *place)
+            .chain(storing.iter().copied())
+            .map(|place| match place.checked_sub(d.columns.len()) {
+                Some(e) => index.expressions[e].name.clone(),
+                None => d.columns[place].name.clone(),
+            })
+            .collect();
+        let is_constraint = index.excluded.is_some();
+        let name = if is_constraint {
+            self.constraint_name(None, &names, "excl", d)?
+        } else {
+            let name = choose_name(&d.table, &names, "idx", &|n| d.taken.contains(n));
+            d.taken.push(name.clone());
+            name
+        };
+        let expressions = index.expressions.iter().map(|e| NewExpression {
+            name: e.name.clone(),
+            text: e.text.clone(),
+            ty: e.ty.clone(),
+            is_call: e.is_call,
+        });
+        let dimensions = columns
+            .first()
+            .and_then(|(o, _)| d.columns.get(*o))
+            .map_or(0, |c| c.ty.type_modifier().max(0) as usize);
+        d.indexes.push(NewIndex {
+            name,
+            method: index.method,
+            unique: index.unique,
+            nulls_equal: index.nulls_equal,
+            is_constraint,
+            columns,
+            parts: index
+                .columns
+                .iter()
+                .map(|c| KeyPart { class: c.class, nulls_apart: c.nulls_apart })
+                .collect(),
+            expressions: expressions.collect(),
+            storing,
+            predicate: index.predicate.clone(),
+            buckets: index.buckets,
+            excluded: index.excluded,
+            parameters: table.index_parameters(index.id),
+            near: index.near.as_ref().map(|near| NewNear {
+                distance: near.lists.distance(),
+                dimensions,
+                lists: near.said,
+            }),
+        });
+        Ok(())
+    }
+}

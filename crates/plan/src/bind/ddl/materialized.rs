@@ -1,0 +1,156 @@
+//! Materialized views: tables that keep the rows of a query until they are refreshed.
+
+use meridian_catalog::{Materialized, OnCommit, Relation, TableRef};
+use meridian_datum::{Result, SqlError, SqlState};
+use sqlparser::ast::{self, AlterTableOperation};
+
+use super::DdlBinder;
+use super::definition::room_for_column;
+use super::parameters::check_parameter;
+use super::table::hidden_key;
+use crate::bind::definition::{Definition, Taken};
+use crate::bind::{At, names_of, undefined_table};
+use crate::ddl::{CreateTable, Ddl, NewColumn};
+use crate::parse::{Command, CreateMaterialized, ParsedStatement, Refresh, Syntax};
+
+impl DdlBinder<'_> {
+    pub(super) fn create_materialized(&mut self, m: &CreateMaterialized) -> Result<Ddl> {
+        let v = &m.view;
+        let (schema, name) = self.place_of(&v.name.parts).at(v.name.position)?;
+        if self.ctx.snapshot.relation_in(schema, &name).is_some() {
+            return self.already_exists(&name, m.if_not_exists);
+        }
+        for (name, value) in &v.options {
+            check_parameter(name, Some(value))?;
+        }
+        let (columns, query) = self.view_query(v)?;
+        if query.refs.iter().any(|(id, _)| id.is_temporary()) {
+            let message = "materialized views must not use temporary tables or views";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let mut d = Definition {
+            table: name.clone(),
+            taken: Taken::of(self.ctx.snapshot, schema),
+            ..Definition::default()
+        };
+        d.taken.push(name.clone());
+        for (i, c) in columns.into_iter().enumerate() {
+            room_for_column(i)?;
+            self.check_storable(&c.name, &c.ty)?;
+            d.columns.push(NewColumn::plain(c.name, c.ty));
+        }
+        let primary = hidden_key(&mut d);
+        let rows = self.with_binder(|b| {
+            b.only_defines = !m.with_data;
+            b.rows_of(&query)
+        })?;
+        let table = CreateTable {
+            schema,
+            name,
+            columns: d.columns,
+            primary,
+            indexes: Vec::new(),
+            checks: Vec::new(),
+            comments: Vec::new(),
+            foreign_keys: Vec::new(),
+            interleave: None,
+            storage_parameters: v.options.clone(),
+            materialized: Some(Materialized { query, is_populated: m.with_data }),
+            if_not_exists: m.if_not_exists,
+            partition: None,
+            partitioning: None,
+            locality: None,
+            unlogged: false,
+            on_commit: OnCommit::PreserveRows,
+        };
+        Ok(Ddl::CreateTableAs { table: Box::new(table), query: Box::new(rows), with_data: m.with_data })
+    }
+
+    pub(super) fn alter_materialized(&mut self, statement: &ParsedStatement) -> Result<Ddl> {
+        let name = match &*statement.syntax {
+            Syntax::Ast(ast::Statement::AlterTable(a)) => names_of(&a.name)?,
+            Syntax::Command(Command::AlterTable { table, .. }) => table.parts.clone(),
+            _ => return Err(SqlError::unsupported("this form of ALTER MATERIALIZED VIEW")),
+        };
+        match self.resolver.find_relation(&name)? {
+            Some(Relation::Table(table)) if table.materialized.is_some() => {}
+            None => {}
+            Some(_) => return Err(no_materialized_view(&name)),
+        }
+        match &*statement.syntax {
+            Syntax::Ast(ast::Statement::AlterTable(a)) => self.alter_table(a),
+            Syntax::Command(Command::AlterTable { table, if_exists, action }) => {
+                self.alter_command(table, *if_exists, action)
+            }
+            _ => Err(SqlError::unsupported("this form of ALTER MATERIALIZED VIEW")),
+        }
+    }
+
+    pub(super) fn refresh_materialized(&mut self, r: &Refresh) -> Result<Ddl> {
+        let table = match self.resolver.find_relation(&r.name.parts)? {
+            Some(Relation::Table(table)) if table.materialized.is_some() => table,
+            Some(Relation::Table(table)) => {
+                let message = format!("\"{}\" is not a materialized view", table.name);
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            Some(_) => {
+                let name = r.name.parts.last().map_or("", String::as_str);
+                let message = format!("\"{name}\" is not a table or materialized view");
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            None => return Err(undefined_table(&r.name.parts).at(r.name.position)),
+        };
+        let view = table.materialized.as_deref().expect("found by it above");
+        if r.concurrently {
+            self.check_concurrently(&table, view, r.with_data)?;
+        }
+        let query = Box::new(self.with_binder(|b| b.run_as(&table.owner, |b| b.rows_of(&view.query)))?);
+        Ok(Ddl::Refresh { table, query, with_data: r.with_data })
+    }
+
+    /// No refresh stops readers here. What PostgreSQL asks for in order to compare rows is asked for nevertheless, so that a
+    /// schema which works here works there.
+    fn check_concurrently(&self, table: &TableRef, view: &Materialized, with_data: bool) -> Result<()> {
+        if !with_data {
+            let message = "CONCURRENTLY and WITH NO DATA options cannot be used together";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        if !view.is_populated {
+            let message = "CONCURRENTLY cannot be used when the materialized view is not populated";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let is_whole =
+            |i: &meridian_catalog::IndexDesc| i.unique && i.predicate.is_none() && i.expressions.is_empty();
+        if !table.indexes.iter().any(is_whole) {
+            let schema = self.ctx.snapshot.schema_name(table);
+            let message =
+                format!("cannot refresh materialized view \"{schema}.{}\" concurrently", table.name);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(
+                "Create a unique index with no WHERE clause on one or more columns of the materialized view.",
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn no_materialized_view(name: &[String]) -> SqlError {
+    let message = format!("\"{}\" is not a materialized view", name.last().map_or("", String::as_str));
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+}
+
+/// Refuses what ALTER TABLE can do with tables alone.
+pub(super) fn check_action(table: &TableRef, op: &AlterTableOperation) -> Result<()> {
+    use AlterTableOperation as O;
+    let action = match op {
+        O::RenameTable { .. } | O::RenameColumn { .. } | O::OwnerTo { .. } => return Ok(()),
+        O::AddColumn { .. } => "ADD COLUMN",
+        O::DropColumn { .. } => "DROP COLUMN",
+        O::AddConstraint { .. } => "ADD CONSTRAINT",
+        O::DropConstraint { .. } => "DROP CONSTRAINT",
+        O::AlterColumn { .. } => "ALTER COLUMN",
+        _ => "of this kind",
+    };
+    let message = format!("ALTER action {action} cannot be performed on relation \"{}\"", table.name);
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+        .with_detail("This operation is not supported for materialized views."))
+}

@@ -1,0 +1,142 @@
+//! Binds schema changes: a parsed statement becomes a [`Ddl`] for the executor.
+//!
+//! [`statement`] dispatches to one file for each kind of object. These files apply to all kinds:
+//!
+//! | file | job |
+//! |---|---|
+//! | [`name`] | chooses the schema of a new object |
+//! | [`permission`] | checks that the current role may make the change |
+//! | [`drop`], [`users`] | find dependent objects, for RESTRICT and CASCADE |
+//! | [`subject`], [`comment`], [`owner`], [`grant`] | COMMENT ON, OWNER TO, GRANT and REVOKE |
+
+mod access_method;
+mod aggregate;
+mod alter;
+mod alter_other;
+mod alter_rename;
+mod alter_type;
+mod cast;
+mod comment;
+mod defined;
+mod definition;
+mod domain;
+mod drop;
+mod exclusion;
+mod extension;
+mod foreign_key;
+mod grant;
+mod hint;
+mod like;
+mod materialized;
+mod name;
+mod near;
+mod operator;
+mod owner;
+mod parameters;
+mod partition;
+mod permission;
+mod placement;
+mod policy;
+mod publication;
+mod range_type;
+mod region;
+mod role;
+mod routine;
+mod schema;
+mod sequence;
+mod sql_body;
+mod statement;
+mod statistics;
+mod stored;
+mod subject;
+mod table;
+mod trigger;
+mod user_type;
+mod users;
+mod view;
+
+use std::mem::swap;
+
+use meridian_datum::Result;
+
+use super::{Binder, Byproducts, Effects, Findings, Params, PlanDraft, Resolver};
+use crate::PlanContext;
+use crate::ddl::Ddl;
+use crate::parse::{Hooks, ParsedStatement};
+
+/// A schema change with its command tag.
+pub(crate) type BoundDdl = (Ddl, &'static str);
+
+/// Binds one schema change. Each expression or query in it gets a [`Binder`] of its own.
+pub(crate) struct DdlBinder<'a> {
+    ctx: &'a PlanContext<'a>,
+    /// The whole query string.
+    source: &'a str,
+    clauses: &'a Hooks,
+    resolver: Resolver<'a>,
+    effects: Effects,
+    /// The query of CREATE TABLE AS can have parameters and common table expressions.
+    params: Params,
+    draft: PlanDraft,
+}
+
+impl<'a> DdlBinder<'a> {
+    pub(crate) fn new(ctx: &'a PlanContext<'a>, statement: &'a ParsedStatement) -> Self {
+        DdlBinder {
+            ctx,
+            source: &statement.source,
+            clauses: &statement.hooks,
+            resolver: Resolver::new(ctx),
+            effects: Effects::default(),
+            params: Params::new(ctx.param_types),
+            draft: PlanDraft::default(),
+        }
+    }
+
+    /// Checks that the current role may make the change, and ends binding.
+    pub(crate) fn finish(self, ddl: &Ddl) -> Result<Byproducts> {
+        self.permit(ddl)?;
+        Ok(Byproducts::new(self.resolver, self.effects, self.params, self.draft))
+    }
+
+    /// Runs `bind` with a new [`Binder`]. Its dependencies, privileges and parameters count for this statement.
+    fn with_binder<T>(&mut self, bind: impl FnOnce(&mut Binder<'a>) -> T) -> T {
+        let mut binder = Binder { clauses: self.clauses, ..Binder::new(self.ctx, self.source) };
+        self.swap_state(&mut binder);
+        let bound = bind(&mut binder);
+        self.swap_state(&mut binder);
+        bound
+    }
+
+    fn swap_state(&mut self, binder: &mut Binder<'a>) {
+        swap(&mut self.resolver, &mut binder.resolver);
+        swap(&mut self.effects, &mut binder.effects);
+        swap(&mut self.params, &mut binder.params);
+        swap(&mut self.draft, &mut binder.draft);
+    }
+
+    /// Like [`Self::with_binder`], but nothing is folded or inlined, so the result can be printed as it was written.
+    fn with_verbatim_binder<T>(&mut self, bind: impl FnOnce(&mut Binder<'a>) -> T) -> T {
+        self.with_binder(|binder| {
+            binder.verbatim = true;
+            bind(binder)
+        })
+    }
+
+    /// Like [`Self::with_binder`], and also returns what each syntax node resolved to, for printing stored SQL.
+    fn with_findings<T>(
+        &mut self,
+        bind: impl FnOnce(&mut Binder<'a>) -> Result<T>,
+    ) -> Result<(T, Box<Findings>)> {
+        self.with_binder(|binder| {
+            binder.findings = Some(Box::default());
+            let bound = bind(binder)?;
+            Ok((bound, binder.findings.take().expect("set above")))
+        })
+    }
+
+    /// `true` if ONLY precedes the name at this position.
+    pub(super) fn is_only(&self, at: u32) -> bool {
+        at > 0 && self.clauses.only.contains(&at)
+    }
+}

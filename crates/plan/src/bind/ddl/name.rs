@@ -1,0 +1,79 @@
+//! Chooses the schema of a new object.
+
+use meridian_catalog::SchemaId;
+use meridian_datum::{Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::DdlBinder;
+use crate::bind::resolver::undefined_schema;
+use crate::bind::{At, names_of, position_of};
+use crate::ddl::Ddl;
+
+impl DdlBinder<'_> {
+    /// The schema in which a new relation goes, and its name.
+    pub(super) fn new_name(&self, name: &ast::ObjectName) -> Result<(SchemaId, String)> {
+        self.place_of(&names_of(name)?).at(position_of(name))
+    }
+
+    /// The same for the parts of a name.
+    pub(super) fn place_of(&self, parts: &[String]) -> Result<(SchemaId, String)> {
+        let ctx = self.ctx;
+        let (schema, relation) = match parts {
+            [r] => (None, r),
+            [s, r] => (Some(s), r),
+            [d, s, r] if d == ctx.database => (Some(s), r),
+            _ => {
+                let full = parts.join(".");
+                return Err(SqlError::unsupported(format!("cross-database reference to \"{full}\"")));
+            }
+        };
+        let found = match schema {
+            Some(s) if s == "pg_temp" => return Ok((SchemaId::TEMPORARY, relation.clone())),
+            None if ctx.search_path.first().is_some_and(|s| s == "pg_temp") => {
+                return Ok((SchemaId::TEMPORARY, relation.clone()));
+            }
+            None => ctx.snapshot.creation_schema(ctx.database, ctx.search_path, ctx.user),
+            Some(s) => ctx.snapshot.database(ctx.database).and_then(|d| ctx.snapshot.schema(d.id, s)),
+        };
+        match (found, schema) {
+            (Some(s), _) => Ok((s.id, relation.clone())),
+            (None, None) => {
+                let message = "no schema has been selected to create in";
+                Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message))
+            }
+            (None, Some(s)) if ctx.snapshot.has_schema(ctx.database, s) => {
+                let message = format!("permission denied for schema {s}");
+                Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+            }
+            (None, Some(s)) => Err(undefined_schema(s)),
+        }
+    }
+
+    /// The same for a temporary relation.
+    pub(super) fn temporary_name(&self, name: &ast::ObjectName) -> Result<(SchemaId, String)> {
+        self.temporary_relation(&names_of(name)?, position_of(name))
+    }
+
+    pub(super) fn temporary_relation(&self, parts: &[String], at: u32) -> Result<(SchemaId, String)> {
+        let mut parts = parts.to_vec();
+        let relation = parts.pop().unwrap_or_default();
+        let is_ours = |schema: &String| {
+            let own = self.ctx.snapshot.schema_by_id(SchemaId::TEMPORARY);
+            schema == "pg_temp" || own.is_some_and(|own| own.name == *schema)
+        };
+        if !parts.iter().all(is_ours) {
+            let message = "cannot create temporary relation in non-temporary schema";
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).at(at));
+        }
+        Ok((SchemaId::TEMPORARY, relation))
+    }
+
+    pub(super) fn already_exists(&mut self, name: &str, if_not_exists: bool) -> Result<Ddl> {
+        let message = format!("relation \"{name}\" already exists");
+        if if_not_exists {
+            self.effects.notices.push(format!("{message}, skipping"));
+            return Ok(Ddl::Nothing);
+        }
+        Err(SqlError::new(SqlState::DUPLICATE_TABLE, message))
+    }
+}

@@ -1,0 +1,99 @@
+//! `CREATE INDEX ... USING hnsw` and `ivfflat`: indexes of vectors.
+
+use meridian_catalog::{AccessMethod, near_class};
+use meridian_datum::plain::near::{Distance, LISTS_MAX};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::DdlBinder;
+use crate::bind::{At, name_of};
+use crate::ddl::{KeyPart, NewExpression, NewNear};
+
+impl DdlBinder<'_> {
+    /// What an index of vectors is to be like; `None` for others. `with` are its storage parameters.
+    pub(super) fn near(
+        &mut self,
+        method: AccessMethod,
+        (parts, types): (&[KeyPart], &[DataType]),
+        expressions: &[NewExpression],
+        with: &[ast::Expr],
+    ) -> Result<Option<NewNear>> {
+        if !matches!(method, AccessMethod::Hnsw | AccessMethod::Ivfflat) {
+            return Ok(None);
+        }
+        let ([part], [ty]) = (parts, types) else {
+            let message = format!("access method \"{}\" does not support multicolumn indexes", method.name());
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        };
+        if !expressions.is_empty() {
+            return Err(SqlError::unsupported(format!("an expression in an index USING {}", method.name())));
+        }
+        if ty.info().name != "vector" {
+            return Err(no_class(method, ty));
+        }
+        if ty.type_modifier() < 1 {
+            let message = "column does not have dimensions";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                .with_hint("Give it a type such as vector(1536)."));
+        }
+        let named = Distance::ALL.into_iter().find(|distance| part.class == Some(near_class(*distance)));
+        let distance = match (named, method) {
+            (Some(distance), _) => distance,
+            (None, AccessMethod::Ivfflat) => Distance::Euclidean,
+            (None, _) => return Err(no_class(method, ty)),
+        };
+        let mut lists = None;
+        let mut unused = Vec::new();
+        for parameter in with {
+            let (name, value) = parameter_of(parameter)?;
+            let (least, most) = match (method, name.as_str()) {
+                (AccessMethod::Ivfflat, "lists") => (1, 32_768),
+                (AccessMethod::Hnsw, "m") => (2, 100),
+                (AccessMethod::Hnsw, "ef_construction") => (4, 1_000),
+                _ => {
+                    let message = format!("unrecognized parameter \"{name}\"");
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                        .at(crate::bind::expr::position(parameter)));
+                }
+            };
+            if !(least..=most).contains(&value) {
+                let message = format!("value {value} out of bounds for option \"{name}\"");
+                let detail = format!("Valid values are between \"{least}\" and \"{most}\".");
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).with_detail(detail));
+            }
+            if name == "lists" { lists = Some(value.min(LISTS_MAX as u32)) } else { unused.push(name) }
+        }
+        if !unused.is_empty() {
+            let names = unused.join(" and ");
+            self.effects
+                .notices
+                .push(format!("{names} changes nothing: vectors lie in lists, not in a graph"));
+        }
+        Ok(Some(NewNear { distance, dimensions: ty.type_modifier() as usize, lists }))
+    }
+}
+
+fn parameter_of(parameter: &ast::Expr) -> Result<(String, u32)> {
+    let invalid = || {
+        let message = format!("a storage parameter of an index: {parameter}");
+        SqlError::unsupported(message).at(crate::bind::expr::position(parameter))
+    };
+    let ast::Expr::BinaryOp { left, op: ast::BinaryOperator::Eq, right } = parameter else {
+        return Err(invalid());
+    };
+    let ast::Expr::Identifier(name) = &**left else { return Err(invalid()) };
+    let value = right.to_string();
+    let value = value.trim_matches('\'').parse().map_err(|_| invalid())?;
+    Ok((name_of(name), value))
+}
+
+fn no_class(method: AccessMethod, ty: &DataType) -> SqlError {
+    let message = format!(
+        "data type {} has no default operator class for access method \"{}\"",
+        ty.without_modifier(),
+        method.name()
+    );
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
+        "You must specify an operator class for the index or define a default operator class for the data type.",
+    )
+}

@@ -1,0 +1,161 @@
+//! Storage parameters of tables and indexes. They tune PostgreSQL's pages and its vacuum, and change nothing here. They are
+//! checked and kept, so that catalogs and dumps have them.
+
+use meridian_catalog::{AccessMethod, Hint, Part, Relation, index_parameters_text, must_be_owner};
+use meridian_datum::{Result, SqlError, SqlState};
+use sqlparser::ast::{self, CreateTableOptions, SqlOption};
+
+use super::DdlBinder;
+use crate::bind::{At, name_of, undefined_table};
+use crate::ddl::Ddl;
+use crate::parse::TableName;
+
+/// `WITH (fillfactor = 100)`: kept for the catalog's listings; the store lays rows out by itself.
+pub(super) fn storage_parameters(options: &CreateTableOptions) -> Result<Vec<(String, String)>> {
+    let list = match options {
+        CreateTableOptions::None => return Ok(Vec::new()),
+        CreateTableOptions::With(list) => list,
+        _ => return Err(SqlError::unsupported("table options other than WITH")),
+    };
+    let mut out = Vec::with_capacity(list.len());
+    for o in list {
+        let SqlOption::KeyValue { key, value } = o else {
+            return Err(SqlError::unsupported(format!("storage parameter {o}")));
+        };
+        let name = name_of(key);
+        let text = value.to_string().trim_matches('\'').to_owned();
+        if name == "oids" {
+            // Dumps of old servers say that a table has none.
+            if matches!(text.to_ascii_lowercase().as_str(), "false" | "off" | "0") {
+                continue;
+            }
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "tables declared WITH OIDS are not supported",
+            ));
+        }
+        if out.iter().any(|(other, _)| *other == name) {
+            return Err(repeated(&name));
+        }
+        check_parameter(&name, Some(&text))?;
+        out.push((name, text));
+    }
+    Ok(out)
+}
+
+/// The storage parameters that are accepted: those of PostgreSQL's tables that say how rows are laid out and cleaned up.
+pub(super) fn check_parameter(name: &str, value: Option<&str>) -> Result<()> {
+    let known = name == "fillfactor"
+        || name == "parallel_workers"
+        || name == "toast_tuple_target"
+        || name == "vacuum_truncate"
+        || name.ends_with("vacuum_index_cleanup")
+        || name == "toast.vacuum_truncate"
+        || name.starts_with("autovacuum_")
+        || name.starts_with("toast.autovacuum_");
+    if !known {
+        return Err(unrecognized(name));
+    }
+    if name == "fillfactor"
+        && let Some(v) = value
+    {
+        let n: i64 = v.parse().map_err(|_| {
+            SqlError::invalid_parameter(format!("invalid value for integer option \"fillfactor\": {v}"))
+        })?;
+        if !(10..=100).contains(&n) {
+            return Err(SqlError::invalid_parameter(format!(
+                "value {v} out of bounds for option \"fillfactor\""
+            ))
+            .with_detail("Valid values are between \"10\" and \"100\"."));
+        }
+    }
+    Ok(())
+}
+
+/// The parameters behind WITH of an index that is not one of vectors.
+pub(super) fn index_parameters(method: AccessMethod, with: &[ast::Expr]) -> Result<Vec<(String, String)>> {
+    let mut out: Vec<(String, String)> = Vec::with_capacity(with.len());
+    for parameter in with {
+        let (name, value) = match parameter {
+            ast::Expr::BinaryOp { left, op: ast::BinaryOperator::Eq, right } => (&**left, right.to_string()),
+            name => (name, "true".to_owned()),
+        };
+        let ast::Expr::Identifier(name) = name else { return Err(unrecognized(&name.to_string())) };
+        let (name, value) = (name_of(name), value.trim_matches('\'').to_ascii_lowercase());
+        if out.iter().any(|(other, _)| *other == name) {
+            return Err(repeated(&name));
+        }
+        check_index_parameter(method, &name, &value)?;
+        out.push((name, value));
+    }
+    Ok(out)
+}
+
+fn check_index_parameter(method: AccessMethod, name: &str, value: &str) -> Result<()> {
+    let is_switch = matches!(value, "on" | "off" | "true" | "false" | "yes" | "no" | "1" | "0");
+    let (kind, is_valid) = match (method, name) {
+        (AccessMethod::Btree | AccessMethod::Gist | AccessMethod::Hash, "fillfactor") => {
+            return check_parameter(name, Some(value));
+        }
+        (AccessMethod::Btree, "deduplicate_items")
+        | (AccessMethod::Gin, "fastupdate")
+        | (AccessMethod::Brin, "autosummarize") => ("boolean", is_switch),
+        (AccessMethod::Gin, "gin_pending_list_limit") => {
+            ("integer", value.parse::<i32>().is_ok_and(|kb| kb >= 64))
+        }
+        (AccessMethod::Brin, "pages_per_range") => {
+            ("integer", value.parse::<u32>().is_ok_and(|pages| (1..=131_072).contains(&pages)))
+        }
+        (AccessMethod::Gist, "buffering") => ("enum", matches!(value, "on" | "off" | "auto")),
+        _ => return Err(unrecognized(name)),
+    };
+    if is_valid {
+        return Ok(());
+    }
+    Err(SqlError::invalid_parameter(format!("invalid value for {kind} option \"{name}\": {value}")))
+}
+
+impl DdlBinder<'_> {
+    /// `ALTER INDEX ... SET (...)` and `RESET (...)`.
+    pub(super) fn set_index_parameters(
+        &mut self,
+        name: &TableName,
+        changes: &[(String, Option<String>)],
+    ) -> Result<Ddl> {
+        let (table, id) = match self.resolver.find_relation(&name.parts)? {
+            Some(Relation::Index(table, id)) => (table, id),
+            Some(_) => {
+                let message = format!("\"{}\" is not an index", name.parts.last().map_or("", String::as_str));
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            None => return Err(undefined_table(&name.parts).at(name.position)),
+        };
+        let index = table.index(id).expect("a relation's index is its table's");
+        if !self.resolver.authority().is(&table.owner) {
+            return Err(must_be_owner("index", &index.name));
+        }
+        if index.near.is_some() || index.constraint_oid.is_some() {
+            return Err(SqlError::unsupported("a new parameter for an index of vectors or of a constraint"));
+        }
+        let mut parameters = table.index_parameters(id);
+        for (name, value) in changes {
+            parameters.retain(|(other, _)| other != name);
+            if let Some(value) = value {
+                check_index_parameter(index.method, name, value)?;
+                parameters.push((name.clone(), value.clone()));
+            }
+        }
+        let (mut hints, key) = (table.notes.hints.clone(), (Part::Index(id), Hint::Parameters));
+        hints.remove(&key);
+        hints.extend(index_parameters_text(&parameters).map(|text| (key, text)));
+        Ok(Ddl::Hint { table: table.id.into(), hints })
+    }
+}
+
+fn unrecognized(name: &str) -> SqlError {
+    SqlError::invalid_parameter(format!("unrecognized parameter \"{name}\""))
+}
+
+fn repeated(name: &str) -> SqlError {
+    SqlError::invalid_parameter(format!("parameter \"{name}\" specified more than once"))
+}

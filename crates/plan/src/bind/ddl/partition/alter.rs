@@ -1,0 +1,419 @@
+//! Changes of a partitioned table that reach its partitions.
+//!
+//! Each table is changed by the same statement, bound to its own columns; names that were chosen for the parent's constraints are
+//! those of its partitions, too. All of it takes effect together.
+
+use meridian_catalog::{IndexId, TableRef};
+use meridian_datum::{Result, SqlError, SqlState};
+use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation as Op, TableConstraint};
+
+use super::define::check_unique;
+use crate::bind::ddl::DdlBinder;
+use crate::bind::name_of;
+use crate::ddl::{AlterAction, Ddl, NewIndex, NewPartitioning};
+
+fn wrong_definition(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
+}
+
+impl DdlBinder<'_> {
+    /// `ALTER TABLE` of a partitioned table or of a partition.
+    pub(in crate::bind::ddl) fn alter_partitioned(
+        &mut self,
+        table: TableRef,
+        operations: &[Op],
+        is_only: bool,
+    ) -> Result<Ddl> {
+        operations.iter().try_for_each(|op| self.refuse_inherited(&table, op))?;
+        if table.partitioning.is_none() {
+            let actions = self.alter_actions(&table, operations)?;
+            return Ok(if actions.is_empty() { Ddl::Nothing } else { Ddl::AlterTable { table, actions } });
+        }
+        operations.iter().try_for_each(|op| refuse_key(&table, op))?;
+        let added = operations.iter().filter_map(|op| match op {
+            Op::AddConstraint { constraint: TableConstraint::Check(check), .. } => Some(check),
+            _ => None,
+        });
+        super::define::refuse_own_checks(&table.name, added)?;
+        let snapshot = self.ctx.snapshot;
+        let below: Vec<TableRef> = snapshot.partition_tree(table.id).into_iter().cloned().collect();
+        if is_only && !below.is_empty() {
+            operations.iter().try_for_each(refuse_only)?;
+        }
+        let actions = self.alter_actions(&table, operations)?;
+        self.check_new_keys(&table, &actions)?;
+        let mut changes = Vec::new();
+        if !is_only {
+            for partition in &below {
+                let reaching = self.reaching(&table, partition, operations, &actions)?;
+                let mut own = self.alter_actions(partition, &reaching)?;
+                name_alike(&actions, &mut own);
+                if !own.is_empty() {
+                    changes.push(Ddl::AlterTable { table: partition.clone(), actions: own });
+                }
+            }
+        }
+        if !actions.is_empty() {
+            changes.push(Ddl::AlterTable { table, actions });
+        }
+        Ok(if changes.is_empty() { Ddl::Nothing } else { Ddl::Several(changes) })
+    }
+
+    /// What a partition has from its parent changes with that.
+    fn refuse_inherited(&self, table: &TableRef, op: &Op) -> Result<()> {
+        let Some(parent) = self.ctx.snapshot.partitioned_parent(table) else { return Ok(()) };
+        let inherited = |verb: &str, name: &ast::Ident| {
+            let name = name_of(name);
+            match parent.column_by_name(&name) {
+                Some((_, c)) if !c.hidden => {
+                    Err(wrong_definition(format!("cannot {verb} inherited column \"{name}\"")))
+                }
+                _ => Ok(()),
+            }
+        };
+        match op {
+            Op::AddColumn { .. } => {
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot add column to a partition"))
+            }
+            Op::DropColumn { column_names, .. } => {
+                column_names.iter().try_for_each(|name| inherited("drop", name))
+            }
+            Op::AlterColumn { column_name, op: AlterColumnOperation::SetDefault { value } } => {
+                match crate::parse::identity_change(value).and_then(|n| self.clauses.identity_changes.get(n))
+                {
+                    Some(crate::parse::IdentityChange::DropExpression { .. }) => {
+                        inherited("drop generation expression from", column_name)
+                    }
+                    _ => Ok(()),
+                }
+            }
+            Op::RenameColumn { old_column_name, .. } => inherited("rename", old_column_name),
+            Op::AlterColumn { column_name, op: AlterColumnOperation::SetDataType { .. } } => {
+                inherited("alter", column_name)
+            }
+            Op::AlterColumn { column_name, op: AlterColumnOperation::DropNotNull } => {
+                let name = name_of(column_name);
+                match parent.column_by_name(&name) {
+                    Some((_, c)) if !c.nullable => {
+                        Err(wrong_definition(format!("column \"{name}\" is marked NOT NULL in parent table")))
+                    }
+                    _ => Ok(()),
+                }
+            }
+            Op::DropConstraint { name, .. } => {
+                let name = name_of(name);
+                let index = table.all_indexes().find(|i| i.name == name && i.constraint_oid.is_some());
+                let of_parent = index
+                    .is_some_and(|i| self.ctx.snapshot.index_of_parent(table, i.id).is_some())
+                    || parent.checks.iter().any(|c| c.name == name)
+                    || parent.foreign_keys.iter().any(|k| k.name == name);
+                if of_parent {
+                    let message =
+                        format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name);
+                    return Err(wrong_definition(message));
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses unique keys without the partition key.
+    fn check_new_keys(&self, table: &TableRef, actions: &[AlterAction]) -> Result<()> {
+        for action in actions {
+            match action {
+                AlterAction::AddPrimaryKey { index } => self.check_key(table, "PRIMARY KEY", index)?,
+                AlterAction::AddUnique { index } => self.check_key(table, "UNIQUE", index)?,
+                AlterAction::AdoptIndex { .. } => {
+                    let message =
+                        "ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables";
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn check_key(&self, table: &TableRef, kind: &str, index: &NewIndex) -> Result<()> {
+        let Some(partitioning) = &table.partitioning else { return Ok(()) };
+        let names = NewPartitioning::names_of(partitioning, table);
+        let columns = index.columns.iter().filter_map(|(o, _)| Some(table.columns.get(*o)?.name.as_str()));
+        check_unique(&table.name, kind, &columns.collect::<Vec<_>>(), &names)
+    }
+
+    /// The operations that a partition has to make with its parent, as they are for it.
+    fn reaching(
+        &mut self,
+        root: &TableRef,
+        partition: &TableRef,
+        operations: &[Op],
+        actions: &[AlterAction],
+    ) -> Result<Vec<Op>> {
+        for action in actions {
+            if let AlterAction::AddColumn { column, .. } = action {
+                self.refuse_counted(column)?;
+            }
+        }
+        let mut out = Vec::new();
+        for op in operations {
+            let mut op = op.clone();
+            let reaches = match &mut op {
+                Op::AddConstraint { constraint, .. } => match constraint {
+                    TableConstraint::PrimaryKey(key) => {
+                        key.name = None;
+                        partition.primary.constraint_oid.is_none()
+                    }
+                    TableConstraint::Unique(key) => {
+                        key.name = None;
+                        let columns: Vec<String> = key
+                            .columns
+                            .iter()
+                            .filter_map(|c| match &c.column.expr {
+                                ast::Expr::Identifier(i) => Some(name_of(i)),
+                                _ => None,
+                            })
+                            .collect();
+                        let names = |i: &meridian_catalog::IndexDesc| -> Vec<String> {
+                            i.columns
+                                .iter()
+                                .map(|c| partition.part_name(partition.ordinal(c.column)))
+                                .collect()
+                        };
+                        let own = partition.all_indexes().filter(|i| i.constraint_oid.is_some());
+                        !own.into_iter().any(|i| i.id != IndexId::PRIMARY && names(i) == columns)
+                    }
+                    TableConstraint::Exclude(_) => return Err(super::define::no_exclusion()),
+                    TableConstraint::Check(check) => {
+                        let name = check.name.as_ref().map(name_of);
+                        name.is_none_or(|name| partition.checks.iter().all(|own| own.name != name))
+                    }
+                    _ => true,
+                },
+                Op::DropConstraint { name, if_exists, .. } => {
+                    let own = self.own_constraint(root, partition, &name_of(name));
+                    *if_exists = true;
+                    match own {
+                        Some(own) => {
+                            *name = ast::Ident::with_quote('"', own);
+                            true
+                        }
+                        None => false,
+                    }
+                }
+                Op::RenameConstraint { old_name, .. } => {
+                    let name = name_of(old_name);
+                    partition.checks.iter().any(|c| c.name == name)
+                }
+                Op::ValidateConstraint { name } => {
+                    let name = name_of(name);
+                    partition.checks.iter().any(|c| c.name == name)
+                        || partition.foreign_keys.iter().any(|k| k.name == name)
+                }
+                Op::RenameTable { .. } | Op::OwnerTo { .. } => false,
+                Op::AlterColumn { op: AlterColumnOperation::AddGenerated { .. }, .. } => false,
+                Op::AlterColumn { op: AlterColumnOperation::SetDefault { value }, .. } => {
+                    crate::parse::identity_change(value).is_none()
+                }
+                _ => true,
+            };
+            if reaches {
+                out.push(op);
+            }
+        }
+        Ok(out)
+    }
+
+    /// What a constraint of a partitioned table is called in a table below it.
+    fn own_constraint(&self, root: &TableRef, partition: &TableRef, name: &str) -> Option<String> {
+        let index = root.all_indexes().find(|i| i.name == name && i.constraint_oid.is_some());
+        let Some(index) = index else {
+            let has = partition.checks.iter().any(|c| c.name == name)
+                || partition.foreign_keys.iter().any(|k| k.name == name);
+            return has.then(|| name.to_owned());
+        };
+        self.index_below(root, index.id, partition).and_then(|id| Some(partition.index(id)?.name.clone()))
+    }
+
+    /// The index of a table below a partitioned one that belongs to one of that.
+    pub(super) fn index_below(&self, root: &TableRef, index: IndexId, table: &TableRef) -> Option<IndexId> {
+        self.ctx.snapshot.index_below(root, index, table)
+    }
+
+    /// `CREATE INDEX` on a partitioned table: those of its partitions first, but for those that have one alike.
+    pub(in crate::bind::ddl) fn create_partitioned_index(
+        &mut self,
+        c: &ast::CreateIndex,
+        table: TableRef,
+    ) -> Result<Ddl> {
+        if c.concurrently {
+            let message = format!("cannot create index on partitioned table \"{}\" concurrently", table.name);
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let root = self.index_on(c, &table)?;
+        let Ddl::CreateIndex { index, .. } = &root else { return Ok(root) };
+        if index.unique {
+            self.check_key(&table, "UNIQUE", index)?;
+        }
+        let mut changes = Vec::new();
+        if !self.is_only(crate::bind::position_of(&c.table_name)) {
+            let unnamed = ast::CreateIndex { name: None, ..c.clone() };
+            let below: Vec<TableRef> =
+                self.ctx.snapshot.partition_tree(table.id).into_iter().cloned().collect();
+            for partition in below {
+                let change = self.index_on(&unnamed, &partition)?;
+                let is_there = match &change {
+                    Ddl::CreateIndex { index, .. } => has_alike(&partition, index),
+                    _ => true,
+                };
+                if !is_there {
+                    changes.push(change);
+                }
+            }
+        }
+        changes.push(root);
+        Ok(Ddl::Several(changes))
+    }
+
+    /// The indexes with those of partitions that belong to them.
+    pub(in crate::bind::ddl) fn with_partitions_of_indexes(
+        &self,
+        indexes: Vec<(TableRef, IndexId)>,
+    ) -> Result<Vec<(TableRef, IndexId)>> {
+        let snapshot = self.ctx.snapshot;
+        let mut all = indexes.clone();
+        for (table, id) in &indexes {
+            if let Some((parent, index)) = snapshot.index_of_parent(table, *id)
+                && !indexes.iter().any(|(t, i)| t.id == parent.id && *i == index.id)
+            {
+                let own = table.index(*id).map_or("", |i| i.name.as_str());
+                let message = format!("cannot drop index {own} because index {} requires it", index.name);
+                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_hint(format!("You can drop index {} instead.", index.name)));
+            }
+            for partition in snapshot.partition_tree(table.id) {
+                let own = self.index_below(table, *id, partition);
+                let own = own.filter(|own| !all.iter().any(|(t, i)| t.id == partition.id && i == own));
+                all.extend(own.map(|own| (partition.clone(), own)));
+            }
+        }
+        Ok(all)
+    }
+}
+
+/// Whether a partition has an index that is made like a new one.
+fn has_alike(table: &TableRef, new: &NewIndex) -> bool {
+    let expressions: Vec<&str> = new.expressions.iter().map(|e| e.text.as_str()).collect();
+    table.all_indexes().filter(|i| table.is_named(i)).any(|i| {
+        let key =
+            i.columns.iter().zip(&new.columns).enumerate().all(|(place, (own, (ordinal, direction)))| {
+                let part = new.parts.get(place).copied().unwrap_or_default();
+                let is_same = match ordinal.checked_sub(table.columns.len()) {
+                    None => table.columns[*ordinal].id == own.column,
+                    Some(at) => i.expressions.iter().any(|e| e.id == own.column && e.text == expressions[at]),
+                };
+                is_same
+                    && own.direction == *direction
+                    && (own.class, own.nulls_apart) == (part.class, part.nulls_apart)
+            });
+        let storing = i.storing.iter().map(|id| table.ordinal(*id)).eq(new.storing.iter().copied());
+        key && storing
+            && i.columns.len() == new.columns.len()
+            && i.unique == new.unique
+            && i.method == new.method
+            && i.predicate == new.predicate
+            && i.constraint_oid.is_none()
+            && i.id != IndexId::PRIMARY
+    })
+}
+
+/// Refuses to change what tells rows of different partitions apart.
+fn refuse_key(table: &TableRef, op: &Op) -> Result<()> {
+    let Some(partitioning) = &table.partitioning else { return Ok(()) };
+    let refuse = |verb: &str, column: &ast::Ident| {
+        let name = name_of(column);
+        let is_key = partitioning.keys.iter().any(|part| match part {
+            meridian_catalog::PartitionKey::Column(id) => table.columns[table.ordinal(*id)].name == name,
+            meridian_catalog::PartitionKey::Expression { text, .. } => mentions(text, &name),
+        });
+        if !is_key {
+            return Ok(());
+        }
+        let message = format!(
+            "cannot {verb} column \"{name}\" because it is part of the partition key of relation \"{}\"",
+            table.name
+        );
+        Err(wrong_definition(message))
+    };
+    match op {
+        Op::DropColumn { column_names, .. } => column_names.iter().try_for_each(|c| refuse("drop", c)),
+        Op::AlterColumn { column_name, op: AlterColumnOperation::SetDataType { .. } } => {
+            refuse("alter", column_name)
+        }
+        // The texts of expressions would have to come along.
+        Op::RenameColumn { old_column_name, .. } => {
+            let name = name_of(old_column_name);
+            let in_text = partitioning.keys.iter().any(|part| match part {
+                meridian_catalog::PartitionKey::Column(_) => false,
+                meridian_catalog::PartitionKey::Expression { text, .. } => mentions(text, &name),
+            });
+            if in_text {
+                let what = "renaming a column that an expression of a partition key reads";
+                return Err(SqlError::unsupported(what));
+            }
+            Ok(())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn mentions(text: &str, name: &str) -> bool {
+    let is_part = |c: char| c.is_alphanumeric() || matches!(c, '_' | '$');
+    text.split(|c| !is_part(c)).any(|word| word == name)
+}
+
+/// Refuses changes that partitions must make, too.
+fn refuse_only(op: &Op) -> Result<()> {
+    let message = match op {
+        Op::AddColumn { .. } => "column must be added to child tables too",
+        Op::DropColumn { .. } => "cannot drop column from only the partitioned table when partitions exist",
+        Op::RenameColumn { .. } => "inherited column must be renamed in child tables too",
+        Op::AlterColumn { op: AlterColumnOperation::SetDataType { .. }, .. } => {
+            "type of inherited column must be changed in child tables too"
+        }
+        Op::AlterColumn { op: AlterColumnOperation::SetNotNull, .. } => {
+            "constraint must be added to child tables too"
+        }
+        Op::AddConstraint { constraint: TableConstraint::Check(_), .. } => {
+            "constraint must be added to child tables too"
+        }
+        _ => return Ok(()),
+    };
+    Err(wrong_definition(message.to_owned()))
+}
+
+/// Gives the checks and foreign keys of a partition the names that were chosen for its parent's.
+fn name_alike(parent: &[AlterAction], own: &mut [AlterAction]) {
+    fn name(action: &AlterAction) -> Option<(bool, &String)> {
+        match action {
+            AlterAction::AddCheck(check) => Some((true, &check.name)),
+            AlterAction::AddForeignKey(key) => Some((false, &key.name)),
+            _ => None,
+        }
+    }
+    let mut names: Vec<(bool, &String)> = parent.iter().filter_map(name).collect();
+    for action in own {
+        let is_check = match action {
+            AlterAction::AddCheck(_) => true,
+            AlterAction::AddForeignKey(_) => false,
+            _ => continue,
+        };
+        let Some(at) = names.iter().position(|(kind, _)| *kind == is_check) else { continue };
+        let (_, chosen) = names.remove(at);
+        match action {
+            AlterAction::AddCheck(check) => check.name.clone_from(chosen),
+            AlterAction::AddForeignKey(key) => key.name.clone_from(chosen),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! `ATTACH PARTITION` and `DETACH PARTITION`.
+
+use meridian_catalog::{ColumnId, IndexId, Reader, Relation, TableDesc, TableRef, TriggerDesc, ValueBound};
+use meridian_datum::{Result, SqlError, SqlState};
+
+use super::{invalid, not_partitioned};
+use crate::bind::ddl::DdlBinder;
+use crate::bind::ddl::trigger::taken;
+use crate::bind::definition::definition_of;
+use crate::bind::{At, undefined_table};
+use crate::ddl::{AlterAction, Ddl, NewForeignKey};
+use crate::expr::Expr;
+use crate::parse::{BoundSyntax, PartitionAction, TableName};
+use crate::partition::PARTITION_CHECK;
+
+fn differs(message: String) -> SqlError {
+    SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+}
+
+impl DdlBinder<'_> {
+    pub(in crate::bind::ddl) fn partition_command(
+        &mut self,
+        name: &TableName,
+        if_exists: bool,
+        action: &PartitionAction,
+    ) -> Result<Ddl> {
+        let Some(parent) = self.altered(&name.parts, name.position, if_exists)? else {
+            return Ok(Ddl::Nothing);
+        };
+        if parent.partitioning.is_none() {
+            return Err(not_partitioned(&parent));
+        }
+        let other = match action {
+            PartitionAction::Attach { partition, .. } | PartitionAction::Detach { partition, .. } => {
+                partition
+            }
+        };
+        let table = self.resolver.stored_table(&other.parts, other.position)?;
+        match action {
+            PartitionAction::Attach { bound, .. } => self.attach(&parent, &table, bound),
+            PartitionAction::Detach { finalize, .. } => {
+                if table.partition.as_ref().is_none_or(|p| p.parent != parent.id) {
+                    let message = format!(
+                        "relation \"{}\" is not a partition of relation \"{}\"",
+                        table.name, parent.name
+                    );
+                    return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
+                }
+                if *finalize {
+                    let message = format!("cannot complete detaching partition \"{}\"", table.name);
+                    return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                        .with_detail("There's no pending concurrent detach."));
+                }
+                let mut changes = self.none_refers_to(&table)?;
+                changes.push(Ddl::AlterTable { table, actions: vec![AlterAction::Detach { parent }] });
+                Ok(Ddl::Several(changes))
+            }
+        }
+    }
+
+    fn attach(&mut self, parent: &TableRef, table: &TableRef, written: &BoundSyntax) -> Result<Ddl> {
+        if table.partition.is_some() {
+            let message = format!("\"{}\" is already a partition", table.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        if table.id.is_temporary() {
+            let message = format!(
+                "cannot attach a temporary relation as partition of permanent relation \"{}\"",
+                parent.name
+            );
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        if table.materialized.is_some() || table.interleave.is_some() {
+            return Err(SqlError::unsupported(format!(
+                "an interleaved table or a {} as a partition",
+                table.kind()
+            )));
+        }
+        if table.hides_key() && !table.has_row_id() {
+            return Err(SqlError::unsupported("a partition that is REGIONAL BY ROW"));
+        }
+        let has_transitions =
+            |t: &&TriggerDesc| t.is_of_rows && (t.old_table.is_some() || t.new_table.is_some());
+        if let Some(trigger) = table.notes.triggers.iter().find(has_transitions) {
+            let message = format!(
+                "trigger \"{}\" prevents table \"{}\" from becoming a partition",
+                trigger.name, table.name
+            );
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_detail("ROW triggers with transition tables are not supported on partitions."));
+        }
+        for inherited in self.ctx.snapshot.triggers(parent).iter().filter(|t| t.is_of_rows) {
+            let own = table.notes.triggers.iter().any(|t| t.name == inherited.name);
+            if own {
+                return Err(taken(&inherited.name, table));
+            }
+            self.check_free_in_partitions(&inherited.name, true, table)?;
+        }
+        let above = self.ctx.snapshot.partition_ancestors(parent);
+        if table.id == parent.id || above.iter().any(|t| t.id == table.id) {
+            let message = "circular inheritance not allowed";
+            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
+                .with_detail(format!("\"{}\" is already a child of \"{}\".", parent.name, table.name)));
+        }
+        let is_known = |name: &str| parent.columns.iter().any(|c| !c.hidden && c.name == name);
+        if let Some(extra) = table.columns.iter().find(|c| !c.hidden && !is_known(&c.name)) {
+            let message = format!(
+                "table \"{}\" contains column \"{}\" not found in parent \"{}\"",
+                table.name, extra.name, parent.name
+            );
+            return Err(differs(message)
+                .with_detail("The new partition may contain only the columns present in parent."));
+        }
+        let bound = self.bound(parent, &table.name, written)?;
+        check_columns(parent, table)?;
+        let mut changes = Vec::new();
+        let mut actions = self.needed_of(parent, table, &mut changes)?;
+        let text = self.attached_condition(parent, &bound)?;
+        let kept = parent.partitioning.as_ref().map(|p| p.kept(parent, &bound));
+        let kept = kept.ok_or_else(|| not_partitioned(parent))?;
+        let ast = text.as_deref().map(crate::parse::parse_expression).transpose()?;
+        let text = text.unwrap_or_default();
+        for below in self.ctx.snapshot.partition_tree(table.id) {
+            let mut own = self.needed_of(parent, below, &mut changes)?;
+            if let (Some(ast), None) = (&ast, &below.partitioning) {
+                let condition = self.with_binder(|b| b.table_condition(below, ast))?;
+                own.push(looked_at(condition, &text));
+            }
+            if !own.is_empty() {
+                changes.push(Ddl::AlterTable { table: below.clone(), actions: own });
+            }
+        }
+        if let (Some(ast), None) = (&ast, &table.partitioning) {
+            let condition = self.with_binder(|b| b.table_condition(table, ast))?;
+            actions.push(looked_at(condition, &text));
+        }
+        actions.push(AlterAction::Attach { parent: parent.clone(), bound: kept });
+        changes.extend(self.rest_of_default(parent, &bound)?);
+        changes.push(Ddl::AlterTable { table: table.clone(), actions });
+        Ok(Ddl::Several(changes))
+    }
+
+    /// What rows must be like to lie below a table by a bound of it, and those of the tables above.
+    fn attached_condition(&self, parent: &TableRef, bound: &ValueBound) -> Result<Option<String>> {
+        let snapshot = self.ctx.snapshot;
+        let mut parts: Vec<String> =
+            snapshot.partition_condition(parent, Reader::Planner)?.into_iter().collect();
+        parts.extend(snapshot.bound_condition(parent, bound, Reader::Planner)?);
+        Ok((!parts.is_empty()).then(|| parts.join(" AND ")))
+    }
+
+    /// The constraints and indexes of a partitioned table that a partition to be does not have. Plain indexes are changes of their
+    /// own.
+    fn needed_of(
+        &mut self,
+        parent: &TableRef,
+        table: &TableRef,
+        changes: &mut Vec<Ddl>,
+    ) -> Result<Vec<AlterAction>> {
+        let snapshot = self.ctx.snapshot;
+        for check in &parent.checks {
+            match table.checks.iter().find(|own| own.name == check.name) {
+                None => return Err(differs(format!("child table is missing constraint \"{}\"", check.name))),
+                Some(own) if own.expr != check.expr => {
+                    let message = format!(
+                        "child table \"{}\" has different definition for check constraint \"{}\"",
+                        table.name, check.name
+                    );
+                    return Err(differs(message));
+                }
+                Some(_) => {}
+            }
+        }
+        let mut d = definition_of(snapshot, table);
+        let place = |c: &meridian_catalog::ColumnDesc| -> Option<(ColumnId, usize)> {
+            Some((c.id, table.column_by_name(&c.name)?.0))
+        };
+        let places: Vec<_> = parent.columns.iter().filter(|c| !c.hidden).filter_map(place).collect();
+        let mut actions = Vec::new();
+        for index in parent.all_indexes().filter(|i| parent.is_named(i)) {
+            if snapshot.index_of_partition(parent, index.id, table).is_some() {
+                continue;
+            }
+            if index.id == IndexId::PRIMARY && table.primary.constraint_oid.is_some() {
+                let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
+                return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+            }
+            self.like_index((parent, index), &places, &mut d)?;
+        }
+        for index in d.indexes.drain(..) {
+            if index.is_constraint {
+                actions.push(AlterAction::AddUnique { index });
+                continue;
+            }
+            let (more, if_not_exists) = (Vec::new(), false);
+            changes.push(Ddl::CreateIndex { table: table.clone(), index, more, if_not_exists });
+        }
+        let has = |new: &NewForeignKey| {
+            let parent = new.parent.as_ref().map(|p| p.id);
+            table.foreign_keys.iter().any(|own| {
+                let columns = own.columns.iter().map(|id| table.ordinal(*id));
+                Some(own.parent) == parent && columns.eq(new.columns.iter().copied())
+            })
+        };
+        let keys = self.inherited_keys(parent, &d.columns);
+        actions.extend(keys.into_iter().filter(|k| !has(k)).map(AlterAction::AddForeignKey));
+        actions.extend(d.primary.take().map(|index| AlterAction::AddPrimaryKey { index }));
+        Ok(actions)
+    }
+
+    /// `ALTER INDEX ... ATTACH PARTITION`. An index belongs to its parent's that is made alike, so that there is nothing to
+    /// change.
+    pub(in crate::bind::ddl) fn attach_index(
+        &mut self,
+        index: &TableName,
+        partition: &TableName,
+    ) -> Result<Ddl> {
+        let (parent, id) = self.index_named(index)?;
+        let (table, own) = self.index_named(partition)?;
+        let name = |table: &TableDesc, id| table.index(id).map_or_else(String::new, |i| i.name.clone());
+        if !self.resolver.authority().is(&parent.owner) {
+            return Err(meridian_catalog::must_be_owner("index", &name(&parent, id)));
+        }
+        let refused = |detail: String| {
+            let message = format!(
+                "cannot attach index \"{}\" as a partition of index \"{}\"",
+                name(&table, own),
+                name(&parent, id)
+            );
+            invalid(message).with_detail(detail)
+        };
+        if table.partition.as_ref().is_none_or(|p| p.parent != parent.id) {
+            let detail = format!(
+                "Index \"{}\" is not an index on any partition of table \"{}\".",
+                name(&table, own),
+                parent.name
+            );
+            return Err(refused(detail));
+        }
+        let found = self.ctx.snapshot.index_of_partition(&parent, id, &table).map(|i| i.id);
+        match found {
+            Some(found) if found == own => Ok(Ddl::Nothing),
+            Some(_) => {
+                let detail = format!("Another index is already attached for partition \"{}\".", table.name);
+                Err(refused(detail))
+            }
+            None => Err(refused("The index definitions do not match.".to_owned())),
+        }
+    }
+
+    fn index_named(&self, name: &TableName) -> Result<(TableRef, IndexId)> {
+        match self.resolver.find_relation(&name.parts)? {
+            Some(Relation::Index(table, id)) => Ok((table, id)),
+            Some(_) => {
+                let message = format!("\"{}\" is not an index", name.parts.last().map_or("", String::as_str));
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+            }
+            None => Err(undefined_table(&name.parts).at(name.position)),
+        }
+    }
+}
+
+/// All rows must lie within the bound.
+fn looked_at(condition: Expr, text: &str) -> AlterAction {
+    AlterAction::LookAtRows { name: PARTITION_CHECK.to_owned(), condition, text: text.to_owned() }
+}
+
+/// Refuses a table that has not all columns of its parent to be.
+fn check_columns(parent: &TableDesc, table: &TableDesc) -> Result<()> {
+    for column in parent.columns.iter().filter(|c| !c.hidden) {
+        let Some((_, own)) = table.column_by_name(&column.name).filter(|(_, own)| !own.hidden) else {
+            return Err(differs(format!("child table is missing column \"{}\"", column.name)));
+        };
+        if own.ty != column.ty {
+            let message =
+                format!("child table \"{}\" has different type for column \"{}\"", table.name, column.name);
+            return Err(differs(message));
+        }
+        if own.nullable && !column.nullable {
+            return Err(differs(format!(
+                "column \"{}\" in child table must be marked NOT NULL",
+                column.name
+            )));
+        }
+        if own.generated != column.generated {
+            let must = if column.generated { "must" } else { "must not" };
+            return Err(differs(format!(
+                "column \"{}\" in child table {must} be a generated column",
+                column.name
+            )));
+        }
+    }
+    Ok(())
+}

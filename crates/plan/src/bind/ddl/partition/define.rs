@@ -1,0 +1,533 @@
+//! `PARTITION BY` and `PARTITION OF`.
+
+use meridian_catalog::{Bound, Edge, PartitionMap, Reader, Strategy, TableRef, ValueBound, is_empty_range};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, cast, has_partition_hash, to_text};
+use sqlparser::ast::{self, ColumnOption};
+
+use super::invalid;
+use crate::bind::ddl::DdlBinder;
+use crate::bind::ddl::definition::key_type;
+use crate::bind::definition::Definition;
+use crate::bind::expr::{Clause, Cx, position, strip_nested};
+use crate::bind::scope::Scope;
+use crate::bind::stored::bind_text;
+use crate::bind::{At, name_of, pos};
+use crate::ddl::{AlterAction, Ddl, NewColumn, NewForeignKey, NewPartitionKey, NewPartitioning};
+use crate::expr::Expr;
+use crate::parse::{BoundSyntax, KeySyntax, TableName};
+use crate::partition::DEFAULT_PARTITION_CHECK;
+
+fn wrong_definition(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message.into())
+}
+
+/// Refuses a unique key of a partitioned table that has not all of its partition key: rows of different partitions could not be
+/// told to be alike.
+pub(super) fn check_unique(table: &str, kind: &str, columns: &[&str], key: &[Option<String>]) -> Result<()> {
+    let missing = key.iter().find(|part| part.as_ref().is_none_or(|name| !columns.contains(&name.as_str())));
+    let Some(missing) = missing else { return Ok(()) };
+    let error = |message: String, detail: String| {
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
+    };
+    match missing {
+        Some(column) => error(
+            "unique constraint on partitioned table must include all partitioning columns".to_owned(),
+            format!(
+                "{kind} constraint on table \"{table}\" lacks column \"{column}\" which is part of the partition key."
+            ),
+        ),
+        None => error(
+            format!("unsupported {kind} constraint with partition key definition"),
+            format!("{kind} constraints cannot be used when partition keys include expressions."),
+        ),
+    }
+}
+
+/// Refuses checks that partitions are not to have.
+pub(super) fn refuse_own_checks<'c>(
+    table: &str,
+    mut checks: impl Iterator<Item = &'c ast::CheckConstraint>,
+) -> Result<()> {
+    if !checks.any(|check| check.no_inherit) {
+        return Ok(());
+    }
+    let message = format!("cannot add NO INHERIT constraint to partitioned table \"{table}\"");
+    Err(wrong_definition(message))
+}
+
+/// Partitions would have to look at each other's rows.
+pub(super) fn no_exclusion() -> SqlError {
+    let message = "exclusion constraints are not supported on partitioned tables";
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+}
+
+/// The checks of a new table.
+pub(super) fn checks(c: &ast::CreateTable) -> impl Iterator<Item = &ast::CheckConstraint> {
+    let of_table = c.constraints.iter().filter_map(|constraint| match constraint {
+        ast::TableConstraint::Check(check) => Some(check),
+        _ => None,
+    });
+    let options = c.columns.iter().flat_map(|column| &column.options);
+    let of_columns = options.filter_map(|option| match &option.option {
+        ColumnOption::Check(check) => Some(check),
+        _ => None,
+    });
+    of_table.chain(of_columns)
+}
+
+impl DdlBinder<'_> {
+    /// `PARTITION BY`, of a table whose columns and constraints are known.
+    pub(in crate::bind::ddl) fn partitioning(
+        &mut self,
+        k: &KeySyntax,
+        d: &Definition,
+    ) -> Result<NewPartitioning> {
+        let strategy = match k.strategy.as_str() {
+            "range" => Strategy::Range,
+            "list" => Strategy::List,
+            "hash" => Strategy::Hash,
+            other => {
+                let message = format!("unrecognized partitioning strategy \"{other}\"");
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
+        };
+        if strategy == Strategy::List && k.keys.len() > 1 {
+            return Err(invalid(
+                "cannot use \"list\" partition strategy with more than one column".to_owned(),
+            ));
+        }
+        if d.is_temporary {
+            return Err(SqlError::unsupported("a temporary partitioned table"));
+        }
+        if d.indexes
+            .iter()
+            .any(|index| matches!(index.excluded, Some(meridian_catalog::Excluded::Duplicate(_))))
+        {
+            return Err(SqlError::unsupported("a deferrable unique constraint of a partitioned table"));
+        }
+        if d.indexes.iter().any(|index| index.excluded.is_some()) {
+            return Err(no_exclusion());
+        }
+        let mut keys = Vec::with_capacity(k.keys.len());
+        for e in &k.keys {
+            let (part, ty) = self.key_part(e, d)?;
+            if strategy == Strategy::Hash && !has_partition_hash(&ty) {
+                return Err(
+                    SqlError::unsupported(format!("type {ty} in the key of hash partitions")).at(position(e))
+                );
+            }
+            keys.push(part);
+        }
+        let partitioning = NewPartitioning { strategy, keys };
+        let names = partitioning.names(&d.columns);
+        let unique = d.primary.iter().map(|i| (i, "PRIMARY KEY"));
+        let unique = unique.chain(d.indexes.iter().filter(|i| i.unique).map(|i| (i, "UNIQUE")));
+        for (index, kind) in unique {
+            let columns = index.columns.iter().filter_map(|(o, _)| Some(d.columns.get(*o)?.name.as_str()));
+            check_unique(&d.table, kind, &columns.collect::<Vec<_>>(), &names)?;
+        }
+        Ok(partitioning)
+    }
+
+    fn key_part(&mut self, e: &ast::Expr, d: &Definition) -> Result<(NewPartitionKey, DataType)> {
+        let plain = match e {
+            ast::Expr::Collate { expr, .. } => expr,
+            other => other,
+        };
+        let (part, ty) = if let ast::Expr::Identifier(i) = strip_nested(plain) {
+            let name = name_of(i);
+            let found = d.columns.iter().position(|c| c.name == name && !c.hidden);
+            let Some(column) = found else {
+                let message = format!("column \"{name}\" named in partition key does not exist");
+                return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos(i.span)));
+            };
+            if d.columns[column].generated {
+                let message = "cannot use generated column in partition key";
+                return Err(invalid(message.to_owned())
+                    .with_detail(format!("Column \"{name}\" is a generated column."))
+                    .at(pos(i.span)));
+            }
+            (NewPartitionKey::Column(column), d.columns[column].ty.clone())
+        } else {
+            let expression = self.index_expression(plain, d).map_err(|error| {
+                let message = error.message.replace("index expression", "partition key expression");
+                SqlError::new(error.state, message).at(position(e))
+            })?;
+            let value = bind_text(self.ctx.snapshot, d, &expression.text, Clause::IndexExpression)?;
+            if value.cols().is_empty() {
+                let message = "cannot use constant expression as partition key";
+                return Err(invalid(message.to_owned()).at(position(e)));
+            }
+            let ty = expression.ty.clone();
+            (NewPartitionKey::Expression(expression), ty)
+        };
+        key_type(&ty)?;
+        if !meridian_datum::is_key_type(&ty) {
+            return Err(SqlError::unsupported(format!("type {ty} in a partition key")));
+        }
+        if ty.user_type().is_some() {
+            return Err(SqlError::unsupported("a partition key of a user's type").at(position(e)));
+        }
+        Ok((part, ty))
+    }
+
+    /// The table that `PARTITION OF` names.
+    pub(in crate::bind::ddl) fn partition_parent(
+        &mut self,
+        name: &TableName,
+        d: &Definition,
+    ) -> Result<TableRef> {
+        let parent = self.resolver.stored_table(&name.parts, name.position)?;
+        if parent.partitioning.is_none() {
+            return Err(invalid(format!("\"{}\" is not partitioned", parent.name)));
+        }
+        if d.is_temporary {
+            let message = format!(
+                "cannot create a temporary relation as partition of permanent relation \"{}\"",
+                parent.name
+            );
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        Ok(parent)
+    }
+
+    /// The columns and constraints of a partition to be: its parent's, with what is said besides.
+    pub(in crate::bind::ddl) fn define_partition(
+        &mut self,
+        c: &ast::CreateTable,
+        parent: &TableRef,
+        d: &mut Definition,
+    ) -> Result<()> {
+        let mut places = Vec::new();
+        for column in parent.columns.iter().filter(|c| !c.hidden) {
+            places.push((column.id, d.columns.len()));
+            d.columns.push(NewColumn {
+                nullable: column.nullable,
+                // Values of an identity are drawn through the parent alone.
+                default: column.default.clone().filter(|_| column.identity.is_none()),
+                generated: column.generated,
+                collation: parent.collation(column.id),
+                ..NewColumn::plain(column.name.clone(), column.ty.clone())
+            });
+        }
+        let mut later = Vec::new();
+        for column in &c.columns {
+            let name = name_of(&column.name);
+            let Some(ordinal) = d.columns.iter().position(|c| c.name == name) else {
+                let message = format!("column \"{name}\" does not exist");
+                return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+            };
+            for option in &column.options {
+                match &option.option {
+                    ColumnOption::Check(_) | ColumnOption::ForeignKey(_) => {}
+                    ColumnOption::Default(_) => d.columns[ordinal].default = None,
+                    ColumnOption::Generated { .. } => {
+                        return Err(SqlError::unsupported("a generated column of a partition alone"));
+                    }
+                    _ => {}
+                }
+                later.push((ordinal, option));
+            }
+        }
+        let mut said_null = false;
+        for (ordinal, option) in later {
+            self.column_option(option, ordinal, &mut said_null, d)?;
+        }
+        for constraint in &c.constraints {
+            self.constraint(constraint, false, d)?;
+        }
+        for check in &parent.checks {
+            if d.checks.iter().any(|own| own.name == check.name) {
+                continue;
+            }
+            let ast = crate::parse::parse_expression(&check.expr)?;
+            self.check(Some(check.name.clone()), &ast, false, d)?;
+        }
+        for index in parent.all_indexes().filter(|i| parent.is_named(i)) {
+            self.like_index((parent, index), &places, d)?;
+        }
+        for key in self.inherited_keys(parent, &d.columns) {
+            d.constraints.push(key.name.clone());
+            d.foreign_keys.push(key);
+        }
+        Ok(())
+    }
+
+    /// The foreign keys of a partitioned table, as those of a partition with these columns.
+    pub(super) fn inherited_keys(&self, parent: &TableRef, columns: &[NewColumn]) -> Vec<NewForeignKey> {
+        let snapshot = self.ctx.snapshot;
+        let own = |id| {
+            let name = &parent.columns[parent.ordinal(id)].name;
+            columns.iter().position(|c| c.name == *name && !c.hidden)
+        };
+        let key = |k: &meridian_catalog::ForeignKeyDesc| {
+            let referenced = snapshot.table(k.parent)?;
+            Some(NewForeignKey {
+                name: k.name.clone(),
+                columns: k.columns.iter().filter_map(|id| own(*id)).collect(),
+                referenced: k.referenced.iter().map(|id| referenced.ordinal(*id)).collect(),
+                parent: Some(referenced.clone()),
+                matching: k.matching,
+                on_update: k.on_update,
+                on_delete: k.on_delete,
+                set_columns: k.set_columns.iter().filter_map(|id| own(*id)).collect(),
+                timing: k.timing,
+                not_valid: false,
+            })
+        };
+        parent.foreign_keys.iter().filter_map(key).collect()
+    }
+
+    /// The bound of a partition to be, once it is known to share no rows with others.
+    pub(in crate::bind::ddl) fn bound(
+        &mut self,
+        parent: &TableRef,
+        partition: &str,
+        written: &BoundSyntax,
+    ) -> Result<ValueBound> {
+        let partitioning = parent.partitioning.as_ref().ok_or_else(|| super::not_partitioned(parent))?;
+        let types = partitioning.types(parent);
+        let names = partitioning.texts(parent);
+        let (bound, at) = match written {
+            BoundSyntax::Default { position } if partitioning.strategy == Strategy::Hash => {
+                let _ = position;
+                return Err(wrong_definition("a hash-partitioned table may not have a default partition"));
+            }
+            BoundSyntax::Default { position } => (Bound::Default, *position),
+            BoundSyntax::In { values, position } if partitioning.strategy == Strategy::List => {
+                let mut list: Vec<Datum> = Vec::with_capacity(values.len());
+                for value in values {
+                    let value = self.bound_value(value, &types[0], &names[0])?;
+                    if !list.contains(&value) {
+                        list.push(value);
+                    }
+                }
+                (Bound::List(list), *position)
+            }
+            BoundSyntax::Range { from, to, position } if partitioning.strategy == Strategy::Range => {
+                for (word, end) in [("FROM", from), ("TO", to)] {
+                    if end.len() != types.len() {
+                        let message =
+                            format!("{word} must specify exactly one value per partitioning column");
+                        return Err(wrong_definition(message));
+                    }
+                }
+                let from = self.edges(from, &types, &names)?;
+                let to = self.edges(to, &types, &names)?;
+                if is_empty_range(&from, &to) {
+                    return Err(empty_range(partition, (&from, &to), &types).at(*position));
+                }
+                (Bound::Range(from, to), *position)
+            }
+            BoundSyntax::Hash { modulus, remainder, position } if partitioning.strategy == Strategy::Hash => {
+                (hash_bound(*modulus, *remainder)?, *position)
+            }
+            BoundSyntax::In { position, .. }
+            | BoundSyntax::Range { position, .. }
+            | BoundSyntax::Hash { position, .. } => {
+                let word = partitioning.strategy.word();
+                let message = format!("invalid bound specification for a {word} partition");
+                return Err(wrong_definition(message).at(*position));
+            }
+        };
+        let map = PartitionMap::of(self.ctx.snapshot, parent)?;
+        if let Bound::Hash { modulus, .. } = &bound {
+            check_modulus(*modulus, &map)?;
+        }
+        if let Some((other, value)) = map.overlap(&bound) {
+            let (message, at) = match written {
+                BoundSyntax::Default { .. } => (
+                    format!(
+                        "partition \"{partition}\" conflicts with existing default partition \"{}\"",
+                        other.name
+                    ),
+                    at,
+                ),
+                BoundSyntax::In { values, .. } => {
+                    let at = values.get(value).map_or(at, position);
+                    (format!("partition \"{partition}\" would overlap partition \"{}\"", other.name), at)
+                }
+                _ => (format!("partition \"{partition}\" would overlap partition \"{}\"", other.name), at),
+            };
+            return Err(invalid(message).at(at));
+        }
+        Ok(bound)
+    }
+
+    fn edges(
+        &mut self,
+        ends: &[ast::Expr],
+        types: &[DataType],
+        names: &[String],
+    ) -> Result<Vec<Edge<Datum>>> {
+        let mut edges: Vec<Edge<Datum>> = Vec::with_capacity(ends.len());
+        for ((end, ty), name) in ends.iter().zip(types).zip(names) {
+            let word = match end {
+                ast::Expr::Identifier(i) if i.quote_style.is_none() => i.value.to_ascii_lowercase(),
+                _ => String::new(),
+            };
+            let edge = match word.as_str() {
+                "minvalue" => Edge::Min,
+                "maxvalue" => Edge::Max,
+                _ => match self.bound_value(end, ty, name)? {
+                    Datum::Null => {
+                        return Err(invalid("cannot specify NULL in range bound".to_owned()));
+                    }
+                    value => Edge::Value(value),
+                },
+            };
+            let before = edges.last().filter(|before| !matches!(before, Edge::Value(_)) && **before != edge);
+            if let Some(before) = before {
+                let word = if *before == Edge::Min { "MINVALUE" } else { "MAXVALUE" };
+                let message = format!("every bound following {word} must also be {word}");
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(position(end)));
+            }
+            edges.push(edge);
+        }
+        Ok(edges)
+    }
+
+    fn bound_value(&mut self, e: &ast::Expr, ty: &DataType, name: &str) -> Result<Datum> {
+        let scope = Scope::default();
+        let value =
+            self.with_binder(|b| b.expr(e, &mut Cx::new(&scope, Clause::Default))).map_err(|error| {
+                if error.state != SqlState::UNDEFINED_COLUMN && error.state != SqlState::FEATURE_NOT_SUPPORTED
+                {
+                    return error;
+                }
+                let message = "cannot use column reference in partition bound expression";
+                SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position(e))
+            })?;
+        let assigned = self.with_binder(|b| b.assign(value, name, ty, position(e))).map_err(|error| {
+            if error.state != SqlState::DATATYPE_MISMATCH {
+                return error;
+            }
+            let ty = ty.without_modifier();
+            let message = format!("specified value cannot be cast to type {ty} for column \"{name}\"");
+            SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(position(e))
+        })?;
+        self.known(&assigned).at(position(e))?.ok_or_else(|| {
+            SqlError::unsupported("an expression in a partition bound that is no constant").at(position(e))
+        })
+    }
+
+    /// The value of an expression without columns, as it is now.
+    fn known(&self, e: &Expr) -> Result<Option<Datum>> {
+        Ok(match e {
+            Expr::Const(value, _) => Some(value.clone()),
+            Expr::Call { function, args } => {
+                let values =
+                    args.iter().map(|arg| self.known(arg)).collect::<Result<Option<Vec<Datum>>>>()?;
+                values.map(|values| function.call(self.ctx.eval, &values)).transpose()?
+            }
+            Expr::Cast { input, from, to, context } => match self.known(input)? {
+                Some(value) => Some(cast(self.ctx.eval, value, from, to, *context)?),
+                None => None,
+            },
+            _ => None,
+        })
+    }
+
+    /// What the default partition's rows must be like when another one takes some of them.
+    pub(in crate::bind::ddl) fn rest_of_default(
+        &mut self,
+        parent: &TableRef,
+        bound: &ValueBound,
+    ) -> Result<Vec<Ddl>> {
+        let snapshot = self.ctx.snapshot;
+        let map = PartitionMap::of(snapshot, parent)?;
+        let Some(default) = map.default() else { return Ok(Vec::new()) };
+        let taken = snapshot.bound_condition(parent, bound, Reader::Planner)?;
+        let text = format!("NOT ({})", taken.join(" AND "));
+        let ast = crate::parse::parse_expression(&text)?;
+        let (default, _) = &map.partitions()[default];
+        let below = snapshot.partition_tree(default.id);
+        let leaves = std::iter::once(default).chain(below).filter(|t| t.partitioning.is_none());
+        let mut checks = Vec::new();
+        for leaf in leaves {
+            let condition = self.with_binder(|b| b.table_condition(leaf, &ast))?;
+            let name = DEFAULT_PARTITION_CHECK.to_owned();
+            let actions = vec![AlterAction::LookAtRows { name, condition, text: text.clone() }];
+            checks.push(Ddl::AlterTable { table: leaf.clone(), actions });
+        }
+        Ok(checks)
+    }
+
+    /// Refuses changes of identities where partitions would have to draw values, too.
+    pub(super) fn refuse_counted(&self, column: &NewColumn) -> Result<()> {
+        if column.identity.is_some() || column.sequence.is_some() {
+            let what = "adding a column with a sequence to a table that has partitions";
+            return Err(SqlError::unsupported(what)
+                .with_hint("Add the column without it, and set its default afterwards."));
+        }
+        Ok(())
+    }
+}
+
+fn empty_range(
+    partition: &str,
+    (from, to): (&[Edge<Datum>], &[Edge<Datum>]),
+    types: &[DataType],
+) -> SqlError {
+    let eval = meridian_datum::EvalContext::default();
+    let text = |edges: &[Edge<Datum>]| {
+        let edge = |(edge, ty): (&Edge<Datum>, &DataType)| match edge {
+            Edge::Min => "MINVALUE".to_owned(),
+            Edge::Max => "MAXVALUE".to_owned(),
+            Edge::Value(value) if ty.is_integer() => to_text(&eval, value, ty),
+            Edge::Value(value) => format!("'{}'", to_text(&eval, value, ty)),
+        };
+        edges.iter().zip(types).map(edge).collect::<Vec<_>>().join(", ")
+    };
+    invalid(format!("empty range bound specified for partition \"{partition}\"")).with_detail(format!(
+        "Specified lower bound ({}) is greater than or equal to upper bound ({}).",
+        text(from),
+        text(to)
+    ))
+}
+
+fn hash_bound(modulus: i64, remainder: i64) -> Result<ValueBound> {
+    let Some(divisor) = u32::try_from(modulus).ok().filter(|m| *m > 0 && *m <= i32::MAX as u32) else {
+        let message = "modulus for hash partition must be an integer value greater than zero";
+        return Err(wrong_definition(message));
+    };
+    match u32::try_from(remainder) {
+        Ok(rest) if rest < divisor => Ok(Bound::Hash { modulus: divisor, remainder: rest }),
+        Ok(_) => Err(wrong_definition("remainder for hash partition must be less than modulus")),
+        Err(_) => {
+            let message =
+                "remainder for hash partition must be an integer value greater than or equal to zero";
+            Err(wrong_definition(message))
+        }
+    }
+}
+
+/// Each modulus must be a factor of the next larger one, or two partitions could have rows of one remainder.
+fn check_modulus(new: u32, map: &PartitionMap) -> Result<()> {
+    let mut others: Vec<(u32, &str)> = map
+        .partitions()
+        .iter()
+        .filter_map(|(table, bound)| match bound {
+            Bound::Hash { modulus, .. } => Some((*modulus, table.name.as_str())),
+            _ => None,
+        })
+        .collect();
+    others.sort_by_key(|(modulus, _)| *modulus);
+    let below = others.iter().rev().find(|(modulus, _)| *modulus <= new);
+    let above = others.iter().find(|(modulus, _)| *modulus >= new);
+    let detail = match (below, above) {
+        (Some((modulus, name)), _) if !new.is_multiple_of(*modulus) => {
+            format!(
+                "The new modulus {new} is not divisible by {modulus}, the modulus of existing partition \"{name}\"."
+            )
+        }
+        (_, Some((modulus, name))) if modulus % new != 0 => {
+            format!(
+                "The new modulus {new} is not a factor of {modulus}, the modulus of existing partition \"{name}\"."
+            )
+        }
+        _ => return Ok(()),
+    };
+    let message = "every hash partition modulus must be a factor of the next larger modulus";
+    Err(invalid(message.to_owned()).with_detail(detail))
+}

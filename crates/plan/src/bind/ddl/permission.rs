@@ -1,0 +1,167 @@
+//! Checks the privileges for a schema change. Its plan is never cached, so they are checked while binding.
+
+use meridian_catalog::{
+    ColumnId, IndexId, ObjectId, Part, Privileges, SchemaId, Securable, TableRef, must_be_owner,
+    permission_denied,
+};
+use meridian_datum::{Result, SqlError, SqlState};
+
+use super::DdlBinder;
+use crate::ddl::{AlterAction, Ddl, NewForeignKey};
+
+impl DdlBinder<'_> {
+    /// Refuses an object that the role lacks a privilege on.
+    pub(super) fn may_use(&self, id: ObjectId, wanted: Privileges) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        if self.resolver.authority().may(snapshot, id, Part::Whole).has(wanted) {
+            return Ok(());
+        }
+        let (kind, name, _) = snapshot.owned(id).unwrap_or_default();
+        Err(permission_denied(kind, name))
+    }
+
+    /// Refuses a definition with a type that the role may not use: one that the statement names, or one of a new table.
+    fn may_use_types(&self, ddl: &Ddl) -> Result<()> {
+        let mut types = self.resolver.types_used.borrow().clone();
+        match ddl {
+            Ddl::CreateTable(table) | Ddl::CreateTableAs { table, .. } => {
+                types.extend(table.columns.iter().filter_map(|c| Some(ObjectId(c.ty.user_type()?.oid))));
+            }
+            Ddl::CreateObject(_) | Ddl::ReplaceObject(_) | Ddl::AlterTable { .. } => {}
+            _ => return Ok(()),
+        }
+        types.retain(|id| matches!(self.ctx.snapshot.object(*id), Some(meridian_catalog::Object::Type(_))));
+        types.into_iter().try_for_each(|id| self.may_use(id, Privileges::USAGE))
+    }
+
+    pub(super) fn owner_of(&self, id: ObjectId) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let who = self.resolver.authority();
+        match snapshot.owned(id) {
+            Some((kind, name, owner)) if !who.is(owner) => Err(must_be_owner(kind, name)),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn may_create(&self, id: ObjectId) -> Result<()> {
+        match self.ctx.snapshot.database(self.ctx.database).filter(|_| id == SchemaId::TEMPORARY.into()) {
+            Some(database) => self.may_use(database.id.into(), Privileges::TEMPORARY).map_err(|_| {
+                let message =
+                    format!("permission denied to create temporary tables in database \"{}\"", database.name);
+                SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+            }),
+            None => self.may_use(id, Privileges::CREATE),
+        }
+    }
+
+    /// Refuses a foreign key to a table that the role may not refer to.
+    fn may_refer(&self, key: &NewForeignKey) -> Result<()> {
+        let Some(parent) = &key.parent else { return Ok(()) };
+        let columns: Vec<ColumnId> = key.referenced.iter().map(|o| parent.columns[*o].id).collect();
+        let (who, snapshot, id) = (self.resolver.authority(), self.ctx.snapshot, parent.id.into());
+        let may = who.may(snapshot, id, Part::Whole).has(Privileges::REFERENCES);
+        if may || who.may_with_columns(snapshot, id, &columns, Privileges::REFERENCES) {
+            return Ok(());
+        }
+        Err(permission_denied("table", &parent.name))
+    }
+
+    /// Refuses a DROP of what is somebody else's. Who owns a schema may drop what is in it.
+    pub(super) fn may_drop(&self, roots: &[ObjectId]) -> Result<()> {
+        let who = self.resolver.authority();
+        let snapshot = self.ctx.snapshot;
+        for &id in roots {
+            let in_own = self.schema_of(id).is_some_and(|schema| who.owns(snapshot, schema.into()));
+            if !in_own {
+                self.owner_of(id)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a schema change that the role may not make. DROP has looked at its objects, GRANT and the statements about
+    /// roles and owners at theirs.
+    pub(super) fn permit(&self, ddl: &Ddl) -> Result<()> {
+        let who = self.resolver.authority();
+        if who.is_superuser() {
+            return Ok(());
+        }
+        self.may_use_types(ddl)?;
+        let denied = |message: &'static str| Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        let owns_index = |table: &TableRef, id: IndexId| {
+            let name = table.index(id).map_or("", |i| i.name.as_str());
+            if who.is(&table.owner) { Ok(()) } else { Err(must_be_owner("index", name)) }
+        };
+        match ddl {
+            Ddl::CreateDatabase { .. } if !who.attributes.create_db => {
+                denied("permission denied to create database")
+            }
+            Ddl::DropDatabase { database, .. } => self.owner_of((*database).into()),
+            Ddl::CreateSchema { database, .. } => self.may_create((*database).into()),
+            Ddl::RenameSchema { schema, .. } => {
+                self.owner_of(schema.id.into())?;
+                self.may_create(schema.database.into())
+            }
+            Ddl::Comment { object, .. } => self.owner_of(*object),
+            Ddl::Extensions { database, .. } => self.may_create((*database).into()),
+            Ddl::Regions { database, .. } => self.owner_of((*database).into()),
+            Ddl::Locality { table: object, .. } | Ddl::Placement { object, .. } => self.owner_of(*object),
+            Ddl::AlterDomain(altered) => self.owner_of(altered.before.id()),
+            Ddl::AlterSequence { sequence, .. } => self.owner_of(sequence.head.id),
+            Ddl::CreateObject(meridian_catalog::Object::Cast(cast)) => self.may_define_cast(cast),
+            Ddl::CreateObject(object) => {
+                let mut schemas =
+                    [object.head().schema].into_iter().chain(super::range_type::multirange_schema(object));
+                schemas.try_for_each(|schema| self.may_create(schema.into()))
+            }
+            Ddl::ReplaceObject(object) => {
+                self.owner_of(object.id())?;
+                let schema = object.head().schema;
+                if self.schema_of(object.id()) == Some(schema) {
+                    Ok(())
+                } else {
+                    self.may_create(schema.into())
+                }
+            }
+            Ddl::CreateTable(table) | Ddl::CreateTableAs { table, .. } => {
+                self.may_create(table.schema.into())?;
+                table.foreign_keys.iter().try_for_each(|key| self.may_refer(key))?;
+                table.partition.as_ref().map_or(Ok(()), |(parent, _)| self.owner_of((*parent).into()))?;
+                table.interleave.as_ref().map_or(Ok(()), |i| self.owner_of(i.parent.into()))
+            }
+            Ddl::Truncate { tables, .. } => tables.iter().try_for_each(|t| {
+                let may = who.may(self.ctx.snapshot, t.id.into(), Part::Whole);
+                // The privilege on a partitioned table covers its partitions.
+                let is_covered =
+                    t.partition.as_ref().is_some_and(|p| tables.iter().any(|other| other.id == p.parent));
+                let is_allowed = is_covered || may.has(Privileges::TRUNCATE);
+                if is_allowed { Ok(()) } else { Err(permission_denied(Securable::Table.word(), &t.name)) }
+            }),
+            Ddl::CreateIndex { table, .. } | Ddl::Refresh { table, .. } => self.owner_of(table.id.into()),
+            Ddl::DropIndex { indexes } => indexes.iter().try_for_each(|(t, id)| owns_index(t, *id)),
+            Ddl::RenameIndex { table, index, .. } => owns_index(table, *index),
+            Ddl::AlterTable { table, actions } => {
+                self.owner_of(table.id.into())?;
+                actions.iter().try_for_each(|action| match action {
+                    AlterAction::SetSchema { schema } => self.may_create((*schema).into()),
+                    AlterAction::AddForeignKey(key) => self.may_refer(key),
+                    AlterAction::Attach { parent, .. } | AlterAction::Detach { parent } => {
+                        self.owner_of(parent.id.into())
+                    }
+                    _ => Ok(()),
+                })
+            }
+            Ddl::Several(changes) => changes.iter().try_for_each(|change| self.permit(change)),
+            Ddl::Nothing
+            | Ddl::CreateDatabase { .. }
+            | Ddl::Drop(_)
+            | Ddl::DropOwned { .. }
+            | Ddl::ChangeOwner { .. }
+            | Ddl::Grant(_)
+            | Ddl::Secure { .. }
+            | Ddl::Triggers { .. }
+            | Ddl::Hint { .. }
+            | Ddl::Roles(_) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! Checks the body of a SQL routine when the routine is created, and qualifies the names in it.
+
+use std::ops::ControlFlow::Continue;
+use std::sync::Arc;
+
+use meridian_catalog::{
+    Language, Object, ObjectId, Relation, Returns, RoutineDesc, SchemaId, TableId, extension_of,
+    extension_of_type, quote_ident,
+};
+use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, can_cast};
+use sqlparser::ast::{self, Statement};
+
+use super::DdlBinder;
+use crate::bind::inline::{own_path, variables_of};
+use crate::bind::polymorphic::is_polymorphic;
+use crate::bind::{function_names, name_of, position_of};
+use crate::parse::{Command, ParsedStatement, RoutineSyntax, Syntax, dotted, parse, slice};
+use crate::routine::Routine;
+use crate::walk::{Step, StepMut, walk, walk_mut};
+use crate::{OutputColumn, PlanContext, PlannedStatement};
+
+/// The name of a type that is no key word, or of its elements.
+fn type_name(ty: &ast::DataType) -> Option<&ast::ObjectName> {
+    match ty {
+        ast::DataType::Custom(name, _) => Some(name),
+        ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) => type_name(element),
+        _ => None,
+    }
+}
+
+impl DdlBinder<'_> {
+    /// The body of a routine that was written without quotes, with schemas before its relations, functions and types.
+    /// `used` are the objects that its statements use.
+    pub(super) fn qualified_body(&self, body: &str, used: &[ObjectId]) -> Result<String> {
+        let mut places: Vec<(u32, SchemaId)> = Vec::new();
+        for statement in parse(body)? {
+            let Syntax::Ast(tree) = &*statement.syntax else { continue };
+            let mut ctes = Vec::new();
+            let _ = walk_mut(&mut tree.clone(), &mut |step| {
+                if let StepMut::Query(query) = step {
+                    ctes.extend(
+                        query
+                            .with
+                            .iter()
+                            .flat_map(|with| &with.cte_tables)
+                            .map(|cte| name_of(&cte.alias.name)),
+                    );
+                }
+                Continue(())
+            });
+            let _ = walk(tree, &mut |step| {
+                places.extend(self.missing_schema(&step, used, &ctes));
+                Continue(())
+            });
+        }
+        places.sort_unstable();
+        places.dedup();
+        let mut out = body.to_owned();
+        for (position, schema) in places.into_iter().rev().filter(|(position, _)| *position > 0) {
+            if let Some(schema) =
+                self.ctx.snapshot.schema_by_id(schema).filter(|s| s.id != SchemaId::TEMPORARY)
+            {
+                out.insert_str(
+                    slice(body, 1, position.into()).len(),
+                    &format!("{}.", quote_ident(&schema.name)),
+                );
+            }
+        }
+        Ok(out)
+    }
+
+    /// The position of a name that the search path has resolved, and the schema in which it was found.
+    fn missing_schema(&self, step: &Step<'_>, used: &[ObjectId], ctes: &[String]) -> Option<(u32, SchemaId)> {
+        let name = match step {
+            Step::Relation(name) => *name,
+            Step::Expr(ast::Expr::Function(f)) => &f.name,
+            Step::Expr(ast::Expr::Cast { data_type, .. }) => type_name(data_type)?,
+            _ => return None,
+        };
+        let parts = function_names(name).ok().filter(|parts| parts.len() == 1)?;
+        let of_extension = |extension| self.ctx.snapshot.extension_schema(self.ctx.database, extension);
+        let of_relation = || match self.resolver.find_relation(&parts).ok()?? {
+            Relation::Table(table) => Some(table.schema),
+            Relation::Object(object) => Some(object.head().schema),
+            Relation::Virtual(_) | Relation::Index(..) => None,
+        };
+        let of_function = || {
+            let routine = self
+                .resolver
+                .routines_named(&dotted::join(&parts))
+                .into_iter()
+                .find(|r| used.contains(&r.head.id));
+            match routine {
+                Some(routine) => (!meridian_datum::is_function(&parts[0])).then_some(routine.head.schema),
+                None => of_extension(extension_of(&parts[0])?),
+            }
+        };
+        let schema = match step {
+            Step::Relation(_) if ctes.contains(&parts[0]) => None,
+            Step::Relation(_) => of_relation().or_else(of_function),
+            Step::Expr(ast::Expr::Cast { data_type, .. }) => {
+                let ty = self.resolver.data_type(data_type).ok()?;
+                let own = self.ctx.snapshot.object(ObjectId(ty.named_oid()?)).map(Object::head);
+                own.map(|head| head.schema)
+                    .or_else(|| of_extension(extension_of_type(&ty)?))
+                    .or_else(of_relation)
+            }
+            _ => of_function(),
+        };
+        Some((position_of(name), schema?))
+    }
+
+    /// Refuses a quoted body with an error of syntax, names or types. Other errors, such as that of a feature which is
+    /// not supported, are left to the call.
+    pub(super) fn check_sql_body(&self, desc: &RoutineDesc) -> Result<()> {
+        let is_certain = |state: SqlState| match state {
+            SqlState::SYNTAX_ERROR | SqlState::UNDEFINED_TABLE | SqlState::INVALID_SCHEMA_NAME => true,
+            _ => state.code().starts_with("42") && !may_recurse(desc),
+        };
+        let path = match own_path(desc) {
+            Some(own) => {
+                self.resolver.authority().open_path(self.ctx.snapshot, self.ctx.database, self.ctx.user, own)
+            }
+            None => self.ctx.search_path.to_vec(),
+        };
+        match self.plan_body(desc, &path) {
+            Err(e) if is_certain(e.state) => Err(e),
+            _ => Ok(()),
+        }
+    }
+
+    /// Binds a body that was written without quotes; returns the objects that it names.
+    pub(super) fn named_by_body(&self, desc: &RoutineDesc) -> Result<Vec<ObjectId>> {
+        let invalid = |message| Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
+        if desc.language != Language::Sql {
+            return invalid("inline SQL function body only valid for language SQL");
+        }
+        if is_polymorphic(desc) {
+            return invalid("SQL function with unquoted function body cannot have polymorphic arguments");
+        }
+        let snapshot = self.ctx.snapshot;
+        let named = self.plan_body(desc, self.ctx.search_path)?.into_iter().flat_map(|planned| planned.uses);
+        Ok(named
+            .filter(|id| snapshot.object(*id).is_some() || snapshot.table(TableId(id.0)).is_some())
+            .collect())
+    }
+
+    fn plan_body(&self, desc: &RoutineDesc, search_path: &[String]) -> Result<Vec<PlannedStatement>> {
+        let statements = parse(&desc.body).map_err(SqlError::without_position)?;
+        // Only a call tells the types.
+        if is_polymorphic(desc) {
+            return Ok(Vec::new());
+        }
+        let variables = variables_of(desc);
+        let types = variables.types();
+        let ctx = PlanContext {
+            param_types: &types,
+            variables: &variables,
+            search_path,
+            row_security: true,
+            ..self.ctx.clone()
+        };
+        let mut plans = Vec::with_capacity(statements.len());
+        for statement in statements.iter().filter(|s| is_analyzed(s)) {
+            let planned = crate::plan_statement(&ctx, statement).map_err(SqlError::without_position)?;
+            if planned.param_types.len() > types.len() {
+                let message = format!("there is no parameter ${}", planned.param_types.len());
+                return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message));
+            }
+            plans.push(planned);
+        }
+        let last = plans.last().filter(|_| statements.last().is_some_and(is_analyzed));
+        let row = match desc.returns {
+            Returns::RowOf(id) => self.ctx.snapshot.user_type(id.0),
+            _ => None,
+        };
+        let routine = Routine::new(Arc::new(desc.clone()), row);
+        let Some(detail) = self.result_mismatch(&routine, last.and_then(|last| last.columns.as_deref()))
+        else {
+            return Ok(plans);
+        };
+        let message = format!("return type mismatch in function declared to return {}", routine.result);
+        Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message).with_detail(detail))
+    }
+
+    /// The reason why the columns of the last statement are not the routine's result, if there is one.
+    fn result_mismatch(&self, routine: &Routine, columns: Option<&[OutputColumn]>) -> Option<String> {
+        if routine.result == DataType::Void {
+            return None;
+        }
+        let Some(columns) = columns else {
+            return Some(
+                "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.".to_owned(),
+            );
+        };
+        if !routine.gives_rows() {
+            let [only] = columns else {
+                return Some("Final statement must return exactly one column.".to_owned());
+            };
+            return (!self.is_assignable(&only.ty, &routine.result))
+                .then(|| format!("Actual return type is {}.", only.ty));
+        }
+        if routine.columns.is_empty()
+            || !routine.desc.is_procedure
+                && matches!(columns, [only] if self.is_assignable(&only.ty, &routine.result))
+        {
+            return None;
+        }
+        if columns.len() != routine.columns.len() {
+            let how = if columns.len() > routine.columns.len() { "many" } else { "few" };
+            return Some(format!("Final statement returns too {how} columns."));
+        }
+        let mut pairs = columns.iter().zip(&routine.columns).zip(1..);
+        let ((given, (_, wanted)), number) =
+            pairs.find(|((given, (_, wanted)), _)| !self.is_assignable(&given.ty, wanted))?;
+        Some(format!("Final statement returns {} instead of {wanted} at column {number}.", given.ty))
+    }
+
+    fn is_assignable(&self, from: &DataType, to: &DataType) -> bool {
+        let (from, to, context) = (from.of_values(), to.of_values(), CastContext::Assignment);
+        let is_row = |ty: &DataType| ty.is_composite() || *ty == DataType::Record;
+        // Names of objects leave a query as text.
+        to.is_oid_like()
+            || from.same_type(&to)
+            || is_row(&from) && is_row(&to) && [&from, &to].into_iter().any(crate::bind::row::is_record)
+            || can_cast(&from, &to, context)
+            || self.resolver.user_cast(&from, &to, context).is_some()
+            || from.element().zip(to.element()).is_some_and(|(from, to)| self.is_assignable(&from, &to))
+    }
+}
+
+/// Other statements find their objects when they run.
+fn is_analyzed(statement: &ParsedStatement) -> bool {
+    use Statement as S;
+    match &*statement.syntax {
+        Syntax::Ast(s) => matches!(s, S::Query(_) | S::Insert(_) | S::Update(_) | S::Delete(_) | S::Merge(_)),
+        Syntax::Command(Command::Routine(routine)) => matches!(**routine, RoutineSyntax::Call(_)),
+        Syntax::Command(_) => false,
+    }
+}
+
+/// `true` if the body may call the routine itself, which the catalog does not have yet.
+fn may_recurse(desc: &RoutineDesc) -> bool {
+    let (body, name) = (desc.body.to_lowercase(), desc.head.name.to_lowercase());
+    body.match_indices(&name).any(|(at, _)| {
+        !body[..at].ends_with(|c: char| c.is_alphanumeric() || c == '_')
+            && body[at + name.len()..].trim_start_matches('"').trim_start().starts_with('(')
+    })
+}

@@ -1,0 +1,138 @@
+//! Dispatches a schema change to the method that binds it, and gives it its command tag.
+
+use meridian_datum::{Result, SqlError};
+use sqlparser::ast::{ObjectType, Statement};
+
+use super::{BoundDdl, DdlBinder};
+use crate::parse::{Command, GrantTarget, Placed};
+use crate::planned::AsOf;
+
+impl DdlBinder<'_> {
+    /// Binds a statement of our own grammar. Returns `None` if it is not a schema change.
+    pub(crate) fn command(&mut self, c: &Command, as_of: Option<AsOf>) -> Result<Option<BoundDdl>> {
+        Ok(Some(match c {
+            Command::AlterTable { table, if_exists, action } => {
+                (self.alter_command(table, *if_exists, action)?, "ALTER TABLE")
+            }
+            Command::Partition { table, if_exists, action } => {
+                let ddl = self.partition_command(table, *if_exists, action)?;
+                (ddl, "ALTER TABLE")
+            }
+            Command::AttachIndex { index, partition } => {
+                (self.attach_index(index, partition)?, "ALTER INDEX")
+            }
+            Command::IndexParameters { index, parameters } => {
+                (self.set_index_parameters(index, parameters)?, "ALTER INDEX")
+            }
+            Command::Hint(s) => (self.hint(s)?, "ALTER TABLE"),
+            Command::AlterSequence { name, if_exists, change } => {
+                (self.alter_sequence(name, *if_exists, change)?, "ALTER SEQUENCE")
+            }
+            Command::CreateSequence { name, if_not_exists, options } => {
+                let ddl = self.create_sequence(name, *if_not_exists, options)?;
+                (ddl, "CREATE SEQUENCE")
+            }
+            Command::Comment { on, text } => (self.comment(on, text.as_deref())?, "COMMENT"),
+            Command::Grant(g) => {
+                let tag = match (&g.on, g.revoke) {
+                    (GrantTarget::ToCome { .. }, _) => "ALTER DEFAULT PRIVILEGES",
+                    (_, true) => "REVOKE",
+                    (_, false) => "GRANT",
+                };
+                (self.grant(g)?, tag)
+            }
+            Command::Owner(s, tag) => (self.owner_statement(s)?, tag),
+            Command::Policy(s, tag) => (self.policy_statement(s)?, tag),
+            Command::Publication(s, tag) => (self.publication_statement(s)?, tag),
+            Command::Trigger(s, tag) => (self.trigger_statement(s)?, tag),
+            Command::Role(s, tag) => (self.role_statement(s)?, tag),
+            Command::Region(s) => (self.change_regions(s)?, "ALTER DATABASE"),
+            Command::LimitConnections { database, position, limit } => {
+                let ddl = self.limit_connections(database, *limit).map_err(|e| e.or_position(*position))?;
+                (ddl, "ALTER DATABASE")
+            }
+            Command::DatabaseSetting { database, setting, value } => {
+                let ddl = self.set_for_database(database, setting.as_deref(), value.as_deref())?;
+                (ddl, "ALTER DATABASE")
+            }
+            Command::Placement(s) => {
+                let tag = match s.kind {
+                    Placed::Database => "ALTER DATABASE",
+                    Placed::Table => "ALTER TABLE",
+                    Placed::Index => "ALTER INDEX",
+                };
+                (self.set_placement(s)?, tag)
+            }
+            Command::Locality { table, if_exists, locality } => {
+                let ddl = self.set_locality(table, *if_exists, locality)?;
+                (ddl, "ALTER TABLE")
+            }
+            Command::CreateDatabase { name, position, if_not_exists, owner, connection_limit, regions } => {
+                let ddl = self
+                    .create_database(name, *if_not_exists, owner.as_ref(), *connection_limit, regions)
+                    .map_err(|e| e.or_position(*position))?;
+                (ddl, "CREATE DATABASE")
+            }
+            Command::Domain(statement) => self.domain_statement(statement)?,
+            Command::Type(statement) => self.type_statement(statement)?,
+            Command::Defined(statement) => self.defined_statement(statement)?,
+            Command::Routine(statement) => return self.routine_statement(statement),
+            Command::CreateView(v) => {
+                if as_of.is_some() {
+                    return Err(SqlError::unsupported("AS OF SYSTEM TIME in a view"));
+                }
+                (self.create_view(v)?, "CREATE VIEW")
+            }
+            Command::AlterMaterialized(statement) => {
+                (self.alter_materialized(statement)?, "ALTER MATERIALIZED VIEW")
+            }
+            Command::CreateMaterialized(v) => {
+                if as_of.is_some() {
+                    return Err(SqlError::unsupported("AS OF SYSTEM TIME in a view"));
+                }
+                (self.create_materialized(v)?, "CREATE MATERIALIZED VIEW")
+            }
+            Command::Refresh(r) => (self.refresh_materialized(r)?, "REFRESH MATERIALIZED VIEW"),
+            Command::AlterView(v) => (self.alter_view(v)?, "ALTER VIEW"),
+            Command::Session(_)
+            | Command::Maintenance { .. }
+            | Command::Rebuild { .. }
+            | Command::Lock { .. }
+            | Command::Prepare { .. }
+            | Command::Declare { .. }
+            | Command::Execute { .. }
+            | Command::Backup(_)
+            | Command::Copy(_)
+            | Command::SetConstraints { .. }
+            | Command::Unsupported(..)
+            | Command::UnsupportedObject { .. } => return Ok(None),
+        }))
+    }
+
+    /// Binds a statement that sqlparser has read. Returns `None` if it is not a schema change.
+    pub(crate) fn statement(&mut self, s: &Statement) -> Result<Option<BoundDdl>> {
+        let hooks = self.clauses;
+        Ok(Some(match s {
+            Statement::CreateTable(c) => self.create_table(c, hooks)?,
+            Statement::CreateIndex(c) => (self.create_index(c)?, "CREATE INDEX"),
+            Statement::AlterTable(a) => (self.alter_table(a)?, "ALTER TABLE"),
+            Statement::Drop { object_type: ObjectType::Database, if_exists, names, .. } => {
+                (self.drop_database(names, *if_exists, hooks.force)?, "DROP DATABASE")
+            }
+            Statement::Drop { object_type, if_exists, names, cascade, .. } => {
+                self.drop(*object_type, *if_exists, names, *cascade)?
+            }
+            Statement::Truncate(t) => (self.truncate(t)?, "TRUNCATE TABLE"),
+            Statement::CreateSchema { schema_name, if_not_exists, .. } => {
+                (self.create_schema(schema_name, *if_not_exists)?, "CREATE SCHEMA")
+            }
+            Statement::AlterIndex { name, operation } => {
+                (self.alter_index(name, hooks.if_exists, operation)?, "ALTER INDEX")
+            }
+            Statement::CreateExtension(c) => (self.create_extension(c)?, "CREATE EXTENSION"),
+            Statement::DropExtension(d) => (self.drop_extensions(d)?, "DROP EXTENSION"),
+            Statement::AlterSchema(a) => (self.alter_schema(a)?, "ALTER SCHEMA"),
+            _ => return Ok(None),
+        }))
+    }
+}

@@ -1,0 +1,276 @@
+//! Validates the expressions of indexes and generated columns, and produces the text that the catalog stores.
+
+use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc, quote_ident};
+use meridian_datum::{DataType, Result, SqlError, SqlState, Volatility};
+use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
+
+use super::DdlBinder;
+use crate::bind::definition::{Definition, row_scope};
+use crate::bind::deparse::Named;
+use crate::bind::expr::{Clause, Cx, position};
+use crate::bind::stored::{bind_text, index_expressions, index_predicate, noun};
+use crate::bind::types::is_immutable_cast;
+use crate::bind::{At, Binder, name_of};
+use crate::ddl::{NewColumn, NewExpression};
+use crate::expr::Expr;
+use crate::same::same_expr;
+use crate::walk::{rewrite_exprs, try_rewrite_exprs};
+
+impl DdlBinder<'_> {
+    /// The condition of a partial index to be made, as text.
+    pub(super) fn index_predicate(&mut self, e: &ast::Expr, d: &Definition) -> Result<String> {
+        self.stored_text(e, d, Clause::IndexPredicate).map(|(text, _)| text)
+    }
+
+    /// An expression in the key of an index to be made.
+    pub(super) fn index_expression(&mut self, e: &ast::Expr, d: &Definition) -> Result<NewExpression> {
+        let (text, ty) = self.stored_text(e, d, Clause::IndexExpression)?;
+        if crate::bind::row::is_record(&ty) {
+            return Err(SqlError::unsupported("a row value in the key of an index").at(position(e)));
+        }
+        let name = crate::bind::column_name::column_name(e).unwrap_or_else(|| "expr".to_owned());
+        // A user's operator has become a call of its function.
+        let is_call = is_call(e) || is_call(&crate::parse::parse_expression(&text)?);
+        Ok(NewExpression { name, text, ty, is_call })
+    }
+
+    pub(super) fn stored_text(
+        &mut self,
+        e: &ast::Expr,
+        d: &Definition,
+        clause: Clause,
+    ) -> Result<(String, DataType)> {
+        let at = position(e);
+        let bound = self.with_binder(|b| b.bind_stored(e, d, clause))?;
+        // A function counts as what it declares, whatever its body calls.
+        let declared = self.with_binder(|b| {
+            b.verbatim = b.effects.calls_routine;
+            b.bind_stored(e, d, clause)
+        });
+        check_stored(&declared?, clause).at(at)?;
+        if bound.any(&mut |e| matches!(e, Expr::Routine { .. })) {
+            let what = format!(
+                "a function that is more than one expression in {} {}",
+                super::drop::article(noun(clause)),
+                noun(clause)
+            );
+            return Err(SqlError::unsupported(what)
+                .with_hint("Write its body as one SELECT without FROM, or as one RETURN.")
+                .at(at));
+        }
+        let text = match self.verbatim_text(e, d, clause) {
+            Some(text) => text,
+            None => self.with_binder(|b| b.pinned_text(&canonical(e, &d.columns).at(at)?))?,
+        };
+        // Such texts are bound wherever rows are written, on stacks of ordinary size.
+        if crate::parse::is_deep_expression(&text)? {
+            return Err(SqlError::unsupported(format!("a deeply nested {}", noun(clause))).at(at));
+        }
+        let fixed = bind_text(self.ctx.snapshot, d, &text, clause)?;
+        if self.effects.time_dependent || !same_expr(&bound, &fixed) {
+            let what = format!(
+                "a constant in {} {} that is read by the time zone or date style of the session",
+                super::drop::article(noun(clause)),
+                noun(clause)
+            );
+            return Err(SqlError::unsupported(what).at(at));
+        }
+        Ok((text, bound.ty()))
+    }
+
+    /// Brings a stored text into the form of [`Self::verbatim_text`].
+    pub(super) fn rewrite(&mut self, text: &mut String, d: &Definition, clause: Clause) {
+        let ast = crate::parse::parse_expression(text);
+        if let Some(written) = ast.ok().and_then(|ast| self.verbatim_text(&ast, d, clause)) {
+            *text = written;
+        }
+    }
+
+    /// The text that PostgreSQL would print, if it reads back as the same expression.
+    pub(super) fn verbatim_text(&mut self, e: &ast::Expr, d: &Definition, clause: Clause) -> Option<String> {
+        let cols = self.draft.new_cols(d.columns.len());
+        let scope = row_scope(d, &cols);
+        let bound = self.with_verbatim_binder(|b| b.typed_expr(e, &mut Cx::new(&scope, clause)));
+        let named =
+            |(col, c): (&usize, &'_ NewColumn)| Named { col: *col, name: c.name.clone(), ty: c.ty.clone() };
+        let names: Vec<_> = cols.iter().zip(&d.columns).map(named).collect();
+        let text = crate::bind::deparse::deparse(&bound.ok()?, &names)?;
+        let again = crate::parse::parse_expression(&text).ok()?;
+        let read = |b: &mut Binder<'_>, e: &ast::Expr| b.typed_expr(e, &mut Cx::new(&scope, clause)).ok();
+        self.with_binder(|b| same_expr(&read(b, e)?, &read(b, &again)?).then_some(text))
+    }
+
+    /// The text of a column's generation expression, and the ordinals that it reads.
+    pub(super) fn generation_text(
+        &mut self,
+        e: &ast::Expr,
+        column: &NewColumn,
+        d: &Definition,
+    ) -> Result<(String, Vec<usize>)> {
+        let (text, _) = self.stored_text(e, d, Clause::Generated)?;
+        let value =
+            self.with_binder(|b| b.generated_value(&crate::parse::parse_expression(&text)?, column, d))?;
+        let reads =
+            |ordinal: &usize| value.any(&mut |e| matches!(e, Expr::Column { index, .. } if index == ordinal));
+        Ok((text, (0..d.columns.len()).filter(reads).collect()))
+    }
+}
+
+/// Whether the index's stored expressions read a column.
+pub(super) fn reads_column(
+    snapshot: &CatalogSnapshot,
+    table: &TableDesc,
+    index: &IndexDesc,
+    ordinal: usize,
+) -> Result<bool> {
+    let predicate = index_predicate(snapshot, table, index)?;
+    let mut texts = index_expressions(snapshot, table, index)?.into_iter().chain(predicate);
+    Ok(texts.any(|e| e.cols().contains(ordinal)))
+}
+
+/// What a stored expression may not hold.
+fn check_stored(e: &Expr, clause: Clause) -> Result<()> {
+    if e.any(&mut |e| matches!(e, Expr::Param { .. })) {
+        return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+    }
+    if !is_immutable(e) {
+        let message = match clause {
+            Clause::Generated => "generation expression is not immutable".to_owned(),
+            _ => format!("functions in {} must be marked IMMUTABLE", noun(clause)),
+        };
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    }
+    Ok(())
+}
+
+/// Whether the value depends on nothing but the row.
+pub(super) fn is_immutable(e: &Expr) -> bool {
+    !e.any(&mut |e| match e {
+        Expr::Call { function, .. } | Expr::AnyAll { function, .. } => {
+            function.def.volatility != Volatility::Immutable
+        }
+        Expr::Session { .. } => true,
+        Expr::Routine { routine, .. } => {
+            routine.desc.volatility != meridian_catalog::RoutineVolatility::Immutable
+        }
+        Expr::Cast { from, to, .. } => {
+            !is_immutable_cast(from, to) || to.is_string() && prints_by_style(from)
+        }
+        _ => false,
+    })
+}
+
+/// Types whose values print by the session's date style.
+fn prints_by_style(ty: &DataType) -> bool {
+    let element = ty.element();
+    matches!(
+        element.as_ref().unwrap_or(ty),
+        DataType::Date | DataType::Timestamp | DataType::TimestampTz | DataType::Interval
+    )
+}
+
+/// An expression over one table without the table's name, which may change.
+pub(super) fn unqualified(e: &ast::Expr) -> ast::Expr {
+    let mut copy = e.clone();
+    rewrite_exprs(&mut copy, |e| {
+        if let ast::Expr::CompoundIdentifier(parts) = e
+            && let Some(column) = parts.last().map(name_of)
+        {
+            *e = ast::Expr::Identifier(plain_ident(&column));
+        }
+    });
+    copy
+}
+
+/// The stored form of an expression that was bound.
+fn canonical(e: &ast::Expr, columns: &[NewColumn]) -> Result<ast::Expr> {
+    let mut copy = e.clone();
+    try_rewrite_exprs(&mut copy, |e| to_stored_form(e, columns))?;
+    Ok(copy)
+}
+
+/// Whether an expression is printed as a call, as PostgreSQL has it.
+fn is_call(e: &ast::Expr) -> bool {
+    use ast::Expr as A;
+    match e {
+        A::Nested(inner) => is_call(inner),
+        A::Function(_)
+        | A::Extract { .. }
+        | A::Position { .. }
+        | A::Substring { .. }
+        | A::Trim { .. }
+        | A::Overlay { .. }
+        | A::Ceil { .. }
+        | A::Floor { .. } => true,
+        _ => false,
+    }
+}
+
+/// Brings an expression whose children are in their stored form into its own.
+fn to_stored_form(e: &mut ast::Expr, columns: &[NewColumn]) -> Result<()> {
+    use ast::Expr as A;
+    match e {
+        A::Identifier(i) => {
+            let name = name_of(i);
+            if !columns.iter().any(|c| c.name == name) {
+                let what = format!("\"{name}\" in an index, which is no column,");
+                return Err(SqlError::unsupported(what));
+            }
+            *i = plain_ident(&name);
+        }
+        A::CompoundIdentifier(parts) => {
+            let name = parts.last().map(name_of).unwrap_or_default();
+            *e = A::Identifier(plain_ident(&name));
+        }
+        A::Nested(_) => {
+            let A::Nested(inner) = std::mem::replace(e, A::Identifier(plain_ident(""))) else {
+                unreachable!("just matched")
+            };
+            *e = *inner;
+        }
+        A::BinaryOp { left, op, .. } => {
+            // A chain of one connective has one pair of parentheses.
+            if matches!(op, BinaryOperator::And | BinaryOperator::Or)
+                && let A::Nested(inner) = &mut **left
+                && matches!(&**inner, A::BinaryOp { op: below, .. } if below == op)
+            {
+                let inner = std::mem::replace(&mut **inner, A::Identifier(plain_ident("")));
+                **left = inner;
+            }
+            nest(e);
+        }
+        A::UnaryOp { op: UnaryOperator::Minus | UnaryOperator::Plus, expr }
+            if matches!(**expr, A::Value(_)) => {}
+        A::UnaryOp { .. }
+        | A::IsNull(_)
+        | A::IsNotNull(_)
+        | A::IsTrue(_)
+        | A::IsNotTrue(_)
+        | A::IsFalse(_)
+        | A::IsNotFalse(_)
+        | A::IsUnknown(_)
+        | A::IsNotUnknown(_)
+        | A::IsDistinctFrom(..)
+        | A::IsNotDistinctFrom(..)
+        | A::InList { .. }
+        | A::Between { .. }
+        | A::Like { .. }
+        | A::ILike { .. }
+        | A::SimilarTo { .. }
+        | A::AnyOp { .. }
+        | A::AllOp { .. }
+        | A::AtTimeZone { .. } => nest(e),
+        _ => {}
+    }
+    Ok(())
+}
+
+fn nest(e: &mut ast::Expr) {
+    let inner = std::mem::replace(e, ast::Expr::Identifier(plain_ident("")));
+    *e = ast::Expr::Nested(Box::new(inner));
+}
+
+/// A name, in quotes where it needs them.
+pub(super) fn plain_ident(name: &str) -> ast::Ident {
+    if quote_ident(name) == name { ast::Ident::new(name) } else { ast::Ident::with_quote('"', name) }
+}

@@ -1,0 +1,443 @@
+//! Statements about triggers.
+
+use std::sync::Arc;
+
+use meridian_catalog::{
+    Enabled, Memo, Notes, Object, ObjectId, Part, Privileges, Relation, Returns, TableRef, TriggerDesc,
+    TriggerEvent, TriggerTime, must_be_owner, permission_denied, quote_ident, trigger_arguments_min,
+    trigger_function_named,
+};
+use meridian_datum::{Result, SqlError, SqlState};
+
+use super::DdlBinder;
+use crate::bind::deparse::{Named, deparse};
+use crate::bind::expr::{Clause, Cx};
+use crate::bind::routine::trigger_rows;
+use crate::bind::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
+use crate::ddl::Ddl;
+use crate::expr::Expr;
+use crate::parse::{CreateTrigger, RoutineName, TableName, TriggerAction, TriggerSyntax, WHOLE_ROW};
+use crate::routine::Variable;
+
+fn undefined(name: &str, table: &TableRef) -> SqlError {
+    let message = format!("trigger \"{name}\" for table \"{}\" does not exist", table.name);
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+}
+
+impl DdlBinder<'_> {
+    /// The table with this name, or the view in the guise of one; and what messages call it.
+    pub(super) fn with_triggers(&self, name: &TableName) -> Result<(TableRef, &'static str)> {
+        match self.resolver.relation(&name.parts, name.position)? {
+            Relation::Object(Object::View(view)) => Ok((Arc::new(view.as_table()), "view")),
+            _ => {
+                let table = self.resolver.stored_table(&name.parts, name.position)?;
+                if table.materialized.is_some() {
+                    let message = format!("relation \"{}\" cannot have triggers", table.name);
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                        .with_detail("This operation is not supported for materialized views."));
+                }
+                Ok((table, "table"))
+            }
+        }
+    }
+
+    pub(super) fn trigger_statement(&mut self, s: &TriggerSyntax) -> Result<Ddl> {
+        let (table, kind) = match self.with_triggers(&s.table) {
+            Err(e)
+                if matches!(s.action, TriggerAction::Drop { if_exists: true, .. })
+                    && super::drop::is_missing(&e) =>
+            {
+                self.effects.notices.push(format!("{}, skipping", e.message));
+                return Ok(Ddl::Nothing);
+            }
+            found => found?,
+        };
+        let who = self.resolver.authority();
+        if let TriggerAction::Create(new) = &s.action {
+            refuse_kind(new, &table, kind)?;
+            // A row trigger is also one of each partition.
+            let snapshot = self.ctx.snapshot;
+            let partitions = snapshot.partition_tree(table.id).into_iter().filter(|_| new.is_of_rows);
+            for table in std::iter::once(&table).chain(partitions) {
+                if !who.is_superuser()
+                    && !who.may(snapshot, table.id.into(), Part::Whole).has(Privileges::TRIGGER)
+                {
+                    return Err(permission_denied(kind, &table.name));
+                }
+            }
+            refuse_form(new, &table, kind)?;
+            return self.create_trigger(new, &table);
+        }
+        if !who.is(&table.owner) {
+            return Err(must_be_owner(kind, &table.name));
+        }
+        let mut notes = table.notes.clone();
+        let triggers = &mut notes.triggers;
+        match &s.action {
+            TriggerAction::Create(_) => {}
+            TriggerAction::Rename { name, to } => {
+                if let Some(above) = self.bequeathing(name, &table) {
+                    let message = format!("cannot rename trigger \"{name}\" on table \"{}\"", table.name);
+                    let hint =
+                        format!("Rename the trigger on the partitioned table \"{}\" instead.", above.name);
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint));
+                }
+                let at =
+                    triggers.iter().position(|t| t.name == *name).ok_or_else(|| undefined(name, &table))?;
+                if triggers.iter().any(|t| t.name == *to) {
+                    return Err(taken(to, &table));
+                }
+                self.check_free_in_partitions(to, triggers[at].is_of_rows, &table)?;
+                triggers[at].name.clone_from(to);
+            }
+            TriggerAction::Drop { name, if_exists } => {
+                if let Some(above) =
+                    self.bequeathing(name, &table).and(self.ctx.snapshot.partitioned_parent(&table))
+                {
+                    let on =
+                        |table: &TableRef| format!("trigger {name} on table {}", quote_ident(&table.name));
+                    let message = format!("cannot drop {} because {} requires it", on(&table), on(above));
+                    return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                        .with_hint(format!("You can drop {} instead.", on(above))));
+                }
+                let before = triggers.len();
+                triggers.retain(|t| t.name != *name);
+                if triggers.len() == before {
+                    let undefined = undefined(name, &table);
+                    if *if_exists {
+                        let message = format!(
+                            "trigger \"{name}\" for relation \"{}\" does not exist, skipping",
+                            table.name
+                        );
+                        self.effects.notices.push(message);
+                        return Ok(Ddl::Nothing);
+                    }
+                    return Err(undefined);
+                }
+            }
+            TriggerAction::Enable { enabled, .. } if kind == "view" => {
+                let action = if *enabled == Enabled::Never { "DISABLE" } else { "ENABLE" };
+                let message = format!(
+                    "ALTER action {action} TRIGGER cannot be performed on relation \"{}\"",
+                    table.name
+                );
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                    .with_detail("This operation is not supported for views."));
+            }
+            TriggerAction::Enable { name, enabled, with_keys } => {
+                let has_keys =
+                    !table.foreign_keys.is_empty() || !self.ctx.snapshot.keys_to(table.id).is_empty();
+                if *with_keys && has_keys && !who.is_superuser() {
+                    let message = "permission denied: the triggers of foreign keys are system triggers";
+                    return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+                        .with_hint("TRIGGER USER means all others."));
+                }
+                if *with_keys {
+                    notes.skips_keys = has_keys && *enabled == Enabled::Never;
+                }
+                let mut meant = self.ctx.snapshot.triggers(&table).into_owned();
+                meant.retain(|t| name.as_ref().is_none_or(|name| t.name == *name));
+                if let Some(name) = name.as_ref().filter(|_| meant.is_empty()) {
+                    return Err(undefined(name, &table));
+                }
+                for trigger in &meant {
+                    match triggers.iter_mut().find(|own| own.oid == trigger.oid) {
+                        Some(own) => own.enabled = *enabled,
+                        None => drop(notes.switched.insert(trigger.oid, *enabled)),
+                    }
+                }
+                meant.retain(|t| t.is_of_rows);
+                let mut changes = self.switch_below(&table, &meant, self.is_only(s.table.position));
+                if !changes.is_empty() {
+                    changes.push(changed(&table, notes));
+                    return Ok(Ddl::Several(changes));
+                }
+            }
+        }
+        Ok(changed(&table, notes))
+    }
+
+    /// What changes in partitions when row triggers are enabled or disabled above them: with ONLY they stay as they were, and
+    /// otherwise they follow.
+    fn switch_below(&self, table: &TableRef, before: &[TriggerDesc], is_only: bool) -> Vec<Ddl> {
+        let snapshot = self.ctx.snapshot;
+        let below = if is_only { snapshot.partitions(table.id) } else { snapshot.partition_tree(table.id) };
+        let change = |partition: &TableRef| {
+            let mut notes = partition.notes.clone();
+            for trigger in before {
+                if is_only {
+                    notes.switched.entry(trigger.oid).or_insert(trigger.enabled);
+                } else {
+                    notes.switched.remove(&trigger.oid);
+                }
+            }
+            (notes.switched != partition.notes.switched).then(|| changed(partition, notes))
+        };
+        below.into_iter().filter_map(change).collect()
+    }
+
+    /// The table above a partition that has a row trigger of this name.
+    fn bequeathing(&self, name: &str, table: &TableRef) -> Option<&TableRef> {
+        let has_it = |above: &&TableRef| above.notes.triggers.iter().any(|t| t.is_of_rows && t.name == name);
+        self.ctx.snapshot.partition_ancestors(table).into_iter().find(has_it)
+    }
+
+    /// Partitions call the row triggers of the tables above them as their own, so that they share one set of names.
+    pub(super) fn check_free_in_partitions(
+        &self,
+        name: &str,
+        is_of_rows: bool,
+        table: &TableRef,
+    ) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        if self.bequeathing(name, table).is_some() {
+            return Err(taken(name, table));
+        }
+        let has_it = |below: &&TableRef| is_of_rows && below.notes.triggers.iter().any(|t| t.name == name);
+        snapshot
+            .partition_tree(table.id)
+            .into_iter()
+            .find(has_it)
+            .map_or(Ok(()), |below| Err(taken(name, below)))
+    }
+
+    /// The function that a trigger names.
+    fn called_by_trigger(&self, new: &CreateTrigger) -> Result<ObjectId> {
+        let name = &new.function;
+        let built_in = match name.parts.as_slice() {
+            [name] => trigger_function_named(name),
+            [schema, name] if schema == "pg_catalog" => trigger_function_named(name),
+            _ => None,
+        };
+        if let Some(function) = built_in {
+            if new.arguments.len() < trigger_arguments_min(function) {
+                let message =
+                    format!("function {} needs a column, a configuration and columns", name.parts.join("."));
+                return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+            }
+            return Ok(function);
+        }
+        let name = RoutineName { name: name.clone(), arguments: Some(Vec::new()) };
+        let function = self.routine("FUNCTION", &name)?;
+        if function.returns != Returns::Trigger {
+            let message = format!("function {} must return type trigger", function.head.name);
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
+        self.may_use(function.head.id, Privileges::EXECUTE)?;
+        Ok(function.head.id)
+    }
+
+    fn create_trigger(&mut self, new: &CreateTrigger, table: &TableRef) -> Result<Ddl> {
+        self.check_free_in_partitions(&new.name, new.is_of_rows, table)?;
+        let function = self.called_by_trigger(new)?;
+        let mut columns = Vec::with_capacity(new.columns.len());
+        for name in &new.columns {
+            let found = table.column_by_name(name).filter(|(_, c)| !c.hidden);
+            let (_, column) = found.ok_or_else(|| {
+                let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
+                SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+            })?;
+            if columns.contains(&column.id) {
+                let message = format!("column \"{name}\" specified more than once");
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+            }
+            columns.push(column.id);
+        }
+        let condition = match &new.condition {
+            None => None,
+            Some(e) => {
+                let refused = |message| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+                let mut rows = trigger_rows(table);
+                if !new.is_of_rows {
+                    rows.0.clear();
+                }
+                if new.events & TriggerEvent::Insert as u32 != 0 {
+                    rows.0.retain(|row| &*row.name != "old");
+                }
+                if new.events & TriggerEvent::Delete as u32 != 0 {
+                    rows.0.retain(|row| &*row.name != "new");
+                }
+                let (mut from, mut names) = (FromScope::default(), Vec::new());
+                for row in &rows.0 {
+                    let column = |v: &Variable| {
+                        let (col, ty) = (self.draft.new_col(), v.ty.of_values());
+                        let name = format!("\0{}.{}", row.name, quote_ident(&v.name));
+                        names.push(Named { col, name, ty: v.ty.clone() });
+                        ScopeColumn {
+                            name: v.name.clone(),
+                            expr: Expr::column(col, ty),
+                            hidden: false,
+                            origin: (0, 0),
+                        }
+                    };
+                    let columns = row.values.iter().map(column).collect();
+                    from.tables.push(ScopeTable {
+                        alias: row.name.clone(),
+                        schema: None,
+                        columns,
+                        invisible: false,
+                        is_optional: false,
+                    });
+                }
+                let scope = Scope { from, ..Scope::default() };
+                let bound =
+                    self.with_verbatim_binder(|b| b.condition(e, &mut Cx::new(&scope, Clause::Check)));
+                let bound = match bound {
+                    Err(e) if !new.is_of_rows && e.state == SqlState::UNDEFINED_TABLE => {
+                        return refused("statement trigger's WHEN condition cannot reference column values");
+                    }
+                    Err(e) if e.state == SqlState::UNDEFINED_TABLE && e.message.ends_with("\"old\"") => {
+                        return refused("INSERT trigger's WHEN condition cannot reference OLD values");
+                    }
+                    Err(e) if e.state == SqlState::UNDEFINED_TABLE && e.message.ends_with("\"new\"") => {
+                        return refused("DELETE trigger's WHEN condition cannot reference NEW values");
+                    }
+                    bound => bound?,
+                };
+                if bound.has_subquery() {
+                    return refused("cannot use subquery in trigger WHEN condition");
+                }
+                let text = self.with_binder(|b| b.pinned_text(e))?.replace(&format!("\"{WHOLE_ROW}\""), "*");
+                let text = if text.contains('\'') {
+                    text
+                } else {
+                    text.replace("OLD.*", "old.*").replace("NEW.*", "new.*")
+                };
+                Some(deparse(&bound, &names).unwrap_or(text))
+            }
+        };
+        let named = |is_new: bool| {
+            new.transitions.iter().find(|t| t.is_new == is_new).map(|transition| transition.name.clone())
+        };
+        let mut triggers = table.notes.triggers.clone();
+        let mut oid = 0;
+        if let Some(at) = triggers.iter().position(|t| t.name == new.name) {
+            if !new.or_replace {
+                return Err(taken(&new.name, table));
+            }
+            if triggers[at].constraint.is_some() {
+                let message = format!(
+                    "trigger \"{}\" for relation \"{}\" is a constraint trigger",
+                    new.name, table.name
+                );
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+            }
+            oid = triggers.remove(at).oid;
+        }
+        triggers.push(TriggerDesc {
+            oid,
+            name: new.name.clone(),
+            function,
+            time: new.time,
+            events: new.events,
+            columns,
+            is_of_rows: new.is_of_rows,
+            condition,
+            arguments: new.arguments.clone(),
+            enabled: Enabled::AtOrigin,
+            old_table: named(false),
+            new_table: named(true),
+            constraint: new.constraint,
+            memo: Memo::default(),
+        });
+        Ok(changed(table, Notes { triggers, ..table.notes.clone() }))
+    }
+}
+
+/// Triggers that a relation of its kind can't have.
+fn refuse_kind(new: &CreateTrigger, table: &TableRef, kind: &str) -> Result<()> {
+    let has_rows = new.is_of_rows && new.time != TriggerTime::Instead;
+    let detail = match kind {
+        "view" if has_rows => "Views cannot have row-level BEFORE or AFTER triggers.",
+        "view" if new.events & TriggerEvent::Truncate as u32 != 0 => "Views cannot have TRUNCATE triggers.",
+        "table" if new.time == TriggerTime::Instead => "Tables cannot have INSTEAD OF triggers.",
+        "table" if table.partitioning.is_some() && new.is_of_rows && !new.transitions.is_empty() => {
+            let message = format!("\"{}\" is a partitioned table", table.name);
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(
+                "ROW triggers with transition tables are not supported on partitioned tables.",
+            ));
+        }
+        _ => return Ok(()),
+    };
+    let message = format!("\"{}\" is a {kind}", table.name);
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_detail(detail))
+}
+
+/// Triggers that there are not.
+fn refuse_form(new: &CreateTrigger, table: &TableRef, kind: &str) -> Result<()> {
+    let is_about = |event: TriggerEvent| new.events & event as u32 != 0;
+    let unsupported = |message: &'static str| Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    let invalid = |message: &'static str| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    if new.is_of_rows && is_about(TriggerEvent::Truncate) {
+        return unsupported("TRUNCATE FOR EACH ROW triggers are not supported");
+    }
+    if new.time == TriggerTime::Instead {
+        if !new.is_of_rows {
+            return unsupported("INSTEAD OF triggers must be FOR EACH ROW");
+        }
+        if new.condition.is_some() {
+            return unsupported("INSTEAD OF triggers cannot have WHEN conditions");
+        }
+        if !new.columns.is_empty() {
+            return unsupported("INSTEAD OF triggers cannot have column lists");
+        }
+    }
+    for (at, transition) in new.transitions.iter().enumerate() {
+        if !transition.is_table {
+            let message = "ROW variable naming in the REFERENCING clause is not supported";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_hint("Use OLD TABLE or NEW TABLE for naming transition tables."));
+        }
+        if kind == "view" {
+            let message = format!("\"{}\" is a view", table.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_detail("Triggers on views cannot have transition tables."));
+        }
+        if new.is_of_rows && table.partition.is_some() {
+            return unsupported("ROW triggers with transition tables are not supported on partitions");
+        }
+        if new.time != TriggerTime::After {
+            return invalid("transition table name can only be specified for an AFTER trigger");
+        }
+        if is_about(TriggerEvent::Truncate) {
+            return unsupported("TRUNCATE triggers with transition tables are not supported");
+        }
+        if new.events.count_ones() != 1 {
+            return unsupported(
+                "transition tables cannot be specified for triggers with more than one event",
+            );
+        }
+        if !new.columns.is_empty() {
+            return unsupported("transition tables cannot be specified for triggers with column lists");
+        }
+        let is_second = new.transitions[..at].iter().any(|other| other.is_new == transition.is_new);
+        match transition.is_new {
+            true if is_about(TriggerEvent::Delete) => {
+                return invalid("NEW TABLE can only be specified for an INSERT or UPDATE trigger");
+            }
+            false if is_about(TriggerEvent::Insert) => {
+                return invalid("OLD TABLE can only be specified for a DELETE or UPDATE trigger");
+            }
+            true if is_second => return invalid("NEW TABLE cannot be specified multiple times"),
+            false if is_second => return invalid("OLD TABLE cannot be specified multiple times"),
+            _ => {}
+        }
+    }
+    if let [one, other] = new.transitions.as_slice()
+        && one.name == other.name
+    {
+        return invalid("OLD TABLE name and NEW TABLE name cannot be the same");
+    }
+    Ok(())
+}
+
+pub(super) fn taken(name: &str, table: &TableRef) -> SqlError {
+    let message = format!("trigger \"{name}\" for relation \"{}\" already exists", table.name);
+    SqlError::new(SqlState::DUPLICATE_OBJECT, message)
+}
+
+/// They are called in the order of their names.
+fn changed(table: &TableRef, Notes { mut triggers, switched, skips_keys, .. }: Notes) -> Ddl {
+    triggers.sort_by(|a, b| a.name.cmp(&b.name));
+    Ddl::Triggers { table: table.id.into(), triggers, switched, skips_keys }
+}

@@ -1,0 +1,266 @@
+//! CREATE TYPE and ALTER TYPE.
+
+use std::sync::Arc;
+
+use meridian_catalog::{
+    CompositeDesc, Head, LabelPosition, Notes, Object, ObjectId, Part, Relation, SchemaId, TableId, TypeDesc,
+    TypeKind,
+};
+use meridian_datum::{Field, Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::{BoundDdl, DdlBinder};
+use crate::bind::At;
+use crate::bind::resolver::undefined_schema;
+use crate::ddl::Ddl;
+use crate::parse::{Beside, TableName, TypeChange, TypeSyntax};
+
+/// Longest label of an enum, in bytes: it is a name.
+const LABEL_BYTES_MAX: usize = 63;
+
+impl DdlBinder<'_> {
+    pub(super) fn type_statement(&mut self, s: &TypeSyntax) -> Result<BoundDdl> {
+        Ok(match s {
+            TypeSyntax::CreateEnum { name, labels } => (self.create_enum(name, labels)?, "CREATE TYPE"),
+            TypeSyntax::CreateComposite { name, fields } => {
+                (self.create_composite(name, fields)?, "CREATE TYPE")
+            }
+            TypeSyntax::CreateRange { name, options } => (self.create_range(name, options)?, "CREATE TYPE"),
+            TypeSyntax::Alter { name, change } => (self.alter_type(name, change)?, "ALTER TYPE"),
+        })
+    }
+
+    fn create_enum(&mut self, name: &TableName, labels: &[String]) -> Result<Ddl> {
+        let (schema, own) = self.new_type_name(name)?;
+        for (i, label) in labels.iter().enumerate() {
+            check_label(label)?;
+            if labels[..i].contains(label) {
+                let message = "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"";
+                return Err(SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+                    .with_detail(format!("Key (enumlabel)=({label}) already exists.")));
+            }
+        }
+        Ok(new_type(schema, own, TypeKind::enum_of(labels.iter().cloned())))
+    }
+
+    fn create_composite(&mut self, name: &TableName, fields: &[(String, ast::DataType)]) -> Result<Ddl> {
+        let (schema, own) = self.new_type_name(name)?;
+        let mut made: Vec<Field> = Vec::with_capacity(fields.len());
+        for (name, ty) in fields {
+            let field = self.new_field(&made, name, ty)?;
+            made.push(field);
+        }
+        Ok(new_type(schema, own, TypeKind::Composite(CompositeDesc { relation: 0, fields: made })))
+    }
+
+    fn new_field(&self, others: &[Field], name: &str, ty: &ast::DataType) -> Result<Field> {
+        if others.iter().any(|f| f.name == name) {
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        let ty = self.resolver.data_type(ty)?;
+        self.check_storable(name, &ty)?;
+        Ok(Field { name: name.to_owned(), ty })
+    }
+
+    /// A type and those that have it within.
+    fn with_types_over(&self, id: ObjectId) -> Vec<ObjectId> {
+        let snapshot = self.ctx.snapshot;
+        let (mut types, mut next) = (vec![id], 0);
+        while let Some(&id) = types.get(next) {
+            next += 1;
+            for user in snapshot.users(id) {
+                let over = user.from.0;
+                if matches!(snapshot.object(over), Some(Object::Type(_))) && !types.contains(&over) {
+                    types.push(over);
+                }
+            }
+        }
+        types
+    }
+
+    /// Refuses to change the fields of a type while values of it are stored, be it within others.
+    fn refuse_stored(&self, desc: &TypeDesc) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let types = self.with_types_over(desc.head.id);
+        let of_table = types.iter().flat_map(|id| snapshot.users(*id)).find_map(|user| {
+            let table = snapshot.table(TableId(user.from.0.0))?;
+            let Part::Column(id) = user.from.1 else { return None };
+            Some((table, table.columns.iter().find(|c| c.id == id)?))
+        });
+        let Some((table, column)) = of_table else { return Ok(()) };
+        let what = format!("column \"{}.{}\" uses it", table.name, column.name);
+        let message = format!("cannot alter type \"{}\" because {what}", desc.head.name);
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+    }
+
+    fn alter_fields(&mut self, desc: &mut TypeDesc, change: &TypeChange) -> Result<()> {
+        let own = desc.head.name.clone();
+        let missing = |name: &str| {
+            let message = format!("column \"{name}\" of relation \"{own}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        };
+        // Stored rows have their fields by position. One that is added at the end is NULL in them.
+        if matches!(change, TypeChange::DropField { .. }) {
+            self.refuse_stored(desc)?;
+        }
+        let TypeKind::Composite(composite) = &mut desc.kind else {
+            return Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("\"{own}\" is not a composite type"),
+            ));
+        };
+        let fields = &mut composite.fields;
+        match change {
+            TypeChange::RenameField { from, to } => {
+                if fields.iter().any(|f| f.name == *to) {
+                    let message = format!("column \"{to}\" of relation \"{own}\" already exists");
+                    return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+                }
+                let field = fields.iter_mut().find(|f| f.name == *from).ok_or_else(|| missing(from))?;
+                field.name.clone_from(to);
+            }
+            TypeChange::AddField(name, ty) => {
+                if fields.iter().any(|f| f.name == *name) {
+                    let message = format!("column \"{name}\" of relation \"{own}\" already exists");
+                    return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+                }
+                let field = self.new_field(&[], name, ty)?;
+                let within = field.ty.user_type().map(|t| ObjectId(t.oid));
+                if within.is_some_and(|id| self.with_types_over(desc.head.id).contains(&id)) {
+                    let message = format!("composite type {own} cannot be made a member of itself");
+                    return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+                }
+                fields.push(field);
+            }
+            TypeChange::DropField { name, if_exists } => {
+                let before = fields.len();
+                fields.retain(|f| f.name != *name);
+                if fields.len() == before {
+                    let missing = missing(name);
+                    if !if_exists {
+                        return Err(missing);
+                    }
+                    self.effects.notices.push(format!("{}, skipping", missing.message));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The schema in which a new type goes, and its name, which is free.
+    pub(super) fn new_type_name(&self, name: &TableName) -> Result<(SchemaId, String)> {
+        let (schema, own) = self.place_of(&name.parts).at(name.position)?;
+        self.check_type_name(schema, &own)?;
+        Ok((schema, own))
+    }
+
+    fn check_type_name(&self, schema: SchemaId, name: &str) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        // A table or a view is the type of its rows, too.
+        let has_rows = match snapshot.relation_in(schema, name) {
+            Some(Relation::Table(_)) => true,
+            Some(Relation::Object(o)) => matches!(o, Object::View(_)),
+            _ => false,
+        };
+        if has_rows || snapshot.type_in(schema, name).is_some() {
+            let message = format!("type \"{name}\" already exists");
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
+        Ok(())
+    }
+
+    fn alter_type(&mut self, name: &TableName, change: &TypeChange) -> Result<Ddl> {
+        let Some(Object::Type(found)) = self.resolver.find_type(&name.parts)? else {
+            return Err(undefined_type(&name.parts));
+        };
+        let mut desc = TypeDesc::clone(&found);
+        match change {
+            TypeChange::AddValue { label, if_not_exists, beside } => {
+                let labels = found.labels().ok_or_else(|| not_an_enum(&found))?;
+                check_label(label)?;
+                if labels.iter().any(|l| l.name == *label) {
+                    let message = format!("enum label \"{label}\" already exists");
+                    if *if_not_exists {
+                        self.effects.notices.push(format!("{message}, skipping"));
+                        return Ok(Ddl::Nothing);
+                    }
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                }
+                let position = match beside {
+                    None => LabelPosition::Last,
+                    Some((Beside::Before, other)) => LabelPosition::Before(other),
+                    Some((Beside::After, other)) => LabelPosition::After(other),
+                };
+                if !desc.add_label(label.clone(), position) {
+                    return Err(no_label(beside.as_ref().map_or("", |(_, other)| other)));
+                }
+            }
+            TypeChange::RenameValue { from, to } => {
+                let labels = found.labels().ok_or_else(|| not_an_enum(&found))?;
+                check_label(to)?;
+                if !labels.iter().any(|l| l.name == *from) {
+                    return Err(no_label(from));
+                }
+                if labels.iter().any(|l| l.name == *to) {
+                    let message = format!("enum label \"{to}\" already exists");
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                }
+                desc.rename_label(from, to.clone());
+            }
+            TypeChange::RenameField { .. } | TypeChange::AddField(..) | TypeChange::DropField { .. } => {
+                self.alter_fields(&mut desc, change)?;
+            }
+            TypeChange::Rename(to) => {
+                self.check_type_name(desc.head.schema, to)?;
+                desc.head.name = to.clone();
+            }
+            TypeChange::SetSchema(to) => {
+                let snapshot = self.ctx.snapshot;
+                let schema = snapshot.database(self.ctx.database).and_then(|d| snapshot.schema(d.id, to));
+                let schema = schema.ok_or_else(|| undefined_schema(to))?.id;
+                if schema == desc.head.schema {
+                    return Ok(Ddl::Nothing);
+                }
+                if snapshot.type_in(schema, &desc.head.name).is_some() {
+                    let message = format!("type \"{}\" already exists in schema \"{to}\"", desc.head.name);
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                }
+                desc.head.schema = schema;
+            }
+        }
+        Ok(Ddl::ReplaceObject(Object::Type(Arc::new(desc))))
+    }
+}
+
+/// What an object begins with that is yet to be made.
+pub(super) fn new_head(schema: SchemaId, name: String) -> Head {
+    Head { id: ObjectId(0), schema, name, owner: String::new(), notes: Notes::default() }
+}
+
+pub(super) fn new_type(schema: SchemaId, name: String, kind: TypeKind) -> Ddl {
+    let head = new_head(schema, name);
+    Ddl::CreateObject(Object::Type(Arc::new(TypeDesc { head, array_oid: 0, kind })))
+}
+
+pub(super) fn undefined_type(parts: &[String]) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{}\" does not exist", parts.join(".")))
+}
+
+fn not_an_enum(desc: &TypeDesc) -> SqlError {
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("{} is not an enum", desc.head.name))
+}
+
+fn no_label(label: &str) -> SqlError {
+    SqlError::invalid_parameter(format!("\"{label}\" is not an existing enum label"))
+}
+
+fn check_label(label: &str) -> Result<()> {
+    if label.len() <= LABEL_BYTES_MAX {
+        return Ok(());
+    }
+    let message = format!("invalid enum label \"{label}\"");
+    Err(SqlError::new(SqlState::INVALID_NAME, message)
+        .with_detail(format!("Labels must be {LABEL_BYTES_MAX} bytes or less.")))
+}

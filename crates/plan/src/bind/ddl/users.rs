@@ -1,0 +1,150 @@
+//! What needs the columns of a table: views, triggers and policies, as far as they name them.
+
+use meridian_catalog::{Bond, ColumnDesc, ObjectId, Part, Reference, Sql, TableRef, TriggerDesc};
+use meridian_datum::{Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::DdlBinder;
+use super::drop::CASCADE_HINT;
+use crate::bind::name_of;
+use crate::ddl::AlterAction;
+
+impl DdlBinder<'_> {
+    fn users_of(&self, table: &TableRef, column: &ColumnDesc) -> Vec<Reference> {
+        let users = self.ctx.snapshot.users(table.id.into()).iter();
+        let is_other = |r: &&Reference| r.from.0 != ObjectId::from(table.id);
+        users.filter(is_other).filter(|r| r.to.1 == Part::Column(column.id)).copied().collect()
+    }
+
+    /// The table's own triggers and policies that need a column.
+    fn parts_using(table: &TableRef, column: &ColumnDesc) -> Result<Vec<Part>> {
+        let reading = super::alter_rename::renamed_conditions(table, &column.name, &column.name)?;
+        let needs =
+            |t: &&TriggerDesc| t.columns.contains(&column.id) || reading.iter().any(|(oid, _)| *oid == t.oid);
+        let mut parts: Vec<Part> =
+            table.notes.triggers.iter().filter(needs).map(|t| Part::Trigger(t.oid)).collect();
+        let to = (ObjectId::from(table.id), Part::Column(column.id));
+        let policies =
+            table.references().into_iter().filter(|r| r.to == to && matches!(r.from.1, Part::Policy(_)));
+        parts.extend(policies.map(|r| r.from.1));
+        parts.dedup();
+        Ok(parts)
+    }
+
+    /// Takes along what needs a column that is dropped.
+    ///
+    /// # Errors
+    /// 2BP01 where CASCADE was not said.
+    pub(super) fn drop_users(
+        &mut self,
+        table: &TableRef,
+        ident: &ast::Ident,
+        cascade: bool,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let Some((_, column)) = table.column_by_name(&name_of(ident)) else { return Ok(()) };
+        let (users, mut own) = (self.users_of(table, column), Self::parts_using(table, column)?);
+        own.retain(|part| {
+            !out.iter().any(|action| matches!(action, AlterAction::DropParts(gone) if gone.contains(part)))
+        });
+        let column = self.describe((table.id.into(), Part::Column(column.id)));
+        let normal = users.iter().filter(|r| r.bond == Bond::Normal);
+        let mut needed: Vec<String> =
+            normal.map(|r| format!("{} depends on {column}", self.describe(r.from))).collect();
+        needed.extend(
+            own.iter().map(|part| format!("{} depends on {column}", self.describe((table.id.into(), *part)))),
+        );
+        needed.dedup();
+        let snapshot = self.ctx.snapshot;
+        let is_statistics = |r: &Reference| {
+            matches!(snapshot.object(r.from.0), Some(meridian_catalog::Object::Statistics(_)))
+        };
+        let roots: Vec<ObjectId> = users
+            .iter()
+            .filter(|r| r.bond == Bond::Normal && r.from.1 == Part::Whole || is_statistics(r))
+            .map(|r| r.from.0)
+            .collect();
+        if !needed.is_empty() && !cascade {
+            // What needs these in turn stops it, too.
+            let further = self.with_users(&roots, false).err().and_then(|e| e.detail.clone());
+            needed.extend(further.map(|detail| detail.into_owned()));
+            let message = format!("cannot drop {column} because other objects depend on it");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(needed.join("\n"))
+                .with_hint(CASCADE_HINT));
+        }
+        if !own.is_empty() {
+            let notices: Vec<String> = own
+                .iter()
+                .map(|part| format!("drop cascades to {}", self.describe((table.id.into(), *part))))
+                .collect();
+            self.effects.notices.extend(notices);
+            out.push(AlterAction::DropParts(own));
+        }
+        // A publication loses the table.
+        let members = users.iter().filter(|r| matches!(r.from.1, Part::Member(_))).map(|r| r.from);
+        let mut members: Vec<(ObjectId, Part)> = members.collect();
+        members.sort_unstable();
+        members.dedup();
+        if !roots.is_empty() || !members.is_empty() {
+            let mut dropped = self.with_users(&roots, true)?;
+            let notice = match members.as_slice() {
+                [] => None,
+                [one] => Some(format!("drop cascades to {}", self.describe(*one))),
+                several => Some(format!("drop cascades to {} other objects", several.len())),
+            };
+            self.effects.notices.extend(notice);
+            dropped.parts.extend(members);
+            out.push(AlterAction::DropUsers(dropped));
+        }
+        Ok(())
+    }
+
+    /// Takes along the views whose GROUP BY relies on a primary key that is dropped. `key` names it in messages.
+    ///
+    /// # Errors
+    /// 2BP01 where CASCADE was not said.
+    pub(super) fn drop_grouping_views(
+        &mut self,
+        table: &TableRef,
+        key: &str,
+        cascade: bool,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let users = self.ctx.snapshot.users(table.id.into()).iter();
+        let views: Vec<ObjectId> = users.filter(|r| r.to.1 == Sql::PRIMARY_KEY).map(|r| r.from.0).collect();
+        if views.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<String> = views.iter().map(|view| self.describe((*view, Part::Whole))).collect();
+        if !cascade {
+            let needed: Vec<String> = names.iter().map(|view| format!("{view} depends on {key}")).collect();
+            let message = format!("cannot drop {key} because other objects depend on it");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(needed.join("\n"))
+                .with_hint(CASCADE_HINT));
+        }
+        self.effects.notices.extend(names.iter().map(|view| format!("drop cascades to {view}")));
+        out.push(AlterAction::DropUsers(self.with_users(&views, true)?));
+        Ok(())
+    }
+
+    /// Refuses to give a column another type that a view shows, or that a trigger or a policy looks at.
+    pub(super) fn refuse_new_type(&self, table: &TableRef, column: &ColumnDesc) -> Result<()> {
+        if let Some(part) = Self::parts_using(table, column)?.first() {
+            let kind = if matches!(part, Part::Trigger(_)) { "trigger" } else { "policy" };
+            let detail =
+                format!("{} depends on column \"{}\"", self.describe((table.id.into(), *part)), column.name);
+            let message = format!("cannot alter type of a column used in a {kind} definition");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
+        }
+        let users = self.users_of(table, column);
+        let Some(view) = users.iter().find(|r| r.bond == Bond::Normal && r.from.1 == Part::Whole) else {
+            return Ok(());
+        };
+        let detail =
+            format!("rule _RETURN on {} depends on column \"{}\"", self.describe(view.from), column.name);
+        let message = "cannot alter type of a column used by a view or rule";
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
+    }
+}

@@ -1,0 +1,67 @@
+//! What binding finds out about a statement, besides its plan.
+
+use meridian_catalog::{ObjectId, TableRef};
+
+use super::permission::Accesses;
+use crate::needs::Need;
+
+/// The dependencies, required privileges, notices and side effects of a statement.
+#[derive(Debug, Default)]
+pub(crate) struct Effects {
+    /// The objects that the plan depends on. A change to one of them invalidates the plan.
+    pub(crate) uses: Vec<ObjectId>,
+    /// The tables, views and columns that are read or written.
+    pub(super) accesses: Accesses,
+    /// Required privileges other than those that follow from `accesses`.
+    pub(super) needs: Vec<Need>,
+    /// NOTICE messages for the client.
+    pub(crate) notices: Vec<String>,
+    /// The statement calls a function that is slow by design.
+    pub(crate) is_costly: bool,
+    /// A literal depends on the time of binding (`'now'::timestamptz`), so the plan must not be cached.
+    pub(crate) time_dependent: bool,
+    /// The statement calls a function on session-level advisory locks.
+    pub(crate) locks_for_session: bool,
+    /// The statement calls a volatile built-in function of the session, such as `nextval`.
+    pub(crate) has_effects: bool,
+    /// The statement calls a user-defined routine.
+    pub(crate) calls_routine: bool,
+    /// The statement calls a volatile user-defined routine, which may write.
+    pub(crate) calls_volatile: bool,
+}
+
+impl Effects {
+    pub(super) fn note_use(&mut self, object: ObjectId) {
+        if !self.uses.contains(&object) {
+            self.uses.push(object);
+        }
+    }
+
+    /// Records a dependency on a table and on the user-defined types of its columns.
+    pub(super) fn note_table(&mut self, table: &TableRef) {
+        self.note_use(table.id.into());
+        for ty in table.columns.iter().filter_map(|c| c.ty.user_type()) {
+            self.note_use(ObjectId(ty.oid));
+        }
+    }
+
+    /// Adds the effects of SQL that became part of this statement: a view or a policy.
+    pub(super) fn absorb(&mut self, inner: Effects) {
+        inner.uses.into_iter().for_each(|id| self.note_use(id));
+        self.accesses.absorb(inner.accesses);
+        self.needs.extend(inner.needs);
+        self.is_costly |= inner.is_costly;
+        self.time_dependent |= inner.time_dependent;
+        self.locks_for_session |= inner.locks_for_session;
+        self.has_effects |= inner.has_effects;
+        self.calls_routine |= inner.calls_routine;
+        self.calls_volatile |= inner.calls_volatile;
+    }
+
+    /// Returns all privileges that the statement requires.
+    pub(crate) fn take_needs(&mut self) -> Vec<Need> {
+        let mut needs = std::mem::take(&mut self.needs);
+        self.accesses.drain_into(&mut needs);
+        needs
+    }
+}

@@ -1,0 +1,50 @@
+//! The types of the parameters `$1`, `$2`, ...
+
+use meridian_datum::{DataType, Result, SqlError, SqlState};
+
+use super::At;
+
+#[derive(Debug, Default)]
+pub(crate) struct Params {
+    /// `Unknown` until the client declares the type or the binder infers it from the context.
+    pub(super) types: Vec<DataType>,
+    /// The position of each parameter's first mention, or 0.
+    positions: Vec<u32>,
+}
+
+impl Params {
+    pub(super) fn new(declared: &[DataType]) -> Self {
+        Params { types: declared.to_vec(), positions: Vec::new() }
+    }
+
+    /// Records a mention of a parameter, and returns its type as known so far.
+    pub(super) fn mention(&mut self, index: usize, position: u32) -> DataType {
+        if self.types.len() <= index {
+            self.types.resize(index + 1, DataType::Unknown);
+        }
+        if self.positions.len() <= index {
+            self.positions.resize(index + 1, 0);
+        }
+        if self.positions[index] == 0 {
+            self.positions[index] = position;
+        }
+        self.types[index].clone()
+    }
+
+    /// Fails with 42P02 if a parameter was mentioned.
+    pub(super) fn refuse_any(&self) -> Result<()> {
+        let Some(index) = self.positions.iter().position(|p| *p > 0) else { return Ok(()) };
+        let message = format!("there is no parameter ${}", index + 1);
+        Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message).at(self.positions[index]))
+    }
+
+    /// Returns the types, or 42P18 if one is still unknown.
+    pub(crate) fn finish(self) -> Result<Vec<DataType>> {
+        let Some(index) = self.types.iter().position(|ty| *ty == DataType::Unknown) else {
+            return Ok(self.types);
+        };
+        let message = format!("could not determine data type of parameter ${}", index + 1);
+        let position = self.positions.get(index).copied().unwrap_or(0);
+        Err(SqlError::new(SqlState::INDETERMINATE_DATATYPE, message).at(position))
+    }
+}

@@ -1,0 +1,291 @@
+//! Reads and writes of partitioned tables, which expand to their partitions.
+
+use std::sync::Arc;
+
+use meridian_catalog::{ColumnDesc, PartitionMap, Reader, TableRef};
+use meridian_datum::{DataType, Datum, Result, SqlError};
+use meridian_kv_api::Locking;
+use sqlparser::ast;
+
+use super::expr::{Clause, Cx};
+use super::from::{FromItem, named, table_columns, tableoid_column};
+use super::scope::{FromScope, Scope, ScopeTable};
+use super::stored::bind_text;
+use super::{At, Binder, Resolver};
+use crate::expr::Expr;
+use crate::logical::{ColId, LogicalSetOp, Rel};
+use crate::modify::{Check, InsertSource, Modify, ModifyAction};
+use crate::optimize::Place;
+use crate::partition::{Below, EXTRA_COLUMNS, Leaf, Level, PARTITION_CHECK, PARTITION_KEPT, Routing};
+use crate::physical::SetOpKind;
+
+impl Resolver<'_> {
+    /// The tables of a TRUNCATE with their partitions.
+    pub(super) fn with_partitions(&self, tables: Vec<TableRef>) -> Vec<TableRef> {
+        let mut all: Vec<TableRef> = Vec::with_capacity(tables.len());
+        for table in tables {
+            let below = self.ctx.snapshot.partition_tree(table.id).into_iter().cloned();
+            for table in std::iter::once(table.clone()).chain(below) {
+                if !all.iter().any(|known| known.id == table.id) {
+                    all.push(table);
+                }
+            }
+        }
+        all
+    }
+}
+
+impl Binder<'_> {
+    /// Whether a name has ONLY before it.
+    pub(super) fn is_only(&self, at: u32) -> bool {
+        at > 0 && self.clauses.only.contains(&at)
+    }
+
+    /// Whether a write to the table goes to its partitions.
+    pub(super) fn spreads(&self, table: &TableRef) -> bool {
+        table.partitioning.is_some() && !self.writes_only
+    }
+
+    /// A partitioned table in FROM.
+    pub(super) fn partitioned_item(
+        &mut self,
+        table: &TableRef,
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<FromItem> {
+        let (rel, cols) = self.spread_rows(table, Locking::PLAIN, false)?;
+        self.reach_table(table, &cols);
+        self.partitioned.push((table.clone(), cols.clone()));
+        let mut columns = table_columns(table, &cols);
+        columns.push(tableoid_column(Expr::column(cols[table.columns.len()], DataType::Oid)));
+        let rel = self.guarded(table, rel, &cols)?;
+        if let Some(alias) = alias {
+            return named(rel, columns, None, alias);
+        }
+        let schema = Some(self.ctx.snapshot.schema_name(table).into());
+        let alias = table.name.as_str().into();
+        let scope =
+            FromScope::of_table(ScopeTable { alias, schema, columns, invisible: false, is_optional: false });
+        Ok(FromItem { rel, scope })
+    }
+
+    /// The rows of all partitions, with the columns of the partitioned table and [`EXTRA_COLUMNS`] behind them.
+    pub(super) fn spread_rows(
+        &mut self,
+        table: &TableRef,
+        locking: Locking,
+        for_update: bool,
+    ) -> Result<Rows> {
+        self.effects.note_table(table);
+        let mut inputs = Vec::new();
+        self.partition_rows(table, table, &[], (locking, for_update), &mut inputs)?;
+        Ok(match inputs.len() {
+            0 => self.no_rows(table),
+            _ => self.append(inputs),
+        })
+    }
+
+    fn no_rows(&mut self, table: &TableRef) -> Rows {
+        let cols = self.draft.new_cols(table.columns.len() + EXTRA_COLUMNS);
+        let types = table.columns.iter().map(|c| c.ty.of_values());
+        let types = types.chain([DataType::Oid, DataType::Int8]);
+        let exprs = cols.iter().copied().zip(types.map(Expr::null)).collect();
+        (Rel::Project { input: Box::new(Rel::Values { cols: Vec::new(), rows: Vec::new() }), exprs }, cols)
+    }
+
+    fn partition_rows(
+        &mut self,
+        root: &TableRef,
+        table: &TableRef,
+        above: &[(Arc<PartitionMap>, usize, Vec<Option<String>>)],
+        lock: (Locking, bool),
+        out: &mut Vec<Rows>,
+    ) -> Result<()> {
+        let map = Arc::new(PartitionMap::of(self.ctx.snapshot, table)?);
+        let partitioning = table.partitioning.as_ref();
+        let part = |part: &meridian_catalog::PartitionKey| match part {
+            meridian_catalog::PartitionKey::Column(id) => {
+                Some(table.columns[table.ordinal(*id)].name.clone())
+            }
+            meridian_catalog::PartitionKey::Expression { .. } => None,
+        };
+        let keys: Vec<Option<String>> = partitioning.iter().flat_map(|p| p.keys.iter().map(part)).collect();
+        for (at, (partition, _)) in map.partitions().iter().enumerate() {
+            let mut levels = above.to_vec();
+            levels.push((map.clone(), at, keys.clone()));
+            self.effects.note_table(partition);
+            if partition.partitioning.is_some() {
+                self.partition_rows(root, partition, &levels, lock, out)?;
+                continue;
+            }
+            let ordinal = |name: &Option<String>| {
+                name.as_ref().and_then(|name| partition.column_by_name(name)).map(|(ordinal, _)| ordinal)
+            };
+            let place = levels.iter().map(|(map, at, keys)| Place {
+                map: map.clone(),
+                at: *at,
+                keys: keys.iter().map(ordinal).collect(),
+            });
+            let places: Arc<[Place]> = place.collect();
+            out.push(self.leaf_rows(root, partition, places, lock));
+        }
+        Ok(())
+    }
+
+    fn leaf_rows(
+        &mut self,
+        root: &TableRef,
+        leaf: &TableRef,
+        places: Arc<[Place]>,
+        (locking, for_update): (Locking, bool),
+    ) -> Rows {
+        let mut get = self.get(leaf, locking);
+        (get.for_update, get.places) = (for_update, Some(places));
+        let column = |c: &ColumnDesc| match leaf.column_by_name(&c.name) {
+            Some((ordinal, own)) if !c.hidden => Expr::column(get.cols[ordinal], own.ty.of_values()),
+            _ => Expr::null(c.ty.of_values()),
+        };
+        let mut exprs: Vec<Expr> = root.columns.iter().map(column).collect();
+        exprs.push(Expr::Const(Datum::Int(i64::from(leaf.id.oid())), DataType::Oid));
+        let row_id = row_id(leaf).map(|own| Expr::column(get.cols[own], DataType::Int8));
+        exprs.push(row_id.unwrap_or_else(|| Expr::null(DataType::Int8)));
+        let cols = self.draft.new_cols(exprs.len());
+        let exprs = cols.iter().copied().zip(exprs).collect();
+        (Rel::Project { input: Box::new(Rel::Get(Box::new(get))), exprs }, cols)
+    }
+
+    /// Inputs one after the other. They hang in a balanced tree, however many there are.
+    fn append(&mut self, mut inputs: Vec<Rows>) -> Rows {
+        if inputs.len() == 1 {
+            return inputs.remove(0);
+        }
+        let rest = inputs.split_off(inputs.len().div_ceil(2));
+        let ((left, left_cols), (right, right_cols)) = (self.append(inputs), self.append(rest));
+        let cols = self.draft.new_cols(left_cols.len());
+        let op = LogicalSetOp {
+            kind: SetOpKind::Union,
+            all: true,
+            appends: true,
+            left,
+            right,
+            left_cols,
+            right_cols,
+            cols: cols.clone(),
+        };
+        (Rel::SetOp(Box::new(op)), cols)
+    }
+
+    /// Identities for a row of the target of a write.
+    pub(super) fn row_cols(&mut self, table: &TableRef) -> Vec<ColId> {
+        let extra = if self.spreads(table) { EXTRA_COLUMNS } else { 0 };
+        self.draft.new_cols(table.columns.len() + extra)
+    }
+
+    /// The condition of a partition on its rows, as a check.
+    pub(super) fn partition_checks(
+        &mut self,
+        table: &TableRef,
+        cols: &[ColId],
+    ) -> Result<Vec<(String, Expr)>> {
+        let Some(text) = self.ctx.snapshot.partition_condition(table, Reader::Planner)? else {
+            return Ok(Vec::new());
+        };
+        let ast = crate::parse::parse_expression(&text)?;
+        let scope = Scope { from: self.target_scope(table, None, cols), ..Scope::default() };
+        let condition = self.unasked(|b| b.condition(&ast, &mut Cx::new(&scope, Clause::Check)))?;
+        Ok(vec![(PARTITION_CHECK.to_owned(), condition)])
+    }
+
+    /// Where a write to a table takes its rows; `None` where they are its own. `updates`: by DO UPDATE.
+    pub(super) fn routing(&mut self, table: &TableRef, updates: bool) -> Result<Option<Box<Routing>>> {
+        if !self.spreads(table) {
+            return Ok(None);
+        }
+        let mut leaves = Vec::new();
+        let root = self.routing_level(table, table, updates, &mut leaves)?;
+        Ok(Some(Box::new(Routing { root, leaves })))
+    }
+
+    fn routing_level(
+        &mut self,
+        root: &TableRef,
+        table: &TableRef,
+        updates: bool,
+        leaves: &mut Vec<Leaf>,
+    ) -> Result<Level> {
+        let snapshot = self.ctx.snapshot;
+        let d = super::definition::definition_of(snapshot, root);
+        let texts = table.partitioning.as_ref().map(|p| p.texts(table)).unwrap_or_default();
+        let keys = texts.iter().map(|text| bind_text(snapshot, &d, text, Clause::IndexExpression));
+        let keys = keys.collect::<Result<_>>()?;
+        let map = PartitionMap::of(snapshot, table)?;
+        let mut below = Vec::with_capacity(map.partitions().len());
+        for (partition, _) in map.partitions() {
+            self.effects.note_table(partition);
+            if partition.partitioning.is_some() {
+                below.push(Below::Level(Box::new(self.routing_level(root, partition, updates, leaves)?)));
+            } else {
+                below.push(Below::Leaf(leaves.len()));
+                leaves.push(self.leaf(root, partition, updates)?);
+            }
+        }
+        Ok(Level { table: table.clone(), map, keys, below })
+    }
+
+    fn leaf(&mut self, root: &TableRef, table: &TableRef, updates: bool) -> Result<Leaf> {
+        let snapshot = self.ctx.snapshot;
+        let mut texts: Vec<(String, String)> =
+            table.checks.iter().map(|c| (c.name.clone(), c.expr.clone())).collect();
+        texts.sort();
+        if updates {
+            let own = snapshot.partition_condition(table, Reader::Planner)?;
+            texts.extend(own.map(|text| (PARTITION_KEPT.to_owned(), text)));
+        }
+        let mut checks = Vec::with_capacity(texts.len());
+        for (name, text) in texts {
+            let ast = crate::parse::parse_expression(&text)?;
+            let condition = self.unasked(|b| b.table_condition(table, &ast))?;
+            checks.push(Check { name, condition, of_view: false });
+        }
+        let mut concerned: Vec<_> = table.foreign_keys.iter().map(|k| k.parent).collect();
+        concerned.extend(snapshot.keys_to_rows(table).into_iter().map(|(child, _)| child.id));
+        concerned.iter().for_each(|id| self.effects.note_use((*id).into()));
+        let write = Modify {
+            table: table.clone(),
+            action: ModifyAction::Insert { source: InsertSource::Rows(Vec::new()), on_conflict: None },
+            checks,
+            returning: None,
+            parent: None,
+            children: Vec::new(),
+            has_keys: !concerned.is_empty() || !snapshot.triggers(table).is_empty(),
+            routing: None,
+        };
+        Ok(Leaf { write, columns: places(root, table) })
+    }
+
+    /// Refuses ONLY where a text is kept that can't say it.
+    pub(super) fn refuse_kept_only(&self, table: &TableRef, at: u32) -> Result<()> {
+        if table.partitioning.is_some() && self.findings.is_some() {
+            let what = "ONLY before a partitioned table in a stored query";
+            return Err(SqlError::unsupported(what).at(at));
+        }
+        Ok(())
+    }
+}
+
+/// The rows of a relation, and their columns.
+type Rows = (Rel, Vec<ColId>);
+
+/// The column by which a table without primary key knows its rows.
+fn row_id(table: &TableRef) -> Option<usize> {
+    table.has_row_id().then(|| table.key_ordinals()[0])
+}
+
+/// For each column of a partition the place in a row of the table above.
+fn places(root: &TableRef, leaf: &TableRef) -> Vec<Option<usize>> {
+    let row_id = row_id(leaf);
+    let place = |(at, column): (usize, &ColumnDesc)| match row_id {
+        Some(own) if own == at => Some(root.columns.len() + 1),
+        _ => root.columns.iter().position(|c| !c.hidden && c.name == column.name),
+    };
+    leaf.columns.iter().enumerate().map(place).collect()
+}

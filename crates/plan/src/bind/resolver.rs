@@ -1,0 +1,153 @@
+//! Catalog lookups by name, shared by queries and schema changes.
+//!
+//! Relations, schemas and databases are looked up here. The lookups of types, routines, operators and casts are in the
+//! files of those names.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use meridian_catalog::{
+    Authority, DatabaseDesc, Mark, Object, ObjectId, Part, Relation, Side, TableId, TableRef,
+};
+use meridian_datum::{Result, SqlError, SqlState};
+
+use super::undefined_table;
+use crate::PlanContext;
+
+/// Resolves names by the search path and the privileges of the current role.
+pub(crate) struct Resolver<'a> {
+    pub(super) ctx: &'a PlanContext<'a>,
+    /// In stored SQL, the objects and columns that its marks refer to.
+    pub(super) stored: Option<Arc<[(ObjectId, Part)]>>,
+    /// The user-defined types that were resolved. The plan depends on them.
+    pub(super) types_used: RefCell<Vec<ObjectId>>,
+}
+
+impl<'a> Resolver<'a> {
+    pub(super) fn new(ctx: &'a PlanContext<'a>) -> Self {
+        Resolver { ctx, stored: None, types_used: RefCell::default() }
+    }
+
+    /// The user's type that a name means.
+    pub(super) fn find_type(&self, parts: &[String]) -> Result<Option<Object>> {
+        let snapshot = self.ctx.snapshot;
+        let (schema, name) = match parts {
+            [name] => (None, name),
+            [.., schema, name] => (Some(schema), name),
+            [] => return Ok(None),
+        };
+        schema.map_or(Ok(()), |schema| self.check_schema(schema))?;
+        let Some(database) = snapshot.database(self.ctx.database) else { return Ok(None) };
+        let path = self.ctx.search_path.iter().map(|s| if s == "$user" { self.ctx.user } else { s.as_str() });
+        let schemas: Vec<&str> = schema.map_or_else(|| path.collect(), |s| vec![s.as_str()]);
+        let mut schemas = schemas.into_iter().filter_map(|s| snapshot.schema(database.id, s));
+        Ok(schemas.find_map(|s| snapshot.type_in(s.id, name)).cloned())
+    }
+
+    /// The relation that a name means, or `None`.
+    pub(super) fn find_relation(&self, name: &[String]) -> Result<Option<Relation>> {
+        if let [mark] = name
+            && let Some(Mark::Reference(number)) = Mark::of(mark)
+        {
+            return Ok(self.marked_relation(number));
+        }
+        let (schema, table) = match name {
+            [t] => (None, t),
+            [s, t] => (Some(s.as_str()), t),
+            [d, s, t] => {
+                if d != self.ctx.database {
+                    let full = name.join(".");
+                    return Err(SqlError::unsupported(format!("cross-database reference to \"{full}\"")));
+                }
+                (Some(s.as_str()), t)
+            }
+            _ => {
+                let full = name.join(".");
+                let message = format!("improper relation name (too many dotted names): {full}");
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            }
+        };
+        schema.map_or(Ok(()), |schema| self.check_schema(schema))?;
+        Ok(self.ctx.snapshot.resolve(self.ctx.database, self.ctx.search_path, self.ctx.user, schema, table))
+    }
+
+    fn marked_relation(&self, number: usize) -> Option<Relation> {
+        let (id, _) = *self.stored.as_ref()?.get(number)?;
+        let snapshot = self.ctx.snapshot;
+        let table = snapshot.table(TableId(id.0)).cloned().map(Relation::Table);
+        table.or_else(|| snapshot.object(id).cloned().map(Relation::Object))
+    }
+
+    /// The name of a column that may stand in stored SQL as a mark.
+    pub(super) fn unmarked(&self, name: &str) -> String {
+        match Mark::of(name) {
+            Some(Mark::Reference(number)) => self.marked_column(number),
+            Some(Mark::Merged(left, _)) => self.side_name(left),
+            None => name.to_owned(),
+        }
+    }
+
+    pub(super) fn side_name(&self, side: Side<'_>) -> String {
+        match side {
+            Side::Reference(number) => self.marked_column(number),
+            Side::Name(name) => name.to_owned(),
+        }
+    }
+
+    fn marked_column(&self, number: usize) -> String {
+        let reference = self.stored.as_ref().and_then(|refs| refs.get(number));
+        let Some(&(id, Part::Column(column))) = reference else { return String::new() };
+        self.ctx.snapshot.column_name(id, column).unwrap_or_default().to_owned()
+    }
+
+    /// The relation that a name means; 42P01 where there is none.
+    pub(super) fn relation(&self, name: &[String], position: u32) -> Result<Relation> {
+        match self.find_relation(name).map_err(|e| e.or_position(position))? {
+            Some(r) => Ok(r),
+            None => Err(undefined_table(name).with_position(position)),
+        }
+    }
+
+    /// The table with storage that a name means: the target of a write or of a schema change.
+    pub(super) fn stored_table(&self, name: &[String], position: u32) -> Result<TableRef> {
+        match self.relation(name, position)? {
+            Relation::Table(t) => Ok(t),
+            Relation::Virtual(v) => Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied: \"{}\" is a system catalog", v.name),
+            )),
+            Relation::Index(..) | Relation::Object(_) => {
+                let message = format!("\"{}\" is not a table", name.last().map_or("", String::as_str));
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+            }
+        }
+    }
+
+    pub(super) fn note_type_use(&self, id: ObjectId) {
+        self.types_used.borrow_mut().push(id);
+    }
+
+    /// Refuses a schema that a name mentions, unless the role may look into it. Every look-up of a qualified name comes
+    /// here; stored SQL names objects by id, and the search path has no closed schemas.
+    pub(super) fn check_schema(&self, schema: &str) -> Result<()> {
+        self.authority().check_schema(self.ctx.snapshot, self.ctx.database, schema)
+    }
+
+    /// A database by its name.
+    pub(crate) fn database_named(&self, name: &str, at: u32) -> Result<&Arc<DatabaseDesc>> {
+        self.ctx.snapshot.database(name).ok_or_else(|| {
+            let message = format!("database \"{name}\" does not exist");
+            SqlError::new(SqlState::INVALID_CATALOG_NAME, message).with_position(at)
+        })
+    }
+
+    /// What the current role may do.
+    pub(crate) fn authority(&self) -> Authority {
+        Authority::of(self.ctx.snapshot, self.ctx.user, self.ctx.database, true)
+    }
+}
+
+/// There is no schema of this name.
+pub(super) fn undefined_schema(name: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
+}
