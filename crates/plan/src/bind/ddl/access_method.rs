@@ -5,7 +5,7 @@ use meridian_datum::inverted::Class;
 use meridian_datum::{DataType, Result, SqlError, SqlState, is_key_type};
 use sqlparser::ast;
 
-use super::definition::key_type;
+use super::constraint::key_type;
 use crate::bind::name_of;
 
 /// The access method that a statement names.

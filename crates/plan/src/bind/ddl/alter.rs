@@ -2,10 +2,12 @@
 
 use meridian_catalog::{CheckDesc, Identity, IndexId, TableDesc, TableRef, quote_ident};
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation};
+use sqlparser::ast;
+use sqlparser::ast::{AlterColumnOperation, AlterTableOperation};
 
 use super::DdlBinder;
 use super::alter_rename::{generated_over, renamed_checks, renamed_generated, renamed_texts};
+use super::column::refuse_system_name;
 use super::parameters::check_parameter;
 use super::stored::{plain_ident, reads_column};
 use super::table::hidden_key;
@@ -192,7 +194,7 @@ impl DdlBinder<'_> {
                     &[Category::Reserved, Category::TypeOrFunction],
                 )?;
                 let name = name_of(new_column_name);
-                super::definition::refuse_system_name(&name)?;
+                refuse_system_name(&name)?;
                 if d.columns.iter().any(|c| c.name == name) {
                     let message = format!("column \"{name}\" of relation \"{}\" already exists", table.name);
                     return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));

@@ -4,10 +4,11 @@
 
 use meridian_catalog::{Direction, IndexDesc, IndexId, IndexState, Object, Relation, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation};
+use sqlparser::ast;
+use sqlparser::ast::{AlterColumnOperation, AlterTableOperation};
 
 use super::DdlBinder;
-use super::definition::refuse_deferrable;
+use super::constraint::refuse_deferrable;
 use crate::bind::definition::Definition;
 use crate::bind::{At, name_of, names_of, pos, position_of, undefined_table};
 use crate::ddl::{AlterAction, Ddl};

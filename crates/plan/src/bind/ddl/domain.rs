@@ -7,7 +7,7 @@ use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::DdlBinder;
-use super::definition::choose_name;
+use super::name::choose_name;
 use super::user_type::{new_type, undefined_type};
 use crate::bind::At;
 use crate::bind::expr::position;

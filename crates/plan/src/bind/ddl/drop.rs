@@ -8,8 +8,9 @@ use meridian_catalog::{
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
+use sqlparser::ast::ObjectType;
 
-use super::DdlBinder;
+use super::{BoundDdl, DdlBinder};
 use crate::bind::names_of;
 use crate::bind::resolver::undefined_schema;
 use crate::ddl::{Ddl, Dropped};
@@ -66,6 +67,35 @@ impl Named {
 }
 
 impl DdlBinder<'_> {
+    pub(super) fn drop(
+        &mut self,
+        kind: ObjectType,
+        if_exists: bool,
+        names: &[ast::ObjectName],
+        cascade: bool,
+    ) -> Result<BoundDdl> {
+        match kind {
+            ObjectType::Index => Ok((self.drop_indexes(names, if_exists)?, "DROP INDEX")),
+            ObjectType::Schema => Ok((self.drop_schemas(names, if_exists, cascade)?, "DROP SCHEMA")),
+            ObjectType::Table => self.drop_kind(TABLE, names, if_exists, cascade),
+            ObjectType::View => self.drop_kind(VIEW, names, if_exists, cascade),
+            ObjectType::MaterializedView => self.drop_kind(MATERIALIZED_VIEW, names, if_exists, cascade),
+            ObjectType::Sequence => self.drop_kind(SEQUENCE, names, if_exists, cascade),
+            ObjectType::Type => self.drop_kind(TYPE, names, if_exists, cascade),
+            other => Err(SqlError::unsupported(format!("DROP {other}"))),
+        }
+    }
+
+    fn drop_kind(
+        &mut self,
+        kind: Kind,
+        names: &[ast::ObjectName],
+        if_exists: bool,
+        cascade: bool,
+    ) -> Result<BoundDdl> {
+        Ok((self.drop_objects(kind, names, if_exists, cascade)?, kind.tag))
+    }
+
     pub(super) fn drop_objects(
         &mut self,
         kind: Kind,

@@ -6,7 +6,7 @@ use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::DdlBinder;
-use super::definition::{key_type, plain_columns};
+use super::constraint::{key_type, plain_columns};
 use crate::bind::definition::Definition;
 use crate::bind::name_of;
 use crate::ddl::NewIndex;

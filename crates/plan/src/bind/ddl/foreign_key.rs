@@ -6,10 +6,12 @@ use meridian_catalog::{
     ColumnDesc, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, Matching, Part, Relation, TableRef, Timing,
 };
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, can_cast};
-use sqlparser::ast::{self, ConstraintReferenceMatchKind as Match, DeferrableInitial, ReferentialAction};
+use sqlparser::ast;
+use sqlparser::ast::{ConstraintReferenceMatchKind as Match, DeferrableInitial, ReferentialAction};
 
 use super::DdlBinder;
-use super::definition::choose_name;
+use super::constraint::key_type;
+use super::name::choose_name;
 use crate::bind::definition::{Definition, unique_keys};
 use crate::bind::{At, name_of, names_of, position_of, undefined_table};
 use crate::ddl::{AlterAction, NewColumn, NewForeignKey};
@@ -106,7 +108,7 @@ impl DdlBinder<'_> {
                     own.name, theirs.name
                 )));
             }
-            super::definition::key_type(&own.ty)?;
+            key_type(&own.ty)?;
         }
         let matching = match k.match_kind {
             None | Some(Match::Simple) => Matching::Simple,

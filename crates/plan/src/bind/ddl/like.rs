@@ -6,7 +6,8 @@ use meridian_catalog::{Bond, ColumnDesc, ColumnId, IndexDesc, Part, TableDesc, T
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::DdlBinder;
-use super::definition::choose_name;
+use super::column::room_for_column;
+use super::name::choose_name;
 use super::sequence::NEXT_OF_NEW;
 use crate::bind::definition::Definition;
 use crate::ddl::{KeyPart, NewColumn, NewExpression, NewIndex, NewNear};
@@ -33,7 +34,7 @@ impl DdlBinder<'_> {
                 let message = format!("column \"{}\" specified more than once", column.name);
                 return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
             }
-            super::definition::room_for_column(d.columns.len())?;
+            room_for_column(d.columns.len())?;
             let new = self.like_column(clause, &table, column, d)?;
             places.push((column.id, d.columns.len()));
             if let Some(text) = table.notes.comments.get(&Part::Column(column.id)).filter(|_| clause.comments)

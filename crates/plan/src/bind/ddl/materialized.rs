@@ -2,10 +2,11 @@
 
 use meridian_catalog::{Materialized, OnCommit, Relation, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast::{self, AlterTableOperation};
+use sqlparser::ast;
+use sqlparser::ast::AlterTableOperation;
 
 use super::DdlBinder;
-use super::definition::room_for_column;
+use super::column::room_for_column;
 use super::parameters::check_parameter;
 use super::table::hidden_key;
 use crate::bind::definition::{Definition, Taken};

@@ -9,7 +9,7 @@ use meridian_catalog::{
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::DdlBinder;
-use super::definition::choose_name;
+use super::name::choose_name;
 use crate::bind::At;
 use crate::bind::definition::Definition;
 use crate::bind::resolver::undefined_schema;

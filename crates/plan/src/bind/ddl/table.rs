@@ -1,22 +1,21 @@
-//! CREATE TABLE, CREATE INDEX, CREATE DATABASE, their DROP statements, and TRUNCATE.
+//! CREATE TABLE.
 
-use meridian_catalog::{AccessMethod, Direction, Locality, OnCommit, Relation, SchemaId, TableRef};
+use meridian_catalog::{AccessMethod, Direction, Locality, OnCommit, SchemaId};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
-use sqlparser::ast::{self, ObjectType};
+use sqlparser::ast;
 
-use super::access_method::{access_method, check_key_type};
-use super::definition::{choose_name, key_parts, plain_columns};
-use super::hint::connection_hint;
-use super::parameters::{index_parameters, storage_parameters};
-use super::region::{lie_by_region, new_regions};
-use super::{BoundDdl, DdlBinder, drop, partition};
-use crate::bind::definition::{Definition, ROW_ID, Taken, definition_of};
+use super::column::room_for_column;
+use super::name::choose_name;
+use super::parameters::storage_parameters;
+use super::region::lie_by_region;
+use super::{BoundDdl, DdlBinder, partition};
+use crate::bind::definition::{Definition, ROW_ID, Taken};
 use crate::bind::scope::Scope;
-use crate::bind::{At, name_of, names_of, position_of, undefined_table};
+use crate::bind::{At, name_of};
 use crate::ddl::{CreateTable, Ddl, NewColumn, NewIndex, NewInterleave};
 use crate::logical::Rel;
 use crate::lower::Lowerer;
-use crate::parse::{Hooks, NewRegions, RoleName, is_mere_name, like_number};
+use crate::parse::{Hooks, is_mere_name, like_number};
 
 impl DdlBinder<'_> {
     pub(super) fn create_table(&mut self, c: &ast::CreateTable, hooks: &Hooks) -> Result<BoundDdl> {
@@ -211,7 +210,7 @@ impl DdlBinder<'_> {
                 let message = format!("column \"{name}\" specified more than once");
                 return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
             }
-            super::definition::room_for_column(i)?;
+            room_for_column(i)?;
             self.check_storable(&name, &col.ty)?;
             d.columns.push(NewColumn::plain(name, col.ty.clone()));
         }
@@ -253,288 +252,6 @@ impl DdlBinder<'_> {
             }
         }
         Ok(NewInterleave { parent: parent.id, shared_columns: shared.len(), cascade: i.cascade })
-    }
-
-    pub(super) fn create_index(&mut self, c: &ast::CreateIndex) -> Result<Ddl> {
-        let parts = names_of(&c.table_name)?;
-        let table = self.resolver.stored_table(&parts, position_of(&c.table_name))?;
-        if table.partitioning.is_some() {
-            return self.create_partitioned_index(c, table);
-        }
-        self.index_on(c, &table)
-    }
-
-    /// `CREATE INDEX` as a change of one table.
-    pub(super) fn index_on(&mut self, c: &ast::CreateIndex, table: &TableRef) -> Result<Ddl> {
-        let method = access_method(c)?;
-        if method != AccessMethod::Btree && !self.clauses.buckets.is_empty() {
-            return Err(SqlError::unsupported("an inverted index USING HASH"));
-        }
-        if !c.index_options.is_empty() || !c.alter_options.is_empty() {
-            return Err(SqlError::unsupported("a storage parameter of an index"));
-        }
-        let d = definition_of(self.ctx.snapshot, table);
-        let (columns, expressions) = self.index_key(&c.columns, &d)?;
-        let types: Vec<DataType> = columns
-            .iter()
-            .map(|(o, _)| match o.checked_sub(d.columns.len()) {
-                Some(e) => expressions[e].ty.clone(),
-                None => d.columns[*o].ty.clone(),
-            })
-            .collect();
-        let parts = key_parts(method, &c.columns, &types)?;
-        for (part, ty) in parts.iter().zip(&types) {
-            self.check_class(part.class)?;
-            check_key_type(method, part.class, ty)?;
-        }
-        let near = self.near(method, (&parts, &types), &expressions, &c.with)?;
-        let storing = plain_columns(&c.include, &d)?;
-        let name = match &c.name {
-            Some(n) => names_of(n)?.pop().unwrap_or_default(),
-            None => {
-                let names: Vec<String> = columns
-                    .iter()
-                    .map(|(o, _)| *o)
-                    .chain(storing.iter().copied())
-                    .map(|o| match o.checked_sub(d.columns.len()) {
-                        Some(e) => expressions[e].name.clone(),
-                        None => d.columns[o].name.clone(),
-                    })
-                    .collect();
-                choose_name(&table.name, &names, "idx", &|n| d.taken.contains(n))
-            }
-        };
-        if self.ctx.snapshot.relation_in(table.schema, &name).is_some() {
-            return self.already_exists(&name, c.if_not_exists);
-        }
-        let predicate = c.predicate.as_ref().map(|e| self.index_predicate(e, &d)).transpose()?;
-        let index = NewIndex {
-            name,
-            method,
-            unique: c.unique,
-            nulls_equal: c.unique && c.nulls_distinct == Some(false),
-            is_constraint: false,
-            columns,
-            parts,
-            expressions,
-            storing,
-            predicate,
-            buckets: self.clauses.buckets.first().map_or(0, |clause| clause.buckets),
-            excluded: None,
-            parameters: if near.is_some() { Vec::new() } else { index_parameters(method, &c.with)? },
-            near,
-        };
-        let table = table.clone();
-        Ok(Ddl::CreateIndex { table, index, more: Vec::new(), if_not_exists: c.if_not_exists })
-    }
-
-    pub(super) fn drop(
-        &mut self,
-        kind: ObjectType,
-        if_exists: bool,
-        names: &[ast::ObjectName],
-        cascade: bool,
-    ) -> Result<BoundDdl> {
-        match kind {
-            ObjectType::Index => Ok((self.drop_indexes(names, if_exists)?, "DROP INDEX")),
-            ObjectType::Schema => Ok((self.drop_schemas(names, if_exists, cascade)?, "DROP SCHEMA")),
-            ObjectType::Table => self.drop_kind(drop::TABLE, names, if_exists, cascade),
-            ObjectType::View => self.drop_kind(drop::VIEW, names, if_exists, cascade),
-            ObjectType::MaterializedView => {
-                self.drop_kind(drop::MATERIALIZED_VIEW, names, if_exists, cascade)
-            }
-            ObjectType::Sequence => self.drop_kind(drop::SEQUENCE, names, if_exists, cascade),
-            ObjectType::Type => self.drop_kind(drop::TYPE, names, if_exists, cascade),
-            other => Err(SqlError::unsupported(format!("DROP {other}"))),
-        }
-    }
-
-    fn drop_kind(
-        &mut self,
-        kind: drop::Kind,
-        names: &[ast::ObjectName],
-        if_exists: bool,
-        cascade: bool,
-    ) -> Result<BoundDdl> {
-        Ok((self.drop_objects(kind, names, if_exists, cascade)?, kind.tag))
-    }
-
-    fn drop_indexes(&mut self, names: &[ast::ObjectName], if_exists: bool) -> Result<Ddl> {
-        let mut indexes = Vec::new();
-        for n in names {
-            let parts = names_of(n)?;
-            match self.resolver.find_relation(&parts)? {
-                Some(Relation::Index(t, id)) => {
-                    let index = t.index(id).expect("a relation's index is its table's");
-                    if index.constraint_oid.is_some() {
-                        let message = format!(
-                            "cannot drop index {0} because constraint {0} on table {1} requires it",
-                            index.name, t.name
-                        );
-                        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                            .with_hint(format!(
-                                "You can drop constraint {} on table {} instead.",
-                                index.name, t.name
-                            )));
-                    }
-                    indexes.push((t, id));
-                }
-                Some(_) => {
-                    let name = parts.last().map_or("", String::as_str);
-                    return Err(SqlError::new(
-                        SqlState::WRONG_OBJECT_TYPE,
-                        format!("\"{name}\" is not an index"),
-                    )
-                    .with_hint("Use DROP TABLE to remove a table."));
-                }
-                None => {
-                    let message = format!("index \"{}\" does not exist", parts.join("."));
-                    if !if_exists {
-                        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-                    }
-                    self.effects.notices.push(format!("{message}, skipping"));
-                }
-            }
-        }
-        let indexes = self.with_partitions_of_indexes(indexes)?;
-        Ok(if indexes.is_empty() { Ddl::Nothing } else { Ddl::DropIndex { indexes } })
-    }
-
-    pub(super) fn drop_database(
-        &mut self,
-        names: &[ast::ObjectName],
-        if_exists: bool,
-        force: bool,
-    ) -> Result<Ddl> {
-        let [name] = names else { return Err(SqlError::unsupported("DROP DATABASE of several databases")) };
-        let name = names_of(name)?.pop().unwrap_or_default();
-        if name == self.ctx.database {
-            let message = "cannot drop the currently open database";
-            return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
-        }
-        match self.ctx.snapshot.database(&name) {
-            Some(d) => Ok(Ddl::DropDatabase { database: d.id, force }),
-            None if if_exists => {
-                self.effects.notices.push(format!("database \"{name}\" does not exist, skipping"));
-                Ok(Ddl::Nothing)
-            }
-            None => {
-                let message = format!("database \"{name}\" does not exist");
-                Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message))
-            }
-        }
-    }
-
-    pub(super) fn truncate(&mut self, t: &ast::Truncate) -> Result<Ddl> {
-        if t.partitions.is_some() || t.on_cluster.is_some() {
-            return Err(SqlError::unsupported("this form of TRUNCATE"));
-        }
-        let mut tables = Vec::new();
-        for n in &t.table_names {
-            let parts = names_of(&n.name)?;
-            match self.resolver.find_relation(&parts)? {
-                Some(Relation::Table(table)) if table.materialized.is_none() => {
-                    if table.partitioning.is_some() && (n.only || self.is_only(position_of(&n.name))) {
-                        let message = "cannot truncate only a partitioned table";
-                        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint(
-                            "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
-                        ));
-                    }
-                    tables.push(table);
-                }
-                None if t.if_exists => {}
-                None => return Err(undefined_table(&parts).at(position_of(&n.name))),
-                Some(_) => {
-                    let name = parts.last().map_or("", String::as_str);
-                    return Err(SqlError::new(
-                        SqlState::WRONG_OBJECT_TYPE,
-                        format!("\"{name}\" is not a table"),
-                    ));
-                }
-            }
-        }
-        let cascade = matches!(t.cascade, Some(ast::CascadeOption::Cascade));
-        let tables = self.resolver.with_partitions(tables);
-        let tables = self.with_referring(tables, cascade)?;
-        let tables = self.resolver.with_partitions(tables);
-        let tables = self.with_children(tables, cascade)?;
-        let restarts = matches!(t.identity, Some(ast::TruncateIdentityOption::Restart));
-        let columns = tables.iter().flat_map(|t| t.columns.iter().map(|c| (t.id, c.id)));
-        let sequences = columns.filter(|_| restarts).flat_map(|(t, c)| self.ctx.snapshot.sequences_of(t, c));
-        let restart = sequences.cloned().collect();
-        Ok(if tables.is_empty() { Ddl::Nothing } else { Ddl::Truncate { tables, restart } })
-    }
-
-    /// The tables with those whose foreign keys refer to them.
-    fn with_referring(&mut self, mut all: Vec<TableRef>, cascade: bool) -> Result<Vec<TableRef>> {
-        let mut next = 0;
-        while let Some(parent) = all.get(next).cloned() {
-            next += 1;
-            for (child, _) in self.ctx.snapshot.keys_to_rows(&parent) {
-                if all.iter().any(|t| t.id == child.id) {
-                    continue;
-                }
-                if !cascade {
-                    let message = "cannot truncate a table referenced in a foreign key constraint";
-                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                        .with_detail(format!("Table \"{}\" references \"{}\".", child.name, parent.name))
-                        .with_hint(format!(
-                            "Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.",
-                            child.name
-                        )));
-                }
-                self.effects.notices.push(format!("truncate cascades to table \"{}\"", child.name));
-                all.push(child.clone());
-            }
-        }
-        Ok(all)
-    }
-
-    /// The tables with those interleaved in them, children first.
-    fn with_children(&self, tables: Vec<TableRef>, cascade: bool) -> Result<Vec<TableRef>> {
-        let mut all = tables;
-        let mut next = 0;
-        while next < all.len() {
-            let parent = all[next].clone();
-            for child in self.ctx.snapshot.children(parent.id) {
-                if all.iter().any(|t| t.id == child.id) {
-                    continue;
-                }
-                if !cascade {
-                    let message = "cannot truncate a table with interleaved tables in it";
-                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                        .with_detail(format!("table {} is interleaved in table {}", child.name, parent.name))
-                        .with_hint(
-                            "Truncate the interleaved tables at the same time, or use TRUNCATE ... CASCADE.",
-                        ));
-                }
-                all.push(child.clone());
-            }
-            next += 1;
-        }
-        all.sort_by_key(|t| std::cmp::Reverse(self.depth(t)));
-        Ok(all)
-    }
-
-    pub(super) fn create_database(
-        &mut self,
-        name: &str,
-        if_not_exists: bool,
-        owner: Option<&RoleName>,
-        connection_limit: i32,
-        regions: &NewRegions,
-    ) -> Result<Ddl> {
-        if self.ctx.snapshot.database(name).is_some() {
-            let message = format!("database \"{name}\" already exists");
-            if if_not_exists {
-                self.effects.notices.push(format!("{message}, skipping"));
-                return Ok(Ddl::Nothing);
-            }
-            return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
-        }
-        let owner = owner.map(|owner| self.new_owner(owner)).transpose()?;
-        let hints = connection_hint(connection_limit).into_iter().collect();
-        Ok(Ddl::CreateDatabase { name: name.to_owned(), owner, regions: new_regions(regions)?, hints })
     }
 }
 

@@ -2,11 +2,12 @@
 
 use meridian_catalog::{Bound, Edge, PartitionMap, Reader, Strategy, TableRef, ValueBound, is_empty_range};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, cast, has_partition_hash, to_text};
-use sqlparser::ast::{self, ColumnOption};
+use sqlparser::ast;
+use sqlparser::ast::ColumnOption;
 
 use super::invalid;
 use crate::bind::ddl::DdlBinder;
-use crate::bind::ddl::definition::key_type;
+use crate::bind::ddl::constraint::key_type;
 use crate::bind::definition::Definition;
 use crate::bind::expr::{Clause, Cx, position, strip_nested};
 use crate::bind::scope::Scope;

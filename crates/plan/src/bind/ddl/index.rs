@@ -1,0 +1,193 @@
+//! CREATE INDEX and DROP INDEX.
+
+use meridian_catalog::{AccessMethod, Direction, Relation, TableRef};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::DdlBinder;
+use super::access_method::{access_method, check_key_type};
+use super::constraint::{ordinal_of, plain_columns};
+use super::name::choose_name;
+use super::parameters::index_parameters;
+use crate::bind::definition::{Definition, definition_of};
+use crate::bind::{At, names_of, pos, position_of};
+use crate::ddl::{Ddl, KeyPart, NewExpression, NewIndex};
+
+impl DdlBinder<'_> {
+    pub(super) fn create_index(&mut self, c: &ast::CreateIndex) -> Result<Ddl> {
+        let parts = names_of(&c.table_name)?;
+        let table = self.resolver.stored_table(&parts, position_of(&c.table_name))?;
+        if table.partitioning.is_some() {
+            return self.create_partitioned_index(c, table);
+        }
+        self.index_on(c, &table)
+    }
+
+    /// `CREATE INDEX` as a change of one table.
+    pub(super) fn index_on(&mut self, c: &ast::CreateIndex, table: &TableRef) -> Result<Ddl> {
+        let method = access_method(c)?;
+        if method != AccessMethod::Btree && !self.clauses.buckets.is_empty() {
+            return Err(SqlError::unsupported("an inverted index USING HASH"));
+        }
+        if !c.index_options.is_empty() || !c.alter_options.is_empty() {
+            return Err(SqlError::unsupported("a storage parameter of an index"));
+        }
+        let d = definition_of(self.ctx.snapshot, table);
+        let (columns, expressions) = self.index_key(&c.columns, &d)?;
+        let types: Vec<DataType> = columns
+            .iter()
+            .map(|(o, _)| match o.checked_sub(d.columns.len()) {
+                Some(e) => expressions[e].ty.clone(),
+                None => d.columns[*o].ty.clone(),
+            })
+            .collect();
+        let parts = key_parts(method, &c.columns, &types)?;
+        for (part, ty) in parts.iter().zip(&types) {
+            self.check_class(part.class)?;
+            check_key_type(method, part.class, ty)?;
+        }
+        let near = self.near(method, (&parts, &types), &expressions, &c.with)?;
+        let storing = plain_columns(&c.include, &d)?;
+        let name = match &c.name {
+            Some(n) => names_of(n)?.pop().unwrap_or_default(),
+            None => {
+                let names: Vec<String> = columns
+                    .iter()
+                    .map(|(o, _)| *o)
+                    .chain(storing.iter().copied())
+                    .map(|o| match o.checked_sub(d.columns.len()) {
+                        Some(e) => expressions[e].name.clone(),
+                        None => d.columns[o].name.clone(),
+                    })
+                    .collect();
+                choose_name(&table.name, &names, "idx", &|n| d.taken.contains(n))
+            }
+        };
+        if self.ctx.snapshot.relation_in(table.schema, &name).is_some() {
+            return self.already_exists(&name, c.if_not_exists);
+        }
+        let predicate = c.predicate.as_ref().map(|e| self.index_predicate(e, &d)).transpose()?;
+        let index = NewIndex {
+            name,
+            method,
+            unique: c.unique,
+            nulls_equal: c.unique && c.nulls_distinct == Some(false),
+            is_constraint: false,
+            columns,
+            parts,
+            expressions,
+            storing,
+            predicate,
+            buckets: self.clauses.buckets.first().map_or(0, |clause| clause.buckets),
+            excluded: None,
+            parameters: if near.is_some() { Vec::new() } else { index_parameters(method, &c.with)? },
+            near,
+        };
+        let table = table.clone();
+        Ok(Ddl::CreateIndex { table, index, more: Vec::new(), if_not_exists: c.if_not_exists })
+    }
+
+    /// The key of an index as written: ordinals, those behind the table's columns being the expressions'.
+    pub(super) fn index_key(
+        &mut self,
+        columns: &[ast::IndexColumn],
+        d: &Definition,
+    ) -> Result<(Vec<(usize, Direction)>, Vec<NewExpression>)> {
+        let mut key: Vec<(usize, Direction)> = Vec::with_capacity(columns.len());
+        let mut expressions: Vec<NewExpression> = Vec::new();
+        for c in columns {
+            if let ast::Expr::Identifier(i) = crate::bind::expr::strip_nested(&c.column.expr) {
+                let ordinal = ordinal_of(i, d)?;
+                if key.iter().any(|(o, _)| *o == ordinal) {
+                    return Err(SqlError::unsupported("an index with a column twice").at(pos(i.span)));
+                }
+                key.push((ordinal, key_order(c)));
+                continue;
+            }
+            let order = key_order(c);
+            key.push((d.columns.len() + expressions.len(), order));
+            expressions.push(self.index_expression(&c.column.expr, d)?);
+        }
+        // PostgreSQL numbers names that come again.
+        let mut names: Vec<String> =
+            key.iter().filter_map(|(o, _)| Some(d.columns.get(*o)?.name.clone())).collect();
+        for e in &mut expressions {
+            let base = e.name.clone();
+            let numbered = (1u32..).map(|n| format!("{base}{n}"));
+            e.name = std::iter::once(base.clone())
+                .chain(numbered)
+                .find(|n| !names.contains(n))
+                .expect("there are more numbers than names");
+            names.push(e.name.clone());
+        }
+        Ok((key, expressions))
+    }
+
+    pub(super) fn drop_indexes(&mut self, names: &[ast::ObjectName], if_exists: bool) -> Result<Ddl> {
+        let mut indexes = Vec::new();
+        for n in names {
+            let parts = names_of(n)?;
+            match self.resolver.find_relation(&parts)? {
+                Some(Relation::Index(t, id)) => {
+                    let index = t.index(id).expect("a relation's index is its table's");
+                    if index.constraint_oid.is_some() {
+                        let message = format!(
+                            "cannot drop index {0} because constraint {0} on table {1} requires it",
+                            index.name, t.name
+                        );
+                        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                            .with_hint(format!(
+                                "You can drop constraint {} on table {} instead.",
+                                index.name, t.name
+                            )));
+                    }
+                    indexes.push((t, id));
+                }
+                Some(_) => {
+                    let name = parts.last().map_or("", String::as_str);
+                    return Err(SqlError::new(
+                        SqlState::WRONG_OBJECT_TYPE,
+                        format!("\"{name}\" is not an index"),
+                    )
+                    .with_hint("Use DROP TABLE to remove a table."));
+                }
+                None => {
+                    let message = format!("index \"{}\" does not exist", parts.join("."));
+                    if !if_exists {
+                        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+                    }
+                    self.effects.notices.push(format!("{message}, skipping"));
+                }
+            }
+        }
+        let indexes = self.with_partitions_of_indexes(indexes)?;
+        Ok(if indexes.is_empty() { Ddl::Nothing } else { Ddl::DropIndex { indexes } })
+    }
+}
+
+/// The direction of a part of a key.
+pub(super) fn key_order(c: &ast::IndexColumn) -> Direction {
+    let (descending, _) = crate::bind::order::direction(&c.column.options);
+    if descending { Direction::Descending } else { Direction::Ascending }
+}
+
+/// What an index says of the parts of its key, of which these are the types.
+pub(super) fn key_parts(
+    method: AccessMethod,
+    columns: &[ast::IndexColumn],
+    types: &[DataType],
+) -> Result<Vec<KeyPart>> {
+    let part = |(c, ty): (&ast::IndexColumn, &DataType)| {
+        let (descending, nulls_first) = crate::bind::order::direction(&c.column.options);
+        let class = match &c.operator_class {
+            None => None,
+            Some(name) => {
+                let parts = names_of(name)?;
+                let last = parts.last().map_or("", String::as_str);
+                meridian_catalog::operator_class(method, last, ty).at(position_of(name))?
+            }
+        };
+        Ok(KeyPart { class, nulls_apart: nulls_first != descending })
+    };
+    columns.iter().zip(types).map(part).collect()
+}

@@ -1,0 +1,102 @@
+//! TRUNCATE.
+
+use meridian_catalog::{Relation, TableRef};
+use meridian_datum::{Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::DdlBinder;
+use crate::bind::{At, names_of, position_of, undefined_table};
+use crate::ddl::Ddl;
+
+impl DdlBinder<'_> {
+    pub(super) fn truncate(&mut self, t: &ast::Truncate) -> Result<Ddl> {
+        if t.partitions.is_some() || t.on_cluster.is_some() {
+            return Err(SqlError::unsupported("this form of TRUNCATE"));
+        }
+        let mut tables = Vec::new();
+        for n in &t.table_names {
+            let parts = names_of(&n.name)?;
+            match self.resolver.find_relation(&parts)? {
+                Some(Relation::Table(table)) if table.materialized.is_none() => {
+                    if table.partitioning.is_some() && (n.only || self.is_only(position_of(&n.name))) {
+                        let message = "cannot truncate only a partitioned table";
+                        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint(
+                            "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
+                        ));
+                    }
+                    tables.push(table);
+                }
+                None if t.if_exists => {}
+                None => return Err(undefined_table(&parts).at(position_of(&n.name))),
+                Some(_) => {
+                    let name = parts.last().map_or("", String::as_str);
+                    return Err(SqlError::new(
+                        SqlState::WRONG_OBJECT_TYPE,
+                        format!("\"{name}\" is not a table"),
+                    ));
+                }
+            }
+        }
+        let cascade = matches!(t.cascade, Some(ast::CascadeOption::Cascade));
+        let tables = self.resolver.with_partitions(tables);
+        let tables = self.with_referring(tables, cascade)?;
+        let tables = self.resolver.with_partitions(tables);
+        let tables = self.with_children(tables, cascade)?;
+        let restarts = matches!(t.identity, Some(ast::TruncateIdentityOption::Restart));
+        let columns = tables.iter().flat_map(|t| t.columns.iter().map(|c| (t.id, c.id)));
+        let sequences = columns.filter(|_| restarts).flat_map(|(t, c)| self.ctx.snapshot.sequences_of(t, c));
+        let restart = sequences.cloned().collect();
+        Ok(if tables.is_empty() { Ddl::Nothing } else { Ddl::Truncate { tables, restart } })
+    }
+
+    /// The tables with those whose foreign keys refer to them.
+    fn with_referring(&mut self, mut all: Vec<TableRef>, cascade: bool) -> Result<Vec<TableRef>> {
+        let mut next = 0;
+        while let Some(parent) = all.get(next).cloned() {
+            next += 1;
+            for (child, _) in self.ctx.snapshot.keys_to_rows(&parent) {
+                if all.iter().any(|t| t.id == child.id) {
+                    continue;
+                }
+                if !cascade {
+                    let message = "cannot truncate a table referenced in a foreign key constraint";
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                        .with_detail(format!("Table \"{}\" references \"{}\".", child.name, parent.name))
+                        .with_hint(format!(
+                            "Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.",
+                            child.name
+                        )));
+                }
+                self.effects.notices.push(format!("truncate cascades to table \"{}\"", child.name));
+                all.push(child.clone());
+            }
+        }
+        Ok(all)
+    }
+
+    /// The tables with those interleaved in them, children first.
+    fn with_children(&self, tables: Vec<TableRef>, cascade: bool) -> Result<Vec<TableRef>> {
+        let mut all = tables;
+        let mut next = 0;
+        while next < all.len() {
+            let parent = all[next].clone();
+            for child in self.ctx.snapshot.children(parent.id) {
+                if all.iter().any(|t| t.id == child.id) {
+                    continue;
+                }
+                if !cascade {
+                    let message = "cannot truncate a table with interleaved tables in it";
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                        .with_detail(format!("table {} is interleaved in table {}", child.name, parent.name))
+                        .with_hint(
+                            "Truncate the interleaved tables at the same time, or use TRUNCATE ... CASCADE.",
+                        ));
+                }
+                all.push(child.clone());
+            }
+            next += 1;
+        }
+        all.sort_by_key(|t| std::cmp::Reverse(self.depth(t)));
+        Ok(all)
+    }
+}
