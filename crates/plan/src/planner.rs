@@ -12,7 +12,7 @@ use crate::lower::{Lowerer, is_single_operation, shorten};
 use crate::modify::{ConflictAction, InsertSource, Modify, ModifyAction};
 use crate::needs::Needs;
 use crate::optimize::{Estimator, Guide};
-use crate::parse::{Command, ParsedStatement, Syntax};
+use crate::parse::{Command, ExplainOption, ParsedStatement, Syntax};
 use crate::physical::{ClusterFunction, Operator, Plan, SetFunction};
 use crate::planned::{CommandTag, Explain, OutputColumn, PlannedStatement, StatementPlan};
 use crate::session::SessionStatement;
@@ -54,7 +54,7 @@ fn contain<T>(f: impl FnOnce() -> Result<T>) -> Result<T> {
 }
 
 fn plan(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<PlannedStatement> {
-    let as_of = match &statement.hooks.as_of {
+    let as_of = match &statement.clauses.as_of {
         Some(a) => Some(a.resolve(ctx.eval)?),
         None => None,
     };
@@ -71,8 +71,8 @@ fn plan(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<PlannedSta
             let planned = session_statement(binder.command(c, as_of)?);
             finish(ctx, planned, binder.finish())
         }
-        Syntax::Ast(s) => {
-            let mut planned = plan_ast(ctx, statement, s)?;
+        other => {
+            let mut planned = plan_explainable(ctx, statement, other)?;
             if as_of.is_some() && !planned.is_read_only {
                 let message = "AS OF SYSTEM TIME is only allowed in read-only statements";
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -153,10 +153,29 @@ fn parameters_to_columns(e: &mut Expr) {
     e.for_each_child_mut(&mut parameters_to_columns);
 }
 
+/// Plans a statement of a kind that may also follow EXPLAIN.
+fn plan_explainable(
+    ctx: &PlanContext<'_>,
+    parsed: &ParsedStatement,
+    syntax: &Syntax,
+) -> Result<PlannedStatement> {
+    match syntax {
+        Syntax::Ast(statement) => plan_ast(ctx, parsed, statement),
+        Syntax::Ddl(statement) => {
+            let mut binder = DdlBinder::new(ctx, parsed);
+            let bound = binder.statement(statement)?;
+            ddl_statement(ctx, binder, bound)
+        }
+        Syntax::Explain { options, statement } => explain(ctx, parsed, statement, options),
+        Syntax::Command(Command::Refused(error)) => Err(error.clone()),
+        Syntax::Command(_) => Err(SqlError::unsupported("EXPLAIN of a utility statement")),
+    }
+}
+
 fn plan_ast(ctx: &PlanContext<'_>, parsed: &ParsedStatement, s: &Statement) -> Result<PlannedStatement> {
     let mut binder = Binder::for_statement(ctx, parsed);
-    binder.keeps_keys = parsed.hooks.keeps_keys;
-    if let Some(database) = &parsed.hooks.shown_database {
+    binder.keeps_keys = parsed.keeps_keys;
+    if let Some(database) = &parsed.clauses.shown_database {
         binder.resolver.database_named(&database.name, database.position)?;
     }
     match s {
@@ -176,17 +195,7 @@ fn plan_ast(ctx: &PlanContext<'_>, parsed: &ParsedStatement, s: &Statement) -> R
             let planned = query_statement(ctx, &mut binder, bound, tag, parsed.hints.as_deref())?;
             finish(ctx, planned, binder.finish())
         }
-        Statement::Explain { analyze, verbose, statement, options, format, .. } => {
-            if format.is_some() {
-                return Err(SqlError::unsupported("EXPLAIN FORMAT"));
-            }
-            explain(ctx, parsed, statement, (*analyze, *verbose), options.as_deref().unwrap_or(&[]))
-        }
-        other => {
-            let mut binder = DdlBinder::new(ctx, parsed);
-            let bound = binder.statement(other)?.ok_or_else(|| unsupported(other))?;
-            ddl_statement(ctx, binder, bound)
-        }
+        other => Err(unsupported(other)),
     }
 }
 
@@ -424,17 +433,15 @@ fn session_tag(s: &SessionStatement) -> CommandTag {
 fn explain(
     ctx: &PlanContext<'_>,
     parsed: &ParsedStatement,
-    statement: &Statement,
-    (analyze, verbose): (bool, bool),
-    options: &[ast::UtilityOption],
+    statement: &Syntax,
+    options: &[ExplainOption],
 ) -> Result<PlannedStatement> {
-    let (mut analyze, mut verbose) = (analyze, verbose);
+    let (mut analyze, mut verbose) = (false, false);
     let mut form = Form { json: false, costs: true, buffers: false };
-    for o in options {
-        let name = o.name.value.to_lowercase();
-        let on = match &o.arg {
+    for ExplainOption { name, value } in options {
+        let on = match value {
             None => true,
-            Some(v) => match v.to_string().to_lowercase().trim_matches('\'') {
+            Some(v) => match v.as_str() {
                 "true" | "on" | "1" => true,
                 "false" | "off" | "0" => false,
                 kind @ ("text" | "json") if name == "format" => {
@@ -467,7 +474,7 @@ fn explain(
             }
         }
     }
-    let mut inner = plan_ast(ctx, parsed, statement)?;
+    let mut inner = plan_explainable(ctx, parsed, statement)?;
     if analyze && matches!(inner.plan, StatementPlan::Ddl(_)) {
         return Err(SqlError::unsupported("EXPLAIN ANALYZE of a schema change"));
     }

@@ -10,7 +10,6 @@ use super::scope::Scope;
 use super::{At, Binder, name_of, pos};
 use crate::expr::Expr;
 use crate::lower::partial::{self, Row};
-use crate::parse::target_number;
 use crate::same::same_expr;
 
 /// What a clause names.
@@ -38,11 +37,8 @@ impl Binder<'_> {
         let row = Row { table, cols: &cols };
         let scope = Scope { from: self.target_scope(table, alias, &cols), ..Scope::default() };
         let mut wanted = Wanted { columns: Vec::new(), expressions: Vec::new(), conds: Vec::new() };
-        match names {
-            [single] if target_number(single).is_some() => {
-                let targets = self.clauses.conflict_targets;
-                let target =
-                    target_number(single).and_then(|n| targets.get(n)).expect("the parser took it out");
+        match self.clauses.conflict_target(names) {
+            Some(target) => {
                 for e in &target.elements {
                     match super::expr::strip_nested(e) {
                         ast::Expr::Identifier(name) => wanted.columns.push(conflict_column(table, name)?),
@@ -61,7 +57,7 @@ impl Binder<'_> {
                     };
                 }
             }
-            names => {
+            None => {
                 for name in names {
                     wanted.columns.push(conflict_column(table, name)?);
                 }

@@ -4,10 +4,10 @@
 //! at the operator, function or list that they are operands of.
 
 use meridian_datum::{DataType, Result, SqlError, SqlState};
-use sqlparser::ast;
 
-use super::{At, Binder, names_of, position_of};
+use super::{At, Binder};
 use crate::expr::Expr;
+use crate::parse::TableName;
 
 /// What the operands of an expression that have been bound so far name.
 pub(super) type Named = Option<String>;
@@ -54,8 +54,8 @@ fn takes_part(ty: DataType) -> bool {
 }
 
 /// The collation that a column of a type is given; `None` for the default.
-pub(super) fn of_column(name: &ast::ObjectName, ty: &DataType) -> Result<Option<String>> {
-    let last = names_of(name)?.pop().unwrap_or_default();
+pub(super) fn of_column(name: &TableName, ty: &DataType) -> Result<Option<String>> {
+    let last = name.last();
     let kept = match last.to_ascii_lowercase().as_str() {
         "c" => Some("C"),
         "posix" => Some("POSIX"),
@@ -67,7 +67,7 @@ pub(super) fn of_column(name: &ast::ObjectName, ty: &DataType) -> Result<Option<
     };
     if !takes_part(ty.clone()) {
         let message = format!("collations are not supported by type {}", ty.without_modifier());
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(position_of(name)));
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(name.position));
     }
     Ok(kept.map(str::to_owned))
 }

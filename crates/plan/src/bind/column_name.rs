@@ -3,7 +3,7 @@
 use sqlparser::ast::{self, SelectItem};
 
 use super::{function_names, name_of, names_of};
-use crate::parse::WHOLE_ROW;
+use crate::parse::markers::is_whole_row;
 
 /// The name that PostgreSQL gives an unnamed column (`FigureColname`).
 pub(super) fn column_name(e: &ast::Expr) -> Option<String> {
@@ -35,7 +35,7 @@ fn strong_name(e: &ast::Expr) -> Option<String> {
     use ast::Expr as A;
     Some(match e {
         A::Identifier(i) => name_of(i),
-        A::CompoundIdentifier(parts) if parts.last()?.value == WHOLE_ROW => {
+        A::CompoundIdentifier(parts) if is_whole_row(&parts.last()?.value) => {
             name_of(parts.iter().rev().nth(1)?)
         }
         A::CompoundIdentifier(parts) => name_of(parts.last()?),

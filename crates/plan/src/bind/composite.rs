@@ -7,7 +7,7 @@ use meridian_datum::{
 
 use super::{At, Binder, NamedExpr, row};
 use crate::expr::Expr;
-use crate::parse::WHOLE_ROW;
+use crate::parse::markers::is_whole_row;
 
 impl Binder<'_> {
     /// `ROW(...)` as a value of another type.
@@ -66,7 +66,7 @@ impl Binder<'_> {
             let ty = row::anonymous(items.iter().zip(1..).map(numbered).collect());
             return self.field(row::packed(items.clone(), ty), name, at);
         }
-        if name == WHOLE_ROW && ty.is_composite() {
+        if is_whole_row(name) && ty.is_composite() {
             return Ok(value);
         }
         if !ty.is_composite() {

@@ -12,18 +12,12 @@ use super::select::Item;
 use super::{Binder, names_of};
 use crate::expr::Expr;
 use crate::logical::ColId;
-use crate::parse::CURRENT_OF;
+use crate::parse::markers::current_of;
 use crate::routine::{KEY_COLUMN, cursor_row};
 
 /// The cursor that a condition names.
 pub(super) fn cursor_of(condition: &ast::Expr) -> Option<&str> {
-    let ast::Expr::BinaryOp { left, right, .. } = condition else { return None };
-    match (&**left, &**right) {
-        (ast::Expr::Identifier(name), ast::Expr::Identifier(cursor)) if name.value == CURRENT_OF => {
-            Some(&cursor.value)
-        }
-        _ => None,
-    }
+    current_of(condition).map(|cursor| cursor.value.as_str())
 }
 
 impl Binder<'_> {

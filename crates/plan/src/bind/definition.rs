@@ -6,13 +6,14 @@ use meridian_catalog::{
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
+use super::expr::{Clause, Cx};
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{At, Binder};
 use crate::ddl::{NewCheck, NewColumn, NewForeignKey, NewIndex};
 use crate::expr::Expr;
 use crate::lower::Lowerer;
 
-/// A table under definition: columns and what constrains them.
+/// The columns and constraints of a table while a statement creates or alters it.
 #[derive(Debug, Default)]
 pub(super) struct Definition {
     /// The schema's name, by which expressions may name columns: `public.t.a`.
@@ -26,29 +27,28 @@ pub(super) struct Definition {
     /// The unique keys so far, the primary one first, to which foreign keys of the table itself can refer.
     pub(super) keys: Vec<Vec<usize>>,
     pub(super) has_primary: bool,
-    /// Its rows belong to a session.
     pub(super) is_temporary: bool,
     /// Names of relations that are taken: by the schema, and by this definition.
     pub(super) taken: Taken,
     /// Names of constraints that are taken.
     pub(super) constraints: Vec<String>,
-    /// What is said of columns, by ordinal.
+    /// Column comments, by ordinal.
     pub(super) comments: Vec<(usize, String)>,
 }
 
 impl Definition {
-    /// The constraint of this name goes, and its index with it: others may have the name.
+    /// Frees the name of a dropped index or constraint for later actions of the statement.
     pub(super) fn free_relation(&mut self, name: &str) {
         self.taken.free(name);
         self.constraints.retain(|taken| taken != name);
     }
 }
 
-/// The names of a schema's relations, as a statement leaves them.
+/// The relation names of a schema, including the current statement's changes.
 #[derive(Debug, Default)]
 pub(super) struct Taken {
     stored: RelationNames,
-    /// What the statement has taken (`true`) or freed. The last entry of a name counts.
+    /// Names that the statement has taken (`true`) or freed. The last entry for a name counts.
     changes: Vec<(String, bool)>,
 }
 
@@ -71,17 +71,17 @@ impl Taken {
     }
 }
 
-/// The default of columns whose values nobody gives.
+/// The default of hidden row ids and of random serial columns.
 pub(super) const ROW_ID: &str = "unique_rowid()";
 
 impl Binder<'_> {
-    /// The default of a column to be, over no row.
+    /// Binds the default of a new column, and lowers it for execution.
     pub(super) fn default_value(&mut self, e: &ast::Expr, column: &NewColumn) -> Result<Expr> {
         let bound = self.default_bound(e, column)?;
         Lowerer::new(self.ctx.snapshot).expr_alone(&bound)
     }
 
-    /// The same, bound.
+    /// Binds the default of a new column.
     pub(super) fn default_bound(&mut self, e: &ast::Expr, column: &NewColumn) -> Result<Expr> {
         let desc = ColumnDesc {
             id: ColumnId(1),
@@ -104,9 +104,20 @@ impl Binder<'_> {
         };
         self.default_expr(e, &desc).map_err(scope_error)
     }
+
+    /// A condition over a row of the table, and the ordinals that it reads.
+    pub(super) fn row_condition(&mut self, e: &ast::Expr, d: &Definition) -> Result<(Expr, Vec<usize>)> {
+        let cols = self.draft.new_cols(d.columns.len());
+        let scope = row_scope(d, &cols);
+        let condition = self.condition(e, &mut Cx::new(&scope, Clause::Check))?;
+        let used = condition.cols();
+        let ordinals = (0..cols.len()).filter(|i| used.contains(cols[*i])).collect();
+        let lowered = Lowerer::new(self.ctx.snapshot).expr_over(&condition, &cols)?;
+        Ok((lowered, ordinals))
+    }
 }
 
-/// The names of a row of a table to be.
+/// The scope of expressions over one row of the table.
 pub(super) fn row_scope(d: &Definition, cols: &[usize]) -> Scope<'static> {
     let columns = d
         .columns
@@ -125,7 +136,7 @@ pub(super) fn row_scope(d: &Definition, cols: &[usize]) -> Scope<'static> {
     Scope { from: FromScope::of_table(table), ..Scope::default() }
 }
 
-/// The columns of a stored table, as if they were to be made.
+/// The columns of a stored table, in the form of new columns.
 pub(super) fn new_columns(table: &TableDesc) -> Vec<NewColumn> {
     table
         .columns
@@ -144,7 +155,7 @@ pub(super) fn new_columns(table: &TableDesc) -> Vec<NewColumn> {
         .collect()
 }
 
-/// What a stored table is, as a definition that can be added to.
+/// The definition of a stored table, to which ALTER TABLE can add.
 pub(super) fn definition_of(snapshot: &CatalogSnapshot, table: &TableDesc) -> Definition {
     let columns = new_columns(table);
     let (keys, has_primary) = unique_keys(table);
@@ -167,7 +178,7 @@ pub(super) fn definition_of(snapshot: &CatalogSnapshot, table: &TableDesc) -> De
     }
 }
 
-/// The unique keys of a table as ordinals, and whether the first of them is a primary key that the user knows of.
+/// The unique keys of a table as ordinals, and `true` if the first is a declared primary key.
 pub(super) fn unique_keys(table: &TableDesc) -> (Vec<Vec<usize>>, bool) {
     let is_key = |i: &&IndexDesc| {
         let ids: Vec<_> = i.columns.iter().map(|c| c.column).collect();

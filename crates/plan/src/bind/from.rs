@@ -13,7 +13,7 @@ use super::{At, Binder, name_of, names_of, pos, position_of, undefined_table};
 use crate::expr::Expr;
 use crate::logical::{ColId, Get, Rel};
 use crate::needs::Need;
-use crate::parse::JOIN_ALIAS;
+use crate::parse::markers::join_alias;
 use crate::physical::{JoinKind, SetFunction};
 use crate::routine::Variables;
 
@@ -101,7 +101,8 @@ impl Binder<'_> {
                     .iter()
                     .map(|n| Ok((names_of(n)?.pop().unwrap_or_default(), position_of(n))))
                     .collect::<Result<Vec<_>>>()?;
-                let alias = names.pop_if(|(name, _)| name.starts_with(JOIN_ALIAS));
+                let alias = names.last().and_then(|(name, at)| Some((join_alias(name)?.into(), *at)));
+                names.pop_if(|_| alias.is_some());
                 let (on, mut scope) = self.using(&left.scope, &right.scope, &names, kind)?;
                 if let Some((alias, at)) = alias {
                     if self.findings.is_some() {
@@ -109,7 +110,6 @@ impl Binder<'_> {
                     }
                     // The alias has the merged columns, which come first.
                     let columns = scope.columns[..names.len()].iter().map(|(c, _)| c.clone()).collect();
-                    let alias = alias[JOIN_ALIAS.len()..].into();
                     let table =
                         ScopeTable { alias, schema: None, columns, invisible: false, is_optional: false };
                     scope = scope.join(FromScope { tables: vec![table], columns: Vec::new() })?;

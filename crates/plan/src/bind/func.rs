@@ -14,7 +14,8 @@ use super::expr::{Cx, position};
 use super::json::{JsonRows, makes_json};
 use super::{At, Binder, Resolver, function_names, name_of, pos, position_of};
 use crate::expr::Expr;
-use crate::parse::{VARIADIC, WHOLE_ROW};
+use crate::parse::VARIADIC;
+use crate::parse::markers::{is_whole_row, whole_row};
 
 /// The extension that has a function, which may be one of PostgreSQL's own as well.
 fn extension_with(function: &str) -> Option<&'static str> {
@@ -92,7 +93,7 @@ impl Binder<'_> {
     fn row(&mut self, args: &[&ast::Expr], cx: &mut Cx<'_, '_>) -> Result<Expr> {
         let mut items = Vec::with_capacity(args.len());
         for e in args {
-            let is_star = matches!(e, ast::Expr::CompoundIdentifier(parts) if parts.last().is_some_and(|p| p.value == WHOLE_ROW));
+            let is_star = matches!(e, ast::Expr::CompoundIdentifier(parts) if parts.last().is_some_and(|p| is_whole_row(&p.value)));
             let item = self.expr(e, cx)?;
             match super::row::unpacked(&item).filter(|_| is_star) {
                 Some(columns) => items.extend_from_slice(columns),
@@ -410,7 +411,7 @@ pub(super) fn marked_rows(f: &ast::Function) -> Option<ast::Function> {
     for argument in &mut list.args {
         let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) = argument else { continue };
         let mut parts: Vec<ast::Ident> = name.0.iter().filter_map(|part| part.as_ident()).cloned().collect();
-        parts.push(ast::Ident::with_quote('"', WHOLE_ROW));
+        parts.push(whole_row());
         *argument = FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::CompoundIdentifier(parts)));
     }
     Some(marked)

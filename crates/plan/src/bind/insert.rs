@@ -38,8 +38,7 @@ impl Binder<'_> {
         let columns = self.insert_columns(&table, &i.columns, parent)?;
         let target = self.reach_target(&table);
         self.effects.accesses.target_inserts(target, columns.iter().map(|place| place.ordinal));
-        let overriding =
-            self.clauses.overriding.iter().find(|(at, _)| *at == position_of(name)).map(|(_, kind)| *kind);
+        let overriding = self.clauses.overriding(position_of(name));
         let outer = std::mem::replace(&mut self.overrides, overriding);
         let source = self.insert_source(&table, &columns, !i.columns.is_empty(), i.source.as_deref(), parent);
         self.overrides = outer;

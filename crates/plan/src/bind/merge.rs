@@ -17,7 +17,8 @@ use super::view_write::Write;
 use super::{Binder, BoundQuery, name_of, names_of, pos, position_of};
 use crate::expr::Expr;
 use crate::logical::{ColId, LogicalAction, LogicalMergeClause, LogicalModify, MergeDeed, Rel};
-use crate::parse::{Overriding, inserts_defaults};
+use crate::parse::Overriding;
+use crate::parse::markers::inserts_defaults;
 use crate::physical::JoinKind;
 
 /// What the clauses see of rows.
@@ -168,7 +169,7 @@ impl Binder<'_> {
         self.check_width(&columns, !insert.columns.is_empty(), row.content.len(), extra)?;
         inserted.extend(columns.iter().map(|place| place.ordinal));
         let at = pos(insert.insert_token.0.span);
-        let overriding = self.clauses.overriding.iter().find(|(o, _)| *o == at).map(|(_, kind)| *kind);
+        let overriding = self.clauses.overriding(at);
         let outer = std::mem::replace(&mut self.overrides, overriding);
         let given = self.merge_values(&columns, &row.content, rows, overriding);
         self.overrides = outer;

@@ -107,7 +107,7 @@ use sqlparser::tokenizer::Span;
 use crate::PlanContext;
 use crate::expr::Expr;
 use crate::logical::{ColId, Rel};
-use crate::parse::{Category, Hooks, Overriding, ParsedStatement, key_word};
+use crate::parse::{Category, ExtraClauses, Overriding, ParsedStatement, key_word};
 use draft::PlanDraft;
 use effects::Effects;
 use params::Params;
@@ -132,7 +132,7 @@ pub(crate) struct Binder<'a> {
     /// The whole query string, for positions and for texts that descriptors keep.
     pub(crate) source: &'a str,
     /// The clauses that the parser took out before sqlparser read the statement.
-    clauses: &'a Hooks,
+    clauses: &'a ExtraClauses,
     pub(crate) resolver: Resolver<'a>,
     pub(crate) effects: Effects,
     params: Params,
@@ -196,7 +196,7 @@ struct ColRef {
 
 impl<'a> Binder<'a> {
     pub(crate) fn new(ctx: &'a PlanContext<'a>, source: &'a str) -> Self {
-        static NO_CLAUSES: LazyLock<Hooks> = LazyLock::new(Hooks::default);
+        static NO_CLAUSES: LazyLock<ExtraClauses> = LazyLock::new(ExtraClauses::default);
         Binder {
             ctx,
             source,
@@ -231,7 +231,7 @@ impl<'a> Binder<'a> {
     }
 
     pub(crate) fn for_statement(ctx: &'a PlanContext<'a>, statement: &'a ParsedStatement) -> Self {
-        Binder { clauses: &statement.hooks, ..Binder::new(ctx, &statement.source) }
+        Binder { clauses: &statement.clauses, ..Binder::new(ctx, &statement.source) }
     }
 
     /// Marks the SQL that this binder binds as stored rather than run.

@@ -18,7 +18,6 @@ use super::hstore::is_hstore;
 use super::scope::Scope;
 use super::{At, Binder, name_of, position_of};
 use crate::expr::Expr;
-use crate::parse::part_number;
 
 /// What a value is assigned to.
 #[derive(Clone, Debug)]
@@ -89,7 +88,7 @@ impl Binder<'_> {
         let Some(first) = name.0.first().and_then(|p| p.as_ident()) else {
             return Err(SqlError::unsupported("this assignment target"));
         };
-        let taken = part_number(first).and_then(|n| self.clauses.parts.get(n)).cloned();
+        let taken = self.clauses.column_part(first).cloned();
         let (column, chain) = match &taken {
             Some(ast::Expr::CompoundFieldAccess { root, access_chain }) => match &**root {
                 ast::Expr::Identifier(column) => (column.clone(), access_chain.clone()),

@@ -38,7 +38,7 @@ impl Resolver<'_> {
 impl Binder<'_> {
     /// Whether a name has ONLY before it.
     pub(super) fn is_only(&self, at: u32) -> bool {
-        at > 0 && self.clauses.only.contains(&at)
+        self.clauses.is_only(at)
     }
 
     /// Whether a write to the table goes to its partitions.

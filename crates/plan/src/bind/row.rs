@@ -12,7 +12,7 @@ use super::Binder;
 use super::expr::disjunction;
 use super::scope::ScopeTable;
 use crate::expr::Expr;
-use crate::parse::WHOLE_ROW;
+use crate::parse::markers::is_whole_row;
 
 /// The type of rows whose fields have names although no type was declared. Clients see `record`.
 pub(super) fn anonymous(fields: Vec<Field>) -> DataType {
@@ -73,7 +73,7 @@ pub(super) fn unpacked(row: &Expr) -> Option<&[Expr]> {
 /// `(value).*`, whose fields a select list takes for columns.
 pub(crate) fn is_expanded(e: &ast::Expr) -> bool {
     let ast::Expr::CompoundFieldAccess { access_chain, .. } = e else { return false };
-    matches!(access_chain.last(), Some(ast::AccessExpr::Dot(ast::Expr::Identifier(i))) if i.value == WHOLE_ROW)
+    matches!(access_chain.last(), Some(ast::AccessExpr::Dot(ast::Expr::Identifier(i))) if is_whole_row(&i.value))
 }
 
 impl Binder<'_> {

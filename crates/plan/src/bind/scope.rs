@@ -8,7 +8,7 @@ use meridian_datum::{DataType, Result, SqlError, SqlState};
 use super::{At, Binder, ColRef};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel};
-use crate::parse::WHOLE_ROW;
+use crate::parse::markers::is_whole_row;
 use crate::routine::{Conflict, labelled_row};
 
 /// A table in FROM, as qualified names see it.
@@ -251,7 +251,7 @@ impl Binder<'_> {
                 ))
                 .at(position));
         }
-        if name == WHOLE_ROW {
+        if is_whole_row(name) {
             return Ok(self.row_value(t));
         }
         let mut found: Option<&ScopeColumn> = None;

@@ -23,7 +23,7 @@ use super::window::Windows;
 use super::{At, Binder, BoundQuery, NamedExpr, name_of, names_of, pos, position_of};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Order, Rel};
-use crate::parse::is_empty_list;
+use crate::parse::markers::is_empty_list;
 use crate::same::{same_expr, same_item};
 
 /// An entry of the select list.

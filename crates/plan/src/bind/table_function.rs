@@ -18,7 +18,8 @@ use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{At, Binder, name_of, names_of, position_of};
 use crate::expr::Expr;
 use crate::logical::Rel;
-use crate::parse::{Category, ROWS_FROM};
+use crate::parse::Category;
+use crate::parse::markers::is_rows_from;
 use crate::physical::{ACCESS_COLUMNS, ClusterFunction, SetFunction, column_type};
 
 /// Functions that yield rows.
@@ -129,7 +130,7 @@ impl Binder<'_> {
             return self.key_words(alias);
         }
         let (function, args, mut outputs) = match name {
-            ROWS_FROM => self.side_by_side(args, &mut cx)?,
+            _ if is_rows_from(name) => self.side_by_side(args, &mut cx)?,
             _ => self.function_columns(written, (args, names), alias, &mut cx, at)?,
         };
         let bare = alias.map(|a| ast::TableAlias {

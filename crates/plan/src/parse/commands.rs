@@ -1,4 +1,4 @@
-//! Statements that are read from the tokens here: transactions, settings, COPY, PREPARE and maintenance.
+//! Dispatch of utility statements to their grammars, and the grammar of transaction control, settings and PREPARE.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::sequences::{SequenceChange, SequenceOptions};
 use super::{
     DomainSyntax, GrantSyntax, HintSyntax, NewRegions, OwnerSyntax, ParsedStatement, PartitionAction,
     PolicySyntax, PublicationSyntax, Rebuilt, RegionSyntax, RoleName, RoleSyntax, RoutineSyntax, Subject,
-    TriggerSyntax, TypeSyntax, error, parse_statement, parser, references,
+    TriggerSyntax, TypeSyntax, parse_statement, references,
 };
 use crate::backup::BackupStatement;
 use crate::planned::AsOf;
@@ -22,12 +22,12 @@ use crate::session::{Discard, Isolation, JobAction, Listening, SessionStatement,
 use super::copy::CopySyntax;
 use super::views::{AlterView, CreateMaterialized, CreateView, Refresh};
 
-/// A statement that was read without sqlparser.
+/// A utility statement.
 #[derive(Debug)]
 pub(crate) enum Command {
-    /// Complete as it stands.
+    /// A statement that needs no name resolution.
     Session(SessionStatement),
-    /// `VACUUM`, `ANALYZE` and their kin.
+    /// `VACUUM`, `ANALYZE`, `CHECKPOINT`
     Maintenance { command: &'static str, analyze: bool, tables: Vec<MaintainedTable> },
     /// `REINDEX`, `CLUSTER`; `alone`: not in a transaction block.
     Rebuild { what: Rebuilt, alone: bool },
@@ -45,13 +45,13 @@ pub(crate) enum Command {
     Declare { name: String, scroll: Option<bool>, hold: bool, query: Arc<ParsedStatement> },
     /// `EXECUTE`
     Execute { name: String, args: Vec<sqlparser::ast::Expr>, explain: Option<Arc<ParsedStatement>> },
-    /// `BACKUP`, `RESTORE` and their kin
+    /// `BACKUP`, `RESTORE` and the other statements about backups
     Backup(Box<BackupStatement>),
     /// `COPY`
     Copy(Box<CopySyntax>),
     /// `ALTER TABLE ... SET/RESET (...)`, `SET SCHEMA`
     AlterTable { table: TableName, if_exists: bool, action: AlterSyntax },
-    /// `ALTER TABLE` with what PostgreSQL is told of how to keep the table
+    /// `ALTER TABLE` with a storage hint, such as `SET STATISTICS` or `CLUSTER ON`
     Hint(HintSyntax),
     /// `ALTER TABLE ... SET LOCALITY`
     Locality { table: TableName, if_exists: bool, locality: meridian_catalog::Locality },
@@ -86,7 +86,7 @@ pub(crate) enum Command {
     Owner(OwnerSyntax, &'static str),
     /// Policies of a table, with the tag.
     Policy(Box<PolicySyntax>, &'static str),
-    /// With its tag.
+    /// A statement about a publication, with its command tag.
     Publication(Box<PublicationSyntax>, &'static str),
     /// Triggers of a table, with the tag.
     Trigger(Box<TriggerSyntax>, &'static str),
@@ -101,7 +101,7 @@ pub(crate) enum Command {
     /// Statements about aggregates, operators and casts
     Defined(Box<super::DefinedSyntax>),
     /// `ALTER MATERIALIZED VIEW`, as ALTER TABLE
-    AlterMaterialized(Arc<ParsedStatement>),
+    AlterMaterialized(Box<super::Syntax>),
     /// `CREATE MATERIALIZED VIEW`
     CreateMaterialized(Box<CreateMaterialized>),
     /// `CREATE VIEW`
@@ -110,13 +110,15 @@ pub(crate) enum Command {
     Refresh(Refresh),
     /// `ALTER VIEW`
     AlterView(Box<AlterView>),
-    /// Something that the database does not have, and where it stands.
+    /// Table DDL with an unsupported clause. The error is raised when the statement is planned.
+    Refused(SqlError),
+    /// The name and position of an unsupported feature.
     Unsupported(&'static str, u32),
     /// A statement about a kind of object that the database does not have.
     UnsupportedObject { verb: &'static str, kind: &'static str, position: u32 },
 }
 
-/// An `ALTER TABLE` action that sqlparser does not read.
+/// An action of `ALTER TABLE` that must be the only one of its statement.
 #[derive(Debug)]
 #[allow(clippy::enum_variant_names, reason = "the words of the statements")]
 pub(crate) enum AlterSyntax {
@@ -126,11 +128,18 @@ pub(crate) enum AlterSyntax {
     SetTiming(String, meridian_catalog::Timing),
 }
 
-/// A possibly qualified table name and where it stands.
+/// A possibly qualified name, with its position.
 #[derive(Clone, Debug)]
 pub(crate) struct TableName {
     pub(crate) parts: Vec<String>,
     pub(crate) position: u32,
+}
+
+impl TableName {
+    /// The name without its qualifiers.
+    pub(crate) fn last(&self) -> &str {
+        self.parts.last().map_or("", String::as_str)
+    }
 }
 
 /// A table of `VACUUM` or `ANALYZE`, with the columns that are named.
@@ -140,7 +149,7 @@ pub(crate) struct MaintainedTable {
     pub(crate) columns: Vec<(String, u32)>,
 }
 
-/// Reads the statement, if it is one of these.
+/// Reads a utility statement. Returns `None` for other statements.
 pub(super) fn read(
     tokens: &[TokenWithSpan],
     source: &Arc<str>,
@@ -232,8 +241,7 @@ pub(super) fn read(
         "REFRESH" => return super::views::refresh(&mut c).map(Some),
         "LOCK" => return lock(&mut c).map(Some),
         "PREPARE" => return prepare(&mut c, source, range).map(Some),
-        "EXECUTE" => return execute(&mut c, None).map(Some),
-        "EXPLAIN" => return explain_execute(&mut c, source, range),
+        "EXECUTE" => return execute(&mut c).map(Some),
         "COPY" => return super::copy::read(&mut c).map(|s| Some(Command::Copy(Box::new(s)))),
         "ALTER" if c.words(&["DEFAULT", "PRIVILEGES"]) => return super::grants::defaults(&mut c).map(Some),
         "CREATE" if c.word("POLICY") => return super::policies::read("CREATE", &mut c).map(Some),
@@ -252,13 +260,10 @@ pub(super) fn read(
             if let Some(command) = super::owner::alter(&mut c)? {
                 return Ok(Some(command));
             }
-            if let Some(command) = super::views::alter(&mut c, source, range)? {
+            if let Some(command) = super::views::alter(&mut c)? {
                 return Ok(Some(command));
             }
-            return match super::objects::read("ALTER", &mut c)? {
-                Some(command) => Ok(Some(command)),
-                None => alter(&mut c),
-            };
+            return super::objects::read("ALTER", &mut c);
         }
         "CREATE" => {
             return match super::views::create(&mut c, source, range)? {
@@ -303,7 +308,7 @@ pub(super) fn read(
     session(command)
 }
 
-/// A channel's name is cut like any other.
+/// A channel name, cut to the maximum length of names.
 fn channel(c: &mut Cursor<'_>) -> Result<String> {
     let mut name = c.ident()?;
     name.truncate(name.floor_char_boundary(crate::bind::NAME_BYTES_MAX));
@@ -434,7 +439,7 @@ fn set(c: &mut Cursor<'_>) -> Result<SessionStatement> {
     Ok(SessionStatement::Set { name, value, local })
 }
 
-/// What `SET` sets, where that is a setting.
+/// Reads `name = value` after SET, as in `ALTER ROLE ... SET`.
 pub(super) fn setting(c: &mut Cursor<'_>) -> Result<(String, Option<String>)> {
     match set(c)? {
         SessionStatement::Set { name, value, local: false } => Ok((name, value)),
@@ -473,7 +478,7 @@ fn setting_value(c: &mut Cursor<'_>) -> Result<Option<String>> {
     Ok(Some(if minus { format!("-{value}") } else { value }))
 }
 
-/// A list of values as text. Names get the quotes that they need to be read as the same names again.
+/// A list of values as text. With `of_names`, each value is quoted as an identifier where needed.
 fn list_value(c: &mut Cursor<'_>, of_names: bool) -> Result<Option<String>> {
     let Some(mut value) = setting_value(c)? else { return Ok(None) };
     let mut list = String::new();
@@ -516,163 +521,23 @@ fn prepare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) -> Resu
         return Ok(Command::Unsupported("PREPARE TRANSACTION", c.start()));
     }
     let name = c.ident()?;
-    let mut types = Vec::new();
-    if c.token(&Token::LParen) {
-        let mut p = parser(c.group()?);
-        loop {
-            types.push(p.parse_data_type().map_err(|e| error::syntax(e, source, &p))?);
-            if !p.consume_token(&Token::Comma) {
-                break;
-            }
-        }
-    }
+    let types = if c.is(&Token::LParen) { c.list_in_parentheses(Cursor::data_type)? } else { Vec::new() };
     c.expect_word("AS")?;
     let rest = c.tokens[c.at..].to_vec();
-    if rest.is_empty() {
+    // A chain of PREPAREs would recurse without limit.
+    if rest.is_empty() || c.is_word("PREPARE") {
         return Err(c.error());
     }
     let statement = Arc::new(parse_statement(rest, source, range)?);
     Ok(Command::Prepare { name, types, statement })
 }
 
-/// Reads EXPLAIN behind its first word, if EXECUTE follows its options.
-fn explain_execute(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) -> Result<Option<Command>> {
-    if c.token(&Token::LParen) && c.group().is_err() {
-        return Ok(None);
-    }
-    let _ = c.word("ANALYZE");
-    let _ = c.word("VERBOSE");
-    let mut options = c.tokens[..c.at].to_vec();
-    if !c.word("EXECUTE") {
-        return Ok(None);
-    }
-    // Any query, until the session knows which one is meant.
-    options.extend(super::lexer::tokens("SELECT 1")?);
-    let explain = parse_statement(options, source, range)?;
-    execute(c, Some(Arc::new(explain))).map(Some)
-}
-
-fn execute(c: &mut Cursor<'_>, explain: Option<Arc<ParsedStatement>>) -> Result<Command> {
+fn execute(c: &mut Cursor<'_>) -> Result<Command> {
     let name = c.ident()?;
-    let mut args = Vec::new();
-    if c.token(&Token::LParen) {
-        let mut p = parser(c.tokens[c.at..].to_vec());
-        if p.consume_token(&Token::RParen) {
-            return Ok(Command::Execute { name, args, explain });
-        }
-        loop {
-            args.push(p.parse_expr().map_err(|e| error::syntax(e, c.source, &p))?);
-            if !p.consume_token(&Token::Comma) {
-                break;
-            }
-        }
-        if !p.consume_token(&Token::RParen) || p.peek_token().token != Token::EOF {
-            return Err(error::near(&p.peek_token(), c.source));
-        }
-        return Ok(Command::Execute { name, args, explain });
-    }
+    let has_args = !c.empty_parentheses() && c.is(&Token::LParen);
+    let args = if has_args { c.list_in_parentheses(Cursor::expression)? } else { Vec::new() };
     c.expect_end()?;
-    Ok(Command::Execute { name, args, explain })
-}
-
-/// `ALTER TABLE t SET (...)`, `RESET (...)`, `SET SCHEMA s`; everything else is sqlparser's.
-fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
-    if c.word("INDEX") {
-        let index = table_name(c);
-        if let Ok(index) = &index
-            && c.words(&["ATTACH", "PARTITION"])
-        {
-            let partition = table_name(c)?;
-            c.expect_end()?;
-            return Ok(Some(Command::AttachIndex { index: index.clone(), partition }));
-        }
-        if let Ok(index) = &index
-            && let Some(parameters) = parameter_changes(c)?
-        {
-            c.expect_end()?;
-            return Ok(Some(Command::IndexParameters { index: index.clone(), parameters }));
-        }
-        let is_unknown = index.is_ok() && !c.word("RENAME");
-        return Ok(is_unknown.then(|| Command::Unsupported("this form of ALTER INDEX", c.position())));
-    }
-    if !c.word("TABLE") {
-        return Ok(None);
-    }
-    let if_exists = c.words(&["IF", "EXISTS"]);
-    let _ = c.word("ONLY");
-    let Ok(table) = table_name(c) else { return Ok(None) };
-    if let Some(command) = super::policies::of_table(&table, c) {
-        return Ok(Some(command));
-    }
-    if let Some(command) = super::triggers::of_table(&table, c)? {
-        return Ok(Some(command));
-    }
-    if let Some(command) = super::partitions::of_table(&table, if_exists, c)? {
-        return Ok(Some(command));
-    }
-    if let Some(command) = super::hints::of_table(&table, if_exists, c)? {
-        return Ok(Some(command));
-    }
-    if let Some(command) = super::regions::of_table(&table, if_exists, c)? {
-        return Ok(Some(command));
-    }
-    let action = if c.words(&["SET", "SCHEMA"]) {
-        AlterSyntax::SetSchema(c.ident()?)
-    } else if c.words(&["ALTER", "CONSTRAINT"]) {
-        references::alter_constraint(c)?
-    } else if let Some(parameters) = parameter_changes(c)? {
-        AlterSyntax::SetParameters(parameters)
-    } else if c.words(&["SET", "WITHOUT", "OIDS"]) {
-        // No table has any.
-        AlterSyntax::SetParameters(Vec::new())
-    } else {
-        return Ok(unsupported_of_column(c));
-    };
-    c.expect_end()?;
-    Ok(Some(Command::AlterTable { table, if_exists, action }))
-}
-
-/// `SET (a = 1, b)` or `RESET (a, b)`, if one of them follows. What is reset has no value.
-fn parameter_changes(c: &mut Cursor<'_>) -> Result<Option<Vec<(String, Option<String>)>>> {
-    let start = c.at;
-    let sets = c.word("SET");
-    if !((sets || c.word("RESET")) && c.token(&Token::LParen)) {
-        c.at = start;
-        return Ok(None);
-    }
-    let mut parameters = Vec::new();
-    loop {
-        let name = c.dotted()?.join(".");
-        let value = if sets && c.token(&Token::Eq) { setting_parameter(c)? } else { "true".to_owned() };
-        parameters.push((name, sets.then_some(value)));
-        if !c.token(&Token::Comma) {
-            break;
-        }
-    }
-    c.expect(&Token::RParen)?;
-    Ok(Some(parameters))
-}
-
-/// An action behind `ALTER [COLUMN] name` that neither sqlparser nor the database knows.
-fn unsupported_of_column(c: &mut Cursor<'_>) -> Option<Command> {
-    const ACTIONS: &[&str] = &["SET STATISTICS", "SET STORAGE", "SET COMPRESSION"];
-    while !c.at_end() {
-        if !c.word("ALTER") {
-            c.at += 1;
-            continue;
-        }
-        let _ = c.word("COLUMN");
-        let _ = c.ident();
-        let position = c.position();
-        let found = ACTIONS.iter().find(|action| c.words(&action.split(' ').collect::<Vec<_>>()));
-        if let Some(action) = found {
-            return Some(Command::Unsupported(action, position));
-        }
-        if (c.word("SET") || c.word("RESET")) && c.token(&Token::LParen) {
-            return Some(Command::Unsupported("an option of a column", position));
-        }
-    }
-    None
+    Ok(Command::Execute { name, args, explain: None })
 }
 
 pub(super) fn setting_parameter(c: &mut Cursor<'_>) -> Result<String> {

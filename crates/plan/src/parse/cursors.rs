@@ -7,10 +7,10 @@ use sqlparser::tokenizer::Token;
 
 use super::commands::Command;
 use super::cursor::Cursor;
-use super::parse_statement;
+use super::parse_query;
 use crate::session::{FetchDirection, SessionStatement};
 
-/// `DECLARE name [options] CURSOR [WITH | WITHOUT HOLD] FOR query`; the first word is read.
+/// `DECLARE name [options] CURSOR [WITH | WITHOUT HOLD] FOR query`, after the first word.
 pub(super) fn declare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) -> Result<Command> {
     let name = c.ident()?;
     let mut scroll = None;
@@ -21,7 +21,7 @@ pub(super) fn declare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usiz
         } else if c.words(&["NO", "SCROLL"]) {
             scroll = Some(false);
         } else if c.word("ASENSITIVE") || c.word("INSENSITIVE") {
-            // No cursor sees what is written after it was declared.
+            // All cursors are insensitive: they do not see later writes.
         } else if c.word("SCROLL") {
             scroll = Some(true);
         } else {
@@ -36,14 +36,11 @@ pub(super) fn declare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usiz
     if rest.is_empty() {
         return Err(c.error());
     }
-    let query = Arc::new(parse_statement(rest, source, range)?.with_keys());
-    if !query.is_query() {
-        return Err(c.error());
-    }
+    let query = Arc::new(parse_query(rest, source, range)?.with_keys());
     Ok(Command::Declare { name, scroll, hold, query })
 }
 
-/// `FETCH [direction] [FROM | IN] name`, and the same of `MOVE`; the first word is read.
+/// `FETCH [direction] [FROM | IN] name` or `MOVE ...`, after the first word.
 pub(super) fn fetch(c: &mut Cursor<'_>, is_move: bool) -> Result<SessionStatement> {
     use FetchDirection as D;
     let direction = if c.word("NEXT") {

@@ -11,15 +11,12 @@
 //! - `(VALUES ...)` and `((SELECT ...) UNION ...)` as subqueries; `VARIADIC x`; `type 'string'` for any type;
 //! - which key words may be names and labels ([`super::keywords`]).
 //!
-//! Everything else is sqlparser's: the methods below hand over what [`PostgreSqlDialect`] says differently from the
-//! defaults of the trait, and the wrapper reports its type, which sqlparser compares in places.
+//! All other methods delegate to [`PostgreSqlDialect`]. The wrapper also reports that dialect's type id, because
+//! sqlparser tests for it.
 
 use std::any::TypeId;
 
-use sqlparser::ast::{
-    BinaryOperator, ColumnOption, Expr, Ident, KeyOrIndexDisplay, NullsDistinctOption, TypedString,
-    UnaryOperator, UniqueConstraint,
-};
+use sqlparser::ast::{BinaryOperator, Expr, Ident, TypedString, UnaryOperator};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -27,7 +24,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 use super::cursor::is_word;
 use super::keywords::{Category, KeyWord, key_word};
-use super::rewrite::nested::opens_query;
+use super::rewrite::opens_query;
 
 /// The prefix of the lower bound in `BETWEEN SYMMETRIC`.
 pub(crate) const SYMMETRIC: &str = "SYMMETRIC";
@@ -46,7 +43,7 @@ const COMPARISON: u8 = 50;
 const IS: u8 = 40;
 const AND: u8 = 20;
 const OR: u8 = 10;
-/// What goes on with no expression.
+/// The precedence of a token that ends an expression.
 const NONE: u8 = 0;
 
 static BASE: PostgreSqlDialect = PostgreSqlDialect {};
@@ -54,7 +51,7 @@ static BASE: PostgreSqlDialect = PostgreSqlDialect {};
 /// The dialect that statements are read in.
 #[derive(Debug)]
 pub(crate) struct Postgres {
-    /// Reads what older versions accepted besides: the texts of expressions that they have stored.
+    /// `true` for stored expressions, which may use syntax that only earlier releases accepted.
     pub(super) is_lenient: bool,
 }
 
@@ -102,7 +99,7 @@ impl Dialect for Postgres {
     }
 
     fn is_table_factor_alias(&self, is_explicit: bool, keyword: &Keyword, parser: &mut Parser) -> bool {
-        // `UPDATE t SET` assigns.
+        // In `UPDATE t SET`, SET is not an alias.
         (is_explicit || *keyword != Keyword::SET)
             && current_key_word(parser).is_none_or(|k| names_columns(k.category))
     }
@@ -151,18 +148,12 @@ impl Dialect for Postgres {
         allow_extract_custom
         allow_extract_single_quotes
         supports_aliased_function_args
-        supports_alter_column_type_using
-        supports_alter_user_as_alter_role
         supports_array_typedef_with_brackets
         supports_bitwise_shift_operators
         supports_comma_separated_trim
         supports_comment_on
         supports_comment_optimizer_hint
-        supports_create_index_with_clause
-        supports_create_table_like_parenthesized
         supports_empty_projections
-        supports_exclude_constraint
-        supports_explain_with_utility_options
         supports_factorial_operator
         supports_filter_during_aggregation
         supports_group_by_expr
@@ -181,34 +172,6 @@ impl Dialect for Postgres {
         supports_string_escape_constant
         supports_unicode_string_literal
         supports_xml_expressions
-    }
-
-    fn parse_column_option(
-        &self,
-        parser: &mut Parser,
-    ) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
-        // sqlparser reads `NULLS [NOT] DISTINCT` only in a table constraint.
-        if !parser.parse_keywords(&[Keyword::UNIQUE, Keyword::NULLS]) {
-            return Ok(None);
-        }
-        let is_negated = parser.parse_keyword(Keyword::NOT);
-        parser.expect_keyword_is(Keyword::DISTINCT)?;
-        let unique = UniqueConstraint {
-            name: None,
-            index_name: None,
-            index_type_display: KeyOrIndexDisplay::None,
-            index_type: None,
-            columns: Vec::new(),
-            include: Vec::new(),
-            index_options: Vec::new(),
-            characteristics: parser.parse_constraint_characteristics()?,
-            nulls_distinct: if is_negated {
-                NullsDistinctOption::NotDistinct
-            } else {
-                NullsDistinctOption::Distinct
-            },
-        };
-        Ok(Some(Ok(Some(unique.into()))))
     }
 
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
@@ -318,7 +281,7 @@ impl Dialect for Postgres {
             skip(parser, if negated { 3 } else { 2 });
             return Some(self.between(parser, left, negated, symmetric));
         }
-        // sqlparser takes what follows two parentheses for a query, and it may be the first value of several.
+        // sqlparser assumes a query after `IN ((`, but it may be the first value of a list.
         if is_keyword(operator, Keyword::IN) && next.token == Token::LParen && behind.token == Token::LParen {
             skip(parser, if negated { 3 } else { 2 });
             return Some(self.one_of(parser, left, negated));
@@ -351,14 +314,14 @@ impl Dialect for Postgres {
     }
 }
 
-/// Reads the operand behind ANY, SOME or ALL.
+/// Reads the operand after ANY, SOME or ALL.
 fn quantified(
     parser: &mut Parser,
     left: &Expr,
     compare_op: BinaryOperator,
     quantifier: Keyword,
 ) -> Result<Expr, ParserError> {
-    // The parentheses are read as an expression's: what is a query in them is one here.
+    // `parse_prefix` reads both a subquery and an array in parentheses.
     let (left, right) = (Box::new(left.clone()), Box::new(parser.parse_prefix()?));
     Ok(match quantifier {
         Keyword::ALL => Expr::AllOp { left, compare_op, right },
@@ -366,7 +329,7 @@ fn quantified(
     })
 }
 
-/// What a word begins that sqlparser would take for something else.
+/// Cases in which sqlparser would misread the first word of an expression.
 enum Begins {
     /// `date '2020-01-01'`
     TypedString,
@@ -392,7 +355,7 @@ impl Postgres {
         (is_misplaced && !self.is_lenient).then_some(Begins::Nothing)
     }
 
-    /// What follows `IN (`.
+    /// Reads the subquery or list after `IN (`.
     fn one_of(&self, parser: &mut Parser, left: &Expr, negated: bool) -> Result<Expr, ParserError> {
         let expr = Box::new(left.clone());
         let query = parser.maybe_parse(|parser| {

@@ -1,7 +1,7 @@
 //! Statements about domains.
 
 use meridian_datum::Result;
-use sqlparser::ast::{self, Ident, ObjectName, ObjectNamePart};
+use sqlparser::ast;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
@@ -17,10 +17,10 @@ pub(crate) enum DomainSyntax {
     /// `ALTER DOMAIN`
     Alter { name: TableName, change: DomainChange },
     /// `DROP DOMAIN`
-    Drop { names: Vec<ObjectName>, if_exists: bool, cascade: bool },
+    Drop { names: Vec<TableName>, if_exists: bool, cascade: bool },
 }
 
-/// What a definition says of a domain's values.
+/// A default or constraint of a domain.
 #[derive(Debug)]
 pub(crate) enum DomainRule {
     Default(ast::Expr),
@@ -33,7 +33,7 @@ pub(crate) enum DomainRule {
     },
 }
 
-/// What `ALTER DOMAIN` does.
+/// The action of `ALTER DOMAIN`.
 #[derive(Debug)]
 pub(crate) enum DomainChange {
     SetDefault(Option<ast::Expr>),
@@ -44,7 +44,7 @@ pub(crate) enum DomainChange {
     Validate(String),
 }
 
-/// Reads a statement about a domain; the verb is read. `None` for statements about something else.
+/// Reads a statement about a domain after its verb. Returns `None` for other statements.
 pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
     if !c.word("DOMAIN") {
@@ -57,7 +57,7 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
             let name = table_name(c)?;
             match change(c)? {
                 Some(change) => DomainSyntax::Alter { name, change },
-                // These are the same for all types.
+                // The grammar of ALTER TYPE reads the other actions.
                 None => {
                     c.at = start;
                     return Ok(None);
@@ -76,7 +76,7 @@ fn create(c: &mut Cursor<'_>) -> Result<DomainSyntax> {
     let mut rules = Vec::new();
     while !c.at_end() {
         if c.word("COLLATE") {
-            // Text is ordered by bytes, whatever it is called.
+            // All collations order text by bytes.
             c.dotted()?;
         } else if c.word("DEFAULT") {
             rules.push(DomainRule::Default(default(c)?));
@@ -87,7 +87,7 @@ fn create(c: &mut Cursor<'_>) -> Result<DomainSyntax> {
     Ok(DomainSyntax::Create { name, base, rules })
 }
 
-/// A default ends where a constraint begins, which would go on with it: `DEFAULT 1 NOT NULL`.
+/// Reads a default up to the next constraint, as in `DEFAULT 1 NOT NULL`.
 fn default(c: &mut Cursor<'_>) -> Result<ast::Expr> {
     let mut depth = 0;
     let mut end = c.at;
@@ -157,20 +157,13 @@ fn change(c: &mut Cursor<'_>) -> Result<Option<DomainChange>> {
 
 fn drop_domain(c: &mut Cursor<'_>) -> Result<DomainSyntax> {
     let if_exists = c.words(&["IF", "EXISTS"]);
-    let mut names = Vec::new();
-    loop {
-        let part = |name: String| ObjectNamePart::Identifier(Ident::with_quote('"', name));
-        names.push(ObjectName(c.dotted()?.into_iter().map(part).collect()));
-        if !c.token(&Token::Comma) {
-            break;
-        }
-    }
+    let names = c.list(super::ddl::names::dotted_name)?;
     let cascade = c.word("CASCADE");
     let _ = !cascade && c.word("RESTRICT");
     Ok(DomainSyntax::Drop { names, if_exists, cascade })
 }
 
-/// Lets sqlparser read what comes next.
+/// Runs sqlparser on the next tokens, which must be rewritten already.
 pub(super) fn with_parser<T>(
     c: &mut Cursor<'_>,
     read: impl FnOnce(&mut Parser<'static>) -> std::result::Result<T, ParserError>,

@@ -23,15 +23,20 @@ pub(super) fn end_of_input(source: &str) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at end of input").with_position(end)
 }
 
-/// An error of the grammar.
+/// `true` if sqlparser ran out of tokens.
+pub(super) fn is_end_of_input(e: &ParserError) -> bool {
+    matches!(e, ParserError::ParserError(message) if message.contains("found: EOF"))
+}
+
+/// Converts an error of sqlparser.
 pub(super) fn syntax(e: ParserError, source: &str, parser: &Parser<'_>) -> SqlError {
+    if is_end_of_input(&e) {
+        return end_of_input(source);
+    }
     let message = match e {
         ParserError::RecursionLimitExceeded => return limits::too_complex(),
         ParserError::TokenizerError(m) | ParserError::ParserError(m) => m,
     };
-    if message.contains("found: EOF") {
-        return end_of_input(source);
-    }
     match found_at(&message) {
         Some(position) => {
             let text = token_at(source, position);
@@ -49,7 +54,7 @@ fn found_at(message: &str) -> Option<u64> {
     digits.parse().ok()
 }
 
-/// The token that begins at a position, near enough for a message.
+/// The approximate text of the token at a position, for an error message.
 fn token_at(source: &str, position: u64) -> String {
     let rest = slice(source, position, u64::MAX);
     let mut chars = rest.chars();

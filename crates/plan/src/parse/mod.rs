@@ -1,35 +1,35 @@
-//! SQL text to syntax trees, within limits of size and nesting.
+//! The parser: SQL text to syntax trees.
 //!
-//! The text is split into tokens by PostgreSQL's rules ([`lexer`]). The grammar is sqlparser's, with PostgreSQL's expressions
-//! completed in [`dialect`]. Two things are done around it:
+//! [`lexer`] splits the text into tokens by PostgreSQL's rules. [`limits`] then refuses a statement that nests too
+//! deeply (54001), before any recursion begins. One of three grammars reads each statement:
 //!
-//! - statements of the session (`BEGIN`, `SET`, `SHOW`, `COPY`, ...) are read from the tokens here, since their grammar is
-//!   PostgreSQL's own and small ([`commands`]);
-//! - clauses that sqlparser does not know are taken out of the token stream before it sees them ([`rewrite`]):
-//!   `AS OF SYSTEM TIME`, `INTERLEAVE IN PARENT`, `PARTITION BY`, `PARTITION OF`, `ON CONFLICT (...) WHERE`, `ON DELETE SET NULL (...)`, `OPERATOR(schema.op)`; and spellings that it does not know are
-//!   changed to ones that it does.
+//! - [`ddl`] reads the DDL of tables, indexes, schemas and extensions, DROP and TRUNCATE;
+//! - [`commands`] dispatches the other utility statements (`BEGIN`, `SET`, `COPY`, `CREATE VIEW`, ...);
+//! - sqlparser reads queries and writes, and the expressions and types within all statements.
 //!
-//! A statement whose syntax tree would be too deep to be walked on a small stack is refused with 54001, before any
-//! recursion begins.
+//! sqlparser lacks parts of PostgreSQL's syntax. [`dialect`] adds them where sqlparser has a hook, and [`rewrite`]
+//! changes the tokens where it has none.
 
+mod as_of;
 mod backups;
-mod buckets;
 mod commands;
 mod comment;
 mod copy;
 mod copy_options;
 mod cursor;
 mod cursors;
+pub(crate) mod ddl;
 mod defined;
 mod dialect;
 mod domains;
 pub(crate) mod dotted;
 mod error;
+mod explain;
+mod fragment;
 mod grants;
 mod hints;
 mod keywords;
 mod lexer;
-mod like;
 mod limits;
 mod lock;
 mod maintenance;
@@ -53,7 +53,6 @@ mod sequences;
 mod strings;
 mod subject;
 mod subscriptions;
-mod table_forms;
 mod triggers;
 mod types;
 mod utility;
@@ -67,17 +66,19 @@ use sqlparser::ast::Statement;
 use sqlparser::parser::{Parser, ParserOptions};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-pub(crate) use buckets::BucketClause;
+use crate::session::SessionStatement;
+
 pub(crate) use commands::{AlterSyntax, Command, MaintainedTable, TableName};
 pub(crate) use copy::{CopySource, CopySyntax};
 pub(crate) use copy_options::ForcedColumns;
+use cursor::Cursor;
 pub(crate) use defined::{DefinedSyntax, Setting};
 pub(crate) use dialect::{SYMMETRIC, VARIADIC};
 pub(crate) use domains::{DomainChange, DomainRule, DomainSyntax};
+pub(crate) use explain::ExplainOption;
 pub(crate) use grants::{GrantSyntax, GrantTarget, PrivilegeSyntax};
 pub(crate) use hints::{HintSyntax, HintedPart};
 pub(crate) use keywords::{Category, all as key_words, key_word};
-pub(crate) use like::{LikeClause, like_number};
 pub(crate) use limits::too_complex;
 pub use masked::{masked, without_passwords};
 pub(crate) use opaque::Opaque;
@@ -88,27 +89,15 @@ pub(crate) use policies::{PolicyAction, PolicyRest, PolicySyntax};
 pub(crate) use publications::{MemberSyntax, OptionSyntax, PublicationSyntax};
 pub(crate) use range_types::RangeOptions;
 pub(crate) use rebuild::Rebuilt;
-pub(crate) use references::SetColumns;
 pub(crate) use regions::{LocalityClause, NewRegions, RegionChange, RegionName, RegionSyntax};
-pub(crate) use rewrite::conflict::{ConflictElements, target_number};
-pub(crate) use rewrite::current_of::CURRENT_OF;
-pub(crate) use rewrite::exclusion::{exclusion, without_name};
-pub(crate) use rewrite::merge::inserts_defaults;
-pub(crate) use rewrite::parts::part_number;
-pub(crate) use rewrite::spellings::{JOIN_ALIAS, ROWS_FROM};
-pub(crate) use rewrite::whole_rows::WHOLE_ROW;
-pub(crate) use rewrite::{Hooks, InterleaveClause, is_empty_list, is_mere_name};
+pub(crate) use rewrite::{ExtraClauses, Overriding, exclusion, markers, without_name};
 pub(crate) use roles::{Members, RoleName, RoleSyntax};
 pub(crate) use routines::{
     CreateRoutine, ParameterSyntax, ResultType, RoutineChange, RoutineName, RoutineSyntax, TYPE_OF,
     language as routine_language,
 };
-pub(crate) use sequences::{
-    IdentityChange, Overriding, SequenceChange, SequenceOption, SequenceOptions, identity_change,
-    options_number,
-};
+pub(crate) use sequences::{IdentityChange, SequenceChange, SequenceOption, SequenceOptions};
 pub(crate) use subject::Subject;
-pub(crate) use table_forms::new_collation;
 pub(crate) use triggers::{CreateTrigger, TriggerAction, TriggerSyntax};
 pub(crate) use types::{Beside, TypeChange, TypeSyntax};
 pub(crate) use views::{AlterView, CreateMaterialized, CreateView, Refresh, ViewAction};
@@ -116,118 +105,114 @@ pub(crate) use views::{AlterView, CreateMaterialized, CreateView, Refresh, ViewA
 static DIALECT: dialect::Postgres = dialect::Postgres { is_lenient: false };
 static STORED: dialect::Postgres = dialect::Postgres { is_lenient: true };
 
-/// Bytes of one query string; larger ones are 54000. PostgreSQL's own limit is 1 GB of message.
+/// The maximum size of a query string; a larger one fails with 54000. PostgreSQL's limit is 1 GB.
 pub const SQL_BYTES_MAX: usize = 64 << 20;
 
-/// A statement of a query string.
+/// One statement of a query string.
 #[derive(Clone, Debug)]
 pub struct ParsedStatement {
     pub(crate) syntax: Opaque<Syntax>,
-    pub(crate) hooks: Opaque<Hooks>,
-    /// The whole query string; positions of errors count in it.
+    pub(crate) clauses: Opaque<ExtraClauses>,
+    /// The whole query string. Error positions refer to it.
     pub(crate) source: Arc<str>,
     /// The statement's text, without its terminator.
     pub text: Arc<str>,
-    /// The text of a schema change without the clause that schedules it.
+    /// The statement's text without `AT TIMESTAMP`.
     pub(crate) change: Arc<str>,
-    /// Where it begins in the query string: characters, counted from 1.
+    /// The statement's position in the query string, in characters from 1.
     pub(crate) position: u32,
-    /// Planning it takes more stack than a task can be relied on to have.
+    /// `true` if planning may need more stack than a task has.
     pub(crate) is_deep: bool,
-    /// What stands in a comment `/*+ ... */` before it, or behind one of its first words.
+    /// The text of a `/*+ ... */` comment before the statement or among its first words.
     pub(crate) hints: Option<Arc<str>>,
-    /// Asked at each run, which should not have to fetch the syntax from memory for it.
+    /// See [`Self::with_keys`].
+    pub(crate) keeps_keys: bool,
+    /// Derived from `syntax`. Every execution reads it, and the copy saves a cache miss.
     pub(crate) is_about_backups: bool,
-    /// Likewise.
+    /// Derived from `clauses`, for the same reason.
     pub(crate) has_as_of: bool,
 }
 
-/// What a statement is.
 #[derive(Debug)]
 pub(crate) enum Syntax {
-    /// Read by sqlparser.
+    /// A query or a write, read by sqlparser.
     Ast(Statement),
-    /// Read here.
+    Ddl(ddl::DdlStatement),
     Command(Command),
+    Explain {
+        options: Vec<ExplainOption>,
+        statement: Opaque<Syntax>,
+    },
 }
 
 impl ParsedStatement {
-    /// The moment that `AS OF SYSTEM TIME` names, whose catalog the statement has to be planned on.
+    /// The time that `AS OF SYSTEM TIME` names. The statement must be planned on the catalog of that time.
     pub fn as_of(&self, eval: &meridian_datum::EvalContext) -> Result<Option<crate::planned::AsOf>> {
-        self.hooks.as_of.as_ref().map(|clause| clause.resolve(eval)).transpose()
+        self.clauses.as_of.as_ref().map(|clause| clause.resolve(eval)).transpose()
     }
 
-    /// Whether it says `AS OF SYSTEM TIME`.
+    /// `true` if the statement has `AS OF SYSTEM TIME`.
     pub fn has_as_of(&self) -> bool {
         self.has_as_of
     }
 
-    /// The moment at which the schema change shall take effect, and the statement without that clause.
+    /// The time in `AT TIMESTAMP`, and the statement's text without that clause.
     ///
     /// # Errors
-    /// 22023 for a time that has passed.
+    /// 22023 if the time is not in the future.
     pub fn scheduled(&self, eval: &meridian_datum::EvalContext) -> Result<Option<(Timestamp, Arc<str>)>> {
-        let Some(clause) = &self.hooks.at_timestamp else { return Ok(None) };
+        let Some(clause) = &self.clauses.at_timestamp else { return Ok(None) };
         let invalid = || {
             let message = format!("AT TIMESTAMP '{}' is no time to come", clause.value);
             SqlError::invalid_parameter(message).with_position(clause.position)
         };
-        let crate::planned::AsOf::At(at) =
-            rewrite::as_of_value(&clause.value, eval).map_err(|_| invalid())?
+        let crate::planned::AsOf::At(at) = as_of::as_of_value(&clause.value, eval).map_err(|_| invalid())?
         else {
             return Err(invalid());
         };
-        let now = u64::try_from(eval.statement_timestamp.saturating_add(rewrite::EPOCH_MICROS)).unwrap_or(0);
+        let now = u64::try_from(eval.statement_timestamp.saturating_add(as_of::EPOCH_MICROS)).unwrap_or(0);
         if at <= Timestamp::from_nanos(now.saturating_mul(1_000)) {
             return Err(invalid());
         }
         Ok(Some((at, self.change.clone())))
     }
 
-    /// The query that it is.
+    /// The syntax tree, if the statement is a query.
     pub(crate) fn query(&self) -> Option<&sqlparser::ast::Query> {
         if let Syntax::Ast(Statement::Query(q)) = &*self.syntax { Some(q) } else { None }
     }
 
-    /// The same as the query of a cursor, which gives the keys of its rows behind its columns where it can.
+    /// Marks the query of a cursor. Where possible, its plan appends each row's key, for `WHERE CURRENT OF`.
     #[must_use]
     pub fn with_keys(mut self) -> Self {
-        self.hooks = Opaque::new(Hooks { keeps_keys: true, ..(*self.hooks).clone() });
+        self.keeps_keys = true;
         self
     }
 
-    /// This EXPLAIN, of another statement.
+    /// This EXPLAIN with `other` as its statement, for `EXPLAIN EXECUTE`.
     ///
     /// # Errors
-    /// 0A000 for one that has no plan.
+    /// An internal error if `self` is not an EXPLAIN.
     pub fn of(&self, other: &ParsedStatement) -> Result<ParsedStatement> {
-        let (Syntax::Ast(explain), Syntax::Ast(other_syntax)) = (&*self.syntax, &*other.syntax) else {
-            return Err(SqlError::unsupported("EXPLAIN of a utility statement"));
+        let Syntax::Explain { options, .. } = &*self.syntax else {
+            return Err(SqlError::internal("the statement is not an EXPLAIN"));
         };
-        let mut explain = explain.clone();
-        let Statement::Explain { statement, .. } = &mut explain else {
-            panic!("{} is no EXPLAIN", self.text)
-        };
-        // Trees are copied by recursion.
-        **statement = stacker::grow(crate::planner::DEEP_STACK, || other_syntax.clone());
-        Ok(ParsedStatement {
-            syntax: Opaque::new(Syntax::Ast(explain)),
-            text: self.text.clone(),
-            ..other.clone()
-        })
+        let syntax = Syntax::Explain { options: options.clone(), statement: other.syntax.clone() };
+        Ok(ParsedStatement { syntax: Opaque::new(syntax), text: self.text.clone(), ..other.clone() })
     }
 
-    /// Whether it is about backups: the moment that it names is one of theirs, which the cluster may know nothing of any more.
+    /// `true` for BACKUP, RESTORE and related statements. Their `AS OF SYSTEM TIME` refers to a backup, and may be
+    /// older than any catalog that the cluster still has.
     pub fn is_about_backups(&self) -> bool {
         self.is_about_backups
     }
 
-    /// Whether it is a query, which may read at a staleness that the session has set.
+    /// `true` for a query. Only queries read at the session's staleness setting.
     pub fn is_query(&self) -> bool {
         matches!(&*self.syntax, Syntax::Ast(Statement::Query(_)))
     }
 
-    /// Whether it ends a transaction block, and so may run in a failed one: `COMMIT`, `ROLLBACK`, `ROLLBACK TO`.
+    /// `true` for `COMMIT`, `ROLLBACK` and `ROLLBACK TO`, which may run in a failed transaction block.
     pub fn ends_transaction(&self) -> bool {
         match &*self.syntax {
             Syntax::Command(Command::Session(s)) => s.ends_transaction(),
@@ -273,7 +258,7 @@ fn parse_all(sql: &str) -> Result<Vec<ParsedStatement>> {
     Ok(out)
 }
 
-/// The first comment with hints from a byte on, as far as EXPLAIN with its options may reach.
+/// The first hint comment after byte `from`. The search covers enough tokens to get past the options of EXPLAIN.
 fn hints_of(tokens: &[TokenWithSpan], (sql, offsets): (&str, &Offsets), mut from: usize) -> Option<Arc<str>> {
     tokens.iter().take(24).find_map(|token| {
         let (start, end) = (offsets.byte(token.span.start.column), offsets.byte(token.span.end.column));
@@ -282,7 +267,7 @@ fn hints_of(tokens: &[TokenWithSpan], (sql, offsets): (&str, &Offsets), mut from
     })
 }
 
-/// Parses the text of a query that a descriptor keeps.
+/// Parses a query stored in the catalog.
 pub(crate) fn parse_stored(sql: &str) -> Result<ParsedStatement> {
     let mut statements = parse(sql)?;
     match statements.pop() {
@@ -291,7 +276,7 @@ pub(crate) fn parse_stored(sql: &str) -> Result<ParsedStatement> {
     }
 }
 
-/// Parses the text of an expression that a descriptor keeps: a default or a check.
+/// Parses an expression stored in the catalog, such as a default or a check.
 pub(crate) fn parse_expression(sql: &str) -> Result<sqlparser::ast::Expr> {
     let tokens = lexer::tokens(sql)?;
     limits::check(&tokens)?;
@@ -307,7 +292,7 @@ pub(crate) fn parse_type(sql: &str) -> Result<sqlparser::ast::DataType> {
     if rest.token == Token::EOF { Ok(ty) } else { Err(error::near(&rest, sql)) }
 }
 
-/// Whether an expression's text needs a deep stack.
+/// `true` if binding the expression needs a large stack.
 pub(crate) fn is_deep_expression(sql: &str) -> Result<bool> {
     limits::check(&lexer::tokens(sql)?)
 }
@@ -323,57 +308,103 @@ fn parser_of(dialect: &'static dialect::Postgres, tokens: Vec<TokenWithSpan>) ->
         .with_tokens_with_locations(tokens)
 }
 
+/// Parses one statement. `range` is its byte range in `source`.
 fn parse_statement(
     mut tokens: Vec<TokenWithSpan>,
     source: &Arc<str>,
     range: (usize, usize),
 ) -> Result<ParsedStatement> {
     let position = tokens.first().map_or(1, |t| t.span.start.column as u32);
-    let shown = regions::show(&tokens, source)?;
-    if let Some(shown) = &shown {
-        tokens = lexer::tokens(&shown.query)?;
+    let mut clauses = rewrite::statement(&mut tokens, source)?;
+    let mut c = Cursor::new(&tokens, source);
+    let explain = explain::options(&mut c)?;
+    if explain.is_some() {
+        // PREPARE may contain an EXPLAIN, so the reverse would allow unlimited recursion.
+        if ["EXPLAIN", "DESC", "PREPARE"].iter().any(|word| c.is_word(word)) {
+            return Err(c.error());
+        }
+        tokens = tokens[c.at..].to_vec();
     }
-    let mut hooks = rewrite::apply(&mut tokens, source)?;
-    hooks.shown_database = shown.and_then(|shown| shown.database);
+    let syntax = read_syntax(tokens, source, range, &mut clauses)?;
     let whole = range == (0, source.len());
     let text: Arc<str> = if whole { source.clone() } else { Arc::from(source[range.0..range.1].trim()) };
-    let change = match &hooks.at_timestamp {
+    let change = match &clauses.at_timestamp {
         Some(clause) => Arc::from(source[range.0..Offsets::new(source).byte(clause.start)].trim()),
         None => text.clone(),
     };
-    let hooks = Opaque::new(hooks);
-    let done = |syntax| ParsedStatement {
+    let clauses = Opaque::new(clauses);
+    let parsed = |syntax| ParsedStatement {
         is_about_backups: matches!(syntax, Syntax::Command(Command::Backup(_))),
-        has_as_of: hooks.as_of.is_some(),
+        has_as_of: clauses.as_of.is_some(),
         change: change.clone(),
         syntax: Opaque::new(syntax),
-        hooks: hooks.clone(),
+        clauses: clauses.clone(),
         source: source.clone(),
         text: text.clone(),
         position,
         is_deep: true,
         hints: None,
+        keeps_keys: false,
     };
-    if let Some(mut command) = commands::read(&tokens, source, range)? {
-        if let Command::Placement(placement) = &mut command {
-            placement.if_exists |= hooks.if_exists;
+    let Some(options) = explain else { return Ok(parsed(syntax)) };
+    let explained = |statement| parsed(Syntax::Explain { options, statement: Opaque::new(statement) });
+    Ok(match syntax {
+        // Only the session knows the prepared statement. It fills that in with `ParsedStatement::of`.
+        Syntax::Command(Command::Execute { name, args, .. }) => {
+            let explain = explained(Syntax::Command(Command::Session(SessionStatement::Empty)));
+            parsed(Syntax::Command(Command::Execute { name, args, explain: Some(Arc::new(explain)) }))
         }
-        if let Command::Prepare { statement, .. } | Command::Declare { query: statement, .. } = &mut command {
-            let own = Arc::make_mut(statement);
-            own.hooks = Opaque::new((*own.hooks).clone().within(&hooks));
-        }
-        return Ok(done(Syntax::Command(command)));
+        other => explained(other),
+    })
+}
+
+/// Chooses the grammar for a statement and runs it.
+fn read_syntax(
+    mut tokens: Vec<TokenWithSpan>,
+    source: &Arc<str>,
+    range: (usize, usize),
+    clauses: &mut ExtraClauses,
+) -> Result<Syntax> {
+    rewrite::select_into(&mut tokens);
+    let c = Cursor::new(&tokens, source);
+    if let Some(syntax) = ddl::read(c, clauses)? {
+        return Ok(syntax);
+    }
+    // The parts of these statements are rewritten when they are parsed.
+    if !["PREPARE", "DECLARE", "EXECUTE"].iter().any(|word| c.is_word(word)) {
+        rewrite::for_sqlparser(&mut tokens, source, clauses)?;
+    }
+    if let Some(command) = commands::read(&tokens, source, range)? {
+        return Ok(Syntax::Command(command));
+    }
+    let mut c = Cursor::new(&tokens, source);
+    if c.word("CREATE") || c.word("ALTER") || c.word("DROP") {
+        // No grammar knows this kind of object.
+        return Err(c.error());
     }
     let mut parser = parser(tokens);
     let statement = parser.parse_statement().map_err(|e| error::syntax(e, source, &parser))?;
     let rest = parser.peek_token();
-    if rest.token != Token::EOF {
-        return Err(error::near(&rest, source));
-    }
-    Ok(done(Syntax::Ast(statement)))
+    if rest.token == Token::EOF { Ok(Syntax::Ast(statement)) } else { Err(error::near(&rest, source)) }
 }
 
-/// Character positions to byte positions.
+/// Parses the query of a view or a cursor. Any other statement is a syntax error.
+fn parse_query(
+    tokens: Vec<TokenWithSpan>,
+    source: &Arc<str>,
+    range: (usize, usize),
+) -> Result<ParsedStatement> {
+    let c = Cursor::new(&tokens, source);
+    let not_a_query = c.error();
+    // These statements contain statements. Refusing them before they are parsed bounds the recursion.
+    if ["CREATE", "DECLARE", "PREPARE", "EXPLAIN", "DESC"].iter().any(|word| c.is_word(word)) {
+        return Err(not_a_query);
+    }
+    let statement = parse_statement(tokens, source, range)?;
+    if statement.is_query() { Ok(statement) } else { Err(not_a_query) }
+}
+
+/// Converts character positions to byte offsets.
 struct Offsets<'a> {
     sql: &'a str,
     ascii: bool,

@@ -1,7 +1,7 @@
-//! `CREATE DATABASE`, whose options sqlparser does not know, and kinds of objects that do not exist here.
+//! Dispatch of CREATE, ALTER and DROP by kind of object, and the grammar of CREATE DATABASE and ALTER DATABASE.
 //!
-//! A statement about such a kind is refused by the kind's name (0A000) before its grammar is looked at: a syntax error
-//! would send its author looking for a mistake.
+//! A statement about an unsupported kind is refused by name (0A000) without being parsed. A syntax error would make
+//! its author look for a mistake.
 
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::tokenizer::Token;
@@ -18,7 +18,6 @@ const MISSING: &[(&str, &[&str])] = &[
     ("DATABASE", &["ALTER"]),
     ("DOMAIN", &["ALTER"]),
     ("EVENT TRIGGER", &["CREATE", "ALTER", "DROP"]),
-    ("EXTENSION", &["ALTER"]),
     ("FOREIGN DATA WRAPPER", &["CREATE", "ALTER", "DROP"]),
     ("FOREIGN TABLE", &["CREATE", "ALTER", "DROP"]),
     ("LANGUAGE", &["CREATE", "ALTER", "DROP"]),
@@ -35,7 +34,7 @@ const MISSING: &[(&str, &[&str])] = &[
     ("USER MAPPING", &["CREATE", "ALTER", "DROP"]),
 ];
 
-/// Reads `CREATE`, `ALTER` or `DROP` of what sqlparser is not asked about; the verb is read.
+/// Reads a CREATE, ALTER or DROP that is not table DDL, after its verb.
 pub(super) fn read(verb: &'static str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     if let Some(command) = super::sequences::read(verb, c)? {
         return Ok(Some(command));
@@ -77,8 +76,8 @@ pub(super) fn read(verb: &'static str, c: &mut Cursor<'_>) -> Result<Option<Comm
     Ok(kind.map(|(kind, _)| Command::UnsupportedObject { verb, kind, position: c.start() }))
 }
 
-/// `CREATE DATABASE [IF NOT EXISTS] name [[WITH] option [=] value ...]`. An option is accepted when it asks for what every
-/// database has, and refused otherwise.
+/// `CREATE DATABASE [IF NOT EXISTS] name [[WITH] option [=] value ...]`. Options such as ENCODING are fixed in
+/// Meridian, and accepted only with that value.
 fn database(c: &mut Cursor<'_>) -> Result<Command> {
     let if_not_exists = c.words(&["IF", "NOT", "EXISTS"]);
     let position = c.position();
@@ -126,8 +125,7 @@ fn limit(value: Option<&str>) -> Result<i32> {
     }
 }
 
-/// Reads `ALTER DATABASE name` with `CONNECTION LIMIT`, `SET` or `RESET` behind its first word; the place stays as it was if it is another
-/// statement.
+/// Reads `DATABASE name {CONNECTION LIMIT | SET | RESET} ...` after ALTER. Otherwise the cursor does not move.
 pub(super) fn alter_database(c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
     if c.word("DATABASE") {
@@ -176,10 +174,10 @@ fn value(c: &mut Cursor<'_>) -> Result<Option<String>> {
 }
 
 fn database_option(option: &str, value: Option<&str>) -> Result<()> {
-    let is_what_all_have = |value: &str| {
+    let is_fixed_value = |value: &str| {
         let plain = value.to_ascii_lowercase();
         match option {
-            // Nothing is in either but what every database has.
+            // Both templates are empty databases.
             "template" => matches!(plain.as_str(), "template0" | "template1"),
             "encoding" => matches!(plain.replace(['-', '_'], "").as_str(), "utf8" | "unicode" | "6"),
             "lc_collate" => matches!(plain.as_str(), "c" | "posix"),
@@ -218,7 +216,7 @@ fn database_option(option: &str, value: Option<&str>) -> Result<()> {
     }
     match value {
         None => Ok(()),
-        Some(value) if is_what_all_have(value) => Ok(()),
+        Some(value) if is_fixed_value(value) => Ok(()),
         Some(value) => {
             let name = option.to_uppercase();
             Err(SqlError::unsupported(format!("CREATE DATABASE with {name} \"{value}\"")))

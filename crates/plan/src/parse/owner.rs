@@ -4,6 +4,7 @@ use meridian_datum::Result;
 
 use super::commands::Command;
 use super::cursor::Cursor;
+use super::ddl::names::any_target_table;
 use super::roles::{RoleName, role_name, role_names};
 use super::subject::{self, Subject};
 
@@ -15,7 +16,7 @@ pub(crate) enum OwnerSyntax {
     Drop { of: Vec<RoleName>, cascade: bool },
 }
 
-/// Tags of ALTER by kind.
+/// The command tag of ALTER for each kind of object.
 const TAGS: &[(&str, &str)] = &[
     ("AGGREGATE", "ALTER AGGREGATE"),
     ("DATABASE", "ALTER DATABASE"),
@@ -34,7 +35,7 @@ const TAGS: &[(&str, &str)] = &[
     ("VIEW", "ALTER VIEW"),
 ];
 
-/// Reads ALTER behind its first word, if it says `OWNER TO` and nothing else; the place stays as it was otherwise.
+/// Reads the statement after ALTER if its only action is `OWNER TO`. Otherwise the cursor does not move.
 pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
     let Some((kind, tag)) =
@@ -43,15 +44,19 @@ pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
         return Ok(None);
     };
     let if_exists = c.words(&["IF", "EXISTS"]);
-    let _ = kind == "TABLE" && c.word("ONLY");
-    let found = subject::named(kind, c).ok().filter(|_| c.words(&["OWNER", "TO"]));
+    let subject = if kind == "TABLE" {
+        any_target_table(c).map(|table| Subject { kind, name: table.name, of: None, arguments: None })
+    } else {
+        subject::named(kind, c)
+    };
+    let found = subject.ok().filter(|_| c.words(&["OWNER", "TO"]));
     let Some(of) = found else {
         c.at = start;
         return Ok(None);
     };
     let to = role_name(c)?;
     if kind == "TABLE" && !c.at_end() {
-        // One action among several.
+        // More actions follow; the grammar of ALTER TABLE reports that.
         c.at = start;
         return Ok(None);
     }
@@ -59,7 +64,7 @@ pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
     Ok(Some(Command::Owner(OwnerSyntax::Alter { of, if_exists, to }, tag)))
 }
 
-/// `REASSIGN OWNED BY roles TO role`, behind the first word.
+/// Reads `OWNED BY roles TO role` after REASSIGN.
 pub(super) fn reassign(c: &mut Cursor<'_>) -> Result<Command> {
     c.expect_word("OWNED")?;
     c.expect_word("BY")?;
@@ -70,7 +75,7 @@ pub(super) fn reassign(c: &mut Cursor<'_>) -> Result<Command> {
     Ok(Command::Owner(OwnerSyntax::Reassign { from, to }, "REASSIGN OWNED"))
 }
 
-/// `DROP OWNED BY roles`; `DROP OWNED` is read.
+/// Reads `BY roles [CASCADE | RESTRICT]` after `DROP OWNED`.
 pub(super) fn drop_owned(c: &mut Cursor<'_>) -> Result<Command> {
     c.expect_word("BY")?;
     let of = role_names(c)?;

@@ -7,10 +7,11 @@ use meridian_catalog::Placement;
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
-use super::commands::{Command, TableName, table_name};
+use super::commands::{Command, TableName};
 use super::cursor::Cursor;
+use super::ddl::names::any_target_table;
 
-/// More voters make commits slower, and survive no failure that is likely.
+/// The allowed voter counts. More than seven would slow commits for little gain in availability.
 const VOTERS: [u8; 3] = [3, 5, 7];
 
 /// The kinds of objects that have replicas.
@@ -21,7 +22,6 @@ pub(crate) enum Placed {
     Index,
 }
 
-/// The statement.
 #[derive(Clone, Debug)]
 pub(crate) struct PlacementSyntax {
     pub(crate) kind: Placed,
@@ -31,13 +31,13 @@ pub(crate) struct PlacementSyntax {
     pub(crate) placement: Option<Placement>,
 }
 
-/// Reads `ALTER` behind its first word, if it is about a placement; the place stays as it was otherwise.
+/// Reads the statement after ALTER if it sets or resets a placement. Otherwise the cursor does not move.
 pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
     let kinds = [("DATABASE", Placed::Database), ("TABLE", Placed::Table), ("INDEX", Placed::Index)];
     let Some((_, kind)) = kinds.into_iter().find(|(word, _)| c.word(word)) else { return Ok(None) };
     let if_exists = kind != Placed::Database && c.words(&["IF", "EXISTS"]);
-    let name = table_name(c);
+    let name = any_target_table(c).map(|target| target.name);
     let at = c.position();
     let (name, placement) = match name {
         Ok(name) if c.words(&["SET", "PLACEMENT"]) => (name, Some(options(c)?)),
@@ -125,7 +125,7 @@ fn regions(list: &str) -> Option<Vec<String>> {
     Some(names)
 }
 
-/// Refuses options that do not go together.
+/// Refuses options that contradict each other.
 fn check(placement: &Placement) -> Result<()> {
     if let Some((voters, witnesses)) = placement.votes.filter(|(voters, witnesses)| *witnesses > voters / 2) {
         let message = format!("{witnesses} witnesses are too many for {voters} voters");

@@ -43,7 +43,7 @@ pub(crate) enum PolicyAction {
     Force(bool),
 }
 
-/// What CREATE and ALTER have in common.
+/// The clauses that CREATE POLICY and ALTER POLICY share.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PolicyRest {
     /// `TO`; `None` within the list is PUBLIC.
@@ -52,11 +52,12 @@ pub(crate) struct PolicyRest {
     pub(crate) check: Option<ast::Expr>,
 }
 
-/// Reads the statement behind `CREATE POLICY` and the like.
+/// Reads the statement after the word POLICY.
 pub(super) fn read(verb: &'static str, c: &mut Cursor<'_>) -> Result<Command> {
     let if_exists = verb == "DROP" && c.words(&["IF", "EXISTS"]);
     let name = c.ident()?;
     c.expect_word("ON")?;
+    super::ddl::legacy::only(c);
     let table = table_name(c)?;
     let (action, tag) = match verb {
         "CREATE" => {
@@ -77,7 +78,7 @@ pub(super) fn read(verb: &'static str, c: &mut Cursor<'_>) -> Result<Command> {
     Ok(Command::Policy(Box::new(PolicySyntax { table, action }), tag))
 }
 
-/// `ENABLE ROW LEVEL SECURITY` and its kin, behind `ALTER TABLE name`. The place stays as it was for anything else.
+/// Reads a `ROW LEVEL SECURITY` action after `ALTER TABLE name`. Otherwise the cursor does not move.
 pub(super) fn of_table(table: &TableName, c: &mut Cursor<'_>) -> Option<Command> {
     const ACTIONS: &[(&[&str], PolicyAction)] = &[
         (&["ENABLE", "ROW", "LEVEL", "SECURITY"], PolicyAction::Enable(true)),

@@ -1,21 +1,18 @@
-//! Regions of databases and localities of tables, in CockroachDB's words.
+//! Regions of databases and localities of tables, in CockroachDB's syntax.
 //!
 //! ```text
 //!   ALTER DATABASE d [SET] PRIMARY REGION r | ADD REGION r | DROP REGION r | SURVIVE {ZONE | REGION} FAILURE
 //!   CREATE DATABASE d PRIMARY REGION r REGIONS r, ... SURVIVE ...
 //!   CREATE TABLE t (...) LOCALITY ...        ALTER TABLE t SET LOCALITY ...
-//!   SHOW REGIONS [FROM ...]                  SHOW SURVIVAL GOAL FROM DATABASE d
 //! ```
-//! What SHOW shows are rows of the schema `meridian`, so it is read as a query of them.
 
 use meridian_catalog::{Locality, Survival};
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::tokenizer::Token;
 
 use super::commands::{Command, TableName};
-use super::cursor::{Cursor, is_word};
+use super::cursor::Cursor;
 
-/// The name of a region and where it stands.
 #[derive(Clone, Debug)]
 pub(crate) struct RegionName {
     pub(crate) name: String,
@@ -39,7 +36,7 @@ pub(crate) struct RegionSyntax {
     pub(crate) change: RegionChange,
 }
 
-/// The regions of a database that is to be made.
+/// The region clauses of CREATE DATABASE.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NewRegions {
     pub(crate) primary: Option<RegionName>,
@@ -47,7 +44,6 @@ pub(crate) struct NewRegions {
     pub(crate) survival: Option<Survival>,
 }
 
-/// `LOCALITY ...` and where it stands.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalityClause {
     pub(crate) locality: Locality,
@@ -80,7 +76,7 @@ fn survival(c: &mut Cursor<'_>) -> Result<Survival> {
     Ok(survival)
 }
 
-/// Words of CockroachDB behind `ALTER DATABASE d` for which there is nothing here.
+/// CockroachDB's actions of ALTER DATABASE that Meridian refuses, each with its name for the error.
 const MISSING: &[(&[&str], &str)] = &[
     (&["ADD", "SUPER", "REGION"], "SUPER REGION"),
     (&["ALTER", "SUPER", "REGION"], "SUPER REGION"),
@@ -91,7 +87,7 @@ const MISSING: &[(&[&str], &str)] = &[
     (&["ALTER", "LOCALITY"], "ALTER DATABASE ... ALTER LOCALITY"),
 ];
 
-/// Reads `ALTER DATABASE` behind its first word, if it is about regions; the place stays as it was otherwise.
+/// Reads the statement after ALTER if it changes a database's regions. Otherwise the cursor does not move.
 pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
     if !c.word("DATABASE") {
@@ -124,7 +120,7 @@ pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
     Ok(Some(Command::Region(Box::new(RegionSyntax { database, position, change }))))
 }
 
-/// Reads a clause of `CREATE DATABASE`, if it is one of these.
+/// Reads a region clause of CREATE DATABASE, if one follows.
 pub(super) fn of_database(regions: &mut NewRegions, c: &mut Cursor<'_>) -> Result<bool> {
     let twice = |at| {
         let message = "conflicting or redundant options";
@@ -155,7 +151,7 @@ pub(super) fn of_database(regions: &mut NewRegions, c: &mut Cursor<'_>) -> Resul
     Ok(true)
 }
 
-/// What stands behind the word LOCALITY.
+/// Reads the locality after the word LOCALITY.
 fn locality(c: &mut Cursor<'_>) -> Result<Locality> {
     if c.word("GLOBAL") {
         return Ok(Locality::Global);
@@ -177,7 +173,7 @@ fn locality(c: &mut Cursor<'_>) -> Result<Locality> {
     Ok(Locality::Regional(Some(region(c)?.name)))
 }
 
-/// Reads `SET LOCALITY ...` behind `ALTER TABLE` and the table's name.
+/// Reads `SET LOCALITY ...` after `ALTER TABLE name`, if it follows.
 pub(super) fn of_table(table: &TableName, if_exists: bool, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     if !c.words(&["SET", "LOCALITY"]) {
         return Ok(None);
@@ -187,79 +183,9 @@ pub(super) fn of_table(table: &TableName, if_exists: bool, c: &mut Cursor<'_>) -
     Ok(Some(Command::Locality { table: table.clone(), if_exists, locality }))
 }
 
-/// Takes `LOCALITY ...` out of CREATE TABLE.
-pub(super) fn take(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Option<LocalityClause>> {
-    let is_table = tokens.iter().take(4).any(|t| is_word(&t.token, "TABLE"));
-    if !tokens.first().is_some_and(|t| is_word(&t.token, "CREATE")) || !is_table {
-        return Ok(None);
-    }
-    let mut depth = 0usize;
-    let place = tokens.windows(2).position(|pair| {
-        match pair[0].token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        let begins = is_word(&pair[1].token, "GLOBAL") || is_word(&pair[1].token, "REGIONAL");
-        depth == 0 && begins && is_word(&pair[0].token, "LOCALITY")
-    });
-    let Some(place) = place else { return Ok(None) };
-    let position = tokens[place].span.start.column as u32;
-    let mut c = Cursor::new(tokens, source);
-    c.at = place + 1;
-    let locality = locality(&mut c)?;
-    let end = c.at;
-    tokens.drain(place..end);
-    Ok(Some(LocalityClause { locality, position }))
-}
-
-/// A SHOW of regions as the query that it stands for.
-pub(super) struct Shown {
-    pub(super) query: String,
-    /// The database that it names.
-    pub(super) database: Option<RegionName>,
-}
-
-/// Reads a SHOW, if it is about regions.
-pub(super) fn show(tokens: &[TokenWithSpan], source: &str) -> Result<Option<Shown>> {
-    let mut c = Cursor::new(tokens, source);
-    if !c.word("SHOW") {
-        return Ok(None);
-    }
-    let is_goal = c.words(&["SURVIVAL", "GOAL", "FROM", "DATABASE"]);
-    if !is_goal && !c.word("REGIONS") {
-        return Ok(None);
-    }
-    let mut database = None;
-    let query = if is_goal || c.words(&["FROM", "DATABASE"]) {
-        let mut condition = "database = current_database()".to_owned();
-        if !c.at_end() {
-            let position = c.position();
-            let name = c.ident()?;
-            condition = format!("database = '{}'", name.replace('\'', "''"));
-            database = Some(RegionName { name, position });
-        }
-        if is_goal {
-            format!(
-                "SELECT DISTINCT database, survival_goal FROM meridian.database_regions WHERE {condition}"
-            )
-        } else {
-            format!(
-                "SELECT database, region, \"primary\", zones FROM meridian.database_regions \
-                 WHERE {condition} ORDER BY \"primary\" DESC, region"
-            )
-        }
-    } else if c.words(&["FROM", "ALL", "DATABASES"]) {
-        "SELECT database AS database_name, array_agg(region ORDER BY region) AS regions, \
-         max(region) FILTER (WHERE \"primary\") AS primary_region \
-         FROM meridian.database_regions GROUP BY database ORDER BY database"
-            .to_owned()
-    } else if c.words(&["FROM", "CLUSTER"]) {
-        "SELECT region, zones FROM meridian.regions ORDER BY region".to_owned()
-    } else {
-        "SELECT region, zones, database_names, primary_region_of FROM meridian.regions ORDER BY region"
-            .to_owned()
-    };
-    c.expect_end()?;
-    Ok(Some(Shown { query, database }))
+/// `LOCALITY ...` in CREATE TABLE.
+pub(super) fn locality_clause(c: &mut Cursor<'_>) -> Result<LocalityClause> {
+    let position = c.position();
+    c.expect_word("LOCALITY")?;
+    Ok(LocalityClause { locality: locality(c)?, position })
 }

@@ -1,19 +1,14 @@
-//! Sequences: `CREATE SEQUENCE`, `ALTER SEQUENCE`, and the clauses that columns have of them.
-//!
-//! sqlparser reads the options of a sequence in one order, and of an identity's changes only `ADD GENERATED`. So the options of
-//! an identity are taken out of the token stream, as are the other changes; what stands in their places has their number.
+//! `CREATE SEQUENCE`, `ALTER SEQUENCE`, and the sequence options of identity columns.
 
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast;
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::tokenizer::Token;
 
 use super::commands::{Command, TableName, table_name};
 use super::cursor::{Cursor, is_word};
 
-/// An option with its place.
+/// Options, each with its position.
 pub(crate) type SequenceOptions = Vec<(SequenceOption, u32)>;
 
-/// One option of a sequence.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum SequenceOption {
     /// `AS type`
@@ -38,7 +33,7 @@ pub(crate) enum SequenceOption {
     Name(Vec<String>),
 }
 
-/// What `ALTER SEQUENCE` does.
+/// The action of `ALTER SEQUENCE`.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum SequenceChange {
     Options(SequenceOptions),
@@ -47,7 +42,7 @@ pub(crate) enum SequenceChange {
     Owner(String),
 }
 
-/// What is said of the values of a column that exists.
+/// A change to an existing identity column or generated column.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum IdentityChange {
     /// `SET GENERATED {ALWAYS | BY DEFAULT}`, `SET option`, `RESTART`
@@ -58,16 +53,10 @@ pub(crate) enum IdentityChange {
     DropExpression { if_exists: bool },
 }
 
-/// `OVERRIDING {SYSTEM | USER} VALUE`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Overriding {
-    System,
-    User,
-}
-
-/// Reads `CREATE SEQUENCE` and `ALTER SEQUENCE`; the verb is read.
+/// Reads `CREATE SEQUENCE` or `ALTER SEQUENCE` after the verb. Returns `None` for other statements.
 pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
+    let _ = verb == "CREATE" && (c.word("LOCAL") || c.word("GLOBAL"));
     let temporary = verb == "CREATE" && (c.word("TEMPORARY") || c.word("TEMP"));
     let _ = verb == "CREATE" && c.word("UNLOGGED");
     if !matches!(verb, "CREATE" | "ALTER") || !c.word("SEQUENCE") {
@@ -109,8 +98,8 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     Ok(Some(Command::AlterSequence { name, if_exists, change }))
 }
 
-/// The options from here on, in any order.
-fn options(c: &mut Cursor<'_>) -> Result<SequenceOptions> {
+/// Reads any number of options, in any order.
+pub(super) fn options(c: &mut Cursor<'_>) -> Result<SequenceOptions> {
     let mut out = Vec::new();
     loop {
         let at = c.position();
@@ -170,79 +159,8 @@ fn number(c: &mut Cursor<'_>) -> Result<i64> {
     Ok(value)
 }
 
-/// A name that no client can write: the number of a change that was taken out.
-const CHANGE: &str = "\0identity";
-
-/// Which change stands in the place of a default.
-pub(crate) fn identity_change(default: &ast::Expr) -> Option<usize> {
-    let ast::Expr::Identifier(name) = default else { return None };
-    name.value.strip_prefix(CHANGE)?.parse().ok()
-}
-
-/// The number of the options of an identity, as sqlparser has read what stands in their place.
-pub(crate) fn options_number(options: &[ast::SequenceOptions]) -> Option<usize> {
-    match options {
-        [ast::SequenceOptions::Cache(number)] => number.to_string().parse().ok(),
-        _ => None,
-    }
-}
-
-/// `IDENTITY (options)`: takes the options out; their number stays, as `CACHE n`. `at` is where IDENTITY stands.
-pub(super) fn take_options(
-    tokens: &mut Vec<TokenWithSpan>,
-    at: usize,
-    source: &str,
-    taken: &mut Vec<SequenceOptions>,
-) -> Result<()> {
-    let follows_as = at > 0 && is_word(&tokens[at - 1].token, "AS");
-    if !follows_as || tokens.get(at + 1).is_none_or(|t| t.token != Token::LParen) {
-        return Ok(());
-    }
-    let mut c = Cursor::new(tokens, source);
-    c.at = at + 2;
-    let found = options(&mut c)?;
-    c.expect(&Token::RParen)?;
-    let end = c.at;
-    let span = tokens[at + 1].span;
-    let number = Token::Number(taken.len().to_string(), false);
-    let stand_in = [Token::LParen, Token::make_keyword("CACHE"), number, Token::RParen];
-    tokens.splice(at + 1..end, stand_in.map(|token| TokenWithSpan { token, span }));
-    taken.push(found);
-    Ok(())
-}
-
-/// `ALTER [COLUMN] name` of ALTER TABLE and a change that sqlparser does not read: it becomes a default that has the change's
-/// number. `at` is where ALTER stands.
-pub(super) fn take_change(
-    tokens: &mut Vec<TokenWithSpan>,
-    at: usize,
-    source: &str,
-    taken: &mut Vec<IdentityChange>,
-) -> Result<()> {
-    if at == 0
-        || !is_word(&tokens[0].token, "ALTER")
-        || !tokens.get(1).is_some_and(|t| is_word(&t.token, "TABLE"))
-    {
-        return Ok(());
-    }
-    let mut c = Cursor::new(tokens, source);
-    c.at = at + 1;
-    let _ = c.word("COLUMN");
-    if c.ident().is_err() {
-        return Ok(());
-    }
-    let start = c.at;
-    let Some(change) = change(&mut c)? else { return Ok(()) };
-    let end = c.at;
-    let span = tokens[start].span;
-    let name = Token::make_word(&format!("{CHANGE}{}", taken.len()), Some('"'));
-    let stand_in = [Token::make_keyword("SET"), Token::make_keyword("DEFAULT"), name];
-    tokens.splice(start..end, stand_in.map(|token| TokenWithSpan { token, span }));
-    taken.push(change);
-    Ok(())
-}
-
-fn change(c: &mut Cursor<'_>) -> Result<Option<IdentityChange>> {
+/// Reads a change of identity or generation after `ALTER COLUMN name`, if one follows.
+pub(super) fn identity_change(c: &mut Cursor<'_>) -> Result<Option<IdentityChange>> {
     if c.words(&["DROP", "IDENTITY"]) {
         return Ok(Some(IdentityChange::Drop { if_exists: c.words(&["IF", "EXISTS"]) }));
     }
@@ -269,24 +187,4 @@ fn change(c: &mut Cursor<'_>) -> Result<Option<IdentityChange>> {
     }
     let is_one = always.is_some() || !options.is_empty();
     Ok(is_one.then_some(IdentityChange::Set { always, options }))
-}
-
-/// `INSERT INTO t (...) OVERRIDING SYSTEM VALUE`: what is overridden, with the position of the table's name. `at` is where
-/// OVERRIDING stands. False where it is no such clause.
-pub(super) fn take_overriding(
-    tokens: &mut Vec<TokenWithSpan>,
-    at: usize,
-    taken: &mut Vec<(u32, Overriding)>,
-) -> bool {
-    let kind = match tokens.get(at + 1).map(|t| &t.token) {
-        Some(t) if is_word(t, "SYSTEM") => Overriding::System,
-        Some(t) if is_word(t, "USER") => Overriding::User,
-        _ => return false,
-    };
-    let is_clause = tokens.get(at + 2).is_some_and(|t| is_word(&t.token, "VALUE"));
-    let into = tokens[..at].iter().rposition(|t| is_word(&t.token, "INTO"));
-    let Some(into) = into.filter(|_| is_clause) else { return false };
-    taken.push((tokens[into + 1].span.start.column as u32, kind));
-    tokens.drain(at..at + 3);
-    true
 }

@@ -28,12 +28,14 @@ pub(crate) enum TriggerAction {
         name: String,
         if_exists: bool,
     },
-    /// `ENABLE`, `DISABLE`; of all where there is no name.
+    /// `ENABLE` or `DISABLE`. Without a name, it applies to all triggers.
     Enable {
         name: Option<String>,
         enabled: Enabled,
         /// `ALL`: foreign keys, too.
         with_keys: bool,
+        /// `ALTER TABLE ONLY`: the triggers of partitions do not change.
+        only: bool,
     },
 }
 
@@ -61,7 +63,7 @@ pub(crate) struct Transition {
     pub(crate) name: String,
 }
 
-/// Reads a statement about triggers whose verb is read; `None` for others.
+/// Reads a statement about a trigger after its verb. Returns `None` for other statements.
 pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
     let or_replace = verb == "CREATE" && c.words(&["OR", "REPLACE"]);
@@ -79,6 +81,7 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
         return create(c, name, or_replace, is_constraint).map(Some);
     }
     c.expect_word("ON")?;
+    super::ddl::legacy::only(c);
     let table = table_name(c)?;
     let (action, tag) = if verb == "DROP" {
         let _ = c.word("CASCADE") || c.word("RESTRICT");
@@ -95,8 +98,8 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     Ok(Some(Command::Trigger(Box::new(TriggerSyntax { table, action }), tag)))
 }
 
-/// `ENABLE TRIGGER` and `DISABLE TRIGGER`, behind `ALTER TABLE name`. The place stays as it was for anything else.
-pub(super) fn of_table(table: &TableName, c: &mut Cursor<'_>) -> Result<Option<Command>> {
+/// Reads `ENABLE TRIGGER` or `DISABLE TRIGGER` after `ALTER TABLE name`, if one follows.
+pub(super) fn of_table(table: &TableName, only: bool, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let enabled = if c.words(&["ENABLE", "TRIGGER"]) {
         Enabled::AtOrigin
     } else if c.words(&["ENABLE", "REPLICA", "TRIGGER"]) {
@@ -111,7 +114,7 @@ pub(super) fn of_table(table: &TableName, c: &mut Cursor<'_>) -> Result<Option<C
     let with_keys = c.word("ALL");
     let name = if with_keys || c.word("USER") { None } else { Some(c.ident()?) };
     c.expect_end()?;
-    let action = TriggerAction::Enable { name, enabled, with_keys };
+    let action = TriggerAction::Enable { name, enabled, with_keys, only };
     let syntax = TriggerSyntax { table: table.clone(), action };
     Ok(Some(Command::Trigger(Box::new(syntax), "ALTER TABLE")))
 }
@@ -155,6 +158,7 @@ fn create(c: &mut Cursor<'_>, name: String, or_replace: bool, is_constraint: boo
         }
     }
     c.expect_word("ON")?;
+    super::ddl::legacy::only(c);
     let table = table_name(c)?;
     let constraint = if is_constraint {
         if c.word("FROM") {

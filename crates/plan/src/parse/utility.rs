@@ -1,12 +1,11 @@
-//! How a statement stands to transactions and to the steps of the extended protocol, as its words alone tell.
+//! Properties of a statement that the session needs before planning, derived from its syntax alone.
 
-use sqlparser::ast::{ObjectType, Statement};
-
+use super::ddl::{DdlStatement, DropKind, TableBody};
 use super::{Command, ParsedStatement, PartitionAction, Rebuilt, Syntax};
 use crate::session::{Discard, SessionStatement};
 
 impl ParsedStatement {
-    /// The command's name, where it can't be a part of a transaction that has more than this statement.
+    /// The command's name if it cannot run inside a transaction block.
     pub fn stands_alone(&self) -> Option<&'static str> {
         match &*self.syntax {
             Syntax::Command(Command::CreateDatabase { .. }) => Some("CREATE DATABASE"),
@@ -23,34 +22,25 @@ impl ParsedStatement {
                 Some("ALTER TABLE ... DETACH CONCURRENTLY")
             }
             Syntax::Command(Command::Session(SessionStatement::Discard(Discard::All))) => Some("DISCARD ALL"),
-            Syntax::Ast(Statement::Drop { object_type: ObjectType::Database, .. }) => Some("DROP DATABASE"),
-            Syntax::Ast(Statement::Drop { object_type: ObjectType::Index, .. })
-                if self.hooks.concurrently =>
-            {
-                Some("DROP INDEX CONCURRENTLY")
-            }
-            Syntax::Ast(Statement::CreateIndex(index)) if index.concurrently => {
+            Syntax::Ddl(DdlStatement::Drop(drop)) => match drop.kind {
+                DropKind::Database { .. } => Some("DROP DATABASE"),
+                DropKind::Index { concurrently: true } => Some("DROP INDEX CONCURRENTLY"),
+                _ => None,
+            },
+            Syntax::Ddl(DdlStatement::CreateIndex(index)) if index.concurrently => {
                 Some("CREATE INDEX CONCURRENTLY")
             }
             _ => None,
         }
     }
 
-    /// Whether its names are looked for when it runs and no sooner: it may be parsed before what it names is made. So it is
-    /// with statements that neither read nor write rows, and have neither parameters nor a result.
+    /// `true` if names are resolved only at execution, so that a client may prepare the statement before its objects
+    /// exist. Such a statement has no parameters and no result rows.
     pub fn is_planned_late(&self) -> bool {
         match &*self.syntax {
-            Syntax::Ast(Statement::CreateTable(table)) => table.query.is_none(),
-            Syntax::Ast(statement) => matches!(
-                statement,
-                Statement::CreateIndex(_)
-                    | Statement::AlterTable(_)
-                    | Statement::AlterIndex { .. }
-                    | Statement::AlterSchema(_)
-                    | Statement::CreateSchema { .. }
-                    | Statement::Drop { .. }
-                    | Statement::Truncate(_)
-            ),
+            Syntax::Ddl(DdlStatement::CreateTable(table)) => !matches!(table.body, TableBody::Query { .. }),
+            Syntax::Ddl(_) => true,
+            Syntax::Ast(_) | Syntax::Explain { .. } => false,
             Syntax::Command(command) => matches!(
                 command,
                 Command::AlterTable { .. }
@@ -67,12 +57,13 @@ impl ParsedStatement {
                     | Command::LimitConnections { .. }
                     | Command::Maintenance { .. }
                     | Command::Lock { .. }
+                    | Command::Refused(_)
             ),
         }
     }
 
-    /// Whether it is a schema change that is to take effect at a time of the user's choice.
+    /// `true` for a schema change with `AT TIMESTAMP`.
     pub fn is_scheduled(&self) -> bool {
-        self.hooks.at_timestamp.is_some()
+        self.clauses.at_timestamp.is_some()
     }
 }

@@ -1,16 +1,16 @@
-//! `CREATE VIEW` and `ALTER VIEW`, of whose clauses sqlparser knows some.
+//! Statements about views and materialized views.
 
 use std::sync::Arc;
 
 use meridian_catalog::CheckOption;
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
-use sqlparser::keywords::Keyword;
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::tokenizer::Token;
 
 use super::commands::{Command, TableName, setting_parameter, table_name};
 use super::cursor::{Cursor, is_word};
-use super::{ParsedStatement, error, parse_statement, parser};
+use super::ddl::storage;
+use super::{ParsedStatement, error, parse_query, parser, rewrite};
 
 /// `CREATE VIEW`
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(crate) struct CreateView {
     pub(crate) name: TableName,
     pub(crate) or_replace: bool,
     pub(crate) is_temporary: bool,
-    /// Names for the first columns, and where they stand.
+    /// Names for the first columns, with their positions.
     pub(crate) columns: Vec<(String, u32)>,
     pub(crate) options: Vec<(String, String)>,
     pub(crate) query: Arc<ParsedStatement>,
@@ -50,7 +50,6 @@ pub(crate) struct AlterView {
     pub(crate) action: ViewAction,
 }
 
-/// What ALTER VIEW does.
 #[derive(Debug)]
 pub(crate) enum ViewAction {
     Rename(String),
@@ -68,7 +67,7 @@ pub(crate) enum ViewAction {
     },
 }
 
-/// Reads `CREATE [OR REPLACE] [RECURSIVE] VIEW`; `CREATE` is read. `None` for anything else.
+/// Reads the statement after CREATE if it creates a view. Otherwise the cursor does not move.
 pub(super) fn create(
     c: &mut Cursor<'_>,
     source: &Arc<str>,
@@ -115,44 +114,33 @@ pub(super) fn create(
         if columns.is_empty() {
             return Err(c.error());
         }
-        query = recursive(&name, &list, query);
+        query = rewrite::recursive_view(&name, &list, query);
     }
-    let query = Arc::new(parse_statement(query, source, range)?);
-    if query.query().is_none() {
-        return Err(error::near(&c.tokens[c.at], source));
-    }
+    let query = Arc::new(parse_query(query, source, range)?);
     let view = CreateView { name, or_replace, is_temporary, columns, options, query, check_option };
     Ok(Some(Command::CreateView(Box::new(view))))
 }
 
-/// `CREATE MATERIALIZED VIEW`, of which these words are read.
+/// Reads the statement after `CREATE MATERIALIZED VIEW`.
 fn materialized(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) -> Result<Command> {
     let if_not_exists = c.words(&["IF", "NOT", "EXISTS"]);
     let name = table_name(c)?;
     let columns = column_names(c)?;
-    if c.word("USING") {
-        let method = c.ident()?;
-        if method != "heap" {
-            let message = format!("access method \"{method}\" does not exist");
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-        }
-    }
+    storage::table_method(c)?;
     let options = if c.word("WITH") { parameters(c)? } else { Vec::new() };
+    storage::tablespace(c)?;
     c.expect_word("AS")?;
     let (end, with_data) = with_data(c);
     if c.at >= end {
         return Err(c.error());
     }
-    let query = Arc::new(parse_statement(c.tokens[c.at..end].to_vec(), source, range)?);
-    if query.query().is_none() {
-        return Err(error::near(&c.tokens[c.at], source));
-    }
+    let query = Arc::new(parse_query(c.tokens[c.at..end].to_vec(), source, range)?);
     let (or_replace, is_temporary) = (false, false);
     let view = CreateView { name, or_replace, is_temporary, columns, options, query, check_option: None };
     Ok(Command::CreateMaterialized(Box::new(CreateMaterialized { view, if_not_exists, with_data })))
 }
 
-/// Where a statement ends without `WITH [NO] DATA`, and whether there is to be data.
+/// The index at which a final `WITH [NO] DATA` begins, or else the end; and `false` for NO DATA.
 fn with_data(c: &Cursor<'_>) -> (usize, bool) {
     let end = c.tokens.len();
     let ends_with = |words: &[&str]| {
@@ -168,7 +156,7 @@ fn with_data(c: &Cursor<'_>) -> (usize, bool) {
     }
 }
 
-/// Reads `REFRESH MATERIALIZED VIEW`; `REFRESH` is read.
+/// Reads the statement after REFRESH.
 pub(super) fn refresh(c: &mut Cursor<'_>) -> Result<Command> {
     c.expect_word("MATERIALIZED")?;
     c.expect_word("VIEW")?;
@@ -181,7 +169,7 @@ pub(super) fn refresh(c: &mut Cursor<'_>) -> Result<Command> {
     Ok(Command::Refresh(Refresh { name, concurrently, with_data }))
 }
 
-/// `(a, b)`, if it is there.
+/// `[(a, b)]`
 fn column_names(c: &mut Cursor<'_>) -> Result<Vec<(String, u32)>> {
     let mut names = Vec::new();
     if !c.token(&Token::LParen) {
@@ -214,7 +202,7 @@ fn parameters(c: &mut Cursor<'_>) -> Result<Vec<(String, String)>> {
     Ok(parameters)
 }
 
-/// Where the query ends, and the `WITH CHECK OPTION` behind it.
+/// The index at which the query ends, and the `WITH CHECK OPTION` after it.
 fn check_option(c: &Cursor<'_>) -> (usize, Option<CheckOption>) {
     let clauses: [(&[&str], CheckOption); 3] = [
         (&["WITH", "CHECK", "OPTION"], CheckOption::Cascaded),
@@ -232,33 +220,8 @@ fn check_option(c: &Cursor<'_>) -> (usize, Option<CheckOption>) {
     }
 }
 
-/// `WITH RECURSIVE name (columns) AS (query) SELECT columns FROM name`, which is what a recursive view means.
-fn recursive(name: &TableName, columns: &[TokenWithSpan], query: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    let span = query[0].span;
-    let token = |token| TokenWithSpan { token, span };
-    let word = |word: &str| token(Token::make_keyword(word));
-    let own = token(Token::make_word(name.parts.last().map_or("", String::as_str), Some('"')));
-    let mut out = vec![word("WITH"), word("RECURSIVE"), own.clone()];
-    out.extend_from_slice(columns);
-    out.extend([token(Token::make_word("AS", None)), token(Token::LParen)]);
-    out.extend(query);
-    out.extend([token(Token::RParen), word("SELECT")]);
-    out.extend_from_slice(&columns[1..columns.len() - 1]);
-    out.extend([word("FROM"), own]);
-    debug_assert!(matches!(&out[0].token, Token::Word(w) if w.keyword == Keyword::WITH));
-    out
-}
-
-/// Reads `ALTER [MATERIALIZED] VIEW`; `ALTER` is read. `None` for anything else.
-pub(super) fn alter(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) -> Result<Option<Command>> {
-    if c.words(&["MATERIALIZED", "VIEW"]) {
-        // What can be done is what can be done with tables.
-        let table = TokenWithSpan { token: Token::make_keyword("TABLE"), span: c.tokens[1].span };
-        let mut statement = vec![c.tokens[0].clone(), table];
-        statement.extend_from_slice(&c.tokens[c.at..]);
-        let statement = parse_statement(statement, source, range)?;
-        return Ok(Some(Command::AlterMaterialized(Arc::new(statement))));
-    }
+/// Reads `ALTER VIEW` after ALTER. Returns `None` for other statements.
+pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
     if !c.word("VIEW") {
         return Ok(None);
     }

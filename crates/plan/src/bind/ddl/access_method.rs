@@ -1,51 +1,42 @@
-//! `CREATE INDEX ... USING`: which indexes there are, and what each takes in its key.
+//! Index access methods, and the key types that each accepts.
 
 use meridian_catalog::{AccessMethod, IndexDesc};
 use meridian_datum::inverted::Class;
 use meridian_datum::{DataType, Result, SqlError, SqlState, is_key_type};
-use sqlparser::ast;
 
 use super::constraint::key_type;
-use crate::bind::name_of;
+use crate::parse::ddl::CreateIndex;
 
-/// The access method that a statement names.
+/// The access method of CREATE INDEX.
 ///
 /// # Errors
-/// 0A000 for one that is not there, or can't do what else the statement says; 42704 for an unknown one.
-pub(super) fn access_method(c: &ast::CreateIndex) -> Result<AccessMethod> {
-    let method = match &c.using {
-        None | Some(ast::IndexType::BTree) => return Ok(AccessMethod::Btree),
-        Some(ast::IndexType::GIN) => AccessMethod::Gin,
-        Some(ast::IndexType::GiST) => AccessMethod::Gist,
-        Some(ast::IndexType::SPGiST) => AccessMethod::SpGist,
-        Some(ast::IndexType::BRIN) => AccessMethod::Brin,
-        // With a number of buckets it is a btree, and was taken out before.
-        Some(ast::IndexType::Hash) => AccessMethod::Hash,
-        Some(ast::IndexType::Custom(name)) => match &*name_of(name) {
-            "hnsw" => AccessMethod::Hnsw,
-            "ivfflat" => AccessMethod::Ivfflat,
-            other => {
-                let message = format!("access method \"{other}\" does not exist");
-                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-            }
-        },
-        Some(other) => {
-            let named = other.to_string().to_lowercase();
-            return Err(SqlError::unsupported(format!("access method \"{named}\"")));
+/// 42704 for an unknown method; 0A000 if the method does not support an option of the statement.
+pub(super) fn access_method(c: &CreateIndex) -> Result<AccessMethod> {
+    let method = match c.method.as_deref().unwrap_or("btree") {
+        "btree" => return Ok(AccessMethod::Btree),
+        "gin" => AccessMethod::Gin,
+        "gist" => AccessMethod::Gist,
+        "spgist" => AccessMethod::SpGist,
+        "brin" => AccessMethod::Brin,
+        "hash" => AccessMethod::Hash,
+        "hnsw" => AccessMethod::Hnsw,
+        "ivfflat" => AccessMethod::Ivfflat,
+        other => {
+            let message = format!("access method \"{other}\" does not exist");
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         }
     };
     refuse_order(c, method).map(|()| method)
 }
 
-/// Only a btree has an order that a statement could ask for.
-fn refuse_order(c: &ast::CreateIndex, method: AccessMethod) -> Result<()> {
-    let has = |option: fn(&ast::OrderByOptions) -> bool| c.columns.iter().any(|c| option(&c.column.options));
+/// Refuses the options that a method other than btree does not support.
+fn refuse_order(c: &CreateIndex, method: AccessMethod) -> Result<()> {
     let refused = [
         (c.unique, "unique indexes"),
         (method == AccessMethod::Hash && c.columns.len() > 1, "multicolumn indexes"),
         (!c.include.is_empty(), "included columns"),
-        (has(|o| o.sort.is_some()), "ASC/DESC options"),
-        (has(|o| o.nulls_first.is_some()), "NULLS FIRST/LAST options"),
+        (c.columns.iter().any(|part| part.direction.is_some()), "ASC/DESC options"),
+        (c.columns.iter().any(|part| part.nulls_first.is_some()), "NULLS FIRST/LAST options"),
     ];
     match refused.into_iter().find(|(is_said, _)| *is_said) {
         None => Ok(()),
@@ -56,7 +47,7 @@ fn refuse_order(c: &ast::CreateIndex, method: AccessMethod) -> Result<()> {
     }
 }
 
-/// Refuses a type that an index can't have in its key. `class` is the oid of the operator class that is named.
+/// Refuses a key type that the method cannot index. `class` is the oid of an explicit operator class.
 pub(super) fn check_key_type(method: AccessMethod, class: Option<u32>, ty: &DataType) -> Result<()> {
     let Some(inverted) = method.inverted() else {
         let has_lists = matches!(method, AccessMethod::Hnsw | AccessMethod::Ivfflat);
@@ -85,7 +76,7 @@ pub(super) fn check_key_type(method: AccessMethod, class: Option<u32>, ty: &Data
     }
 }
 
-/// The same for a column of an index that is about to have another type.
+/// Like [`check_key_type`], for key column `at` of an existing index when its type changes.
 pub(super) fn check_retyped(index: &IndexDesc, at: usize, ty: &DataType) -> Result<()> {
     if index.near.is_some() {
         let message = format!("another type of a column that index \"{}\" is of", index.name);

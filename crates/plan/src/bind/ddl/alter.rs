@@ -1,9 +1,8 @@
 //! ALTER TABLE.
 
-use meridian_catalog::{CheckDesc, Identity, IndexId, TableDesc, TableRef, quote_ident};
+use meridian_catalog::{CheckDesc, IndexId, TableDesc, TableRef, quote_ident};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
-use sqlparser::ast::{AlterColumnOperation, AlterTableOperation};
 
 use super::DdlBinder;
 use super::alter_rename::{generated_over, renamed_checks, renamed_generated, renamed_texts};
@@ -15,41 +14,40 @@ use crate::bind::definition::{Definition, definition_of};
 use crate::bind::expr::Clause;
 use crate::bind::resolver::undefined_schema;
 use crate::bind::target::no_column;
-use crate::bind::{At, name_of, names_of, position_of, undefined_table};
+use crate::bind::{At, name_of, undefined_table};
 use crate::ddl::{AlterAction, Ddl, RenamedText};
 use crate::expr::Expr;
-use crate::parse::{AlterSyntax, Category, TableName, identity_change, new_collation};
+use crate::parse::ddl::{AlterTable, ColumnChange, ColumnDef, Constraint, ConstraintKind, TableAction};
+use crate::parse::{AlterSyntax, Category, TableName};
 
 impl DdlBinder<'_> {
-    pub(super) fn alter_table(&mut self, a: &ast::AlterTable) -> Result<Ddl> {
-        let parts = names_of(&a.name)?;
-        let name = TableName { parts, position: position_of(&a.name) };
-        if let Some(other) = self.alter_other(&name, &a.operations)? {
+    pub(super) fn alter_table(&mut self, a: &AlterTable) -> Result<Ddl> {
+        let name = &a.table.name;
+        if let Some(other) = self.alter_other(name, &a.actions)? {
             return Ok(other);
         }
         let Some(table) = self.altered(&name.parts, name.position, a.if_exists)? else {
             return Ok(Ddl::Nothing);
         };
         if table.partition.is_some() || table.partitioning.is_some() {
-            let is_only = a.only || self.is_only(position_of(&a.name));
-            return self.alter_partitioned(table, &a.operations, is_only);
+            return self.alter_partitioned(table, &a.actions, a.table.only);
         }
-        let actions = self.alter_actions(&table, &a.operations)?;
+        let actions = self.alter_actions(&table, &a.actions)?;
         Ok(if actions.is_empty() { Ddl::Nothing } else { Ddl::AlterTable { table, actions } })
     }
 
-    /// The actions that operations are for a table.
+    /// Binds the actions for one table, without its partitions.
     pub(super) fn alter_actions(
         &mut self,
         table: &TableRef,
-        operations: &[AlterTableOperation],
+        operations: &[TableAction],
     ) -> Result<Vec<AlterAction>> {
         let mut d = definition_of(self.ctx.snapshot, table);
         if table.materialized.is_some() {
             operations.iter().try_for_each(|op| super::materialized::check_action(table, op))?;
         }
         let mut actions = Vec::with_capacity(operations.len());
-        let mut operations: Vec<&AlterTableOperation> = operations.iter().collect();
+        let mut operations: Vec<&TableAction> = operations.iter().collect();
         operations.sort_by_key(|op| rank(op, table));
         for op in operations {
             self.alter_action(table, op, &mut d, &mut actions)?;
@@ -74,7 +72,7 @@ impl DdlBinder<'_> {
         }
     }
 
-    /// The actions that sqlparser does not read.
+    /// Binds an action that must be the only one of its statement.
     pub(crate) fn alter_command(
         &mut self,
         name: &TableName,
@@ -132,54 +130,30 @@ impl DdlBinder<'_> {
     fn alter_action(
         &mut self,
         table: &TableRef,
-        op: &AlterTableOperation,
+        op: &TableAction,
         d: &mut Definition,
         out: &mut Vec<AlterAction>,
     ) -> Result<()> {
-        use AlterTableOperation as O;
         match op {
-            O::AddColumn { if_not_exists, column_def, .. } => {
-                self.add_column(table, column_def, *if_not_exists, d, out)
+            TableAction::AddColumn { column, if_not_exists } => {
+                self.add_column(table, column, *if_not_exists, d, out)
             }
-            O::DropColumn { column_names, if_exists, drop_behavior, .. } => {
-                let cascade = matches!(drop_behavior, Some(ast::DropBehavior::Cascade));
-                for n in column_names {
-                    self.drop_users(table, n, cascade, out)?;
-                    self.drop_generated(table, n, cascade, d, out)?;
-                    self.drop_column(table, n, *if_exists, cascade, d, out)?;
-                }
-                Ok(())
+            TableAction::DropColumn { column, if_exists, cascade } => {
+                self.drop_users(table, column, *cascade, out)?;
+                self.drop_generated(table, column, *cascade, d, out)?;
+                self.drop_column(table, column, *if_exists, *cascade, d, out)
             }
-            O::AddConstraint { constraint: ast::TableConstraint::UniqueUsingIndex(u), .. } => {
-                let (index, name) = self.adopted_index(table, u, d, out)?;
-                let name = self.constraint_name(Some(name), &[], "key", d)?;
-                out.push(AlterAction::AdoptIndex { index: index.id, name });
-                Ok(())
+            TableAction::AddConstraint { constraint, not_valid } => {
+                self.add_constraint(table, constraint, *not_valid, d, out)
             }
-            O::AddConstraint { constraint: ast::TableConstraint::PrimaryKeyUsingIndex(u), .. } => {
-                // Rows lie in the order of their primary key, so that they move, and the index is no longer needed.
-                let (index, name) = self.adopted_index(table, u, d, out)?;
-                let key: Vec<_> =
-                    index.columns.iter().map(|c| (table.ordinal(c.column), c.direction)).collect();
-                let storing: Vec<usize> = index.storing.iter().map(|id| table.ordinal(*id)).collect();
-                self.primary_key(Some(name), &key, &storing, d)?;
-                out.push(AlterAction::DropUnique { index: index.id });
-                add_constraints(table, d, out)
-            }
-            O::AddConstraint { constraint, not_valid } => {
-                self.constraint(constraint, *not_valid, d)?;
-                add_constraints(table, d, out)
-            }
-            O::DropConstraint { if_exists, name, drop_behavior } => {
-                let cascade = matches!(drop_behavior, Some(ast::DropBehavior::Cascade));
-                let dropped = self.drop_constraint(table, &name_of(name), *if_exists, d)?;
-                self.drop_keys_on(table, dropped.as_ref(), cascade, out)?;
+            TableAction::DropConstraint { name, if_exists, cascade } => {
+                let dropped = self.drop_constraint(table, name, *if_exists, d)?;
+                self.drop_keys_on(table, dropped.as_ref(), *cascade, out)?;
                 out.extend(dropped);
                 Ok(())
             }
-            O::RenameTable { table_name } => {
-                let (ast::RenameTableNameKind::To(name) | ast::RenameTableNameKind::As(name)) = table_name;
-                let name = names_of(name)?.pop().unwrap_or_default();
+            TableAction::RenameTable { to } => {
+                let name = to.clone();
                 if d.taken.contains(&name) {
                     let message = format!("relation \"{name}\" already exists");
                     return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
@@ -187,13 +161,10 @@ impl DdlBinder<'_> {
                 out.push(AlterAction::RenameTable { name });
                 Ok(())
             }
-            O::RenameColumn { old_column_name, new_column_name } => {
-                let column = column_of(table, old_column_name, d)?;
-                crate::bind::refuse_key_word(
-                    new_column_name,
-                    &[Category::Reserved, Category::TypeOrFunction],
-                )?;
-                let name = name_of(new_column_name);
+            TableAction::RenameColumn { from, to } => {
+                let column = column_of(table, from, d)?;
+                crate::bind::refuse_key_word(to, &[Category::Reserved, Category::TypeOrFunction])?;
+                let name = name_of(to);
                 refuse_system_name(&name)?;
                 if d.columns.iter().any(|c| c.name == name) {
                     let message = format!("column \"{name}\" of relation \"{}\" already exists", table.name);
@@ -207,7 +178,7 @@ impl DdlBinder<'_> {
                 let mut generated = renamed_generated(table, from, &name)?;
                 let triggers = super::alter_rename::renamed_conditions(table, from, &name)?;
                 d.columns[column].name.clone_from(&name);
-                // They are written as PostgreSQL would, again.
+                // Print the changed expressions in PostgreSQL's form again.
                 checks.iter_mut().for_each(|(_, text)| self.rewrite(text, d, Clause::Check));
                 generated.iter_mut().for_each(|(_, text)| self.rewrite(text, d, Clause::Generated));
                 for renamed in &mut indexes {
@@ -219,8 +190,8 @@ impl DdlBinder<'_> {
                 out.push(AlterAction::RenameColumn { column, name, generated, checks, indexes, triggers });
                 Ok(())
             }
-            O::RenameConstraint { old_name, new_name } => {
-                let (from, to) = (name_of(old_name), name_of(new_name));
+            TableAction::RenameConstraint { from, to } => {
+                let (from, to) = (from.clone(), to.clone());
                 if !d.constraints.contains(&from) {
                     let message =
                         format!("constraint \"{from}\" for table \"{}\" does not exist", table.name);
@@ -234,8 +205,8 @@ impl DdlBinder<'_> {
                 out.push(AlterAction::RenameConstraint { from, to });
                 Ok(())
             }
-            O::ValidateConstraint { name } => {
-                let name = name_of(name);
+            TableAction::ValidateConstraint { name } => {
+                let name = name.clone();
                 if table.foreign_keys.iter().any(|k| k.name == name) {
                     out.push(AlterAction::ValidateForeignKey { name });
                     return Ok(());
@@ -246,20 +217,45 @@ impl DdlBinder<'_> {
                     .find(|c| c.name == name)
                     .ok_or_else(|| no_constraint(table, &name))?;
                 let ast = crate::parse::parse_expression(&check.expr)?;
-                let (condition, _) = self.row_condition(&ast, d)?;
+                let (condition, _) = self.with_binder(|b| b.row_condition(&ast, d))?;
                 out.push(AlterAction::ValidateCheck { name, condition });
                 Ok(())
             }
-            O::AlterColumn { column_name, op } => self.alter_column(table, column_name, op, d, out),
-            O::OwnerTo { new_owner } => Err(SqlError::unsupported(format!("OWNER TO {new_owner}"))),
-            other => Err(SqlError::unsupported(format!("ALTER TABLE {other}"))),
+            TableAction::AlterColumn { column, change } => self.alter_column(table, column, change, d, out),
+            TableAction::Unsupported { what, position } => Err(SqlError::unsupported(what).at(*position)),
         }
+    }
+
+    fn add_constraint(
+        &mut self,
+        table: &TableRef,
+        constraint: &Constraint,
+        not_valid: bool,
+        d: &mut Definition,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let ConstraintKind::UsingIndex { index, is_primary } = &constraint.kind else {
+            self.constraint(constraint, not_valid, d)?;
+            return flush_constraints(table, d, out);
+        };
+        let (index, name) = self.adopted_index(table, constraint, index, d, out)?;
+        if !is_primary {
+            let name = self.constraint_name(Some(name), &[], "key", d)?;
+            out.push(AlterAction::AdoptIndex { index: index.id, name });
+            return Ok(());
+        }
+        // Rows are stored in primary key order, so the table is rewritten and the index becomes redundant.
+        let key: Vec<_> = index.columns.iter().map(|c| (table.ordinal(c.column), c.direction)).collect();
+        let storing: Vec<usize> = index.storing.iter().map(|id| table.ordinal(*id)).collect();
+        self.primary_key(Some(name), &key, &storing, d)?;
+        out.push(AlterAction::DropUnique { index: index.id });
+        flush_constraints(table, d, out)
     }
 
     fn add_column(
         &mut self,
         table: &TableRef,
-        c: &ast::ColumnDef,
+        c: &ColumnDef,
         if_not_exists: bool,
         d: &mut Definition,
         out: &mut Vec<AlterAction>,
@@ -273,7 +269,7 @@ impl DdlBinder<'_> {
             }
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
-        self.column_def(c, d)?;
+        self.column_def(c, &c.options.iter().collect::<Vec<_>>(), d)?;
         let column = d.columns.last().expect("column_def has added it").clone();
         let default = match &column.default {
             Some(text) if column.generated => {
@@ -295,10 +291,10 @@ impl DdlBinder<'_> {
             None => self.with_binder(|b| b.value_of_domain(&column))?,
         };
         out.push(AlterAction::AddColumn { column, default });
-        add_constraints(table, d, out)
+        flush_constraints(table, d, out)
     }
 
-    /// Drops the generated columns that read a column, or refuses to drop that.
+    /// Drops the generated columns that read a dropped column, or fails without CASCADE.
     fn drop_generated(
         &mut self,
         table: &TableRef,
@@ -309,7 +305,7 @@ impl DdlBinder<'_> {
     ) -> Result<()> {
         let name = name_of(ident);
         let mut readers = generated_over(self.ctx.snapshot, table, &name)?;
-        // The statement may have dropped one before.
+        // An earlier action of the statement may have dropped the generated column.
         readers.retain(|(ordinal, reader)| d.columns[*ordinal].name == *reader);
         if !readers.is_empty() && !cascade {
             let whole = format!("table {}", quote_ident(&table.name));
@@ -345,7 +341,7 @@ impl DdlBinder<'_> {
             Err(missing) => return Err(missing),
         };
         let column = &table.columns[ordinal];
-        // Drops count before changes of type, which are bound first.
+        // PostgreSQL drops columns before it changes types, so the type change would not find this column.
         if out
             .iter()
             .any(|action| matches!(action, AlterAction::SetType { column, .. } if *column == ordinal))
@@ -354,7 +350,7 @@ impl DdlBinder<'_> {
             return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
         }
         self.drop_keys_of_column(table, column, cascade, d, out)?;
-        // The key goes with any of its columns.
+        // Dropping a column of the primary key drops the key.
         let mut of_key = table.primary.columns.iter().map(|c| &c.column).chain(&table.primary.storing);
         if of_key.any(|id| *id == column.id) && !drops_primary_key(out) {
             out.extend(self.drop_constraint(table, &table.primary.name, false, d)?);
@@ -369,7 +365,7 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
-    /// The indexes and checks that need a column.
+    /// The indexes and checks that depend on a column.
     pub(super) fn users_of_column<'t>(
         &mut self,
         table: &'t TableDesc,
@@ -389,7 +385,7 @@ impl DdlBinder<'_> {
         let before = definition_of(self.ctx.snapshot, table);
         for k in &table.checks {
             let ast = crate::parse::parse_expression(&k.expr)?;
-            let (_, used) = self.row_condition(&ast, &before)?;
+            let (_, used) = self.with_binder(|b| b.row_condition(&ast, &before))?;
             if used.contains(&ordinal) {
                 checks.push(k);
             }
@@ -441,22 +437,17 @@ impl DdlBinder<'_> {
         &mut self,
         table: &TableRef,
         ident: &ast::Ident,
-        op: &AlterColumnOperation,
+        op: &ColumnChange,
         d: &mut Definition,
         out: &mut Vec<AlterAction>,
     ) -> Result<()> {
         let column = column_of(table, ident, d)?;
         match op {
-            AlterColumnOperation::SetNotNull => {
+            ColumnChange::SetNotNull => {
                 d.columns[column].nullable = false;
                 out.push(AlterAction::SetNullable { column, nullable: false });
             }
-            AlterColumnOperation::SetDefault { value } if new_collation(value).is_some() => {
-                let name = new_collation(value).expect("it was just seen");
-                let collation = crate::bind::collation::of_column(name, &d.columns[column].ty)?;
-                out.push(AlterAction::SetCollation { column, collation });
-            }
-            AlterColumnOperation::DropNotNull => {
+            ColumnChange::DropNotNull => {
                 if d.columns[column].identity.is_some() {
                     let name = &d.columns[column].name;
                     let message =
@@ -470,78 +461,72 @@ impl DdlBinder<'_> {
                 d.columns[column].nullable = true;
                 out.push(AlterAction::SetNullable { column, nullable: true });
             }
-            AlterColumnOperation::SetDefault { .. } | AlterColumnOperation::DropDefault
+            ColumnChange::SetDefault(_) | ColumnChange::DropDefault | ColumnChange::Identity(_)
                 if out.iter().any(|action| action.gives_each_row_its_own(&d.columns[column].name)) =>
             {
-                let what = "another default for a column that the same statement adds with one that differs from row to row";
+                let what = "another default for a column that the same statement adds \
+                            with one that differs from row to row";
                 return Err(SqlError::unsupported(what));
             }
-            AlterColumnOperation::SetDefault { value } if identity_change(value).is_some() => {
-                let change = identity_change(value).and_then(|n| self.clauses.identity_changes.get(n));
-                let change =
-                    change.ok_or_else(|| SqlError::internal("a change was taken out and is gone"))?;
-                self.change_identity(table, column, change, d, out)?;
-            }
-            AlterColumnOperation::SetDefault { .. } | AlterColumnOperation::DropDefault
+            ColumnChange::Identity(change) => self.change_identity(table, column, change, d, out)?,
+            ColumnChange::SetDefault(_) | ColumnChange::DropDefault
                 if d.columns[column].identity.is_some() =>
             {
                 let name = &d.columns[column].name;
                 let message =
                     format!("column \"{name}\" of relation \"{}\" is an identity column", table.name);
                 let e = SqlError::new(SqlState::SYNTAX_ERROR, message);
-                let is_drop = matches!(op, AlterColumnOperation::DropDefault);
+                let is_drop = matches!(op, ColumnChange::DropDefault);
                 return Err(if is_drop {
                     e.with_hint("Use ALTER TABLE ... ALTER COLUMN ... DROP IDENTITY instead.")
                 } else {
                     e
                 });
             }
-            AlterColumnOperation::SetDefault { .. } | AlterColumnOperation::DropDefault
-                if d.columns[column].generated =>
-            {
+            ColumnChange::SetDefault(_) | ColumnChange::DropDefault if d.columns[column].generated => {
                 let name = &d.columns[column].name;
                 let message =
                     format!("column \"{name}\" of relation \"{}\" is a generated column", table.name);
                 let e = SqlError::new(SqlState::SYNTAX_ERROR, message);
-                let is_drop = matches!(op, AlterColumnOperation::DropDefault);
+                let is_drop = matches!(op, ColumnChange::DropDefault);
                 let hint = "Use ALTER TABLE ... ALTER COLUMN ... DROP EXPRESSION instead.";
                 return Err(if is_drop { e.with_hint(hint) } else { e });
             }
-            AlterColumnOperation::SetDefault { value } => {
+            ColumnChange::SetDefault(value) => {
                 let default = self.default_text(value, &d.columns[column])?;
                 out.push(AlterAction::SetDefault { column, default });
             }
-            AlterColumnOperation::DropDefault => {
+            ColumnChange::DropDefault => {
                 d.columns[column].default = None;
                 out.push(AlterAction::SetDefault { column, default: None });
             }
-            AlterColumnOperation::SetDataType { data_type, using, .. } => {
-                out.push(self.set_type(table, column, data_type, using.as_ref(), d)?);
+            ColumnChange::SetType { data_type, collation, using } => {
+                out.push(self.set_type(table, column, data_type, using.as_deref(), d)?);
                 out.extend(self.retype_identity(table, column, &d.columns[column].ty)?);
+                if let Some(name) = collation {
+                    let collation = crate::bind::collation::of_column(name, &d.columns[column].ty)?;
+                    out.push(AlterAction::SetCollation { column, collation });
+                }
             }
-            AlterColumnOperation::AddGenerated { generated_as, sequence_options } => {
-                let always = *generated_as == Some(ast::GeneratedAs::Always);
-                let identity = if always { Identity::Always } else { Identity::ByDefault };
-                let options = self.identity_options(sequence_options.as_deref().unwrap_or(&[]));
-                out.push(self.add_identity(table, column, identity, &options, d)?);
+            ColumnChange::AddIdentity(kind, options) => {
+                out.push(self.add_identity(table, column, *kind, options, d)?)
             }
         }
         Ok(())
     }
 }
 
-/// The name of a column that the statement drops, whose place others keep counting. No client can write it, since text holds
-/// no zero byte.
+/// The name given to a dropped column, which keeps its ordinal until the statement ends. No user's name equals it.
 const DROPPED: &str = "\0";
 
-/// A column by the name that it has by now: one that the statement has dropped is not there, one that it has added is.
+/// Resolves a column name as the statement's earlier actions have left the table.
 fn column_of(table: &TableRef, ident: &ast::Ident, d: &Definition) -> Result<usize> {
     let name = name_of(ident);
     d.columns.iter().position(|c| c.name == name && !c.hidden).ok_or_else(|| no_column(table, ident))
 }
 
-/// Moves what was defined last to the actions.
-fn add_constraints(table: &TableRef, d: &mut Definition, out: &mut Vec<AlterAction>) -> Result<()> {
+/// Turns the constraints that were just added to the definition into actions.
+fn flush_constraints(table: &TableRef, d: &mut Definition, out: &mut Vec<AlterAction>) -> Result<()> {
     if let Some(index) = d.primary.take() {
         let has_one =
             table.key_index().is_some_and(|key| key.constraint_oid.is_some()) && !drops_primary_key(out);
@@ -560,25 +545,29 @@ fn add_constraints(table: &TableRef, d: &mut Definition, out: &mut Vec<AlterActi
     Ok(())
 }
 
-/// As in PostgreSQL, what else is in the statement sees the columns' new types, and takes the place of constraints and columns
-/// that go.
-fn rank(op: &AlterTableOperation, table: &TableRef) -> u8 {
+/// The order in which actions are bound. As in PostgreSQL, type changes and drops come first, so that other actions see
+/// the new types and may reuse the freed names.
+fn rank(op: &TableAction, table: &TableRef) -> u8 {
     match op {
-        // A default that is of no other type goes first.
-        AlterTableOperation::AlterColumn { op: AlterColumnOperation::DropDefault, column_name }
-            if table.column_by_name(&name_of(column_name)).is_some() =>
+        // The old default is dropped before a type change would try to cast it.
+        TableAction::AlterColumn { change: ColumnChange::DropDefault, column }
+            if table.column_by_name(&name_of(column)).is_some() =>
         {
             0
         }
-        AlterTableOperation::AlterColumn { op: AlterColumnOperation::SetDataType { .. }, .. } => 1,
-        AlterTableOperation::DropConstraint { .. } => 2,
-        AlterTableOperation::DropColumn { .. } => 3,
-        AlterTableOperation::AddConstraint { constraint: ast::TableConstraint::ForeignKey(_), .. } => 5,
+        TableAction::AlterColumn { change: ColumnChange::SetType { .. }, .. } => 1,
+        TableAction::DropConstraint { .. } => 2,
+        TableAction::DropColumn { .. } => 3,
+        TableAction::AddConstraint { constraint, .. }
+            if matches!(constraint.kind, ConstraintKind::ForeignKey(_)) =>
+        {
+            5
+        }
         _ => 4,
     }
 }
 
-/// Whether a column is in the primary key that the statement has left or made.
+/// `true` if the column is in the primary key after these actions.
 fn is_in_primary_key(table: &TableRef, column: usize, actions: &[AlterAction]) -> bool {
     let added = actions.iter().find_map(|action| match action {
         AlterAction::AddPrimaryKey { index } => Some(index),
@@ -591,7 +580,6 @@ fn is_in_primary_key(table: &TableRef, column: usize, actions: &[AlterAction]) -
     }
 }
 
-/// Whether the statement takes the primary key away.
 fn drops_primary_key(actions: &[AlterAction]) -> bool {
     actions.iter().any(|action| action.drops_index(IndexId::PRIMARY))
 }

@@ -1,17 +1,17 @@
-//! ALTER INDEX, indexes that become constraints, and ALTER TABLE of what is no table.
+//! ALTER INDEX, `ADD CONSTRAINT ... USING INDEX`, and ALTER TABLE of other kinds of relations.
 //!
-//! PostgreSQL lets ALTER TABLE rename and move any relation, and migration tools rename sequences so.
+//! PostgreSQL lets ALTER TABLE rename and move any relation. Migration tools use that for sequences.
 
 use meridian_catalog::{Direction, IndexDesc, IndexId, IndexState, Object, Relation, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
-use sqlparser::ast::{AlterColumnOperation, AlterTableOperation};
 
 use super::DdlBinder;
 use super::constraint::refuse_deferrable;
 use crate::bind::definition::Definition;
-use crate::bind::{At, name_of, names_of, pos, position_of, undefined_table};
+use crate::bind::{At, name_of, pos, undefined_table};
 use crate::ddl::{AlterAction, Ddl};
+use crate::parse::ddl::{ColumnChange, Constraint, TableAction};
 use crate::parse::{AlterSyntax, AlterView, SequenceChange, TableName, ViewAction};
 
 impl DdlBinder<'_> {
@@ -19,32 +19,25 @@ impl DdlBinder<'_> {
     pub(super) fn alter_other(
         &mut self,
         name: &TableName,
-        operations: &[AlterTableOperation],
+        operations: &[TableAction],
     ) -> Result<Option<Ddl>> {
-        use AlterTableOperation as O;
         let action = match operations {
-            [O::RenameTable { table_name }] => {
-                let (ast::RenameTableNameKind::To(new) | ast::RenameTableNameKind::As(new)) = table_name;
-                ViewAction::Rename(names_of(new)?.pop().unwrap_or_default())
+            [TableAction::RenameTable { to }] => ViewAction::Rename(to.clone()),
+            [TableAction::RenameColumn { from, to }] => {
+                ViewAction::RenameColumn { from: name_of(from), to: name_of(to) }
             }
-            [O::RenameColumn { old_column_name, new_column_name }] => {
-                ViewAction::RenameColumn { from: name_of(old_column_name), to: name_of(new_column_name) }
+            [TableAction::AlterColumn { column, change: ColumnChange::SetDefault(value) }] => {
+                ViewAction::SetDefault { column: name_of(column), default: Some(value.clone()) }
             }
-            [O::AlterColumn { column_name, op: AlterColumnOperation::SetDefault { value } }] => {
-                ViewAction::SetDefault {
-                    column: name_of(column_name),
-                    default: Some(Box::new(value.clone())),
-                }
-            }
-            [O::AlterColumn { column_name, op: AlterColumnOperation::DropDefault }] => {
-                ViewAction::SetDefault { column: name_of(column_name), default: None }
+            [TableAction::AlterColumn { column, change: ColumnChange::DropDefault }] => {
+                ViewAction::SetDefault { column: name_of(column), default: None }
             }
             _ => return Ok(None),
         };
         self.alter_relation(name, action)
     }
 
-    /// The same for the actions that sqlparser does not read.
+    /// Like [`Self::alter_other`], for the actions that must stand alone.
     pub(super) fn alter_other_by_command(
         &mut self,
         name: &TableName,
@@ -61,7 +54,7 @@ impl DdlBinder<'_> {
         }
     }
 
-    /// Views have all of these actions, sequences and indexes some.
+    /// Applies the action to a view, sequence or index. Returns `None` if that kind of relation lacks it.
     fn alter_relation(&mut self, name: &TableName, action: ViewAction) -> Result<Option<Ddl>> {
         let ddl = match (self.resolver.find_relation(&name.parts)?, action) {
             (Some(Relation::Object(Object::View(_))), action) => {
@@ -84,16 +77,17 @@ impl DdlBinder<'_> {
         ddl.map(Some)
     }
 
-    /// The index of `USING INDEX`, and the name of the constraint, which is free now.
+    /// Resolves the index of `USING INDEX` and frees its name. Also returns the name for the constraint.
     pub(super) fn adopted_index<'t>(
         &mut self,
         table: &'t TableRef,
-        u: &ast::ConstraintUsingIndex,
+        constraint: &Constraint,
+        written: &ast::Ident,
         d: &mut Definition,
         out: &[AlterAction],
     ) -> Result<(&'t IndexDesc, String)> {
-        refuse_deferrable(u.characteristics.as_ref())?;
-        let index_name = name_of(&u.index_name);
+        refuse_deferrable(constraint.timing)?;
+        let index_name = name_of(written);
         let is_gone = |id: IndexId| {
             let has_other_name = |action: &AlterAction| match action {
                 AlterAction::AdoptIndex { index, .. } => *index == id,
@@ -104,7 +98,7 @@ impl DdlBinder<'_> {
         let named = |i: &&IndexDesc| i.name == index_name && !i.is_internal && !is_gone(i.id);
         let Some(index) = table.indexes.iter().find(named) else {
             let message = format!("index \"{index_name}\" does not exist");
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(pos(u.index_name.span)));
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(pos(written.span)));
         };
         let not_ready = |what: &str| {
             let message = format!("index \"{index_name}\" is {what}");
@@ -121,7 +115,7 @@ impl DdlBinder<'_> {
                 .with_detail("Cannot create a primary key or unique constraint using such an index."));
         }
         d.free_relation(&index_name);
-        let name = u.name.as_ref().map_or_else(|| index_name.clone(), name_of);
+        let name = constraint.name.clone().unwrap_or_else(|| index_name.clone());
         if name != index_name {
             self.effects.notices.push(format!(
                 "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{index_name}\" to \"{name}\""
@@ -130,14 +124,9 @@ impl DdlBinder<'_> {
         Ok((index, name))
     }
 
-    pub(super) fn alter_index(
-        &mut self,
-        name: &ast::ObjectName,
-        if_exists: bool,
-        op: &ast::AlterIndexOperation,
-    ) -> Result<Ddl> {
-        let parts = names_of(name)?;
-        let (table, index) = match self.resolver.find_relation(&parts)? {
+    pub(super) fn alter_index(&mut self, name: &TableName, if_exists: bool, to: &str) -> Result<Ddl> {
+        let parts = &name.parts;
+        let (table, index) = match self.resolver.find_relation(parts)? {
             Some(Relation::Index(table, index)) => (table, index),
             None if if_exists => {
                 self.effects
@@ -145,10 +134,9 @@ impl DdlBinder<'_> {
                     .push(format!("relation \"{}\" does not exist, skipping", parts.join(".")));
                 return Ok(Ddl::Nothing);
             }
-            _ => return Err(undefined_table(&parts).at(position_of(name))),
+            _ => return Err(undefined_table(parts).at(name.position)),
         };
-        let ast::AlterIndexOperation::RenameIndex { index_name } = op;
-        self.rename_index(table, index, names_of(index_name)?.pop().unwrap_or_default())
+        self.rename_index(table, index, to.to_owned())
     }
 
     fn rename_index(&self, table: TableRef, index: IndexId, name: String) -> Result<Ddl> {
@@ -160,7 +148,7 @@ impl DdlBinder<'_> {
     }
 }
 
-/// What keeps an index from being a constraint's: that is one of columns in ascending order, and holds for all rows.
+/// The reason why an index cannot back a constraint, if there is one.
 fn unfit(index: &IndexDesc) -> Option<String> {
     let name = &index.name;
     if !index.unique {

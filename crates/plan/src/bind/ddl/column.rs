@@ -1,25 +1,24 @@
 //! Column definitions of CREATE TABLE and ADD COLUMN.
 
-use meridian_catalog::{Bond, Direction, Identity};
+use meridian_catalog::Bond;
 use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, SqlState, TimeZone, to_text};
 use sqlparser::ast;
-use sqlparser::ast::{ColumnOption, GeneratedAs};
 
 use super::DdlBinder;
-use super::constraint::{compare_nulls, defer, refuse_deferrable};
 use super::sequence::NEXT_OF_NEW;
 use crate::bind::definition::{Definition, ROW_ID};
 use crate::bind::row::is_record;
 use crate::bind::{At, name_of, names_of, pos};
 use crate::ddl::NewColumn;
 use crate::expr::Expr;
-use crate::parse::{Category, SequenceOptions, options_number};
+use crate::parse::ddl::{ColumnDef, ColumnOption};
+use crate::parse::{Category, SequenceOptions};
 use crate::same::same_form;
 
-/// Columns of a table, as in PostgreSQL.
+/// PostgreSQL's limit.
 const TABLE_COLUMNS_MAX: usize = 1_600;
 
-/// Refuses a column too many.
+/// Fails if a table with `present` columns cannot have another.
 pub(super) fn room_for_column(present: usize) -> Result<()> {
     if present < TABLE_COLUMNS_MAX {
         return Ok(());
@@ -29,8 +28,13 @@ pub(super) fn room_for_column(present: usize) -> Result<()> {
 }
 
 impl DdlBinder<'_> {
-    /// Reads a column with its options; constraints go to the definition.
-    pub(super) fn column_def(&mut self, c: &ast::ColumnDef, d: &mut Definition) -> Result<()> {
+    /// Adds a column to the definition and binds `options`. The caller binds the column's other options later.
+    pub(super) fn column_def(
+        &mut self,
+        c: &ColumnDef,
+        options: &[&ColumnOption],
+        d: &mut Definition,
+    ) -> Result<()> {
         crate::bind::refuse_key_word(&c.name, &[Category::Reserved, Category::TypeOrFunction])?;
         let name = name_of(&c.name);
         let at = pos(c.name.span);
@@ -44,21 +48,17 @@ impl DdlBinder<'_> {
         let mut column = NewColumn::plain(name, ty);
         if serial {
             column.nullable = false;
-            self.count_up(&mut column, Bond::Auto, &Vec::new(), d)?;
+            self.auto_increment(&mut column, Bond::Auto, &Vec::new(), d)?;
         }
         let ordinal = d.columns.len();
         room_for_column(ordinal)?;
         let mut said_null = false;
         d.columns.push(column);
-        for o in &c.options {
+        for o in options {
             self.column_option(o, ordinal, &mut said_null, d)?;
         }
-        self.spread(at, &[(ordinal, Direction::Ascending)], d);
-        let is_identity = |o: &ast::ColumnOptionDef| {
-            matches!(o.option, ColumnOption::Generated { generation_expr: None, .. })
-        };
-        let has_default = serial || c.options.iter().any(|o| matches!(o.option, ColumnOption::Default(_)));
-        if has_default && c.options.iter().any(is_identity) {
+        let has_default = serial || options.iter().any(|o| matches!(o, ColumnOption::Default(_)));
+        if has_default && options.iter().any(|o| matches!(o, ColumnOption::Identity(..))) {
             let message = format!(
                 "both default and identity specified for column \"{}\" of table \"{}\"",
                 d.columns[ordinal].name, d.table
@@ -77,13 +77,12 @@ impl DdlBinder<'_> {
 
     pub(super) fn column_option(
         &mut self,
-        o: &ast::ColumnOptionDef,
+        option: &ColumnOption,
         ordinal: usize,
         said_null: &mut bool,
         d: &mut Definition,
     ) -> Result<()> {
-        let name = o.name.as_ref().map(name_of);
-        match &o.option {
+        match option {
             ColumnOption::Null => *said_null = true,
             ColumnOption::NotNull => d.columns[ordinal].nullable = false,
             ColumnOption::Default(e) => {
@@ -96,22 +95,9 @@ impl DdlBinder<'_> {
                 }
                 d.columns[ordinal].default = self.default_text(e, &d.columns[ordinal])?;
             }
-            ColumnOption::PrimaryKey(p) => {
-                refuse_deferrable(p.characteristics.as_ref())?;
-                self.primary_key(name, &[(ordinal, Direction::Ascending)], &[], d)?;
-            }
-            ColumnOption::Unique(u) => {
-                let before = d.indexes.len();
-                self.unique(name, &[(ordinal, Direction::Ascending)], &[], d)?;
-                compare_nulls(u.nulls_distinct, d);
-                defer(u.characteristics.as_ref(), &mut d.indexes[before..])?;
-            }
-            ColumnOption::Check(c) => self.check(name, &c.expr, false, d)?,
-            ColumnOption::ForeignKey(k) => self.foreign_key(k, name, Some(ordinal), false, d)?,
-            ColumnOption::Generated { generated_as, generation_expr, sequence_options, .. } => {
-                if let Some(e) = generation_expr {
-                    return self.generate(ordinal, e, d);
-                }
+            ColumnOption::Constraint(constraint) => self.constraint(constraint, false, d)?,
+            ColumnOption::Generated(e) => self.generate(ordinal, e, d)?,
+            ColumnOption::Identity(kind, options) => {
                 if d.columns[ordinal].identity.is_some() {
                     let message = format!(
                         "multiple identity specifications for column \"{}\" of table \"{}\"",
@@ -124,25 +110,19 @@ impl DdlBinder<'_> {
                     let message = "identity column type must be smallint, integer, or bigint";
                     return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
                 }
-                column.identity = Some(if *generated_as == GeneratedAs::Always {
-                    Identity::Always
-                } else {
-                    Identity::ByDefault
-                });
+                column.identity = Some(*kind);
                 column.nullable = false;
-                let options = self.identity_options(sequence_options.as_deref().unwrap_or(&[]));
-                self.count_up(&mut column, Bond::Internal, &options, d)?;
+                self.auto_increment(&mut column, Bond::Internal, options, d)?;
                 d.columns[ordinal] = column;
             }
             ColumnOption::Collation(c) => {
                 d.columns[ordinal].collation = crate::bind::collation::of_column(c, &d.columns[ordinal].ty)?;
             }
-            other => return Err(SqlError::unsupported(format!("column option {other}"))),
         }
         Ok(())
     }
 
-    /// `GENERATED ALWAYS AS (e) STORED`, over the columns known so far; CREATE TABLE reads these after all columns.
+    /// Binds `GENERATED ALWAYS AS (e) STORED` over the columns defined so far.
     pub(super) fn generate(&mut self, ordinal: usize, e: &ast::Expr, d: &mut Definition) -> Result<()> {
         let column = &d.columns[ordinal];
         let (name, table) = (&column.name, &d.table);
@@ -167,17 +147,9 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
-    /// The options of an identity, which were taken out of the statement.
-    pub(super) fn identity_options(&self, stand_in: &[ast::SequenceOptions]) -> SequenceOptions {
-        options_number(stand_in)
-            .and_then(|n| self.clauses.sequence_options.get(n))
-            .cloned()
-            .unwrap_or_default()
-    }
-
-    /// Gives a new column values that nobody has to give: those of a sequence of its own, or random ones where the session
-    /// wants them. Values that are unique without coordination need 64 bits.
-    fn count_up(
+    /// Gives a serial or identity column its default: a new sequence, or random values if the session asks for them.
+    /// Random values need 64 bits to be unique, so the column becomes a bigint.
+    fn auto_increment(
         &mut self,
         column: &mut NewColumn,
         bond: Bond,
@@ -193,7 +165,7 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
-    /// A column's type, and whether it is a serial one.
+    /// A column's type, and `true` if it was written as a serial type.
     fn column_type(&mut self, ty: &ast::DataType) -> Result<(DataType, bool)> {
         if let ast::DataType::Custom(name, modifiers) = ty
             && modifiers.is_empty()
@@ -205,15 +177,15 @@ impl DdlBinder<'_> {
         Ok((self.resolver.data_type(ty)?, false))
     }
 
-    /// The text of a column's default, once it has been found to be one. A column whose default is NULL has none.
+    /// Checks a column default and returns the text to store, or `None` for NULL.
     ///
-    /// A literal that the session's settings give a meaning is read now, as in PostgreSQL: `'2020-01-01'` is midnight where
-    /// the table was made.
+    /// As in PostgreSQL, a literal that depends on session settings is evaluated now: `'2020-01-01'` is midnight in the
+    /// time zone of this session.
     pub(super) fn default_text(&mut self, e: &ast::Expr, column: &NewColumn) -> Result<Option<String>> {
         let value = self.with_binder(|b| b.default_value(e, column))?;
         let e = &self.resolver.with_oids(e)?;
         match &value {
-            // It overrides the default of a domain.
+            // An explicit NULL overrides the domain's default, so it is stored.
             Expr::Const(Datum::Null, _) if column.ty.is_domain() => return Ok(Some("NULL".to_owned())),
             Expr::Const(Datum::Null, _) => return Ok(None),
             Expr::Const(value, ty) if ty.user_type().is_some() => {
@@ -241,9 +213,9 @@ impl DdlBinder<'_> {
         })
     }
 
-    /// The text that PostgreSQL would print of a default, if it reads back as the same one.
+    /// The default as PostgreSQL prints it, if that text binds to the same expression.
     fn printed_default(&mut self, e: &ast::Expr, column: &NewColumn) -> Option<String> {
-        // Both are bound with findings, under which the checks of fields are left out.
+        // Binding with findings omits the checks of fields, so both expressions are bound that way.
         let (bound, findings) = self.with_findings(|b| b.default_bound(e, column)).ok()?;
         let text = self.with_binder(|b| b.default_sql(e, &findings, &column.ty)).ok()?;
         let reparsed = crate::parse::parse_expression(&text).ok()?;
@@ -251,7 +223,7 @@ impl DdlBinder<'_> {
         same_form(&bound, &again).then_some(text)
     }
 
-    /// Refuses a type whose values can't be stored, for a column or a field.
+    /// Refuses a type that a column or field cannot store.
     pub(super) fn check_storable(&self, name: &str, ty: &DataType) -> Result<()> {
         if matches!(ty, DataType::Unknown | DataType::Void) || is_record(ty) {
             let message = format!("column \"{name}\" has pseudo-type {ty}");
@@ -265,7 +237,7 @@ impl DdlBinder<'_> {
     }
 }
 
-/// The type of the values of a serial type.
+/// The integer type of a serial type.
 fn serial_type(name: &str) -> Option<DataType> {
     Some(match name {
         "serial" | "serial4" => DataType::Int4,
@@ -275,7 +247,7 @@ fn serial_type(name: &str) -> Option<DataType> {
     })
 }
 
-/// Refuses the names of columns that every table has.
+/// Refuses the names of system columns.
 pub(super) fn refuse_system_name(name: &str) -> Result<()> {
     if !matches!(name, "tableoid" | "ctid" | "xmin" | "cmin" | "xmax" | "cmax") {
         return Ok(());

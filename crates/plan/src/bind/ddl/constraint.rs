@@ -1,61 +1,51 @@
 //! Primary keys, unique constraints and checks of CREATE TABLE and ALTER TABLE.
 
-use meridian_catalog::{AccessMethod, Direction};
+use meridian_catalog::{AccessMethod, Direction, Excluded, Timing};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::DdlBinder;
-use super::index::key_order;
 use super::name::choose_name;
-use crate::bind::definition::{Definition, row_scope};
-use crate::bind::expr::{Clause, Cx};
-use crate::bind::{At, name_of, pos, position_of};
+use crate::bind::definition::Definition;
+use crate::bind::expr::Clause;
+use crate::bind::{At, name_of, pos};
 use crate::ddl::{NewCheck, NewIndex};
-use crate::expr::Expr;
-use crate::lower::Lowerer;
+use crate::parse::ddl::{Constraint, ConstraintKind, UniqueKey};
 
 impl DdlBinder<'_> {
-    /// A table constraint.
-    pub(super) fn constraint(
-        &mut self,
-        c: &ast::TableConstraint,
-        not_valid: bool,
-        d: &mut Definition,
-    ) -> Result<()> {
-        match c {
-            ast::TableConstraint::PrimaryKey(p) => {
-                refuse_deferrable(p.characteristics.as_ref())?;
-                let columns = key_columns(&p.columns, "primary key", d)?;
-                let storing = plain_columns(&p.include, d)?;
-                self.primary_key(p.name.as_ref().map(name_of), &columns, &storing, d)?;
-                self.spread(first_position(&p.columns), &columns, d);
+    /// Adds a table constraint or a column constraint to the definition.
+    pub(super) fn constraint(&mut self, c: &Constraint, not_valid: bool, d: &mut Definition) -> Result<()> {
+        let name = c.name.clone();
+        match &c.kind {
+            ConstraintKind::PrimaryKey(key) => {
+                refuse_deferrable(c.timing)?;
+                let columns = key_columns(key, "primary key", d)?;
+                self.primary_key(name, &columns, &plain_columns(&key.include, d)?, d)?;
+                d.primary.as_mut().expect("it was just defined").buckets = key.buckets;
                 Ok(())
             }
-            ast::TableConstraint::Unique(u) => {
-                let columns = key_columns(&u.columns, "unique", d)?;
-                let storing = plain_columns(&u.include, d)?;
-                let before = d.indexes.len();
-                self.unique(u.name.as_ref().map(name_of), &columns, &storing, d)?;
-                compare_nulls(u.nulls_distinct, d);
-                defer(u.characteristics.as_ref(), &mut d.indexes[before..])?;
-                self.spread(first_position(&u.columns), &columns, d);
+            ConstraintKind::Unique(key) => {
+                let columns = key_columns(key, "unique", d)?;
+                self.unique(name, &columns, &plain_columns(&key.include, d)?, d)?;
+                let index = d.indexes.last_mut().expect("it was just defined");
+                (index.buckets, index.nulls_equal) = (key.buckets, key.nulls_equal);
+                if c.timing != Timing::Immediate {
+                    if key.nulls_equal {
+                        return Err(SqlError::unsupported("DEFERRABLE with NULLS NOT DISTINCT"));
+                    }
+                    // The index must hold duplicates until the check runs, so it works like an exclusion constraint.
+                    (index.unique, index.excluded) = (false, Some(Excluded::Duplicate(c.timing)));
+                }
                 Ok(())
             }
-            ast::TableConstraint::Check(k) => self.check(k.name.as_ref().map(name_of), &k.expr, not_valid, d),
-            ast::TableConstraint::ForeignKey(k) => {
-                self.foreign_key(k, k.name.as_ref().map(name_of), None, not_valid, d)
+            ConstraintKind::Check { condition, .. } => self.check(name, condition, not_valid, d),
+            ConstraintKind::ForeignKey(key) => self.foreign_key(key, name, c.timing, not_valid, d),
+            ConstraintKind::Exclude(exclude) => self.exclusion(exclude, name, c.timing, d),
+            // ALTER TABLE binds this kind itself.
+            ConstraintKind::UsingIndex { index, .. } => {
+                let message = "cannot use an existing index in CREATE TABLE";
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(pos(index.span)))
             }
-            ast::TableConstraint::Exclude(e) => self.exclusion(e, d),
-            other => Err(SqlError::unsupported(format!("constraint {other}"))),
-        }
-    }
-
-    /// Gives the key that was defined last its buckets, if the text has any for it.
-    fn spread(&self, at: u32, columns: &[(usize, Direction)], d: &mut Definition) {
-        let Some(clause) = self.clauses.buckets.iter().find(|clause| clause.position == at) else { return };
-        let defined = d.indexes.last_mut().filter(|index| index.columns == columns);
-        if let Some(index) = d.primary.as_mut().filter(|index| index.columns == columns).or(defined) {
-            index.buckets = clause.buckets;
         }
     }
 
@@ -84,7 +74,7 @@ impl DdlBinder<'_> {
             nulls_equal: false,
             is_constraint: true,
             columns: columns.to_vec(),
-            // Rows lie with their primary key, so these are only shown.
+            // The primary index holds all columns, so INCLUDE only appears in the catalog.
             storing: storing.to_vec(),
             predicate: None,
             parts: Vec::new(),
@@ -130,7 +120,7 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
-    /// A constraint's name: the given one if it is free, or PostgreSQL's choice.
+    /// Reserves the name of a constraint that has an index. Without a given name, it generates PostgreSQL's.
     pub(super) fn constraint_name(
         &self,
         given: Option<String>,
@@ -157,7 +147,7 @@ impl DdlBinder<'_> {
         Ok(name)
     }
 
-    /// A CHECK constraint over the columns known so far; CREATE TABLE reads checks after all columns.
+    /// Binds a CHECK constraint over the columns defined so far.
     pub(super) fn check(
         &mut self,
         name: Option<String>,
@@ -165,7 +155,7 @@ impl DdlBinder<'_> {
         not_valid: bool,
         d: &mut Definition,
     ) -> Result<()> {
-        let (condition, used) = self.row_condition(e, d)?;
+        let (condition, used) = self.with_binder(|b| b.row_condition(e, d))?;
         let name = match name {
             Some(n) => {
                 if d.constraints.contains(&n) {
@@ -190,54 +180,20 @@ impl DdlBinder<'_> {
         d.checks.push(NewCheck { name, expr, condition, not_valid });
         Ok(())
     }
-
-    /// A condition over a row of the table, and the ordinals that it reads.
-    pub(in crate::bind) fn row_condition(
-        &mut self,
-        e: &ast::Expr,
-        d: &Definition,
-    ) -> Result<(Expr, Vec<usize>)> {
-        let cols = self.draft.new_cols(d.columns.len());
-        let scope = row_scope(d, &cols);
-        let condition = self.with_binder(|b| b.condition(e, &mut Cx::new(&scope, Clause::Check)))?;
-        let used = condition.cols();
-        let ordinals = (0..cols.len()).filter(|i| used.contains(cols[*i])).collect();
-        let lowered = Lowerer::new(self.ctx.snapshot).expr_over(&condition, &cols)?;
-        Ok((lowered, ordinals))
-    }
 }
 
-/// The key of a constraint of some kind as written, as ordinals.
-pub(super) fn key_columns(
-    columns: &[ast::IndexColumn],
-    kind: &str,
-    d: &Definition,
-) -> Result<Vec<(usize, Direction)>> {
-    let mut out: Vec<(usize, Direction)> = Vec::with_capacity(columns.len());
-    for c in columns {
-        let ast::Expr::Identifier(i) = &c.column.expr else {
-            return Err(SqlError::unsupported("a constraint on an expression"));
-        };
-        if let Some(class) = &c.operator_class {
-            let message = format!("syntax error at or near \"{class}\"");
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position_of(class)));
-        }
+/// Resolves a key's columns to ordinals. `kind` names the constraint in errors.
+fn key_columns(key: &UniqueKey, kind: &str, d: &Definition) -> Result<Vec<(usize, Direction)>> {
+    let mut out: Vec<(usize, Direction)> = Vec::with_capacity(key.columns.len());
+    for (i, direction) in &key.columns {
         let ordinal = ordinal_of(i, d)?;
         if out.iter().any(|(o, _)| *o == ordinal) {
             let message = format!("column \"{}\" appears twice in {kind} constraint", name_of(i));
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(pos(i.span)));
         }
-        out.push((ordinal, key_order(c)));
+        out.push((ordinal, *direction));
     }
     Ok(out)
-}
-
-/// Where the first column of a key stands.
-fn first_position(columns: &[ast::IndexColumn]) -> u32 {
-    match columns.first().map(|c| &c.column.expr) {
-        Some(ast::Expr::Identifier(i)) => pos(i.span),
-        _ => 0,
-    }
 }
 
 pub(super) fn plain_columns(names: &[ast::Ident], d: &Definition) -> Result<Vec<usize>> {
@@ -252,7 +208,7 @@ pub(super) fn ordinal_of(i: &ast::Ident, d: &Definition) -> Result<usize> {
     })
 }
 
-/// Types that keys are made of.
+/// Refuses a type that has no ordering and so cannot be in a key.
 pub(super) fn key_type(ty: &DataType) -> Result<()> {
     if !ty.is_comparable() {
         let message = format!("data type {ty} has no default operator class for access method \"btree\"");
@@ -263,33 +219,9 @@ pub(super) fn key_type(ty: &DataType) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn refuse_deferrable(c: Option<&ast::ConstraintCharacteristics>) -> Result<()> {
-    match c {
-        Some(c) if c.deferrable == Some(true) || c.initially == Some(ast::DeferrableInitial::Deferred) => {
-            Err(SqlError::unsupported("DEFERRABLE of a primary key or with USING INDEX"))
-        }
-        _ => Ok(()),
+pub(super) fn refuse_deferrable(timing: Timing) -> Result<()> {
+    if timing == Timing::Immediate {
+        return Ok(());
     }
-}
-
-/// Makes a unique constraint that was just defined deferrable, if it says so.
-pub(super) fn defer(written: Option<&ast::ConstraintCharacteristics>, new: &mut [NewIndex]) -> Result<()> {
-    match (super::foreign_key::timing(written)?, new) {
-        (meridian_catalog::Timing::Immediate, _) => {}
-        (timing, [index]) if !index.nulls_equal => {
-            (index.unique, index.excluded) = (false, Some(meridian_catalog::Excluded::Duplicate(timing)));
-        }
-        _ => {
-            return Err(SqlError::unsupported(
-                "DEFERRABLE with NULLS NOT DISTINCT, or beside an equal constraint",
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Says of the unique constraint that was defined last whether NULLs are equal in it.
-pub(super) fn compare_nulls(nulls: ast::NullsDistinctOption, d: &mut Definition) {
-    let index = d.indexes.last_mut().expect("it was just defined");
-    index.nulls_equal = matches!(nulls, ast::NullsDistinctOption::NotDistinct);
+    Err(SqlError::unsupported("DEFERRABLE of a primary key or with USING INDEX"))
 }

@@ -1,14 +1,12 @@
 //! CREATE DATABASE and DROP DATABASE.
 
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast;
 
 use super::DdlBinder;
 use super::hint::connection_hint;
 use super::region::new_regions;
-use crate::bind::names_of;
 use crate::ddl::Ddl;
-use crate::parse::{NewRegions, RoleName};
+use crate::parse::{NewRegions, RoleName, TableName};
 
 impl DdlBinder<'_> {
     pub(super) fn create_database(
@@ -32,19 +30,14 @@ impl DdlBinder<'_> {
         Ok(Ddl::CreateDatabase { name: name.to_owned(), owner, regions: new_regions(regions)?, hints })
     }
 
-    pub(super) fn drop_database(
-        &mut self,
-        names: &[ast::ObjectName],
-        if_exists: bool,
-        force: bool,
-    ) -> Result<Ddl> {
+    pub(super) fn drop_database(&mut self, names: &[TableName], if_exists: bool, force: bool) -> Result<Ddl> {
         let [name] = names else { return Err(SqlError::unsupported("DROP DATABASE of several databases")) };
-        let name = names_of(name)?.pop().unwrap_or_default();
+        let name = name.last();
         if name == self.ctx.database {
             let message = "cannot drop the currently open database";
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
         }
-        match self.ctx.snapshot.database(&name) {
+        match self.ctx.snapshot.database(name) {
             Some(d) => Ok(Ddl::DropDatabase { database: d.id, force }),
             None if if_exists => {
                 self.effects.notices.push(format!("database \"{name}\" does not exist, skipping"));

@@ -1,4 +1,4 @@
-//! DROP, of any kind: what goes, what goes with it, and what stops it.
+//! DROP: resolves the named objects and finds their dependents, for RESTRICT and CASCADE.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,12 @@ use meridian_catalog::{
     describe_extension, quote_ident,
 };
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast;
-use sqlparser::ast::ObjectType;
 
 use super::{BoundDdl, DdlBinder};
-use crate::bind::names_of;
 use crate::bind::resolver::undefined_schema;
 use crate::ddl::{Ddl, Dropped};
+use crate::parse::TableName;
+use crate::parse::ddl::{DropKind, DropObjects};
 
 /// A kind of object, as DROP names it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,7 +35,7 @@ pub(super) const DOMAIN: Kind = Kind { word: "domain", tag: "DROP DOMAIN" };
 
 pub(super) const TYPE: Kind = Kind { word: "type", tag: "DROP TYPE" };
 
-/// What a name of a DROP means.
+/// The object that a name in DROP resolves to.
 enum Named {
     Table(TableRef),
     Object(Object),
@@ -50,7 +49,7 @@ impl Named {
         }
     }
 
-    /// Whether a DROP of that kind may take it. A domain is a type, too.
+    /// `true` if a DROP of this kind applies to the object. DROP TYPE also drops domains.
     fn is(&self, kind: Kind) -> bool {
         match self {
             Named::Object(Object::Type(t)) if kind == DOMAIN => t.domain().is_some(),
@@ -67,46 +66,35 @@ impl Named {
 }
 
 impl DdlBinder<'_> {
-    pub(super) fn drop(
-        &mut self,
-        kind: ObjectType,
-        if_exists: bool,
-        names: &[ast::ObjectName],
-        cascade: bool,
-    ) -> Result<BoundDdl> {
-        match kind {
-            ObjectType::Index => Ok((self.drop_indexes(names, if_exists)?, "DROP INDEX")),
-            ObjectType::Schema => Ok((self.drop_schemas(names, if_exists, cascade)?, "DROP SCHEMA")),
-            ObjectType::Table => self.drop_kind(TABLE, names, if_exists, cascade),
-            ObjectType::View => self.drop_kind(VIEW, names, if_exists, cascade),
-            ObjectType::MaterializedView => self.drop_kind(MATERIALIZED_VIEW, names, if_exists, cascade),
-            ObjectType::Sequence => self.drop_kind(SEQUENCE, names, if_exists, cascade),
-            ObjectType::Type => self.drop_kind(TYPE, names, if_exists, cascade),
-            other => Err(SqlError::unsupported(format!("DROP {other}"))),
-        }
-    }
-
-    fn drop_kind(
-        &mut self,
-        kind: Kind,
-        names: &[ast::ObjectName],
-        if_exists: bool,
-        cascade: bool,
-    ) -> Result<BoundDdl> {
+    pub(super) fn drop(&mut self, d: &DropObjects) -> Result<BoundDdl> {
+        let DropObjects { ref names, if_exists, cascade, .. } = *d;
+        let kind = match d.kind {
+            DropKind::Database { force } => {
+                return Ok((self.drop_database(names, if_exists, force)?, "DROP DATABASE"));
+            }
+            DropKind::Extension => return Ok((self.drop_extensions(d)?, "DROP EXTENSION")),
+            DropKind::Index { .. } => return Ok((self.drop_indexes(names, if_exists)?, "DROP INDEX")),
+            DropKind::Schema => return Ok((self.drop_schemas(names, if_exists, cascade)?, "DROP SCHEMA")),
+            DropKind::MaterializedView => MATERIALIZED_VIEW,
+            DropKind::Sequence => SEQUENCE,
+            DropKind::Table => TABLE,
+            DropKind::Type => TYPE,
+            DropKind::View => VIEW,
+        };
         Ok((self.drop_objects(kind, names, if_exists, cascade)?, kind.tag))
     }
 
     pub(super) fn drop_objects(
         &mut self,
         kind: Kind,
-        names: &[ast::ObjectName],
+        names: &[TableName],
         if_exists: bool,
         cascade: bool,
     ) -> Result<Ddl> {
         let mut roots = Vec::new();
         for name in names {
-            let parts = names_of(name)?;
-            match self.named(kind, &parts)? {
+            let parts = &name.parts;
+            match self.named(kind, parts)? {
                 Some(found) if found.is(kind) => {
                     self.refuse_internal(&found)?;
                     roots.push(found.id());
@@ -139,7 +127,7 @@ impl DdlBinder<'_> {
         Ok(if roots.is_empty() { Ddl::Nothing } else { Ddl::Drop(dropped) })
     }
 
-    /// Refuses to drop the sequence of an identity, which has no life of its own.
+    /// Refuses to drop an object that is a part of another, such as the sequence of an identity column.
     fn refuse_internal(&self, named: &Named) -> Result<()> {
         if let Named::Object(object) = named {
             super::range_type::refuse_multirange(self.ctx.snapshot, object)?;
@@ -176,7 +164,7 @@ impl DdlBinder<'_> {
 
     pub(super) fn drop_schemas(
         &mut self,
-        names: &[ast::ObjectName],
+        names: &[TableName],
         if_exists: bool,
         cascade: bool,
     ) -> Result<Ddl> {
@@ -184,10 +172,10 @@ impl DdlBinder<'_> {
         let mut schemas: Vec<SchemaId> = Vec::new();
         let mut roots = Vec::new();
         for n in names {
-            let name = names_of(n)?.pop().unwrap_or_default();
-            let found = snapshot.database(self.ctx.database).and_then(|d| snapshot.schema(d.id, &name));
+            let name = n.last();
+            let found = snapshot.database(self.ctx.database).and_then(|d| snapshot.schema(d.id, name));
             let Some(schema) = found else {
-                let missing = undefined_schema(&name);
+                let missing = undefined_schema(name);
                 if !if_exists {
                     return Err(missing);
                 }
@@ -205,7 +193,7 @@ impl DdlBinder<'_> {
                     .with_hint(CASCADE_HINT));
             }
             roots.extend(inside);
-            // Publications name schemas, too.
+            // A publication may depend on the schema itself.
             roots.push(schema.id.into());
             schemas.push(schema.id);
         }
@@ -215,10 +203,10 @@ impl DdlBinder<'_> {
         Ok(Ddl::Drop(Dropped { schemas, ..self.with_users(&roots, cascade)? }))
     }
 
-    /// All that goes with these objects.
+    /// The objects and parts that are dropped along with `roots`.
     ///
     /// # Errors
-    /// 2BP01 where something else needs them, and CASCADE was not said.
+    /// 2BP01 if other objects depend on them and `cascade` is false.
     pub(super) fn with_users(&mut self, roots: &[ObjectId], cascade: bool) -> Result<Dropped> {
         let snapshot = self.ctx.snapshot;
         let mut gone: Vec<ObjectId> = roots.to_vec();
@@ -229,7 +217,7 @@ impl DdlBinder<'_> {
             next += 1;
             for user in snapshot.users(object) {
                 let (id, part) = user.from;
-                // An extension is dropped from one database.
+                // An extension's objects exist in all databases, but only dependents in this one count.
                 let is_elsewhere = object.0 < FIRST_USER_OID && !self.is_here(id);
                 if gone.contains(&id) || parts.contains(&user.from) || is_elsewhere {
                     continue;
@@ -240,11 +228,11 @@ impl DdlBinder<'_> {
                     } else {
                         "depends on"
                     };
-                    // All of the object goes, whichever part of it is needed.
+                    // The message names the whole object, because all of it is dropped.
                     let (user, object) = (self.describe(user.from), self.describe((object, Part::Whole)));
                     needed.push(format!("{user} {verb} {object}"));
                 }
-                // The field alone would go, and rows have their fields by position.
+                // CASCADE would drop one field, but stored composite values identify fields by position.
                 if let Some(Object::Type(other)) = snapshot.object(id)
                     && other.relation().is_some()
                     && cascade
@@ -253,7 +241,7 @@ impl DdlBinder<'_> {
                         format!("DROP ... CASCADE of what composite type {} needs", other.head.name);
                     return Err(SqlError::unsupported(message));
                 }
-                // A generated column goes with its expression.
+                // Dropping a generation expression drops its column.
                 let is_generated = |column| {
                     snapshot
                         .table(TableId(id.0))
@@ -276,7 +264,7 @@ impl DdlBinder<'_> {
                 }
             }
         }
-        // A key to a partitioned table needs each of its partitions.
+        // A foreign key to a partitioned table depends on each partition.
         for table in gone.iter().filter_map(|id| snapshot.table(TableId(id.0))) {
             for (child, key) in snapshot.keys_to_rows(table) {
                 let user = (child.id.into(), Part::Constraint(key.oid));
@@ -318,7 +306,7 @@ impl DdlBinder<'_> {
         })
     }
 
-    /// A column with the generated columns, indexes and checks that need it.
+    /// A column, and the generated columns, indexes and constraints that depend on it.
     fn with_column(&mut self, id: ObjectId, column: ColumnId) -> Result<Vec<(ObjectId, Part)>> {
         let mut parts = vec![(id, Part::Column(column))];
         let Some(table) = self.ctx.snapshot.table(TableId(id.0)) else { return Ok(parts) };
@@ -346,13 +334,13 @@ impl DdlBinder<'_> {
         Ok(parts)
     }
 
-    /// How many tables a table is interleaved in: children go before their parents.
+    /// The number of a table's interleaving ancestors. Children must be dropped before their parents.
     pub(super) fn depth(&self, table: &TableRef) -> usize {
         let parent = |t: &TableRef| t.interleave.and_then(|i| self.ctx.snapshot.table(i.parent)).cloned();
         std::iter::successors(parent(table), parent).count()
     }
 
-    /// An object or a part of it, as messages name it.
+    /// Describes an object or a part of it for messages.
     pub(super) fn describe(&self, (id, part): (ObjectId, Part)) -> String {
         let snapshot = self.ctx.snapshot;
         if let Some(object) = snapshot.object(id) {
@@ -409,7 +397,7 @@ impl DdlBinder<'_> {
                 let trigger = table.notes.triggers.iter().find(|t| t.oid == oid);
                 format!("trigger {} on {whole}", quote_ident(trigger.map_or("", |t| &t.name)))
             }
-            // It is of a publication.
+            // Only publications have members.
             Part::Member(_) => whole,
             Part::Policy(oid) => {
                 let policy = table.notes.security.policies.iter().find(|p| p.oid == oid);
@@ -421,18 +409,17 @@ impl DdlBinder<'_> {
 
 pub(super) const CASCADE_HINT: &str = "Use DROP ... CASCADE to drop the dependent objects too.";
 
-/// Whether a table's rows lie among those of another.
+/// `true` if the dependency is that of a table interleaved in `parent`.
 fn is_interleaved(table: Option<&TableRef>, parent: ObjectId, part: Part) -> bool {
     let interleave = table.and_then(|t| t.interleave);
     part == Part::Whole && interleave.is_some_and(|i| ObjectId::from(i.parent) == parent)
 }
 
-/// The article of a kind of object.
 pub(super) fn article(word: &str) -> &'static str {
     if word.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" }
 }
 
-/// Whether an error says that a name means nothing. IF EXISTS passes over an object whose schema, table or types are missing, too.
+/// `true` for the errors that IF EXISTS skips: the object is missing, or its schema, table or argument type.
 pub(super) fn is_missing(error: &SqlError) -> bool {
     matches!(
         error.state,

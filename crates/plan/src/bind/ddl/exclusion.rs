@@ -1,19 +1,17 @@
-//! EXCLUDE constraints: rows that agree in some columns may not overlap in another.
+//! EXCLUDE constraints with `=` on any number of columns and `&&` on at most one range.
 
-use meridian_catalog::{AccessMethod, Direction, Excluded};
+use meridian_catalog::{AccessMethod, Direction, Excluded, Timing};
 use meridian_datum::plain::{element_of, range_in};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
-use sqlparser::ast;
 
 use super::DdlBinder;
 use super::constraint::{key_type, plain_columns};
 use crate::bind::definition::Definition;
-use crate::bind::name_of;
 use crate::ddl::NewIndex;
+use crate::parse::ddl::Exclude;
 
-fn access_method(named: Option<&ast::Ident>) -> Result<AccessMethod> {
-    let Some(named) = named else { return Ok(AccessMethod::Btree) };
-    match name_of(named).as_str() {
+fn access_method(named: Option<&str>) -> Result<AccessMethod> {
+    match named.unwrap_or("btree") {
         "btree" => Ok(AccessMethod::Btree),
         "gist" => Ok(AccessMethod::Gist),
         name @ ("gin" | "brin") => {
@@ -28,13 +26,9 @@ fn access_method(named: Option<&ast::Ident>) -> Result<AccessMethod> {
     }
 }
 
-/// Whether an operator asks for ranges that overlap; false where it asks for equal values.
-fn overlaps(element: &ast::ExcludeConstraintElement, method: AccessMethod, ty: &DataType) -> Result<bool> {
-    let name = match &element.operator {
-        ast::ExcludeConstraintOperator::Token(name) => name.as_str(),
-        ast::ExcludeConstraintOperator::PGOperator(parts) => parts.last().map_or("", String::as_str),
-    };
-    match name {
+/// `true` for `&&` and `false` for `=`. Other operators are refused.
+fn overlaps(operator: &str, method: AccessMethod, ty: &DataType) -> Result<bool> {
+    match operator {
         "=" => key_type(ty).map(|()| false),
         "&&" if method == AccessMethod::Btree => {
             let message = format!("operator &&({ty},{ty}) is not a member of operator family \"range_ops\"");
@@ -52,23 +46,27 @@ fn overlaps(element: &ast::ExcludeConstraintElement, method: AccessMethod, ty: &
 }
 
 impl DdlBinder<'_> {
-    pub(super) fn exclusion(&mut self, c: &ast::ExcludeConstraint, d: &mut Definition) -> Result<()> {
-        let timing = super::foreign_key::timing(c.characteristics.as_ref())?;
-        let method = access_method(c.index_method.as_ref())?;
-        let columns: Vec<ast::IndexColumn> = c.elements.iter().map(|e| e.column.clone()).collect();
-        if let Some(c) = columns.iter().find(|c| c.operator_class.is_some()) {
-            let message = format!("an operator class in an EXCLUDE constraint ({c})");
+    pub(super) fn exclusion(
+        &mut self,
+        c: &Exclude,
+        name: Option<String>,
+        timing: Timing,
+        d: &mut Definition,
+    ) -> Result<()> {
+        let method = access_method(c.method.as_deref())?;
+        if let Some(class) = c.elements.iter().find_map(|e| e.operator_class.as_ref()) {
+            let message = format!("an operator class in an EXCLUDE constraint ({})", class.last());
             return Err(SqlError::unsupported(message));
         }
-        let (mut key, expressions) = self.index_key(&columns, d)?;
+        let (mut key, expressions) = self.index_key(&c.elements, d)?;
         let part = |o: usize| match o.checked_sub(d.columns.len()) {
             Some(e) => (&expressions[e].name, &expressions[e].ty),
             None => (&d.columns[o].name, &d.columns[o].ty),
         };
         let names: Vec<String> = key.iter().map(|(o, _)| part(*o).0.clone()).collect();
         let mut overlapping = None;
-        for (at, element) in c.elements.iter().enumerate() {
-            if !overlaps(element, method, part(key[at].0).1)? {
+        for (at, operator) in c.operators.iter().enumerate() {
+            if !overlaps(operator, method, part(key[at].0).1)? {
                 continue;
             }
             if overlapping.replace(at).is_some() {
@@ -79,14 +77,14 @@ impl DdlBinder<'_> {
             let message = format!("access method \"{}\" does not support ASC/DESC options", method.name());
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        // The ranges of rows that agree in all else lie side by side.
+        // The range goes last, so that the ranges of otherwise equal rows are adjacent in the index.
         if let Some(at) = overlapping {
             let range = key.remove(at);
             key.push(range);
         }
-        let name = self.constraint_name(c.name.as_ref().map(name_of), &names, "excl", d)?;
+        let name = self.constraint_name(name, &names, "excl", d)?;
         let storing = plain_columns(&c.include, d)?;
-        let predicate = c.where_clause.as_ref().map(|e| self.index_predicate(e, d)).transpose()?;
+        let predicate = c.predicate.as_ref().map(|e| self.index_predicate(e, d)).transpose()?;
         d.indexes.push(NewIndex {
             name,
             method,

@@ -1,7 +1,6 @@
 //! CREATE EXTENSION and DROP EXTENSION.
 //!
-//! What an extension brings is there in every database, or nowhere. That one was made is remembered, for catalogs and dumps to tell;
-//! one that is not there is refused by its name.
+//! All extensions are built in. These statements only record which ones a database has, and in which schema.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +13,12 @@ use super::DdlBinder;
 use crate::bind::resolver::undefined_schema;
 use crate::bind::{At, name_of, pos};
 use crate::ddl::Ddl;
+use crate::parse::ddl::{CreateExtension, DropObjects};
 
 const DROP_HINT: &str = "Drop the objects first. DROP EXTENSION without CASCADE lists them.";
 
 impl DdlBinder<'_> {
-    pub(super) fn create_extension(&mut self, c: &ast::CreateExtension) -> Result<Ddl> {
+    pub(super) fn create_extension(&mut self, c: &CreateExtension) -> Result<Ddl> {
         let name = name_of(&c.name);
         let Some(extension) = EXTENSIONS.iter().find(|e| e.name == name) else {
             let there: Vec<&str> = EXTENSIONS.iter().map(|e| e.name).collect();
@@ -54,7 +54,7 @@ impl DdlBinder<'_> {
         })
     }
 
-    /// Refuses an operator class of an extension that was not made.
+    /// Refuses an operator class whose extension has not been created.
     pub(super) fn check_class(&self, class: Option<u32>) -> Result<()> {
         let Some(class) = class.and_then(Class::by_oid) else { return Ok(()) };
         let extension = class.extension().and_then(|oid| EXTENSIONS.iter().find(|e| e.object == oid));
@@ -76,11 +76,11 @@ impl DdlBinder<'_> {
         Ok(Ddl::Extensions { database, extensions })
     }
 
-    pub(super) fn drop_extensions(&mut self, d: &ast::DropExtension) -> Result<Ddl> {
+    pub(super) fn drop_extensions(&mut self, d: &DropObjects) -> Result<Ddl> {
         let mut made = self.made_extensions();
         let mut gone = Vec::new();
-        for ident in &d.names {
-            let name = name_of(ident);
+        for name in &d.names {
+            let name = name.parts.join(".");
             if EXTENSIONS.iter().any(|e| e.name == name && e.oid.is_some()) {
                 let message = format!("cannot drop extension {name} because the database system requires it");
                 return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
@@ -96,15 +96,14 @@ impl DdlBinder<'_> {
             }
             self.effects.notices.push(format!("{message}, skipping"));
         }
-        let cascade = matches!(d.cascade_or_restrict, Some(ast::ReferentialAction::Cascade));
         if let Err(error) = self.with_users(&gone, false) {
             let message = "DROP EXTENSION ... CASCADE of what other objects depend on";
-            return Err(if cascade { SqlError::unsupported(message).with_hint(DROP_HINT) } else { error });
+            return Err(if d.cascade { SqlError::unsupported(message).with_hint(DROP_HINT) } else { error });
         }
         if made == self.made_extensions() { Ok(Ddl::Nothing) } else { self.have_extensions(made) }
     }
 
-    /// Whether something lies in the session's database. What extensions bring is in each of them.
+    /// `true` if the object is in the session's database. Built-in objects are in every database.
     pub(super) fn is_here(&self, ObjectId(id): ObjectId) -> bool {
         let snapshot = self.ctx.snapshot;
         let database = match (snapshot.table(TableId(id)), snapshot.object(ObjectId(id))) {

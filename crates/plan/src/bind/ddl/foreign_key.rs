@@ -3,22 +3,23 @@
 use std::borrow::Cow;
 
 use meridian_catalog::{
-    ColumnDesc, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, Matching, Part, Relation, TableRef, Timing,
+    ColumnDesc, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, Part, Relation, TableRef, Timing,
 };
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, can_cast};
 use sqlparser::ast;
-use sqlparser::ast::{ConstraintReferenceMatchKind as Match, DeferrableInitial, ReferentialAction};
 
 use super::DdlBinder;
 use super::constraint::key_type;
 use super::name::choose_name;
 use crate::bind::definition::{Definition, unique_keys};
-use crate::bind::{At, name_of, names_of, position_of, undefined_table};
+use crate::bind::{At, name_of, undefined_table};
 use crate::ddl::{AlterAction, NewColumn, NewForeignKey};
+use crate::parse::TableName;
+use crate::parse::ddl::ForeignKey;
 
 /// The table that a foreign key refers to.
 enum Parent {
-    /// The one that is being defined.
+    /// The table that is being defined.
     Itself,
     Other(TableRef),
 }
@@ -28,21 +29,18 @@ fn invalid(message: impl Into<Cow<'static, str>>) -> SqlError {
 }
 
 impl DdlBinder<'_> {
-    /// A foreign key: of a column, or of those that it names. What it may refer to is defined already.
+    /// Binds a foreign key. The table's own unique keys must be bound first, since it may refer to them.
     pub(super) fn foreign_key(
         &mut self,
-        k: &ast::ForeignKeyConstraint,
+        k: &ForeignKey,
         name: Option<String>,
-        column: Option<usize>,
+        timing: Timing,
         not_valid: bool,
         d: &mut Definition,
     ) -> Result<()> {
-        let columns = match column {
-            Some(column) => vec![column],
-            None => ordinals(&k.columns, &d.columns)?,
-        };
-        let at = position_of(&k.foreign_table);
-        let parent = self.parent(&k.foreign_table, d)?;
+        let columns = ordinals(&k.columns, &d.columns)?;
+        let at = k.parent.position;
+        let parent = self.parent(&k.parent, d)?;
         let parents: Vec<NewColumn> = match &parent {
             Parent::Itself => d.columns.clone(),
             Parent::Other(table) => crate::bind::definition::new_columns(table),
@@ -51,12 +49,12 @@ impl DdlBinder<'_> {
             Parent::Itself => d.table.clone(),
             Parent::Other(table) => table.name.clone(),
         };
-        // Keys, of which the first is the primary one where there is one.
+        // If the parent has a primary key, it is the first of `keys`.
         let (keys, has_primary) = match &parent {
             Parent::Itself => (d.keys.clone(), d.has_primary),
             Parent::Other(table) => unique_keys(table),
         };
-        let referenced = match k.referred_columns.as_slice() {
+        let referenced = match k.referenced.as_slice() {
             [] if has_primary => keys[0].clone(),
             [] => {
                 let message = format!("there is no primary key for referenced table \"{parent_name}\"");
@@ -110,16 +108,8 @@ impl DdlBinder<'_> {
             }
             key_type(&own.ty)?;
         }
-        let matching = match k.match_kind {
-            None | Some(Match::Simple) => Matching::Simple,
-            Some(Match::Full) => Matching::Full,
-            Some(Match::Partial) => {
-                let message = "MATCH PARTIAL not yet implemented";
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-            }
-        };
         let sets = |a: KeyAction| matches!(a, KeyAction::SetNull | KeyAction::SetDefault);
-        let (on_update, on_delete) = (action(k.on_update), action(k.on_delete));
+        let (on_update, on_delete) = (k.on_update, k.on_delete);
         if columns.iter().any(|o| d.columns[*o].generated)
             && (sets(on_update) || on_update == KeyAction::Cascade || sets(on_delete))
         {
@@ -129,27 +119,27 @@ impl DdlBinder<'_> {
         d.constraints.push(name.clone());
         d.foreign_keys.push(NewForeignKey {
             name,
-            set_columns: self.set_columns(at, &columns, d)?,
+            set_columns: set_columns(k, &columns, d)?,
             columns,
             parent: match parent {
                 Parent::Itself => None,
                 Parent::Other(table) => Some(table),
             },
             referenced,
-            matching,
+            matching: k.matching,
             on_update,
             on_delete,
-            timing: timing(k.characteristics.as_ref())?,
+            timing,
             not_valid,
         });
         Ok(())
     }
 
-    fn parent(&mut self, name: &ast::ObjectName, d: &Definition) -> Result<Parent> {
-        let (parts, at) = (names_of(name)?, position_of(name));
+    fn parent(&mut self, name: &TableName, d: &Definition) -> Result<Parent> {
+        let (parts, at) = (&name.parts, name.position);
         let is_own = parts.last() == Some(&d.table)
             && parts.len().checked_sub(2).and_then(|schema| parts.get(schema)).is_none_or(|s| *s == d.schema);
-        match self.resolver.find_relation(&parts)? {
+        match self.resolver.find_relation(parts)? {
             Some(Relation::Table(t))
                 if t.name == d.table && self.ctx.snapshot.schema_name(&t) == d.schema =>
             {
@@ -161,7 +151,7 @@ impl DdlBinder<'_> {
                 Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).at(at))
             }
             Some(Relation::Table(t)) => Ok(Parent::Other(t)),
-            Some(Relation::Virtual(_)) => self.resolver.stored_table(&parts, at).map(Parent::Other),
+            Some(Relation::Virtual(_)) => self.resolver.stored_table(parts, at).map(Parent::Other),
             Some(_) => {
                 let message = format!(
                     "referenced relation \"{}\" is not a table",
@@ -170,26 +160,11 @@ impl DdlBinder<'_> {
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at))
             }
             None if is_own => Ok(Parent::Itself),
-            None => Err(undefined_table(&parts).at(at)),
+            None => Err(undefined_table(parts).at(at)),
         }
     }
 
-    /// The columns behind `ON DELETE SET NULL`, which the foreign key's table at `at` tells apart.
-    fn set_columns(&self, at: u32, columns: &[usize], d: &Definition) -> Result<Vec<usize>> {
-        let Some(set) = self.clauses.set_columns.iter().find(|s| s.table == at) else {
-            return Ok(Vec::new());
-        };
-        let ordinals = ordinals(&set.columns, &d.columns)?;
-        if let Some(other) = ordinals.iter().find(|o| !columns.contains(o)) {
-            let name = &d.columns[*other].name;
-            let message =
-                format!("column \"{name}\" referenced in ON DELETE SET action must be part of foreign key");
-            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
-        }
-        Ok(ordinals)
-    }
-
-    /// The foreign keys that go with a column: the table's own, and with CASCADE those that refer to it.
+    /// Drops the foreign keys that contain a dropped column, and with CASCADE those that refer to it.
     pub(super) fn drop_keys_of_column(
         &mut self,
         table: &TableRef,
@@ -207,7 +182,7 @@ impl DdlBinder<'_> {
         self.drop_keys(table, &what, &what, |k| k.referenced.contains(&column.id), cascade, out)
     }
 
-    /// The foreign keys that need the index of a constraint which goes.
+    /// Drops the foreign keys that depend on the index of a dropped constraint, or fails without CASCADE.
     pub(super) fn drop_keys_on(
         &mut self,
         table: &TableRef,
@@ -230,7 +205,7 @@ impl DdlBinder<'_> {
         self.drop_keys(table, &what, &needed, needs, cascade, out)
     }
 
-    /// Refuses another type for a column of a foreign key, unless its values stay what they are.
+    /// Refuses to change the type of a foreign key column if its values could change.
     pub(super) fn keep_keys(
         &self,
         table: &TableRef,
@@ -291,8 +266,7 @@ fn ordinals(names: &[ast::Ident], columns: &[NewColumn]) -> Result<Vec<usize>> {
     names.iter().map(ordinal).collect()
 }
 
-/// Whether values of one type can be looked for among those of another: the two can be compared as they are, or the first
-/// becomes the second without being asked to.
+/// `true` if a column of type `from` can refer to one of type `to`: they compare directly or by an implicit cast.
 fn can_refer(from: &DataType, to: &DataType) -> bool {
     let both = |is: &dyn Fn(&DataType) -> bool| is(from) && is(to);
     both(&|t| t.is_integer())
@@ -300,29 +274,14 @@ fn can_refer(from: &DataType, to: &DataType) -> bool {
         || can_cast(from, to, CastContext::Implicit)
 }
 
-fn action(written: Option<ReferentialAction>) -> KeyAction {
-    match written {
-        None | Some(ReferentialAction::NoAction) => KeyAction::NoAction,
-        Some(ReferentialAction::Restrict) => KeyAction::Restrict,
-        Some(ReferentialAction::Cascade) => KeyAction::Cascade,
-        Some(ReferentialAction::SetNull) => KeyAction::SetNull,
-        Some(ReferentialAction::SetDefault) => KeyAction::SetDefault,
+/// The ordinals of the columns in `ON DELETE SET NULL (...)`. They must be among `columns`.
+fn set_columns(key: &ForeignKey, columns: &[usize], d: &Definition) -> Result<Vec<usize>> {
+    let ordinals = ordinals(&key.set_columns, &d.columns)?;
+    if let Some(other) = ordinals.iter().find(|o| !columns.contains(o)) {
+        let name = &d.columns[*other].name;
+        let message =
+            format!("column \"{name}\" referenced in ON DELETE SET action must be part of foreign key");
+        return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
     }
-}
-
-/// `[NOT] DEFERRABLE [INITIALLY DEFERRED | IMMEDIATE]`
-pub(super) fn timing(written: Option<&ast::ConstraintCharacteristics>) -> Result<Timing> {
-    let Some(c) = written else { return Ok(Timing::Immediate) };
-    if c.enforced.is_some() {
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"enforced\""));
-    }
-    match (c.deferrable, c.initially) {
-        (Some(false), Some(DeferrableInitial::Deferred)) => {
-            let message = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
-            Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
-        }
-        (_, Some(DeferrableInitial::Deferred)) => Ok(Timing::Deferred),
-        (Some(true), _) => Ok(Timing::Deferrable),
-        _ => Ok(Timing::Immediate),
-    }
+    Ok(ordinals)
 }

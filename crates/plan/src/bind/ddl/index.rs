@@ -10,27 +10,25 @@ use super::constraint::{ordinal_of, plain_columns};
 use super::name::choose_name;
 use super::parameters::index_parameters;
 use crate::bind::definition::{Definition, definition_of};
-use crate::bind::{At, names_of, pos, position_of};
+use crate::bind::{At, pos};
 use crate::ddl::{Ddl, KeyPart, NewExpression, NewIndex};
+use crate::parse::TableName;
+use crate::parse::ddl::{CreateIndex, IndexElement};
 
 impl DdlBinder<'_> {
-    pub(super) fn create_index(&mut self, c: &ast::CreateIndex) -> Result<Ddl> {
-        let parts = names_of(&c.table_name)?;
-        let table = self.resolver.stored_table(&parts, position_of(&c.table_name))?;
+    pub(super) fn create_index(&mut self, c: &CreateIndex) -> Result<Ddl> {
+        let table = self.resolver.stored_table(&c.table.name.parts, c.table.name.position)?;
         if table.partitioning.is_some() {
             return self.create_partitioned_index(c, table);
         }
         self.index_on(c, &table)
     }
 
-    /// `CREATE INDEX` as a change of one table.
-    pub(super) fn index_on(&mut self, c: &ast::CreateIndex, table: &TableRef) -> Result<Ddl> {
+    /// Binds CREATE INDEX for one table, without its partitions.
+    pub(super) fn index_on(&mut self, c: &CreateIndex, table: &TableRef) -> Result<Ddl> {
         let method = access_method(c)?;
-        if method != AccessMethod::Btree && !self.clauses.buckets.is_empty() {
+        if method != AccessMethod::Btree && c.buckets > 0 {
             return Err(SqlError::unsupported("an inverted index USING HASH"));
-        }
-        if !c.index_options.is_empty() || !c.alter_options.is_empty() {
-            return Err(SqlError::unsupported("a storage parameter of an index"));
         }
         let d = definition_of(self.ctx.snapshot, table);
         let (columns, expressions) = self.index_key(&c.columns, &d)?;
@@ -46,10 +44,10 @@ impl DdlBinder<'_> {
             self.check_class(part.class)?;
             check_key_type(method, part.class, ty)?;
         }
-        let near = self.near(method, (&parts, &types), &expressions, &c.with)?;
+        let near = self.near(method, (&parts, &types), &expressions, &c.parameters)?;
         let storing = plain_columns(&c.include, &d)?;
         let name = match &c.name {
-            Some(n) => names_of(n)?.pop().unwrap_or_default(),
+            Some(n) => n.clone(),
             None => {
                 let names: Vec<String> = columns
                     .iter()
@@ -71,44 +69,44 @@ impl DdlBinder<'_> {
             name,
             method,
             unique: c.unique,
-            nulls_equal: c.unique && c.nulls_distinct == Some(false),
+            nulls_equal: c.unique && c.nulls_equal,
             is_constraint: false,
             columns,
             parts,
             expressions,
             storing,
             predicate,
-            buckets: self.clauses.buckets.first().map_or(0, |clause| clause.buckets),
+            buckets: c.buckets,
             excluded: None,
-            parameters: if near.is_some() { Vec::new() } else { index_parameters(method, &c.with)? },
+            parameters: if near.is_some() { Vec::new() } else { index_parameters(method, &c.parameters)? },
             near,
         };
         let table = table.clone();
         Ok(Ddl::CreateIndex { table, index, more: Vec::new(), if_not_exists: c.if_not_exists })
     }
 
-    /// The key of an index as written: ordinals, those behind the table's columns being the expressions'.
+    /// Resolves an index key to ordinals. Expressions get the ordinals after the table's columns.
     pub(super) fn index_key(
         &mut self,
-        columns: &[ast::IndexColumn],
+        columns: &[IndexElement],
         d: &Definition,
     ) -> Result<(Vec<(usize, Direction)>, Vec<NewExpression>)> {
         let mut key: Vec<(usize, Direction)> = Vec::with_capacity(columns.len());
         let mut expressions: Vec<NewExpression> = Vec::new();
         for c in columns {
-            if let ast::Expr::Identifier(i) = crate::bind::expr::strip_nested(&c.column.expr) {
+            if let ast::Expr::Identifier(i) = crate::bind::expr::strip_nested(&c.expr) {
                 let ordinal = ordinal_of(i, d)?;
                 if key.iter().any(|(o, _)| *o == ordinal) {
                     return Err(SqlError::unsupported("an index with a column twice").at(pos(i.span)));
                 }
-                key.push((ordinal, key_order(c)));
+                key.push((ordinal, c.direction.unwrap_or_default()));
                 continue;
             }
-            let order = key_order(c);
+            let order = c.direction.unwrap_or_default();
             key.push((d.columns.len() + expressions.len(), order));
-            expressions.push(self.index_expression(&c.column.expr, d)?);
+            expressions.push(self.index_expression(&c.expr, d)?);
         }
-        // PostgreSQL numbers names that come again.
+        // As in PostgreSQL, a repeated name gets a number.
         let mut names: Vec<String> =
             key.iter().filter_map(|(o, _)| Some(d.columns.get(*o)?.name.clone())).collect();
         for e in &mut expressions {
@@ -123,11 +121,11 @@ impl DdlBinder<'_> {
         Ok((key, expressions))
     }
 
-    pub(super) fn drop_indexes(&mut self, names: &[ast::ObjectName], if_exists: bool) -> Result<Ddl> {
+    pub(super) fn drop_indexes(&mut self, names: &[TableName], if_exists: bool) -> Result<Ddl> {
         let mut indexes = Vec::new();
         for n in names {
-            let parts = names_of(n)?;
-            match self.resolver.find_relation(&parts)? {
+            let parts = &n.parts;
+            match self.resolver.find_relation(parts)? {
                 Some(Relation::Index(t, id)) => {
                     let index = t.index(id).expect("a relation's index is its table's");
                     if index.constraint_oid.is_some() {
@@ -165,29 +163,15 @@ impl DdlBinder<'_> {
     }
 }
 
-/// The direction of a part of a key.
-pub(super) fn key_order(c: &ast::IndexColumn) -> Direction {
-    let (descending, _) = crate::bind::order::direction(&c.column.options);
-    if descending { Direction::Descending } else { Direction::Ascending }
-}
-
-/// What an index says of the parts of its key, of which these are the types.
-pub(super) fn key_parts(
-    method: AccessMethod,
-    columns: &[ast::IndexColumn],
-    types: &[DataType],
-) -> Result<Vec<KeyPart>> {
-    let part = |(c, ty): (&ast::IndexColumn, &DataType)| {
-        let (descending, nulls_first) = crate::bind::order::direction(&c.column.options);
+/// The operator class and NULL order of each key element. `types` are the elements' types.
+fn key_parts(method: AccessMethod, columns: &[IndexElement], types: &[DataType]) -> Result<Vec<KeyPart>> {
+    let part = |(c, ty): (&IndexElement, &DataType)| {
+        let descending = c.direction == Some(Direction::Descending);
         let class = match &c.operator_class {
             None => None,
-            Some(name) => {
-                let parts = names_of(name)?;
-                let last = parts.last().map_or("", String::as_str);
-                meridian_catalog::operator_class(method, last, ty).at(position_of(name))?
-            }
+            Some(name) => meridian_catalog::operator_class(method, name.last(), ty).at(name.position)?,
         };
-        Ok(KeyPart { class, nulls_apart: nulls_first != descending })
+        Ok(KeyPart { class, nulls_apart: c.nulls_first.is_some_and(|first| first != descending) })
     };
     columns.iter().zip(types).map(part).collect()
 }

@@ -1,4 +1,4 @@
-//! `CREATE TABLE ... (LIKE t INCLUDING ...)`: the definition of a table taken over into another one.
+//! `CREATE TABLE ... (LIKE t INCLUDING ...)`: copies the definition of another table.
 
 use std::sync::Arc;
 
@@ -11,18 +11,18 @@ use super::name::choose_name;
 use super::sequence::NEXT_OF_NEW;
 use crate::bind::definition::Definition;
 use crate::ddl::{KeyPart, NewColumn, NewExpression, NewIndex, NewNear};
-use crate::parse::LikeClause;
+use crate::parse::ddl::LikeClause;
 
-/// A table that is taken over, and where its columns are.
-pub(super) struct Likened {
+/// The source table of a LIKE clause, and the ordinals of its columns in the new table.
+pub(super) struct LikeSource {
     clause: LikeClause,
     table: TableRef,
     places: Vec<(ColumnId, usize)>,
 }
 
 impl DdlBinder<'_> {
-    /// Takes the columns over. The rest needs all columns, and comes with [`Binder::like_rest`].
-    pub(super) fn like_columns(&mut self, clause: &LikeClause, d: &mut Definition) -> Result<Likened> {
+    /// Copies the columns. [`Self::like_rest`] must follow when the new table has all its columns.
+    pub(super) fn like_columns(&mut self, clause: &LikeClause, d: &mut Definition) -> Result<LikeSource> {
         let table = self.resolver.stored_table(&clause.table.parts, clause.table.position)?;
 
         if !self.resolver.authority().is(&table.owner) {
@@ -43,7 +43,7 @@ impl DdlBinder<'_> {
             }
             d.columns.push(new);
         }
-        Ok(Likened { clause: clause.clone(), table, places })
+        Ok(LikeSource { clause: clause.clone(), table, places })
     }
 
     fn like_column(
@@ -84,9 +84,9 @@ impl DdlBinder<'_> {
         Ok(new)
     }
 
-    /// Takes over what is said of several columns.
-    pub(super) fn like_rest(&mut self, likened: &Likened, d: &mut Definition) -> Result<()> {
-        let Likened { clause, table, places } = likened;
+    /// Copies the checks and indexes.
+    pub(super) fn like_rest(&mut self, like_source: &LikeSource, d: &mut Definition) -> Result<()> {
+        let LikeSource { clause, table, places } = like_source;
         for check in table.checks.iter().filter(|_| clause.constraints) {
             let ast = crate::parse::parse_expression(&check.expr)?;
             self.check(Some(check.name.clone()), &ast, false, d)?;

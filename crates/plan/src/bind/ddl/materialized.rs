@@ -2,17 +2,16 @@
 
 use meridian_catalog::{Materialized, OnCommit, Relation, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast;
-use sqlparser::ast::AlterTableOperation;
 
 use super::DdlBinder;
 use super::column::room_for_column;
 use super::parameters::check_parameter;
 use super::table::hidden_key;
 use crate::bind::definition::{Definition, Taken};
-use crate::bind::{At, names_of, undefined_table};
+use crate::bind::{At, undefined_table};
 use crate::ddl::{CreateTable, Ddl, NewColumn};
-use crate::parse::{Command, CreateMaterialized, ParsedStatement, Refresh, Syntax};
+use crate::parse::ddl::{DdlStatement, TableAction};
+use crate::parse::{Command, CreateMaterialized, Refresh, Syntax};
 
 impl DdlBinder<'_> {
     pub(super) fn create_materialized(&mut self, m: &CreateMaterialized) -> Result<Ddl> {
@@ -67,19 +66,19 @@ impl DdlBinder<'_> {
         Ok(Ddl::CreateTableAs { table: Box::new(table), query: Box::new(rows), with_data: m.with_data })
     }
 
-    pub(super) fn alter_materialized(&mut self, statement: &ParsedStatement) -> Result<Ddl> {
-        let name = match &*statement.syntax {
-            Syntax::Ast(ast::Statement::AlterTable(a)) => names_of(&a.name)?,
-            Syntax::Command(Command::AlterTable { table, .. }) => table.parts.clone(),
+    pub(super) fn alter_materialized(&mut self, statement: &Syntax) -> Result<Ddl> {
+        let name = match statement {
+            Syntax::Ddl(DdlStatement::AlterTable(a)) => &a.table.name.parts,
+            Syntax::Command(Command::AlterTable { table, .. }) => &table.parts,
             _ => return Err(SqlError::unsupported("this form of ALTER MATERIALIZED VIEW")),
         };
-        match self.resolver.find_relation(&name)? {
+        match self.resolver.find_relation(name)? {
             Some(Relation::Table(table)) if table.materialized.is_some() => {}
             None => {}
-            Some(_) => return Err(no_materialized_view(&name)),
+            Some(_) => return Err(no_materialized_view(name)),
         }
-        match &*statement.syntax {
-            Syntax::Ast(ast::Statement::AlterTable(a)) => self.alter_table(a),
+        match statement {
+            Syntax::Ddl(DdlStatement::AlterTable(a)) => self.alter_table(a),
             Syntax::Command(Command::AlterTable { table, if_exists, action }) => {
                 self.alter_command(table, *if_exists, action)
             }
@@ -109,8 +108,8 @@ impl DdlBinder<'_> {
         Ok(Ddl::Refresh { table, query, with_data: r.with_data })
     }
 
-    /// No refresh stops readers here. What PostgreSQL asks for in order to compare rows is asked for nevertheless, so that a
-    /// schema which works here works there.
+    /// Checks PostgreSQL's conditions for CONCURRENTLY. No refresh blocks readers in Meridian, but the same conditions
+    /// keep schemas portable.
     fn check_concurrently(&self, table: &TableRef, view: &Materialized, with_data: bool) -> Result<()> {
         if !with_data {
             let message = "CONCURRENTLY and WITH NO DATA options cannot be used together";
@@ -139,16 +138,17 @@ fn no_materialized_view(name: &[String]) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
 }
 
-/// Refuses what ALTER TABLE can do with tables alone.
-pub(super) fn check_action(table: &TableRef, op: &AlterTableOperation) -> Result<()> {
-    use AlterTableOperation as O;
+/// Refuses the actions of ALTER TABLE that do not apply to materialized views.
+pub(super) fn check_action(table: &TableRef, op: &TableAction) -> Result<()> {
     let action = match op {
-        O::RenameTable { .. } | O::RenameColumn { .. } | O::OwnerTo { .. } => return Ok(()),
-        O::AddColumn { .. } => "ADD COLUMN",
-        O::DropColumn { .. } => "DROP COLUMN",
-        O::AddConstraint { .. } => "ADD CONSTRAINT",
-        O::DropConstraint { .. } => "DROP CONSTRAINT",
-        O::AlterColumn { .. } => "ALTER COLUMN",
+        TableAction::RenameTable { .. }
+        | TableAction::RenameColumn { .. }
+        | TableAction::Unsupported { .. } => return Ok(()),
+        TableAction::AddColumn { .. } => "ADD COLUMN",
+        TableAction::DropColumn { .. } => "DROP COLUMN",
+        TableAction::AddConstraint { .. } => "ADD CONSTRAINT",
+        TableAction::DropConstraint { .. } => "DROP CONSTRAINT",
+        TableAction::AlterColumn { .. } => "ALTER COLUMN",
         _ => "of this kind",
     };
     let message = format!("ALTER action {action} cannot be performed on relation \"{}\"", table.name);

@@ -66,7 +66,7 @@ use meridian_datum::Result;
 use super::{Binder, Byproducts, Effects, Findings, Params, PlanDraft, Resolver};
 use crate::PlanContext;
 use crate::ddl::Ddl;
-use crate::parse::{Hooks, ParsedStatement};
+use crate::parse::{ExtraClauses, ParsedStatement};
 
 /// A schema change with its command tag.
 pub(crate) type BoundDdl = (Ddl, &'static str);
@@ -76,7 +76,7 @@ pub(crate) struct DdlBinder<'a> {
     ctx: &'a PlanContext<'a>,
     /// The whole query string.
     source: &'a str,
-    clauses: &'a Hooks,
+    clauses: &'a ExtraClauses,
     resolver: Resolver<'a>,
     effects: Effects,
     /// The query of CREATE TABLE AS can have parameters and common table expressions.
@@ -89,7 +89,7 @@ impl<'a> DdlBinder<'a> {
         DdlBinder {
             ctx,
             source: &statement.source,
-            clauses: &statement.hooks,
+            clauses: &statement.clauses,
             resolver: Resolver::new(ctx),
             effects: Effects::default(),
             params: Params::new(ctx.param_types),
@@ -137,10 +137,5 @@ impl<'a> DdlBinder<'a> {
             let bound = bind(binder)?;
             Ok((bound, binder.findings.take().expect("set above")))
         })
-    }
-
-    /// `true` if ONLY precedes the name at this position.
-    pub(super) fn is_only(&self, at: u32) -> bool {
-        at > 0 && self.clauses.only.contains(&at)
     }
 }

@@ -2,20 +2,14 @@
 
 use meridian_catalog::SchemaId;
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast;
 
 use super::DdlBinder;
+use crate::bind::At;
 use crate::bind::resolver::undefined_schema;
-use crate::bind::{At, names_of, position_of};
 use crate::ddl::Ddl;
 
 impl DdlBinder<'_> {
-    /// The schema in which a new relation goes, and its name.
-    pub(super) fn new_name(&self, name: &ast::ObjectName) -> Result<(SchemaId, String)> {
-        self.place_of(&names_of(name)?).at(position_of(name))
-    }
-
-    /// The same for the parts of a name.
+    /// The schema and the unqualified name of a new object.
     pub(super) fn place_of(&self, parts: &[String]) -> Result<(SchemaId, String)> {
         let ctx = self.ctx;
         let (schema, relation) = match parts {
@@ -49,11 +43,7 @@ impl DdlBinder<'_> {
         }
     }
 
-    /// The same for a temporary relation.
-    pub(super) fn temporary_name(&self, name: &ast::ObjectName) -> Result<(SchemaId, String)> {
-        self.temporary_relation(&names_of(name)?, position_of(name))
-    }
-
+    /// Like [`Self::place_of`], for a relation declared TEMPORARY.
     pub(super) fn temporary_relation(&self, parts: &[String], at: u32) -> Result<(SchemaId, String)> {
         let mut parts = parts.to_vec();
         let relation = parts.pop().unwrap_or_default();
@@ -78,7 +68,7 @@ impl DdlBinder<'_> {
     }
 }
 
-/// `t_a_b_key`, cut to the length of names and numbered until it is free.
+/// Generates a name like `t_a_b_key`, cut to the maximum length, with a number added if it is taken.
 pub(super) fn choose_name(
     table: &str,
     columns: &[String],
@@ -93,7 +83,7 @@ pub(super) fn choose_name(
         .expect("there are more numbers than names")
 }
 
-/// `table_columns_label`; where that is too long, whichever of the first two is longer gives way.
+/// Builds `table_columns_label`, shortening the longer of the first two parts until the name fits.
 fn cut_name<'a>(mut table: &'a str, mut columns: &'a str, label: &str) -> String {
     let separators = if columns.is_empty() { 1 } else { 2 };
     while table.len() + columns.len() + label.len() + separators > crate::bind::NAME_BYTES_MAX {

@@ -3,20 +3,20 @@
 use meridian_catalog::{AccessMethod, near_class};
 use meridian_datum::plain::near::{Distance, LISTS_MAX};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
-use sqlparser::ast;
 
 use super::DdlBinder;
-use crate::bind::{At, name_of};
+use crate::bind::At;
 use crate::ddl::{KeyPart, NewExpression, NewNear};
+use crate::parse::ddl::Parameter;
 
 impl DdlBinder<'_> {
-    /// What an index of vectors is to be like; `None` for others. `with` are its storage parameters.
+    /// The settings of a vector index; `None` for other methods. `with` holds its storage parameters.
     pub(super) fn near(
         &mut self,
         method: AccessMethod,
         (parts, types): (&[KeyPart], &[DataType]),
         expressions: &[NewExpression],
-        with: &[ast::Expr],
+        with: &[Parameter],
     ) -> Result<Option<NewNear>> {
         if !matches!(method, AccessMethod::Hnsw | AccessMethod::Ivfflat) {
             return Ok(None);
@@ -45,17 +45,19 @@ impl DdlBinder<'_> {
         let mut lists = None;
         let mut unused = Vec::new();
         for parameter in with {
-            let (name, value) = parameter_of(parameter)?;
-            let (least, most) = match (method, name.as_str()) {
+            let name = parameter.name.as_str();
+            let (least, most) = match (method, name) {
                 (AccessMethod::Ivfflat, "lists") => (1, 32_768),
                 (AccessMethod::Hnsw, "m") => (2, 100),
                 (AccessMethod::Hnsw, "ef_construction") => (4, 1_000),
                 _ => {
                     let message = format!("unrecognized parameter \"{name}\"");
-                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
-                        .at(crate::bind::expr::position(parameter)));
+                    return Err(
+                        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).at(parameter.position)
+                    );
                 }
             };
+            let value = integer_value(parameter)?;
             if !(least..=most).contains(&value) {
                 let message = format!("value {value} out of bounds for option \"{name}\"");
                 let detail = format!("Valid values are between \"{least}\" and \"{most}\".");
@@ -73,18 +75,11 @@ impl DdlBinder<'_> {
     }
 }
 
-fn parameter_of(parameter: &ast::Expr) -> Result<(String, u32)> {
-    let invalid = || {
-        let message = format!("a storage parameter of an index: {parameter}");
-        SqlError::unsupported(message).at(crate::bind::expr::position(parameter))
-    };
-    let ast::Expr::BinaryOp { left, op: ast::BinaryOperator::Eq, right } = parameter else {
-        return Err(invalid());
-    };
-    let ast::Expr::Identifier(name) = &**left else { return Err(invalid()) };
-    let value = right.to_string();
-    let value = value.trim_matches('\'').parse().map_err(|_| invalid())?;
-    Ok((name_of(name), value))
+fn integer_value(Parameter { name, value, position }: &Parameter) -> Result<u32> {
+    value.parse().map_err(|_| {
+        SqlError::invalid_parameter(format!("invalid value for integer option \"{name}\": {value}"))
+            .at(*position)
+    })
 }
 
 fn no_class(method: AccessMethod, ty: &DataType) -> SqlError {

@@ -1,31 +1,21 @@
-//! Storage parameters of tables and indexes. They tune PostgreSQL's pages and its vacuum, and change nothing here. They are
-//! checked and kept, so that catalogs and dumps have them.
+//! Storage parameters of tables and indexes. They tune PostgreSQL's pages and vacuum, and have no effect in Meridian.
+//! They are checked and stored so that catalogs and dumps show them.
 
 use meridian_catalog::{AccessMethod, Hint, Part, Relation, index_parameters_text, must_be_owner};
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast::{self, CreateTableOptions, SqlOption};
 
 use super::DdlBinder;
-use crate::bind::{At, name_of, undefined_table};
+use crate::bind::{At, undefined_table};
 use crate::ddl::Ddl;
 use crate::parse::TableName;
+use crate::parse::ddl::Parameter;
 
-/// `WITH (fillfactor = 100)`: kept for the catalog's listings; the store lays rows out by itself.
-pub(super) fn storage_parameters(options: &CreateTableOptions) -> Result<Vec<(String, String)>> {
-    let list = match options {
-        CreateTableOptions::None => return Ok(Vec::new()),
-        CreateTableOptions::With(list) => list,
-        _ => return Err(SqlError::unsupported("table options other than WITH")),
-    };
+/// Checks the parameters of CREATE TABLE and returns those to store.
+pub(super) fn storage_parameters(list: &[Parameter]) -> Result<Vec<(String, String)>> {
     let mut out = Vec::with_capacity(list.len());
-    for o in list {
-        let SqlOption::KeyValue { key, value } = o else {
-            return Err(SqlError::unsupported(format!("storage parameter {o}")));
-        };
-        let name = name_of(key);
-        let text = value.to_string().trim_matches('\'').to_owned();
+    for Parameter { name, value: text, .. } in list.iter().cloned() {
         if name == "oids" {
-            // Dumps of old servers say that a table has none.
+            // Dumps of old PostgreSQL versions contain `oids = false`.
             if matches!(text.to_ascii_lowercase().as_str(), "false" | "off" | "0") {
                 continue;
             }
@@ -43,7 +33,7 @@ pub(super) fn storage_parameters(options: &CreateTableOptions) -> Result<Vec<(St
     Ok(out)
 }
 
-/// The storage parameters that are accepted: those of PostgreSQL's tables that say how rows are laid out and cleaned up.
+/// Checks one table parameter. `value` is `None` for RESET.
 pub(super) fn check_parameter(name: &str, value: Option<&str>) -> Result<()> {
     let known = name == "fillfactor"
         || name == "parallel_workers"
@@ -72,16 +62,11 @@ pub(super) fn check_parameter(name: &str, value: Option<&str>) -> Result<()> {
     Ok(())
 }
 
-/// The parameters behind WITH of an index that is not one of vectors.
-pub(super) fn index_parameters(method: AccessMethod, with: &[ast::Expr]) -> Result<Vec<(String, String)>> {
+/// Checks the parameters of CREATE INDEX, except for vector indexes.
+pub(super) fn index_parameters(method: AccessMethod, with: &[Parameter]) -> Result<Vec<(String, String)>> {
     let mut out: Vec<(String, String)> = Vec::with_capacity(with.len());
     for parameter in with {
-        let (name, value) = match parameter {
-            ast::Expr::BinaryOp { left, op: ast::BinaryOperator::Eq, right } => (&**left, right.to_string()),
-            name => (name, "true".to_owned()),
-        };
-        let ast::Expr::Identifier(name) = name else { return Err(unrecognized(&name.to_string())) };
-        let (name, value) = (name_of(name), value.trim_matches('\'').to_ascii_lowercase());
+        let (name, value) = (parameter.name.clone(), parameter.value.to_ascii_lowercase());
         if out.iter().any(|(other, _)| *other == name) {
             return Err(repeated(&name));
         }

@@ -2,27 +2,22 @@
 
 use meridian_catalog::SchemaDesc;
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast;
 
 use super::DdlBinder;
+use crate::bind::At;
 use crate::bind::resolver::undefined_schema;
-use crate::bind::{At, name_of, names_of, pos, position_of};
 use crate::ddl::Ddl;
-use crate::parse::RoleName;
+use crate::parse::{RoleName, TableName};
 
 impl DdlBinder<'_> {
-    pub(super) fn create_schema(&mut self, name: &ast::SchemaName, if_not_exists: bool) -> Result<Ddl> {
-        let (name, owner) = match name {
-            ast::SchemaName::Simple(name) => (Some(name), None),
-            ast::SchemaName::UnnamedAuthorization(owner) => (None, Some(owner)),
-            ast::SchemaName::NamedAuthorization(name, owner) => (Some(name), Some(owner)),
-        };
-        let owner = owner.map(|owner| self.new_owner(&role_word(owner))).transpose()?;
-        let name = match name {
-            Some(name) => names_of(name)?.pop().unwrap_or_default(),
-            // It is called like its owner.
-            None => owner.clone().unwrap_or_default(),
-        };
+    pub(super) fn create_schema(
+        &mut self,
+        name: Option<&str>,
+        owner: Option<&RoleName>,
+        if_not_exists: bool,
+    ) -> Result<Ddl> {
+        let owner = owner.map(|owner| self.new_owner(owner)).transpose()?;
+        let name = name.or(owner.as_deref()).unwrap_or_default().to_owned();
         if let Err(e) = self.check_schema_name(&name) {
             if if_not_exists && e.state == SqlState::DUPLICATE_SCHEMA {
                 self.effects.notices.push(format!("{}, skipping", e.message));
@@ -37,7 +32,7 @@ impl DdlBinder<'_> {
         Ok(Ddl::CreateSchema { database, name, owner })
     }
 
-    /// Whether a schema can have this name.
+    /// Refuses a schema name that is reserved or taken.
     fn check_schema_name(&self, name: &str) -> Result<()> {
         if name.starts_with("pg_") {
             let message = format!("unacceptable schema name \"{name}\"");
@@ -51,28 +46,12 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
-    pub(super) fn alter_schema(&mut self, a: &ast::AlterSchema) -> Result<Ddl> {
-        let [ast::AlterSchemaOperation::Rename { name: new }] = a.operations.as_slice() else {
-            let what: Vec<String> = a.operations.iter().map(ToString::to_string).collect();
-            return Err(SqlError::unsupported(format!("ALTER SCHEMA {}", what.join(" "))));
-        };
-        if a.if_exists {
-            return Err(SqlError::unsupported("ALTER SCHEMA IF EXISTS"));
-        }
-        let (old, name) = (names_of(&a.name)?.join("."), names_of(new)?.join("."));
+    pub(super) fn rename_schema(&mut self, from: &TableName, to: &str) -> Result<Ddl> {
+        let (old, name) = (from.parts.join("."), to.to_owned());
         let snapshot = self.ctx.snapshot;
         let found = snapshot.database(self.ctx.database).and_then(|d| snapshot.schema(d.id, &old));
-        let Some(schema) = found else { return Err(undefined_schema(&old).at(position_of(&a.name))) };
+        let Some(schema) = found else { return Err(undefined_schema(&old).at(from.position)) };
         self.check_schema_name(&name)?;
         Ok(Ddl::RenameSchema { schema: SchemaDesc::clone(schema), name })
-    }
-}
-
-/// A role that sqlparser has read as a name.
-fn role_word(ident: &ast::Ident) -> RoleName {
-    match ident.value.to_ascii_uppercase().as_str() {
-        "CURRENT_USER" | "CURRENT_ROLE" if ident.quote_style.is_none() => RoleName::Current,
-        "SESSION_USER" if ident.quote_style.is_none() => RoleName::Session,
-        _ => RoleName::Named(name_of(ident), pos(ident.span)),
     }
 }

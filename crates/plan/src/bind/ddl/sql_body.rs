@@ -235,7 +235,7 @@ fn is_analyzed(statement: &ParsedStatement) -> bool {
     match &*statement.syntax {
         Syntax::Ast(s) => matches!(s, S::Query(_) | S::Insert(_) | S::Update(_) | S::Delete(_) | S::Merge(_)),
         Syntax::Command(Command::Routine(routine)) => matches!(**routine, RoutineSyntax::Call(_)),
-        Syntax::Command(_) => false,
+        Syntax::Command(_) | Syntax::Ddl(_) | Syntax::Explain { .. } => false,
     }
 }
 

@@ -1,14 +1,14 @@
 //! Dispatches a schema change to the method that binds it, and gives it its command tag.
 
 use meridian_datum::{Result, SqlError};
-use sqlparser::ast::{ObjectType, Statement};
 
 use super::{BoundDdl, DdlBinder};
+use crate::parse::ddl::DdlStatement;
 use crate::parse::{Command, GrantTarget, Placed};
 use crate::planned::AsOf;
 
 impl DdlBinder<'_> {
-    /// Binds a statement of our own grammar. Returns `None` if it is not a schema change.
+    /// Binds a utility statement. Returns `None` if it is not a schema change.
     pub(crate) fn command(&mut self, c: &Command, as_of: Option<AsOf>) -> Result<Option<BoundDdl>> {
         Ok(Some(match c {
             Command::AlterTable { table, if_exists, action } => {
@@ -104,35 +104,28 @@ impl DdlBinder<'_> {
             | Command::Backup(_)
             | Command::Copy(_)
             | Command::SetConstraints { .. }
+            | Command::Refused(_)
             | Command::Unsupported(..)
             | Command::UnsupportedObject { .. } => return Ok(None),
         }))
     }
 
-    /// Binds a statement that sqlparser has read. Returns `None` if it is not a schema change.
-    pub(crate) fn statement(&mut self, s: &Statement) -> Result<Option<BoundDdl>> {
-        let hooks = self.clauses;
-        Ok(Some(match s {
-            Statement::CreateTable(c) => self.create_table(c, hooks)?,
-            Statement::CreateIndex(c) => (self.create_index(c)?, "CREATE INDEX"),
-            Statement::AlterTable(a) => (self.alter_table(a)?, "ALTER TABLE"),
-            Statement::Drop { object_type: ObjectType::Database, if_exists, names, .. } => {
-                (self.drop_database(names, *if_exists, hooks.force)?, "DROP DATABASE")
+    /// Binds table DDL.
+    pub(crate) fn statement(&mut self, s: &DdlStatement) -> Result<BoundDdl> {
+        Ok(match s {
+            DdlStatement::CreateTable(c) => self.create_table(c)?,
+            DdlStatement::AlterTable(a) => (self.alter_table(a)?, "ALTER TABLE"),
+            DdlStatement::CreateIndex(c) => (self.create_index(c)?, "CREATE INDEX"),
+            DdlStatement::RenameIndex { index, if_exists, to } => {
+                (self.alter_index(index, *if_exists, to)?, "ALTER INDEX")
             }
-            Statement::Drop { object_type, if_exists, names, cascade, .. } => {
-                self.drop(*object_type, *if_exists, names, *cascade)?
+            DdlStatement::CreateSchema { name, owner, if_not_exists } => {
+                (self.create_schema(name.as_deref(), owner.as_ref(), *if_not_exists)?, "CREATE SCHEMA")
             }
-            Statement::Truncate(t) => (self.truncate(t)?, "TRUNCATE TABLE"),
-            Statement::CreateSchema { schema_name, if_not_exists, .. } => {
-                (self.create_schema(schema_name, *if_not_exists)?, "CREATE SCHEMA")
-            }
-            Statement::AlterIndex { name, operation } => {
-                (self.alter_index(name, hooks.if_exists, operation)?, "ALTER INDEX")
-            }
-            Statement::CreateExtension(c) => (self.create_extension(c)?, "CREATE EXTENSION"),
-            Statement::DropExtension(d) => (self.drop_extensions(d)?, "DROP EXTENSION"),
-            Statement::AlterSchema(a) => (self.alter_schema(a)?, "ALTER SCHEMA"),
-            _ => return Ok(None),
-        }))
+            DdlStatement::RenameSchema { schema, to } => (self.rename_schema(schema, to)?, "ALTER SCHEMA"),
+            DdlStatement::CreateExtension(c) => (self.create_extension(c)?, "CREATE EXTENSION"),
+            DdlStatement::Drop(d) => self.drop(d)?,
+            DdlStatement::Truncate(t) => (self.truncate(t)?, "TRUNCATE TABLE"),
+        })
     }
 }

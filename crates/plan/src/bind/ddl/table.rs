@@ -15,14 +15,44 @@ use crate::bind::{At, name_of};
 use crate::ddl::{CreateTable, Ddl, NewColumn, NewIndex, NewInterleave};
 use crate::logical::Rel;
 use crate::lower::Lowerer;
-use crate::parse::{Hooks, is_mere_name, like_number};
+use crate::parse::ddl::{
+    ColumnOption, Constraint, ConstraintKind, CreateTableSyntax, InterleaveClause, TableBody, TableElement,
+};
+
+/// The order in which a new table's constraints are bound. It decides the numbers in generated names. The primary key
+/// makes its columns NOT NULL, and foreign keys may refer to any unique key of the same table.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Pass {
+    ColumnCheck,
+    PrimaryKey,
+    Other,
+    ColumnForeignKey,
+    ForeignKey,
+}
+
+impl Pass {
+    fn of_table_constraint(constraint: &Constraint) -> Pass {
+        match constraint.kind {
+            ConstraintKind::PrimaryKey(_) => Pass::PrimaryKey,
+            ConstraintKind::ForeignKey(_) => Pass::ForeignKey,
+            _ => Pass::Other,
+        }
+    }
+}
 
 impl DdlBinder<'_> {
-    pub(super) fn create_table(&mut self, c: &ast::CreateTable, hooks: &Hooks) -> Result<BoundDdl> {
-        refuse_table_options(c)?;
-        let tag = if c.query.is_some() { "CREATE TABLE AS" } else { "CREATE TABLE" };
-        let (schema, name) =
-            if c.temporary { self.temporary_name(&c.name)? } else { self.new_name(&c.name)? };
+    pub(super) fn create_table(&mut self, c: &CreateTableSyntax) -> Result<BoundDdl> {
+        let options = &c.options;
+        if options.on_commit.is_some() && !c.temporary {
+            let message = "ON COMMIT can only be used on temporary tables";
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        let tag = if matches!(c.body, TableBody::Query { .. }) { "CREATE TABLE AS" } else { "CREATE TABLE" };
+        let (schema, name) = if c.temporary {
+            self.temporary_relation(&c.name.parts, c.name.position)?
+        } else {
+            self.place_of(&c.name.parts).at(c.name.position)?
+        };
         if self.ctx.snapshot.relation_in(schema, &name).is_some() {
             return Ok((self.already_exists(&name, c.if_not_exists)?, tag));
         }
@@ -34,42 +64,42 @@ impl DdlBinder<'_> {
             ..Definition::default()
         };
         d.taken.push(name.clone());
-        let clauses = &hooks.partition;
-        let parent = clauses.of.as_ref().map(|(name, _)| self.partition_parent(name, &d)).transpose()?;
-        let query = match &c.query {
-            Some(q) => Some(self.table_as(q, c, &mut d)?),
-            None => {
-                match &parent {
-                    None => self.define(c, hooks, &mut d)?,
-                    Some(parent) => self.define_partition(c, parent, &mut d)?,
-                }
-                None
+        let (mut parent, mut query) = (None, None);
+        match &c.body {
+            TableBody::Elements(elements) => self.define(elements, &mut d)?,
+            TableBody::Partition(of) => {
+                let table = self.partition_parent(&of.parent, &d)?;
+                self.define_partition(of, &table, &mut d)?;
+                parent = Some((table, &of.bound));
             }
-        };
-        if clauses.by.is_some() {
-            partition::refuse_own_checks(&d.table, partition::checks(c))?;
+            TableBody::Query { columns, query: q, with_data } => {
+                query = Some((Box::new(self.table_as(q, columns, &mut d)?), *with_data));
+            }
         }
-        let partitioning = clauses.by.as_ref().map(|key| self.partitioning(key, &d)).transpose()?;
-        let bound = match (&parent, &clauses.of) {
-            (Some(parent), Some((_, written))) => Some((parent, self.bound(parent, &name, written)?)),
-            _ => None,
+        if options.partition_by.is_some() {
+            partition::refuse_no_inherit(&d.table, c.body.constraints().into_iter())?;
+        }
+        let partitioning = options.partition_by.as_ref().map(|key| self.partitioning(key, &d)).transpose()?;
+        let bound = match &parent {
+            Some((parent, written)) => Some((parent, self.bound(parent, &name, written)?)),
+            None => None,
         };
         let rest = bound.as_ref().map(|(parent, bound)| self.rest_of_default(parent, bound)).transpose()?;
         let primary = match d.primary.take() {
             Some(p) => p,
             None => {
-                // Expressions of indexes are numbered behind all columns.
+                // Index expressions are numbered after the columns, so the new row id column shifts them by one.
                 let behind = d.columns.len();
                 let places = d.indexes.iter_mut().flat_map(|i| &mut i.columns);
                 places.filter(|(place, _)| *place >= behind).for_each(|(place, _)| *place += 1);
                 hidden_key(&mut d)
             }
         };
-        let interleave = match &hooks.interleave {
+        let interleave = match &options.interleave {
             Some(i) => Some(self.interleave(i, &d, &primary)?),
             None => None,
         };
-        let locality = match &hooks.locality {
+        let locality = match &options.locality {
             Some(clause) => Some(self.new_locality(clause, schema, interleave.is_some())?),
             None => None,
         };
@@ -89,15 +119,11 @@ impl DdlBinder<'_> {
             foreign_keys: d.foreign_keys,
             comments: d.comments,
             interleave,
-            storage_parameters: storage_parameters(&c.table_options)?,
+            storage_parameters: storage_parameters(&options.parameters)?,
             materialized: None,
             if_not_exists: c.if_not_exists,
             unlogged: c.unlogged,
-            on_commit: match &c.on_commit {
-                None | Some(ast::OnCommit::PreserveRows) => OnCommit::PreserveRows,
-                Some(ast::OnCommit::DeleteRows) => OnCommit::DeleteRows,
-                Some(ast::OnCommit::Drop) => OnCommit::Drop,
-            },
+            on_commit: options.on_commit.unwrap_or(OnCommit::PreserveRows),
             partition: bound.and_then(|(parent, bound)| {
                 Some((parent.id, parent.partitioning.as_ref()?.kept(parent, &bound)))
             }),
@@ -108,104 +134,65 @@ impl DdlBinder<'_> {
             changes.push(Ddl::CreateTable(table));
             return Ok((Ddl::Several(changes), tag));
         }
-        Ok((
-            match query {
-                None => Ddl::CreateTable(table),
-                Some(query) => Ddl::CreateTableAs {
-                    table,
-                    query: Box::new(query),
-                    with_data: c.with_data.as_ref().is_none_or(|w| w.data),
-                },
-            },
-            tag,
-        ))
+        let ddl = match query {
+            None => Ddl::CreateTable(table),
+            Some((query, with_data)) => Ddl::CreateTableAs { table, query, with_data },
+        };
+        Ok((ddl, tag))
     }
 
-    /// Columns first and constraints after them, so that checks may name any column.
-    fn define(&mut self, c: &ast::CreateTable, hooks: &Hooks, d: &mut Definition) -> Result<()> {
-        if let Some(bare) = c.columns.iter().find(|c| is_mere_name(c)) {
-            let message = format!("syntax error: column \"{}\" has no type", name_of(&bare.name));
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(crate::bind::pos(bare.name.span)));
-        }
-        let mut later = Vec::new();
-        let mut generated = Vec::new();
-        let mut likened = Vec::new();
-        for col in &c.columns {
-            if let Some(clause) = like_number(col).and_then(|n| hooks.likes.get(n)) {
-                likened.push(self.like_columns(clause, d)?);
-                continue;
-            }
-            let mut col = col.clone();
-            let ordinal = d.columns.len();
-            for o in std::mem::take(&mut col.options) {
-                match &o.option {
-                    ast::ColumnOption::Check(_) | ast::ColumnOption::ForeignKey(_) => {
-                        later.push((ordinal, o))
+    /// Binds all columns first, because checks, foreign keys and generation expressions may name later ones.
+    fn define(&mut self, elements: &[TableElement], d: &mut Definition) -> Result<()> {
+        let (mut constraints, mut generated, mut sources) = (Vec::new(), Vec::new(), Vec::new());
+        for element in elements {
+            match element {
+                TableElement::Like(clause) => sources.push(self.like_columns(clause, d)?),
+                TableElement::Constraint(k) => constraints.push((Pass::of_table_constraint(k), k)),
+                TableElement::Column(column) => {
+                    let mut now = Vec::new();
+                    for option in &column.options {
+                        match option {
+                            ColumnOption::Constraint(k) => match k.kind {
+                                ConstraintKind::Check { .. } => constraints.push((Pass::ColumnCheck, k)),
+                                ConstraintKind::ForeignKey(_) => {
+                                    constraints.push((Pass::ColumnForeignKey, k))
+                                }
+                                _ => now.push(option),
+                            },
+                            ColumnOption::Generated(e) => generated.push((d.columns.len(), e)),
+                            _ => now.push(option),
+                        }
                     }
-                    ast::ColumnOption::Generated { generation_expr: Some(e), .. } => {
-                        generated.push((ordinal, e.clone()));
-                    }
-                    _ => col.options.push(o),
+                    self.column_def(column, &now, d)?;
                 }
             }
-            self.column_def(&col, d)?;
         }
-        // None of them may read another, in whichever order they stand.
+        // All generated columns are flagged first, because none may read another, not even a later one.
         generated.iter().for_each(|(column, _)| d.columns[*column].generated = true);
-        for (column, e) in &generated {
-            self.generate(*column, e, d)?;
+        for (column, e) in generated {
+            self.generate(column, e, d)?;
         }
-        for likened in &likened {
-            self.like_rest(likened, d)?;
+        for like_source in &sources {
+            self.like_rest(like_source, d)?;
         }
-        for (_, o) in &later {
-            if let ast::ColumnOption::Check(k) = &o.option {
-                self.check(o.name.as_ref().or(k.name.as_ref()).map(name_of), &k.expr, false, d)?;
-            }
-        }
-        // The primary key before unique constraints: it makes columns NOT NULL. Foreign keys may refer to either.
-        let rank = |k: &ast::TableConstraint| match k {
-            ast::TableConstraint::PrimaryKey(_) => 0,
-            ast::TableConstraint::ForeignKey(_) => 2,
-            _ => 1,
-        };
-        for k in (0..2).flat_map(|now| c.constraints.iter().filter(move |k| rank(k) == now)) {
-            self.constraint(k, false, d)?;
-        }
-        for (ordinal, o) in &later {
-            if let ast::ColumnOption::ForeignKey(k) = &o.option {
-                self.foreign_key(k, o.name.as_ref().map(name_of), Some(*ordinal), false, d)?;
-            }
-        }
-        for k in c.constraints.iter().filter(|k| rank(k) == 2) {
-            self.constraint(k, false, d)?;
-        }
-        Ok(())
+        constraints.sort_by_key(|(pass, _)| *pass);
+        constraints.into_iter().try_for_each(|(_, k)| self.constraint(k, false, d))
     }
 
     fn table_as(
         &mut self,
         q: &ast::Query,
-        c: &ast::CreateTable,
+        names: &[ast::Ident],
         d: &mut Definition,
     ) -> Result<crate::physical::Plan> {
-        if let Some(typed) = c.columns.iter().find(|c| !is_mere_name(c)) {
-            let message =
-                format!("syntax error: column \"{}\" has its type from the query", name_of(&typed.name));
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(crate::bind::pos(typed.name.span)));
-        }
-        if !c.constraints.is_empty() {
-            let message = "syntax error: a table that is made by a query has no constraints";
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-        }
         let scope = Scope::default();
         let bound = self.with_binder(|b| b.query(q, &scope))?;
-        if c.columns.len() > bound.columns.len() {
+        if names.len() > bound.columns.len() {
             let message = "too many column names were specified";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
         for (i, col) in bound.columns.iter().enumerate() {
-            let name = c.columns.get(i).map_or_else(|| col.name.clone(), |n| name_of(&n.name));
+            let name = names.get(i).map_or_else(|| col.name.clone(), name_of);
             if d.columns.iter().any(|k| k.name == name) {
                 let message = format!("column \"{name}\" specified more than once");
                 return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
@@ -223,7 +210,7 @@ impl DdlBinder<'_> {
 
     fn interleave(
         &mut self,
-        i: &crate::parse::InterleaveClause,
+        i: &InterleaveClause,
         d: &Definition,
         primary: &NewIndex,
     ) -> Result<NewInterleave> {
@@ -255,7 +242,7 @@ impl DdlBinder<'_> {
     }
 }
 
-/// The row id of a table without a primary key.
+/// Adds the hidden row id column to a table without a primary key, and returns the index on it.
 pub(super) fn hidden_key(d: &mut Definition) -> NewIndex {
     let mut name = "rowid".to_owned();
     while d.columns.iter().any(|c| c.name == name) {
@@ -284,25 +271,4 @@ pub(super) fn hidden_key(d: &mut Definition) -> NewIndex {
         parameters: Vec::new(),
         nulls_equal: false,
     }
-}
-
-fn refuse_table_options(c: &ast::CreateTable) -> Result<()> {
-    if c.on_commit.is_some() && !c.temporary {
-        let message = "ON COMMIT can only be used on temporary tables";
-        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-    }
-    let what = if c.or_replace {
-        "CREATE OR REPLACE TABLE"
-    } else if c.external {
-        "an external table"
-    } else if c.like.is_some() {
-        "CREATE TABLE ... LIKE without parentheses"
-    } else if c.inherits.is_some() {
-        "INHERITS"
-    } else if c.clone.is_some() || c.on_cluster.is_some() || c.primary_key.is_some() || c.order_by.is_some() {
-        "this form of CREATE TABLE"
-    } else {
-        return Ok(());
-    };
-    Err(SqlError::unsupported(what))
 }

@@ -16,7 +16,8 @@ use crate::bind::routine::trigger_rows;
 use crate::bind::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use crate::ddl::Ddl;
 use crate::expr::Expr;
-use crate::parse::{CreateTrigger, RoutineName, TableName, TriggerAction, TriggerSyntax, WHOLE_ROW};
+use crate::parse::markers::whole_row;
+use crate::parse::{CreateTrigger, RoutineName, TableName, TriggerAction, TriggerSyntax};
 use crate::routine::Variable;
 
 fn undefined(name: &str, table: &TableRef) -> SqlError {
@@ -124,7 +125,7 @@ impl DdlBinder<'_> {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                     .with_detail("This operation is not supported for views."));
             }
-            TriggerAction::Enable { name, enabled, with_keys } => {
+            TriggerAction::Enable { name, enabled, with_keys, only } => {
                 let has_keys =
                     !table.foreign_keys.is_empty() || !self.ctx.snapshot.keys_to(table.id).is_empty();
                 if *with_keys && has_keys && !who.is_superuser() {
@@ -147,7 +148,7 @@ impl DdlBinder<'_> {
                     }
                 }
                 meant.retain(|t| t.is_of_rows);
-                let mut changes = self.switch_below(&table, &meant, self.is_only(s.table.position));
+                let mut changes = self.switch_below(&table, &meant, *only);
                 if !changes.is_empty() {
                     changes.push(changed(&table, notes));
                     return Ok(Ddl::Several(changes));
@@ -297,7 +298,7 @@ impl DdlBinder<'_> {
                 if bound.has_subquery() {
                     return refused("cannot use subquery in trigger WHEN condition");
                 }
-                let text = self.with_binder(|b| b.pinned_text(e))?.replace(&format!("\"{WHOLE_ROW}\""), "*");
+                let text = self.with_binder(|b| b.pinned_text(e))?.replace(&whole_row().to_string(), "*");
                 let text = if text.contains('\'') {
                     text
                 } else {

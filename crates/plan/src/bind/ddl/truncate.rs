@@ -2,23 +2,20 @@
 
 use meridian_catalog::{Relation, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast;
 
 use super::DdlBinder;
-use crate::bind::{At, names_of, position_of, undefined_table};
+use crate::bind::{At, undefined_table};
 use crate::ddl::Ddl;
+use crate::parse::ddl::Truncate;
 
 impl DdlBinder<'_> {
-    pub(super) fn truncate(&mut self, t: &ast::Truncate) -> Result<Ddl> {
-        if t.partitions.is_some() || t.on_cluster.is_some() {
-            return Err(SqlError::unsupported("this form of TRUNCATE"));
-        }
+    pub(super) fn truncate(&mut self, t: &Truncate) -> Result<Ddl> {
         let mut tables = Vec::new();
-        for n in &t.table_names {
-            let parts = names_of(&n.name)?;
-            match self.resolver.find_relation(&parts)? {
+        for n in &t.tables {
+            let parts = &n.name.parts;
+            match self.resolver.find_relation(parts)? {
                 Some(Relation::Table(table)) if table.materialized.is_none() => {
-                    if table.partitioning.is_some() && (n.only || self.is_only(position_of(&n.name))) {
+                    if table.partitioning.is_some() && n.only {
                         let message = "cannot truncate only a partitioned table";
                         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint(
                             "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
@@ -27,7 +24,7 @@ impl DdlBinder<'_> {
                     tables.push(table);
                 }
                 None if t.if_exists => {}
-                None => return Err(undefined_table(&parts).at(position_of(&n.name))),
+                None => return Err(undefined_table(parts).at(n.name.position)),
                 Some(_) => {
                     let name = parts.last().map_or("", String::as_str);
                     return Err(SqlError::new(
@@ -37,19 +34,18 @@ impl DdlBinder<'_> {
                 }
             }
         }
-        let cascade = matches!(t.cascade, Some(ast::CascadeOption::Cascade));
         let tables = self.resolver.with_partitions(tables);
-        let tables = self.with_referring(tables, cascade)?;
+        let tables = self.with_referring(tables, t.cascade)?;
         let tables = self.resolver.with_partitions(tables);
-        let tables = self.with_children(tables, cascade)?;
-        let restarts = matches!(t.identity, Some(ast::TruncateIdentityOption::Restart));
+        let tables = self.with_children(tables, t.cascade)?;
         let columns = tables.iter().flat_map(|t| t.columns.iter().map(|c| (t.id, c.id)));
-        let sequences = columns.filter(|_| restarts).flat_map(|(t, c)| self.ctx.snapshot.sequences_of(t, c));
+        let sequences =
+            columns.filter(|_| t.restart_identity).flat_map(|(t, c)| self.ctx.snapshot.sequences_of(t, c));
         let restart = sequences.cloned().collect();
         Ok(if tables.is_empty() { Ddl::Nothing } else { Ddl::Truncate { tables, restart } })
     }
 
-    /// The tables with those whose foreign keys refer to them.
+    /// Adds the tables whose foreign keys refer to these, transitively. Fails without CASCADE if any is missing.
     fn with_referring(&mut self, mut all: Vec<TableRef>, cascade: bool) -> Result<Vec<TableRef>> {
         let mut next = 0;
         while let Some(parent) = all.get(next).cloned() {
@@ -74,7 +70,7 @@ impl DdlBinder<'_> {
         Ok(all)
     }
 
-    /// The tables with those interleaved in them, children first.
+    /// Adds the interleaved children in the same way, and sorts children before their parents.
     fn with_children(&self, tables: Vec<TableRef>, cascade: bool) -> Result<Vec<TableRef>> {
         let mut all = tables;
         let mut next = 0;

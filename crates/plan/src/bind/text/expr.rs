@@ -14,6 +14,7 @@ use crate::bind::ops::operator_symbol;
 use crate::bind::types::common_type;
 use crate::bind::{name_of, names_of};
 use crate::parse::SYMMETRIC;
+use crate::parse::markers::is_whole_row;
 use crate::walk::any_expr;
 
 type Nodes<'q> = Vec<Node<'q>>;
@@ -509,11 +510,7 @@ impl<'q> Writer<'_, 'q> {
         let mut node = array;
         for access in &chain[names..] {
             node = match access {
-                ast::AccessExpr::Dot(ast::Expr::Identifier(field))
-                    if field.value == crate::parse::WHOLE_ROW =>
-                {
-                    node
-                }
+                ast::AccessExpr::Dot(ast::Expr::Identifier(field)) if is_whole_row(&field.value) => node,
                 ast::AccessExpr::Dot(ast::Expr::Identifier(field)) => {
                     Node::Field { row: Box::new(node), name: name_of(field) }
                 }

@@ -8,6 +8,7 @@ use super::Writer;
 use super::names::{alias_of, factors, fixed_name};
 use super::node::{JOIN, STEP};
 use crate::bind::{name_of, names_of};
+use crate::parse::markers::is_rows_from;
 
 impl<'q> Writer<'_, 'q> {
     /// An item of FROM with its joins.
@@ -220,7 +221,7 @@ impl<'q> Writer<'_, 'q> {
         if self.b.resolver.routines_named(&function).is_empty() {
             function = parts.pop().unwrap_or_default();
         }
-        if function == crate::parse::ROWS_FROM {
+        if is_rows_from(&function) {
             let calls = args.iter().map(|call| self.expr(call)).collect::<Result<Vec<_>>>()?;
             self.text("ROWS FROM(");
             self.list(&calls)?;

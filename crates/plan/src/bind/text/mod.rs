@@ -28,6 +28,7 @@ use super::column_name::column_name;
 use super::order::{direction, order_keys, ordinal};
 use super::scope::{ScopeColumn, ScopeTable};
 use super::{Binder, name_of, names_of};
+use crate::parse::markers::is_empty_list;
 
 /// Writes a query.
 pub(super) struct Writer<'b, 'q> {
@@ -359,7 +360,7 @@ impl<'q> Writer<'_, 'q> {
         let findings = self.findings;
         let star =
             |c: &'q ScopeColumn| Output { source: Source::Star(c), name: c.name.to_string(), ty: None };
-        for item in select.projection.iter().filter(|item| !crate::parse::is_empty_list(item)) {
+        for item in select.projection.iter().filter(|item| !is_empty_list(item)) {
             match item {
                 SelectItem::UnnamedExpr(e) if super::row::is_expanded(e) => {
                     for (at, field) in self.ty(e).fields().iter().enumerate() {

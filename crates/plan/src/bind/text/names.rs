@@ -17,7 +17,7 @@ use crate::bind::system_column::is_system_column;
 use crate::bind::{name_of, names_of};
 use crate::expr::Expr;
 use crate::logical::ColId;
-use crate::parse::WHOLE_ROW;
+use crate::parse::markers::{is_whole_row, whole_row};
 
 /// The text of a column's name.
 #[derive(Clone, Debug)]
@@ -186,7 +186,7 @@ impl<'q> Writer<'_, 'q> {
                 if let Some(name) = merged.filter(|_| parts.len() == 1) {
                     return Ok(Node::Column { qualifier: String::new(), name, domain: None });
                 }
-                if name == WHOLE_ROW {
+                if is_whole_row(&name) {
                     return self.starred_row(parts).ok_or_else(missing);
                 }
                 // `t.f` is a call of `f(t)`.
@@ -266,7 +266,7 @@ impl<'q> Writer<'_, 'q> {
 
     /// A table's name alone, which is stored like `t.*`.
     fn whole_row(&self, name: &str) -> Option<Node<'q>> {
-        self.starred_row(&[ast::Ident::with_quote('"', name), ast::Ident::new(WHOLE_ROW)])
+        self.starred_row(&[ast::Ident::with_quote('"', name), whole_row()])
     }
 
     /// A column that `*` stands for.
@@ -384,5 +384,5 @@ pub(super) fn fixed_name(name: &ast::ObjectName) -> Result<String> {
 
 /// What stands behind a table's name where its row is one value. Clients see `*`.
 pub(super) fn whole_row_mark() -> String {
-    format!("\"{WHOLE_ROW}\"")
+    whole_row().to_string()
 }

@@ -1,13 +1,14 @@
-//! What `ON CONFLICT (...) WHERE ...` names, of which sqlparser reads names of columns alone.
+//! `ON CONFLICT (expression, ...) WHERE predicate`. sqlparser reads only a list of column names there.
 
 use meridian_datum::Result;
 use sqlparser::ast;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::markers::CONFLICT_TARGET;
 use crate::parse::cursor::is_word;
 use crate::parse::error;
 
-/// The rows that may conflict: those of an index on these elements, with this condition.
+/// The key and predicate of the index that decides whether rows conflict.
 #[derive(Clone, Debug)]
 pub(crate) struct ConflictElements {
     /// Columns and expressions.
@@ -16,16 +17,23 @@ pub(crate) struct ConflictElements {
     pub(crate) predicate: Option<ast::Expr>,
 }
 
-/// A name that no client can write: the number of a target that was taken out.
-const TARGET: &str = "\0target";
-
-/// Which target a name stands for.
-pub(crate) fn target_number(name: &ast::Ident) -> Option<usize> {
-    name.value.strip_prefix(TARGET)?.parse().ok()
+/// Moves each target that sqlparser cannot read to `taken`, and leaves a marker with its index.
+pub(super) fn take(
+    tokens: &mut Vec<TokenWithSpan>,
+    source: &str,
+    taken: &mut Vec<ConflictElements>,
+) -> Result<()> {
+    let mut at = 0;
+    while at < tokens.len() {
+        if super::words(tokens, at, &["ON", "CONFLICT"]) {
+            take_one(tokens, at, source, taken)?;
+        }
+        at += 1;
+    }
+    Ok(())
 }
 
-/// Takes the target out whose `ON` stands at `at`, unless it is one that sqlparser reads.
-pub(super) fn take(
+fn take_one(
     tokens: &mut Vec<TokenWithSpan>,
     at: usize,
     source: &str,
@@ -55,14 +63,14 @@ pub(super) fn take(
         from = to + 1;
     }
     let span = tokens[open].span;
-    let name = Token::make_word(&format!("{TARGET}{}", taken.len()), Some('"'));
+    let name = Token::make_word(&format!("{CONFLICT_TARGET}{}", taken.len()), Some('"'));
     let stand_in = [Token::LParen, name, Token::RParen].map(|token| TokenWithSpan { token, span });
     tokens.splice(open..behind, stand_in);
     taken.push(ConflictElements { elements, predicate });
     Ok(())
 }
 
-/// Where, from `from` on and outside of parentheses that open there, the token stands.
+/// The index of the first matching token from `from` on that is not in nested parentheses.
 fn end(tokens: &[TokenWithSpan], from: usize, is: &dyn Fn(&Token) -> bool) -> Option<usize> {
     let mut depth = 0usize;
     for (at, t) in tokens.iter().enumerate().skip(from) {
@@ -78,7 +86,7 @@ fn end(tokens: &[TokenWithSpan], from: usize, is: &dyn Fn(&Token) -> bool) -> Op
     None
 }
 
-/// The expression before the last token, which ends it.
+/// Parses an expression. The last token is its terminator, which an error may point at.
 fn read(tokens: &[TokenWithSpan], source: &str) -> Result<ast::Expr> {
     let (last, before) = tokens.split_last().expect("an end has been found");
     if before.is_empty() {

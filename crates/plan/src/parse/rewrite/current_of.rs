@@ -2,12 +2,10 @@
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::markers::CURRENT_OF;
 use crate::parse::cursor::is_word;
 
-/// The name that stands for the row of a cursor. No client can write it.
-pub(crate) const CURRENT_OF: &str = "\0current of";
-
-/// Makes a comparison of it, with a name that no client can write.
+/// `CURRENT OF cursor` becomes `marker = cursor`.
 pub(super) fn replace(tokens: &mut [TokenWithSpan]) {
     for at in 0..tokens.len().saturating_sub(3) {
         let is_here =
@@ -19,7 +17,7 @@ pub(super) fn replace(tokens: &mut [TokenWithSpan]) {
     }
 }
 
-/// Whether what stands before a WHERE is an UPDATE or a DELETE.
+/// `true` if a WHERE after these tokens belongs to an UPDATE or a DELETE.
 fn is_of_write(before: &[TokenWithSpan]) -> bool {
     let mut depth = 0;
     for t in before.iter().rev() {

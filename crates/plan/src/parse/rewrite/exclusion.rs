@@ -1,7 +1,7 @@
-//! `EXCLUDE` in a window's frame, which sqlparser does not read.
+//! `EXCLUDE` in a window frame, which sqlparser does not read.
 //!
-//! The clause is taken out, and what it excludes is put before the name of the window that the definition goes on from, where
-//! the binder finds it.
+//! The clause is removed. A marker and one letter for its kind are put before the name of the base window, or in that
+//! name's place.
 
 use sqlparser::ast::{Ident, WindowSpec};
 use sqlparser::keywords::Keyword;
@@ -10,7 +10,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 use crate::parse::cursor::is_word;
 use crate::physical::FrameExclusion;
 
-/// No client can write this character, since text holds no zero byte.
+/// SQL text from a client cannot contain a zero byte.
 const MARK: char = '\0';
 
 const CLAUSES: [(&[&str], char, FrameExclusion); 4] = [
@@ -20,7 +20,7 @@ const CLAUSES: [(&[&str], char, FrameExclusion); 4] = [
     (&["NO", "OTHERS"], 'n', FrameExclusion::None),
 ];
 
-/// Takes out the clause that begins at `at`, if one does.
+/// Removes the clause that begins at `at`, if one does.
 pub(super) fn take(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     let is_clause = |words: &[&str]| {
         let all = words
@@ -30,20 +30,7 @@ pub(super) fn take(tokens: &mut Vec<TokenWithSpan>, at: usize) {
         all && tokens.get(at + 1 + words.len()).is_some_and(|t| t.token == Token::RParen)
     };
     let Some((words, letter, _)) = CLAUSES.iter().find(|(words, ..)| is_clause(words)) else { return };
-    let mut depth = 0usize;
-    let open = (0..at).rev().find(|i| match tokens[*i].token {
-        Token::RParen => {
-            depth += 1;
-            false
-        }
-        Token::LParen if depth == 0 => true,
-        Token::LParen => {
-            depth -= 1;
-            false
-        }
-        _ => false,
-    });
-    let Some(open) = open else { return };
+    let Some(open) = super::enclosing(tokens, at) else { return };
     tokens.drain(at..at + 1 + words.len());
     let word = |value| Word { value, quote_style: Some('"'), keyword: Keyword::NoKeyword };
     match &tokens[open + 1].token {
@@ -59,7 +46,7 @@ pub(super) fn take(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     }
 }
 
-/// What a window's frame leaves out, and the name of the window that the definition goes on from.
+/// The rows that a window's frame excludes, and the name of its base window.
 pub(crate) fn exclusion(spec: &WindowSpec) -> (FrameExclusion, Option<Ident>) {
     let Some(ident) = &spec.window_name else { return (FrameExclusion::None, None) };
     let mut chars = ident.value.chars();
@@ -72,7 +59,7 @@ pub(crate) fn exclusion(spec: &WindowSpec) -> (FrameExclusion, Option<Ident>) {
     (found.map_or(FrameExclusion::None, |c| c.2), Some(name).filter(|n| !n.value.is_empty()))
 }
 
-/// The mark of an exclusion alone, for a definition that has taken all from the window it names.
+/// The exclusion marker without the base window's name, for a definition into which the base has been merged.
 pub(crate) fn without_name(window: &Ident) -> Option<Ident> {
     let mark: String = window.value.strip_prefix(MARK)?.chars().take(1).collect();
     Some(Ident { value: format!("{MARK}{mark}"), ..window.clone() })

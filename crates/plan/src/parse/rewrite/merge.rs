@@ -1,32 +1,23 @@
 //! `MERGE`, where PostgreSQL's grammar differs from sqlparser's.
 //!
-//! sqlparser reads the MERGE of several databases at once. The clauses are looked at here first, so that what PostgreSQL does not
-//! know is an error at its place. What sqlparser does not know is taken out or spelt in another way.
+//! sqlparser accepts the MERGE of several dialects. This module reports a syntax error for the clauses that
+//! PostgreSQL lacks, and rewrites the clauses that sqlparser lacks.
 
 use meridian_datum::Result;
-use sqlparser::ast;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::Overriding;
+use super::markers::DEFAULTS;
 use crate::parse::cursor::is_word;
 use crate::parse::error;
-use crate::parse::sequences::Overriding;
 
-/// A name that no client can write: the only column of `INSERT DEFAULT VALUES`.
-const DEFAULTS: &str = "\0";
-
-/// Whether a clause says `INSERT DEFAULT VALUES`.
-pub(crate) fn inserts_defaults(insert: &ast::MergeInsertExpr) -> bool {
-    let name = |name: &ast::ObjectName| name.0.first().and_then(|p| p.as_ident()).map(|i| i.value.clone());
-    matches!(insert.columns.as_slice(), [only] if name(only).as_deref() == Some(DEFAULTS))
-}
-
-/// Looks at a MERGE, if the statement is one, and takes out what sqlparser does not know.
+/// Checks and rewrites the statement if it is a MERGE.
 pub(super) fn take(
     tokens: &mut Vec<TokenWithSpan>,
     source: &str,
     overriding: &mut Vec<(u32, Overriding)>,
 ) -> Result<()> {
-    let begins = |t: &TokenWithSpan| ["MERGE", "WITH", "EXPLAIN"].iter().any(|w| is_word(&t.token, w));
+    let begins = |t: &TokenWithSpan| ["MERGE", "WITH"].iter().any(|w| is_word(&t.token, w));
     if !tokens.first().is_some_and(begins) {
         return Ok(());
     }
@@ -38,7 +29,7 @@ pub(super) fn take(
     let Some(using) = find(m.tokens, merge, &|t, at| is_word(&t[at].token, "USING")) else { return Ok(()) };
     m.target(merge + 2, using)?;
     let Some(first) = find(m.tokens, using, &is_clause) else {
-        // Without a clause the statement ends too early, unless something is wrong before its end.
+        // A WHEN clause is missing. If ON is missing too, sqlparser reports that earlier error.
         return if find(m.tokens, using, &|t, at| is_word(&t[at].token, "ON")).is_some() {
             Err(error::end_of_input(source))
         } else {
@@ -49,20 +40,18 @@ pub(super) fn take(
     m.clauses(first)
 }
 
-/// `MERGE` begins the statement, or follows its WITH list or EXPLAIN.
+/// `true` if the word MERGE at `at` begins the statement or follows its WITH list.
 fn is_statement(tokens: &[TokenWithSpan], at: usize) -> bool {
-    let Some(before) = at.checked_sub(1).map(|i| &tokens[i].token) else { return true };
-    let words = ["EXPLAIN", "ANALYZE", "VERBOSE"];
-    *before == Token::RParen || words.iter().any(|w| is_word(before, w))
+    at == 0 || tokens[at - 1].token == Token::RParen
 }
 
-/// `WHEN MATCHED` and `WHEN NOT MATCHED`, which no CASE has.
+/// `true` at `WHEN [NOT] MATCHED`.
 fn is_clause(tokens: &[TokenWithSpan], at: usize) -> bool {
     let word = |i: usize, w: &str| tokens.get(i).is_some_and(|t| is_word(&t.token, w));
     word(at, "WHEN") && (word(at + 1, "MATCHED") || word(at + 1, "NOT") && word(at + 2, "MATCHED"))
 }
 
-/// The first place from `from` on, outside of parentheses and of CASE, where something holds.
+/// The first index from `from` on, outside parentheses and CASE, for which `holds` is true.
 fn find(
     tokens: &[TokenWithSpan],
     from: usize,
@@ -95,26 +84,26 @@ impl Merge<'_> {
         self.tokens.get(at).is_some_and(|t| is_word(&t.token, word))
     }
 
-    fn wrong<T>(&self, at: usize) -> Result<T> {
+    fn syntax_error<T>(&self, at: usize) -> Result<T> {
         Err(match self.tokens.get(at) {
             Some(token) => error::near(token, self.source),
             None => error::end_of_input(self.source),
         })
     }
 
-    /// One of the words stands here.
+    /// Fails unless one of the words is at `at`.
     fn expect(&self, at: usize, words: &[&str]) -> Result<()> {
-        if words.iter().any(|w| self.is(at, w)) { Ok(()) } else { self.wrong(at) }
+        if words.iter().any(|w| self.is(at, w)) { Ok(()) } else { self.syntax_error(at) }
     }
 
-    /// The target may have another name, but no names for its columns.
+    /// The target may have an alias, but no column aliases.
     fn target(&self, from: usize, using: usize) -> Result<()> {
         let is_open = |at: &usize| self.tokens[*at].token == Token::LParen && !self.is(at - 1, "ONLY");
-        (from..using).find(is_open).map_or(Ok(()), |at| self.wrong(at))
+        (from..using).find(is_open).map_or(Ok(()), |at| self.syntax_error(at))
     }
 
-    /// `USING a JOIN b ON ... ON ...`: sqlparser reads one table here, which may be a join in parentheses. Returns how many
-    /// tokens were added.
+    /// Puts the join of `USING a JOIN b ON ... ON ...` in parentheses, because sqlparser reads only one table there.
+    /// Returns the number of tokens added.
     fn wrap_joins(&mut self, from: usize, end: usize) -> usize {
         let Some(_) = find(&self.tokens[..end], from, &|t, at| is_word(&t[at].token, "JOIN")) else {
             return 0;
@@ -136,19 +125,19 @@ impl Merge<'_> {
         let mut at = first;
         while at < self.tokens.len() {
             if !is_clause(self.tokens, at) {
-                return self.wrong(at);
+                return self.syntax_error(at);
             }
             let matched = !self.is(at + 1, "NOT");
             at += if matched { 2 } else { 3 };
             self.expect(at, &["AND", "THEN"])?;
             let then = find(self.tokens, at, &|t, at| is_word(&t[at].token, "THEN"));
-            let Some(then) = then else { return self.wrong(self.tokens.len()) };
+            let Some(then) = then else { return self.syntax_error(self.tokens.len()) };
             let action = then + 1;
             self.expect(action, if matched { &["UPDATE", "DELETE", "DO"] } else { &["INSERT", "DO"] })?;
             at = if self.is(action, "INSERT") {
                 self.insert(action)?
             } else if self.is(action, "UPDATE") {
-                // What other databases write behind the assignments.
+                // Other dialects allow WHERE, DELETE and RETURNING here. The next round rejects them.
                 let ends = |t: &[TokenWithSpan], at: usize| {
                     ["WHEN", "WHERE", "DELETE", "RETURNING"].iter().any(|w| is_word(&t[at].token, w))
                 };
@@ -163,7 +152,7 @@ impl Merge<'_> {
         Ok(())
     }
 
-    /// Returns where the clause ends that begins with INSERT at `at`.
+    /// Rewrites the INSERT action that begins at `insert`. Returns the index after it.
     fn insert(&mut self, insert: usize) -> Result<usize> {
         let mut at = insert + 1;
         if self.is(at, "DEFAULT") {
@@ -194,14 +183,14 @@ impl Merge<'_> {
         }
         self.expect(at, &["VALUES"])?;
         if self.tokens.get(at + 1).is_none_or(|t| t.token != Token::LParen) {
-            return self.wrong(at + 1);
+            return self.syntax_error(at + 1);
         }
         self.close(at + 1)
     }
 
-    /// The place behind the parenthesis that closes the one at `at`.
+    /// The index after the parenthesis that closes the one at `at`.
     fn close(&self, at: usize) -> Result<usize> {
         let close = find(self.tokens, at + 1, &|t, at| t[at].token == Token::RParen);
-        close.map_or_else(|| self.wrong(self.tokens.len()), |close| Ok(close + 1))
+        close.map_or_else(|| self.syntax_error(self.tokens.len()), |close| Ok(close + 1))
     }
 }

@@ -1,23 +1,16 @@
 //! Targets of assignments that are parts of a column: `SET a[1] = 5`, `INSERT INTO t (j['k'], c.f[2])`.
 //!
-//! sqlparser reads names there. A target with brackets is taken out, and a name stands for it.
+//! sqlparser reads only names there, so a marker replaces each target that has a subscript.
 
 use meridian_datum::Result;
 use sqlparser::ast;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::markers::COLUMN_PART;
 use crate::parse::cursor::is_word;
 use crate::parse::error;
 
-/// A name that no client can write: the number of a target that was taken out.
-const PART: &str = "\0part";
-
-/// Which target a name stands for.
-pub(crate) fn part_number(name: &ast::Ident) -> Option<usize> {
-    name.value.strip_prefix(PART)?.parse().ok()
-}
-
-/// Takes the targets out, as expressions.
+/// Moves the targets to `taken`, as expressions.
 pub(super) fn take(tokens: &mut Vec<TokenWithSpan>, source: &str, taken: &mut Vec<ast::Expr>) -> Result<()> {
     let writes = |t: &TokenWithSpan| ["UPDATE", "INSERT", "MERGE"].iter().any(|w| is_word(&t.token, w));
     if !tokens.iter().any(|t| t.token == Token::LBracket) || !tokens.iter().any(writes) {
@@ -96,7 +89,7 @@ impl Parts<'_> {
         Ok(())
     }
 
-    /// Targets in parentheses. Returns the place behind them.
+    /// Targets in parentheses. Returns the index after them.
     fn list(&mut self, open: usize) -> Result<usize> {
         let mut at = open + 1;
         loop {
@@ -104,13 +97,13 @@ impl Parts<'_> {
             match self.token(at) {
                 Some(Token::Comma) => at += 1,
                 Some(Token::RParen) => return Ok(at + 1),
-                // Something else is in the parentheses.
+                // The parentheses do not hold a list of targets.
                 _ => return Ok(at),
             }
         }
     }
 
-    /// One target. Returns the place behind it.
+    /// One target. Returns the index after it.
     fn target(&mut self, from: usize) -> Result<usize> {
         if !matches!(self.token(from), Some(Token::Word(_))) {
             return Ok(from);
@@ -148,7 +141,7 @@ impl Parts<'_> {
             return Err(error::near(&rest, self.source));
         }
         let span = self.tokens[from].span;
-        let name = Token::make_word(&format!("{PART}{}", self.taken.len()), Some('"'));
+        let name = Token::make_word(&format!("{COLUMN_PART}{}", self.taken.len()), Some('"'));
         self.tokens.splice(from..end, [TokenWithSpan { token: name, span }]);
         self.taken.push(part);
         Ok(from + 1)

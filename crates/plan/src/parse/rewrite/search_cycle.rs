@@ -1,6 +1,6 @@
-//! SEARCH and CYCLE behind a query of WITH RECURSIVE: further columns that give its rows an order and end its loops.
+//! SEARCH and CYCLE in WITH RECURSIVE. They add columns that order the rows and detect cycles.
 //!
-//! They are short for a longer query, which takes their place among the tokens. So views, cursors and functions have them, too.
+//! Both are shorthand for a longer query, which replaces them:
 //! ```text
 //! r (a) AS (one UNION ALL more) SEARCH DEPTH FIRST BY a SET place CYCLE a SET again USING path
 //!
@@ -18,11 +18,11 @@ use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use crate::parse::cursor::{Cursor, is_word};
 use crate::parse::lexer;
 
-/// What the two SELECTs are called.
+/// Aliases of the two branches of the UNION.
 const ONE: &str = "\"*one*\"";
 const MORE: &str = "\"*more*\"";
 
-/// Writes the queries out that the clauses stand for, inner ones first.
+/// Expands all SEARCH and CYCLE clauses, inner ones first.
 pub(super) fn expand(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<()> {
     let mut at = 0;
     while at < tokens.len() {
@@ -48,20 +48,20 @@ fn begins(tokens: &[TokenWithSpan]) -> bool {
     if is(0, "SEARCH") {
         return (is(1, "DEPTH") || is(1, "BREADTH")) && is(2, "FIRST");
     }
-    // Without names and SET it is the alias of a subquery.
+    // Without a column list and SET, `cycle` is the alias of a subquery.
     let is_name =
         |t: &&TokenWithSpan| matches!(t.token, Token::Word(_) | Token::Comma) && !is_word(&t.token, "SET");
     let names = || tokens.iter().skip(1).take_while(is_name).count();
     is(0, "CYCLE") && !is(1, "SET") && is(1 + names(), "SET")
 }
 
-/// The name that a word is.
+/// The folded name, if the token is a word.
 fn name(token: &Token) -> Option<String> {
     let Token::Word(word) = token else { return None };
     Some(if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() })
 }
 
-/// Where the parenthesis opens that closes at a place.
+/// The index of the parenthesis that the one at `close` closes.
 fn opening(tokens: &[TokenWithSpan], close: usize) -> Option<usize> {
     let mut depth = 0;
     (0..=close).rev().find(|at| {
@@ -74,7 +74,7 @@ fn opening(tokens: &[TokenWithSpan], close: usize) -> Option<usize> {
     })
 }
 
-/// The first word of these that stands in no parentheses.
+/// The index of the first of these words outside parentheses.
 fn outer_word(tokens: &[TokenWithSpan], words: &[&str]) -> Option<usize> {
     let mut depth = 0;
     tokens.iter().position(|t| {
@@ -105,7 +105,7 @@ struct WithQuery {
 }
 
 impl WithQuery {
-    /// The query whose last parenthesis stands before a place; `None` if there is something else.
+    /// The WITH query whose closing parenthesis precedes `end`, if there is one.
     fn ending_before(tokens: &[TokenWithSpan], end: usize) -> Option<WithQuery> {
         let open = opening(tokens, end - 1)?;
         let is = |at: Option<usize>, word: &str| at.is_some_and(|at| is_word(&tokens[at].token, word));
@@ -139,7 +139,7 @@ impl WithQuery {
         })
     }
 
-    /// The names of its columns: those behind its name, or those of the first SELECT.
+    /// The names in the query's column list, or else the output names of its first SELECT.
     fn column_names(&self) -> Result<Vec<String>> {
         if !self.columns.is_empty() {
             return Ok(self.columns.clone());
@@ -172,7 +172,7 @@ impl WithQuery {
         Ok(names)
     }
 
-    /// The second SELECT with further columns of the query itself.
+    /// Writes the recursive SELECT, with these columns of the WITH query added to its select list.
     fn more_with(&self, columns: &[String], out: &mut Writer) -> Result<()> {
         let refused = |what: &str| SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, what.to_owned());
         if !self.more.first().is_some_and(|t| is_word(&t.token, "SELECT")) {
@@ -196,7 +196,7 @@ impl WithQuery {
         Ok(())
     }
 
-    /// What the second SELECT calls the query in its FROM, which begins at a place.
+    /// The alias of the WITH query in the recursive SELECT, whose FROM is at index `from`.
     fn alias(&self, from: usize) -> Option<String> {
         const BEHIND: &[&str] = &[
             "CROSS",
@@ -321,7 +321,7 @@ impl Clauses {
         Ok(Clauses { search, cycle })
     }
 
-    /// The names of the columns that they add.
+    /// The names of the columns that the clauses add.
     fn columns(&self) -> Vec<String> {
         let cycle = self.cycle.iter().flat_map(|c| [c.mark.clone(), c.path.clone()]);
         self.search.iter().map(|s| s.column.clone()).chain(cycle).collect()
@@ -357,7 +357,7 @@ impl Clauses {
         Ok(())
     }
 
-    /// What stands behind the query's name instead.
+    /// The tokens that replace everything after the query's name.
     fn write(&self, query: &WithQuery, span: Span) -> Result<Vec<TokenWithSpan>> {
         let at = |e: SqlError| e.or_position(span.start.column as u32);
         if query.union.is_empty() {
@@ -424,7 +424,7 @@ impl Clauses {
     }
 }
 
-/// Tokens that stand where the clauses did.
+/// Collects the replacement tokens.
 struct Writer {
     span: Span,
     out: Vec<TokenWithSpan>,

@@ -3,12 +3,10 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
+use super::markers::WHOLE_ROW;
 use crate::parse::cursor::is_word;
 
-/// The name in the place of the star, which no column has.
-pub(crate) const WHOLE_ROW: &str = "\0row *";
-
-/// Marks the stars that operators stand beside.
+/// Replaces the star by a marker where `t.*` is an operand.
 pub(super) fn mark(tokens: &mut [TokenWithSpan]) {
     for at in 2..tokens.len() {
         let is_star = tokens[at].token == Token::Mul
@@ -46,24 +44,28 @@ fn compares(tokens: &[TokenWithSpan], at: usize) -> bool {
         || is_word(next, "IN")
 }
 
-/// Whether parentheses are around it alone, which are not those of a call or a list.
+/// `true` for `(t.*)` before an operator or a field name, unless the parentheses belong to a call or to ROW.
 fn stands_alone(tokens: &[TokenWithSpan], star: usize) -> bool {
     let is = |at: usize, token: &Token| tokens.get(at).is_some_and(|t| t.token == *token);
-    let is_name =
-        |at: usize| matches!(&tokens[at].token, Token::Word(word) if word.keyword == Keyword::NoKeyword);
-    star >= 4
-        && is(star - 3, &Token::LParen)
+    let is_function = |at: usize| matches!(&tokens[at].token, Token::Word(word) if matches!(word.keyword, Keyword::NoKeyword | Keyword::ROW));
+    let Some(open) = name_start(tokens, star).checked_sub(1) else { return false };
+    is(open, &Token::LParen)
         && is(star + 1, &Token::RParen)
-        && !is_name(star - 4)
-        && !is_word(&tokens[star - 4].token, "ROW")
+        && !open.checked_sub(1).is_some_and(is_function)
         && tokens.get(star + 2).is_some_and(|t| is_operator(&t.token) || t.token == Token::Period)
 }
 
-/// Whether an operator comes before a name that begins at `at` or before.
-fn is_compared(tokens: &[TokenWithSpan], mut at: usize) -> bool {
+/// The index of the first part of the qualified name that has a part at `at`.
+fn name_start(tokens: &[TokenWithSpan], mut at: usize) -> usize {
     while at >= 2 && tokens[at - 1].token == Token::Period {
         at -= 2;
     }
+    at
+}
+
+/// `true` if an operator precedes the qualified name whose last part is at `at`.
+fn is_compared(tokens: &[TokenWithSpan], at: usize) -> bool {
+    let at = name_start(tokens, at);
     let before = |n: usize| at.checked_sub(n).map(|at| &tokens[at].token);
     before(1).is_some_and(|t| is_operator(t) || *t == Token::LBracket)
         || before(1).is_some_and(|t| is_word(t, "FROM"))

@@ -1,16 +1,18 @@
-//! Changes of a partitioned table that reach its partitions.
+//! ALTER TABLE and index changes that a partitioned table passes on to its partitions.
 //!
-//! Each table is changed by the same statement, bound to its own columns; names that were chosen for the parent's constraints are
-//! those of its partitions, too. All of it takes effect together.
+//! The statement is bound once for each table, against that table's columns. Checks and foreign keys get the same names
+//! as in the parent. All changes take effect together.
 
 use meridian_catalog::{IndexId, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation as Op, TableConstraint};
+use sqlparser::ast;
 
 use super::define::check_unique;
 use crate::bind::ddl::DdlBinder;
 use crate::bind::name_of;
 use crate::ddl::{AlterAction, Ddl, NewIndex, NewPartitioning};
+use crate::parse::IdentityChange;
+use crate::parse::ddl::{ColumnChange, Constraint, ConstraintKind, CreateIndex, TableAction};
 
 fn wrong_definition(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
@@ -21,7 +23,7 @@ impl DdlBinder<'_> {
     pub(in crate::bind::ddl) fn alter_partitioned(
         &mut self,
         table: TableRef,
-        operations: &[Op],
+        operations: &[TableAction],
         is_only: bool,
     ) -> Result<Ddl> {
         operations.iter().try_for_each(|op| self.refuse_inherited(&table, op))?;
@@ -31,10 +33,10 @@ impl DdlBinder<'_> {
         }
         operations.iter().try_for_each(|op| refuse_key(&table, op))?;
         let added = operations.iter().filter_map(|op| match op {
-            Op::AddConstraint { constraint: TableConstraint::Check(check), .. } => Some(check),
+            TableAction::AddConstraint { constraint, .. } => Some(constraint),
             _ => None,
         });
-        super::define::refuse_own_checks(&table.name, added)?;
+        super::define::refuse_no_inherit(&table.name, added)?;
         let snapshot = self.ctx.snapshot;
         let below: Vec<TableRef> = snapshot.partition_tree(table.id).into_iter().cloned().collect();
         if is_only && !below.is_empty() {
@@ -47,7 +49,7 @@ impl DdlBinder<'_> {
             for partition in &below {
                 let reaching = self.reaching(&table, partition, operations, &actions)?;
                 let mut own = self.alter_actions(partition, &reaching)?;
-                name_alike(&actions, &mut own);
+                copy_constraint_names(&actions, &mut own);
                 if !own.is_empty() {
                     changes.push(Ddl::AlterTable { table: partition.clone(), actions: own });
                 }
@@ -59,8 +61,8 @@ impl DdlBinder<'_> {
         Ok(if changes.is_empty() { Ddl::Nothing } else { Ddl::Several(changes) })
     }
 
-    /// What a partition has from its parent changes with that.
-    fn refuse_inherited(&self, table: &TableRef, op: &Op) -> Result<()> {
+    /// Refuses to change an inherited column or constraint on the partition alone.
+    fn refuse_inherited(&self, table: &TableRef, op: &TableAction) -> Result<()> {
         let Some(parent) = self.ctx.snapshot.partitioned_parent(table) else { return Ok(()) };
         let inherited = |verb: &str, name: &ast::Ident| {
             let name = name_of(name);
@@ -72,27 +74,20 @@ impl DdlBinder<'_> {
             }
         };
         match op {
-            Op::AddColumn { .. } => {
+            TableAction::AddColumn { .. } => {
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot add column to a partition"))
             }
-            Op::DropColumn { column_names, .. } => {
-                column_names.iter().try_for_each(|name| inherited("drop", name))
+            TableAction::DropColumn { column, .. } => inherited("drop", column),
+            TableAction::AlterColumn {
+                column,
+                change: ColumnChange::Identity(IdentityChange::DropExpression { .. }),
+            } => inherited("drop generation expression from", column),
+            TableAction::RenameColumn { from, .. } => inherited("rename", from),
+            TableAction::AlterColumn { column, change: ColumnChange::SetType { .. } } => {
+                inherited("alter", column)
             }
-            Op::AlterColumn { column_name, op: AlterColumnOperation::SetDefault { value } } => {
-                match crate::parse::identity_change(value).and_then(|n| self.clauses.identity_changes.get(n))
-                {
-                    Some(crate::parse::IdentityChange::DropExpression { .. }) => {
-                        inherited("drop generation expression from", column_name)
-                    }
-                    _ => Ok(()),
-                }
-            }
-            Op::RenameColumn { old_column_name, .. } => inherited("rename", old_column_name),
-            Op::AlterColumn { column_name, op: AlterColumnOperation::SetDataType { .. } } => {
-                inherited("alter", column_name)
-            }
-            Op::AlterColumn { column_name, op: AlterColumnOperation::DropNotNull } => {
-                let name = name_of(column_name);
+            TableAction::AlterColumn { column, change: ColumnChange::DropNotNull } => {
+                let name = name_of(column);
                 match parent.column_by_name(&name) {
                     Some((_, c)) if !c.nullable => {
                         Err(wrong_definition(format!("column \"{name}\" is marked NOT NULL in parent table")))
@@ -100,8 +95,8 @@ impl DdlBinder<'_> {
                     _ => Ok(()),
                 }
             }
-            Op::DropConstraint { name, .. } => {
-                let name = name_of(name);
+            TableAction::DropConstraint { name, .. } => {
+                let name = name.as_str();
                 let index = table.all_indexes().find(|i| i.name == name && i.constraint_oid.is_some());
                 let of_parent = index
                     .is_some_and(|i| self.ctx.snapshot.index_of_parent(table, i.id).is_some())
@@ -142,38 +137,32 @@ impl DdlBinder<'_> {
         check_unique(&table.name, kind, &columns.collect::<Vec<_>>(), &names)
     }
 
-    /// The operations that a partition has to make with its parent, as they are for it.
+    /// The parent's actions that also apply to a partition, adapted to its constraint names.
     fn reaching(
         &mut self,
         root: &TableRef,
         partition: &TableRef,
-        operations: &[Op],
+        operations: &[TableAction],
         actions: &[AlterAction],
-    ) -> Result<Vec<Op>> {
+    ) -> Result<Vec<TableAction>> {
         for action in actions {
             if let AlterAction::AddColumn { column, .. } = action {
-                self.refuse_counted(column)?;
+                self.refuse_new_sequence(column)?;
             }
         }
         let mut out = Vec::new();
         for op in operations {
             let mut op = op.clone();
             let reaches = match &mut op {
-                Op::AddConstraint { constraint, .. } => match constraint {
-                    TableConstraint::PrimaryKey(key) => {
-                        key.name = None;
+                TableAction::AddConstraint { constraint, .. } => match &constraint.kind {
+                    ConstraintKind::PrimaryKey(_) => {
+                        constraint.name = None;
                         partition.primary.constraint_oid.is_none()
                     }
-                    TableConstraint::Unique(key) => {
-                        key.name = None;
-                        let columns: Vec<String> = key
-                            .columns
-                            .iter()
-                            .filter_map(|c| match &c.column.expr {
-                                ast::Expr::Identifier(i) => Some(name_of(i)),
-                                _ => None,
-                            })
-                            .collect();
+                    ConstraintKind::Unique(key) => {
+                        constraint.name = None;
+                        let columns: Vec<String> =
+                            key.columns.iter().map(|(name, _)| name_of(name)).collect();
                         let names = |i: &meridian_catalog::IndexDesc| -> Vec<String> {
                             i.columns
                                 .iter()
@@ -183,38 +172,37 @@ impl DdlBinder<'_> {
                         let own = partition.all_indexes().filter(|i| i.constraint_oid.is_some());
                         !own.into_iter().any(|i| i.id != IndexId::PRIMARY && names(i) == columns)
                     }
-                    TableConstraint::Exclude(_) => return Err(super::define::no_exclusion()),
-                    TableConstraint::Check(check) => {
-                        let name = check.name.as_ref().map(name_of);
+                    ConstraintKind::Exclude(_) => return Err(super::define::no_exclusion()),
+                    ConstraintKind::Check { .. } => {
+                        let name = constraint.name.as_deref();
                         name.is_none_or(|name| partition.checks.iter().all(|own| own.name != name))
                     }
                     _ => true,
                 },
-                Op::DropConstraint { name, if_exists, .. } => {
-                    let own = self.own_constraint(root, partition, &name_of(name));
+                TableAction::DropConstraint { name, if_exists, .. } => {
+                    let own = self.own_constraint(root, partition, name);
                     *if_exists = true;
                     match own {
                         Some(own) => {
-                            *name = ast::Ident::with_quote('"', own);
+                            *name = own;
                             true
                         }
                         None => false,
                     }
                 }
-                Op::RenameConstraint { old_name, .. } => {
-                    let name = name_of(old_name);
-                    partition.checks.iter().any(|c| c.name == name)
+                TableAction::RenameConstraint { from, .. } => {
+                    partition.checks.iter().any(|c| c.name == *from)
                 }
-                Op::ValidateConstraint { name } => {
-                    let name = name_of(name);
+                TableAction::ValidateConstraint { name } => {
+                    let name = name.as_str();
                     partition.checks.iter().any(|c| c.name == name)
                         || partition.foreign_keys.iter().any(|k| k.name == name)
                 }
-                Op::RenameTable { .. } | Op::OwnerTo { .. } => false,
-                Op::AlterColumn { op: AlterColumnOperation::AddGenerated { .. }, .. } => false,
-                Op::AlterColumn { op: AlterColumnOperation::SetDefault { value }, .. } => {
-                    crate::parse::identity_change(value).is_none()
-                }
+                TableAction::RenameTable { .. } => false,
+                TableAction::AlterColumn {
+                    change: ColumnChange::AddIdentity(..) | ColumnChange::Identity(_),
+                    ..
+                } => false,
                 _ => true,
             };
             if reaches {
@@ -224,7 +212,7 @@ impl DdlBinder<'_> {
         Ok(out)
     }
 
-    /// What a constraint of a partitioned table is called in a table below it.
+    /// The name that a constraint of `root` has in one of its partitions.
     fn own_constraint(&self, root: &TableRef, partition: &TableRef, name: &str) -> Option<String> {
         let index = root.all_indexes().find(|i| i.name == name && i.constraint_oid.is_some());
         let Some(index) = index else {
@@ -235,15 +223,15 @@ impl DdlBinder<'_> {
         self.index_below(root, index.id, partition).and_then(|id| Some(partition.index(id)?.name.clone()))
     }
 
-    /// The index of a table below a partitioned one that belongs to one of that.
+    /// The index of a partition that is attached, directly or not, to this index of `root`.
     pub(super) fn index_below(&self, root: &TableRef, index: IndexId, table: &TableRef) -> Option<IndexId> {
         self.ctx.snapshot.index_below(root, index, table)
     }
 
-    /// `CREATE INDEX` on a partitioned table: those of its partitions first, but for those that have one alike.
+    /// CREATE INDEX on a partitioned table. Partitions get the index first, unless they have an equivalent one.
     pub(in crate::bind::ddl) fn create_partitioned_index(
         &mut self,
-        c: &ast::CreateIndex,
+        c: &CreateIndex,
         table: TableRef,
     ) -> Result<Ddl> {
         if c.concurrently {
@@ -256,14 +244,14 @@ impl DdlBinder<'_> {
             self.check_key(&table, "UNIQUE", index)?;
         }
         let mut changes = Vec::new();
-        if !self.is_only(crate::bind::position_of(&c.table_name)) {
-            let unnamed = ast::CreateIndex { name: None, ..c.clone() };
+        if !c.table.only {
+            let unnamed = CreateIndex { name: None, ..c.clone() };
             let below: Vec<TableRef> =
                 self.ctx.snapshot.partition_tree(table.id).into_iter().cloned().collect();
             for partition in below {
                 let change = self.index_on(&unnamed, &partition)?;
                 let is_there = match &change {
-                    Ddl::CreateIndex { index, .. } => has_alike(&partition, index),
+                    Ddl::CreateIndex { index, .. } => has_equivalent(&partition, index),
                     _ => true,
                 };
                 if !is_there {
@@ -275,7 +263,7 @@ impl DdlBinder<'_> {
         Ok(Ddl::Several(changes))
     }
 
-    /// The indexes with those of partitions that belong to them.
+    /// Adds the partitions' indexes that are attached to these, for DROP INDEX.
     pub(in crate::bind::ddl) fn with_partitions_of_indexes(
         &self,
         indexes: Vec<(TableRef, IndexId)>,
@@ -301,8 +289,8 @@ impl DdlBinder<'_> {
     }
 }
 
-/// Whether a partition has an index that is made like a new one.
-fn has_alike(table: &TableRef, new: &NewIndex) -> bool {
+/// `true` if the partition has an index equivalent to the new one.
+fn has_equivalent(table: &TableRef, new: &NewIndex) -> bool {
     let expressions: Vec<&str> = new.expressions.iter().map(|e| e.text.as_str()).collect();
     table.all_indexes().filter(|i| table.is_named(i)).any(|i| {
         let key =
@@ -327,8 +315,8 @@ fn has_alike(table: &TableRef, new: &NewIndex) -> bool {
     })
 }
 
-/// Refuses to change what tells rows of different partitions apart.
-fn refuse_key(table: &TableRef, op: &Op) -> Result<()> {
+/// Refuses to change a column of the partition key.
+fn refuse_key(table: &TableRef, op: &TableAction) -> Result<()> {
     let Some(partitioning) = &table.partitioning else { return Ok(()) };
     let refuse = |verb: &str, column: &ast::Ident| {
         let name = name_of(column);
@@ -346,13 +334,11 @@ fn refuse_key(table: &TableRef, op: &Op) -> Result<()> {
         Err(wrong_definition(message))
     };
     match op {
-        Op::DropColumn { column_names, .. } => column_names.iter().try_for_each(|c| refuse("drop", c)),
-        Op::AlterColumn { column_name, op: AlterColumnOperation::SetDataType { .. } } => {
-            refuse("alter", column_name)
-        }
-        // The texts of expressions would have to come along.
-        Op::RenameColumn { old_column_name, .. } => {
-            let name = name_of(old_column_name);
+        TableAction::DropColumn { column, .. } => refuse("drop", column),
+        TableAction::AlterColumn { column, change: ColumnChange::SetType { .. } } => refuse("alter", column),
+        // A rename does not update the stored text of key expressions.
+        TableAction::RenameColumn { from, .. } => {
+            let name = name_of(from);
             let in_text = partitioning.keys.iter().any(|part| match part {
                 meridian_catalog::PartitionKey::Column(_) => false,
                 meridian_catalog::PartitionKey::Expression { text, .. } => mentions(text, &name),
@@ -372,28 +358,31 @@ fn mentions(text: &str, name: &str) -> bool {
     text.split(|c| !is_part(c)).any(|word| word == name)
 }
 
-/// Refuses changes that partitions must make, too.
-fn refuse_only(op: &Op) -> Result<()> {
+/// Refuses ONLY for an action that must also apply to the partitions.
+fn refuse_only(op: &TableAction) -> Result<()> {
     let message = match op {
-        Op::AddColumn { .. } => "column must be added to child tables too",
-        Op::DropColumn { .. } => "cannot drop column from only the partitioned table when partitions exist",
-        Op::RenameColumn { .. } => "inherited column must be renamed in child tables too",
-        Op::AlterColumn { op: AlterColumnOperation::SetDataType { .. }, .. } => {
+        TableAction::AddColumn { .. } => "column must be added to child tables too",
+        TableAction::DropColumn { .. } => {
+            "cannot drop column from only the partitioned table when partitions exist"
+        }
+        TableAction::RenameColumn { .. } => "inherited column must be renamed in child tables too",
+        TableAction::AlterColumn { change: ColumnChange::SetType { .. }, .. } => {
             "type of inherited column must be changed in child tables too"
         }
-        Op::AlterColumn { op: AlterColumnOperation::SetNotNull, .. } => {
+        TableAction::AlterColumn { change: ColumnChange::SetNotNull, .. } => {
             "constraint must be added to child tables too"
         }
-        Op::AddConstraint { constraint: TableConstraint::Check(_), .. } => {
-            "constraint must be added to child tables too"
-        }
+        TableAction::AddConstraint {
+            constraint: Constraint { kind: ConstraintKind::Check { .. }, .. },
+            ..
+        } => "constraint must be added to child tables too",
         _ => return Ok(()),
     };
     Err(wrong_definition(message.to_owned()))
 }
 
-/// Gives the checks and foreign keys of a partition the names that were chosen for its parent's.
-fn name_alike(parent: &[AlterAction], own: &mut [AlterAction]) {
+/// Gives a partition's new checks and foreign keys the same names as the parent's.
+fn copy_constraint_names(parent: &[AlterAction], own: &mut [AlterAction]) {
     fn name(action: &AlterAction) -> Option<(bool, &String)> {
         match action {
             AlterAction::AddCheck(check) => Some((true, &check.name)),

@@ -3,7 +3,6 @@
 use meridian_catalog::{Bound, Edge, PartitionMap, Reader, Strategy, TableRef, ValueBound, is_empty_range};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, cast, has_partition_hash, to_text};
 use sqlparser::ast;
-use sqlparser::ast::ColumnOption;
 
 use super::invalid;
 use crate::bind::ddl::DdlBinder;
@@ -15,6 +14,7 @@ use crate::bind::stored::bind_text;
 use crate::bind::{At, name_of, pos};
 use crate::ddl::{AlterAction, Ddl, NewColumn, NewForeignKey, NewPartitionKey, NewPartitioning};
 use crate::expr::Expr;
+use crate::parse::ddl::{ColumnOption, Constraint, ConstraintKind, PartitionOf};
 use crate::parse::{BoundSyntax, KeySyntax, TableName};
 use crate::partition::DEFAULT_PARTITION_CHECK;
 
@@ -22,8 +22,7 @@ fn wrong_definition(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message.into())
 }
 
-/// Refuses a unique key of a partitioned table that has not all of its partition key: rows of different partitions could not be
-/// told to be alike.
+/// Refuses a unique key that lacks a part of the partition key. Each partition checks only its own rows.
 pub(super) fn check_unique(table: &str, kind: &str, columns: &[&str], key: &[Option<String>]) -> Result<()> {
     let missing = key.iter().find(|part| part.as_ref().is_none_or(|name| !columns.contains(&name.as_str())));
     let Some(missing) = missing else { return Ok(()) };
@@ -44,40 +43,26 @@ pub(super) fn check_unique(table: &str, kind: &str, columns: &[&str], key: &[Opt
     }
 }
 
-/// Refuses checks that partitions are not to have.
-pub(super) fn refuse_own_checks<'c>(
+/// Refuses NO INHERIT checks on a partitioned table, which has no rows of its own.
+pub(in crate::bind::ddl) fn refuse_no_inherit<'c>(
     table: &str,
-    mut checks: impl Iterator<Item = &'c ast::CheckConstraint>,
+    mut constraints: impl Iterator<Item = &'c Constraint>,
 ) -> Result<()> {
-    if !checks.any(|check| check.no_inherit) {
+    if !constraints.any(|c| matches!(c.kind, ConstraintKind::Check { no_inherit: true, .. })) {
         return Ok(());
     }
     let message = format!("cannot add NO INHERIT constraint to partitioned table \"{table}\"");
     Err(wrong_definition(message))
 }
 
-/// Partitions would have to look at each other's rows.
+/// An exclusion constraint would have to compare rows across partitions.
 pub(super) fn no_exclusion() -> SqlError {
     let message = "exclusion constraints are not supported on partitioned tables";
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
 }
 
-/// The checks of a new table.
-pub(super) fn checks(c: &ast::CreateTable) -> impl Iterator<Item = &ast::CheckConstraint> {
-    let of_table = c.constraints.iter().filter_map(|constraint| match constraint {
-        ast::TableConstraint::Check(check) => Some(check),
-        _ => None,
-    });
-    let options = c.columns.iter().flat_map(|column| &column.options);
-    let of_columns = options.filter_map(|option| match &option.option {
-        ColumnOption::Check(check) => Some(check),
-        _ => None,
-    });
-    of_table.chain(of_columns)
-}
-
 impl DdlBinder<'_> {
-    /// `PARTITION BY`, of a table whose columns and constraints are known.
+    /// Binds `PARTITION BY`, after the table's columns and constraints.
     pub(in crate::bind::ddl) fn partitioning(
         &mut self,
         k: &KeySyntax,
@@ -192,10 +177,10 @@ impl DdlBinder<'_> {
         Ok(parent)
     }
 
-    /// The columns and constraints of a partition to be: its parent's, with what is said besides.
+    /// Defines a new partition: the parent's columns and constraints, plus those of the statement.
     pub(in crate::bind::ddl) fn define_partition(
         &mut self,
-        c: &ast::CreateTable,
+        c: &PartitionOf,
         parent: &TableRef,
         d: &mut Definition,
     ) -> Result<()> {
@@ -204,7 +189,7 @@ impl DdlBinder<'_> {
             places.push((column.id, d.columns.len()));
             d.columns.push(NewColumn {
                 nullable: column.nullable,
-                // Values of an identity are drawn through the parent alone.
+                // Only inserts through the parent generate identity values.
                 default: column.default.clone().filter(|_| column.identity.is_none()),
                 generated: column.generated,
                 collation: parent.collation(column.id),
@@ -212,17 +197,16 @@ impl DdlBinder<'_> {
             });
         }
         let mut later = Vec::new();
-        for column in &c.columns {
-            let name = name_of(&column.name);
+        for (column, options) in &c.columns {
+            let name = name_of(column);
             let Some(ordinal) = d.columns.iter().position(|c| c.name == name) else {
                 let message = format!("column \"{name}\" does not exist");
                 return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
             };
-            for option in &column.options {
-                match &option.option {
-                    ColumnOption::Check(_) | ColumnOption::ForeignKey(_) => {}
+            for option in options {
+                match option {
                     ColumnOption::Default(_) => d.columns[ordinal].default = None,
-                    ColumnOption::Generated { .. } => {
+                    ColumnOption::Generated(_) | ColumnOption::Identity(..) => {
                         return Err(SqlError::unsupported("a generated column of a partition alone"));
                     }
                     _ => {}
@@ -254,7 +238,7 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
-    /// The foreign keys of a partitioned table, as those of a partition with these columns.
+    /// Copies the parent's foreign keys for a partition with these columns.
     pub(super) fn inherited_keys(&self, parent: &TableRef, columns: &[NewColumn]) -> Vec<NewForeignKey> {
         let snapshot = self.ctx.snapshot;
         let own = |id| {
@@ -279,7 +263,7 @@ impl DdlBinder<'_> {
         parent.foreign_keys.iter().filter_map(key).collect()
     }
 
-    /// The bound of a partition to be, once it is known to share no rows with others.
+    /// Binds the bound of a new partition, and checks that it overlaps no other partition.
     pub(in crate::bind::ddl) fn bound(
         &mut self,
         parent: &TableRef,
@@ -290,8 +274,7 @@ impl DdlBinder<'_> {
         let types = partitioning.types(parent);
         let names = partitioning.texts(parent);
         let (bound, at) = match written {
-            BoundSyntax::Default { position } if partitioning.strategy == Strategy::Hash => {
-                let _ = position;
+            BoundSyntax::Default { .. } if partitioning.strategy == Strategy::Hash => {
                 return Err(wrong_definition("a hash-partitioned table may not have a default partition"));
             }
             BoundSyntax::Default { position } => (Bound::Default, *position),
@@ -412,7 +395,7 @@ impl DdlBinder<'_> {
         })
     }
 
-    /// The value of an expression without columns, as it is now.
+    /// Evaluates an expression of constants, calls and casts. Returns `None` for any other.
     fn known(&self, e: &Expr) -> Result<Option<Datum>> {
         Ok(match e {
             Expr::Const(value, _) => Some(value.clone()),
@@ -429,7 +412,7 @@ impl DdlBinder<'_> {
         })
     }
 
-    /// What the default partition's rows must be like when another one takes some of them.
+    /// Changes that verify that the default partition has no rows within the new `bound`.
     pub(in crate::bind::ddl) fn rest_of_default(
         &mut self,
         parent: &TableRef,
@@ -454,8 +437,8 @@ impl DdlBinder<'_> {
         Ok(checks)
     }
 
-    /// Refuses changes of identities where partitions would have to draw values, too.
-    pub(super) fn refuse_counted(&self, column: &NewColumn) -> Result<()> {
+    /// Refuses to add a serial or identity column to a table with partitions.
+    pub(super) fn refuse_new_sequence(&self, column: &NewColumn) -> Result<()> {
         if column.identity.is_some() || column.sequence.is_some() {
             let what = "adding a column with a sequence to a table that has partitions";
             return Err(SqlError::unsupported(what)
@@ -503,7 +486,7 @@ fn hash_bound(modulus: i64, remainder: i64) -> Result<ValueBound> {
     }
 }
 
-/// Each modulus must be a factor of the next larger one, or two partitions could have rows of one remainder.
+/// Each modulus must be a factor of the next larger one. Otherwise two partitions could overlap.
 fn check_modulus(new: u32, map: &PartitionMap) -> Result<()> {
     let mut others: Vec<(u32, &str)> = map
         .partitions()

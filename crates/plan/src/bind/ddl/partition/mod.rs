@@ -15,7 +15,7 @@ mod referred;
 use meridian_catalog::TableRef;
 use meridian_datum::{SqlError, SqlState};
 
-pub(super) use define::{checks, refuse_own_checks};
+pub(super) use define::refuse_no_inherit;
 
 fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)

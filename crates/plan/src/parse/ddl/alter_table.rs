@@ -1,0 +1,204 @@
+//! `ALTER TABLE [IF EXISTS] [ONLY] name action, ...`
+//!
+//! Actions on columns and constraints can be combined, and become a [`TableAction`] each. Any other action must be
+//! the only one of its statement, and becomes a [`Command`].
+
+use meridian_catalog::Identity;
+use meridian_datum::Result;
+use sqlparser::tokenizer::Token;
+
+use super::drop::cascade;
+use super::names::{any_target_table, identifier, name, qualified_name, target_table, unqualified_name};
+use super::{
+    AlterTable, ColumnChange, DdlStatement, TableAction, TargetTable, column, constraint, legacy, storage,
+};
+use crate::parse::cursor::Cursor;
+use crate::parse::{
+    AlterSyntax, Command, Syntax, hints, partitions, policies, references, regions, sequences, triggers,
+};
+
+/// Actions that Meridian does not have.
+const UNSUPPORTED: &[&str] = &[
+    "INHERIT",
+    "NO INHERIT",
+    "SET TABLESPACE",
+    "SET ACCESS METHOD",
+    "ENABLE RULE",
+    "ENABLE ALWAYS RULE",
+    "ENABLE REPLICA RULE",
+    "DISABLE RULE",
+    "DROP PRIMARY KEY",
+    "DROP FOREIGN KEY",
+];
+
+/// Actions that PostgreSQL allows in a list, and Meridian only alone.
+const ONLY_ALONE: &[&str] = &[
+    "ALTER CONSTRAINT",
+    "CLUSTER ON",
+    "DISABLE ROW LEVEL SECURITY",
+    "DISABLE TRIGGER",
+    "ENABLE ALWAYS TRIGGER",
+    "ENABLE REPLICA TRIGGER",
+    "ENABLE ROW LEVEL SECURITY",
+    "ENABLE TRIGGER",
+    "FORCE ROW LEVEL SECURITY",
+    "NO FORCE ROW LEVEL SECURITY",
+    "OWNER TO",
+    "REPLICA IDENTITY",
+    "SET LOGGED",
+    "SET UNLOGGED",
+    "SET WITHOUT CLUSTER",
+    "SET WITHOUT OIDS",
+];
+
+/// Reads the statement after ALTER TABLE or ALTER MATERIALIZED VIEW.
+pub(super) fn read(c: &mut Cursor<'_>) -> Result<Syntax> {
+    c.refuse("ALTER TABLE ", &["ALL IN TABLESPACE"])?;
+    let if_exists = c.phrase("IF EXISTS");
+    let start = c.at;
+    let table = any_target_table(c)?;
+    if c.end_of_item() == c.tokens.len()
+        && let Some(command) = single_action(c, &table, if_exists)?
+    {
+        return Ok(Syntax::Command(command));
+    }
+    c.at = start;
+    let table = target_table(c)?;
+    legacy::on_cluster(c)?;
+    let actions = c.list(action)?;
+    legacy::location(c)?;
+    Ok(Syntax::Ddl(DdlStatement::AlterTable(AlterTable { table, if_exists, actions })))
+}
+
+/// Reads an action that must stand alone, if one follows.
+fn single_action(c: &mut Cursor<'_>, target: &TargetTable, if_exists: bool) -> Result<Option<Command>> {
+    let table = &target.name;
+    if let Some(command) = policies::of_table(table, c) {
+        return Ok(Some(command));
+    }
+    if let Some(command) = triggers::of_table(table, target.only, c)? {
+        return Ok(Some(command));
+    }
+    for read in [partitions::of_table, hints::of_table, regions::of_table] {
+        if let Some(command) = read(table, if_exists, c)? {
+            return Ok(Some(command));
+        }
+    }
+    let action = if c.phrase("SET SCHEMA") {
+        AlterSyntax::SetSchema(name(c)?)
+    } else if c.phrase("ALTER CONSTRAINT") {
+        AlterSyntax::SetTiming(name(c)?, references::timing(c)?)
+    } else if let Some(parameters) = storage::parameter_changes(c)? {
+        AlterSyntax::SetParameters(parameters)
+    } else if c.phrase("SET WITHOUT OIDS") {
+        // No table has oids, so nothing changes.
+        AlterSyntax::SetParameters(Vec::new())
+    } else {
+        return Ok(None);
+    };
+    Ok(Some(Command::AlterTable { table: table.clone(), if_exists, action }))
+}
+
+fn action(c: &mut Cursor<'_>) -> Result<TableAction> {
+    let position = c.position();
+    if let Some(what) = unsupported_action(c)? {
+        c.at = c.end_of_item();
+        Ok(TableAction::Unsupported { what, position })
+    } else if c.word("ADD") {
+        add(c)
+    } else if c.phrase("DROP CONSTRAINT") {
+        Ok(TableAction::DropConstraint {
+            if_exists: c.phrase("IF EXISTS"),
+            name: name(c)?,
+            cascade: cascade(c),
+        })
+    } else if c.word("DROP") {
+        c.word("COLUMN");
+        Ok(TableAction::DropColumn {
+            if_exists: c.phrase("IF EXISTS"),
+            column: identifier(c)?,
+            cascade: cascade(c),
+        })
+    } else if c.word("ALTER") {
+        c.word("COLUMN");
+        Ok(TableAction::AlterColumn { column: identifier(c)?, change: column_change(c)? })
+    } else if c.word("RENAME") {
+        rename(c)
+    } else {
+        c.expect_words(&["VALIDATE", "CONSTRAINT"])?;
+        Ok(TableAction::ValidateConstraint { name: name(c)? })
+    }
+}
+
+/// If the next action is not supported here, reads its first words and returns its name for the error.
+fn unsupported_action(c: &mut Cursor<'_>) -> Result<Option<String>> {
+    Ok(if let Some(action) = c.one_of(UNSUPPORTED) {
+        Some(format!("ALTER TABLE {action}"))
+    } else if c.one_of(&["OF", "NOT OF"]).is_some() {
+        Some("a typed table".to_owned())
+    } else if let Some(action) = c.one_of(ONLY_ALONE) {
+        Some(format!("{action} together with other actions"))
+    } else {
+        storage::parameter_changes(c)?
+            .map(|_| "SET or RESET of parameters together with other actions".to_owned())
+    })
+}
+
+fn add(c: &mut Cursor<'_>) -> Result<TableAction> {
+    if constraint::follows(c) {
+        let (constraint, not_valid) = constraint::of_table(c)?;
+        return Ok(TableAction::AddConstraint { constraint, not_valid });
+    }
+    let mut if_not_exists = c.phrase("IF NOT EXISTS");
+    if c.word("COLUMN") {
+        if_not_exists |= c.phrase("IF NOT EXISTS");
+    }
+    Ok(TableAction::AddColumn { column: column::definition(c)?, if_not_exists })
+}
+
+fn rename(c: &mut Cursor<'_>) -> Result<TableAction> {
+    if c.word("TO") || c.word("AS") {
+        return Ok(TableAction::RenameTable { to: unqualified_name(c)? });
+    }
+    if c.word("CONSTRAINT") {
+        let from = name(c)?;
+        c.expect_word("TO")?;
+        return Ok(TableAction::RenameConstraint { from, to: name(c)? });
+    }
+    c.word("COLUMN");
+    let from = identifier(c)?;
+    c.expect_word("TO")?;
+    Ok(TableAction::RenameColumn { from, to: identifier(c)? })
+}
+
+/// The change after `ALTER [COLUMN] name`.
+fn column_change(c: &mut Cursor<'_>) -> Result<ColumnChange> {
+    let start = *c;
+    Ok(if c.phrase("SET NOT NULL") {
+        ColumnChange::SetNotNull
+    } else if c.phrase("DROP NOT NULL") {
+        ColumnChange::DropNotNull
+    } else if c.phrase("SET DEFAULT") {
+        ColumnChange::SetDefault(Box::new(c.expression()?))
+    } else if c.phrase("DROP DEFAULT") {
+        ColumnChange::DropDefault
+    } else if c.word("TYPE") || c.phrase("SET DATA TYPE") {
+        ColumnChange::SetType {
+            data_type: c.data_type()?,
+            collation: c.word("COLLATE").then(|| qualified_name(c)).transpose()?,
+            using: c.word("USING").then(|| c.expression()).transpose()?.map(Box::new),
+        }
+    } else if c.phrase("ADD GENERATED") {
+        let kind = if c.is_word("AS") { Identity::ByDefault } else { column::identity_kind(c)? };
+        c.expect_word("AS")?;
+        ColumnChange::AddIdentity(kind, column::identity(c)?)
+    } else if let Some(change) = sequences::identity_change(c)? {
+        ColumnChange::Identity(change)
+    } else if let Some(action) = c.one_of(&["SET STATISTICS", "SET STORAGE", "SET COMPRESSION"]) {
+        return Err(start.unsupported(&format!("{action} together with other actions")));
+    } else if c.one_of(&["SET", "RESET"]).is_some() && c.is(&Token::LParen) {
+        return Err(start.unsupported("an option of a column"));
+    } else {
+        return Err(c.error());
+    })
+}

@@ -1,0 +1,74 @@
+//! Column definitions of CREATE TABLE and ADD COLUMN.
+
+use meridian_catalog::Identity;
+use meridian_datum::Result;
+use sqlparser::ast::Ident;
+use sqlparser::tokenizer::Token;
+
+use super::names::{identifier, name, qualified_name};
+use super::{ColumnDef, ColumnOption, constraint, legacy};
+use crate::parse::cursor::Cursor;
+use crate::parse::{SequenceOptions, sequences};
+
+/// `name type [option ...]`
+pub(super) fn definition(c: &mut Cursor<'_>) -> Result<ColumnDef> {
+    let name = identifier(c)?;
+    let data_type = c.data_type()?;
+    let options = options(c, &name)?;
+    Ok(ColumnDef { name, data_type, options })
+}
+
+pub(super) fn options(c: &mut Cursor<'_>, column: &Ident) -> Result<Vec<ColumnOption>> {
+    let mut options = Vec::new();
+    while let Some(option) = option(c, column)? {
+        options.push(option);
+    }
+    legacy::column_suffix(c);
+    Ok(options)
+}
+
+fn option(c: &mut Cursor<'_>, column: &Ident) -> Result<Option<ColumnOption>> {
+    // As in PostgreSQL, any option may have a name, but only keys and checks keep it.
+    let is_named = c.word("CONSTRAINT");
+    let name = is_named.then(|| name(c)).transpose()?;
+    c.refuse("column option ", &["COMPRESSION", "COMMENT", "CHARACTER SET"])?;
+    Ok(Some(if c.phrase("NOT NULL") {
+        ColumnOption::NotNull
+    } else if c.word("NULL") {
+        ColumnOption::Null
+    } else if c.word("DEFAULT") {
+        ColumnOption::Default(Box::new(c.default_expression()?))
+    } else if c.word("COLLATE") {
+        ColumnOption::Collation(qualified_name(c)?)
+    } else if c.word("GENERATED") {
+        generated(c)?
+    } else if let Some(constraint) = constraint::of_column(c, name, column)? {
+        ColumnOption::Constraint(constraint)
+    } else if is_named {
+        return Err(c.error());
+    } else {
+        return Ok(None);
+    }))
+}
+
+/// An identity or a generation expression, after GENERATED.
+fn generated(c: &mut Cursor<'_>) -> Result<ColumnOption> {
+    let kind = identity_kind(c)?;
+    c.expect_word("AS")?;
+    if kind == Identity::Always && c.is(&Token::LParen) {
+        let value = c.in_parentheses(Cursor::expression)?;
+        c.expect_word("STORED")?;
+        return Ok(ColumnOption::Generated(Box::new(value)));
+    }
+    Ok(ColumnOption::Identity(kind, identity(c)?))
+}
+
+pub(super) fn identity_kind(c: &mut Cursor<'_>) -> Result<Identity> {
+    c.choice(&[("ALWAYS", Identity::Always), ("BY DEFAULT", Identity::ByDefault)])
+}
+
+/// `IDENTITY [(sequence options)]`
+pub(super) fn identity(c: &mut Cursor<'_>) -> Result<SequenceOptions> {
+    c.expect_word("IDENTITY")?;
+    if c.is(&Token::LParen) { c.in_parentheses(sequences::options) } else { Ok(Vec::new()) }
+}

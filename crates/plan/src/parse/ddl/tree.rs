@@ -1,0 +1,357 @@
+//! Syntax trees of table DDL. Only identifiers, expressions, types and queries are sqlparser's nodes.
+//!
+//! A name that is a `String` is already folded to lower case and cut to the maximum length. An `Ident` is as written,
+//! and has a position for error messages.
+
+use meridian_catalog::{Direction, Identity, KeyAction, Matching, OnCommit, Timing};
+use sqlparser::ast::{DataType, Expr, Ident, Query};
+
+use crate::parse::{
+    BoundSyntax, IdentityChange, KeySyntax, LocalityClause, RoleName, SequenceOptions, TableName,
+};
+
+#[derive(Debug)]
+pub(crate) enum DdlStatement {
+    CreateTable(Box<CreateTableSyntax>),
+    AlterTable(AlterTable),
+    CreateIndex(Box<CreateIndex>),
+    RenameIndex {
+        index: TableName,
+        if_exists: bool,
+        to: String,
+    },
+    /// Without a name, the schema is named after its owner.
+    CreateSchema {
+        name: Option<String>,
+        owner: Option<RoleName>,
+        if_not_exists: bool,
+    },
+    RenameSchema {
+        schema: TableName,
+        to: String,
+    },
+    CreateExtension(CreateExtension),
+    Drop(DropObjects),
+    Truncate(Truncate),
+}
+
+/// `[ONLY] name [*]`
+#[derive(Clone, Debug)]
+pub(crate) struct TargetTable {
+    pub(crate) name: TableName,
+    /// `true` if the statement leaves out the table's partitions.
+    pub(crate) only: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct CreateTableSyntax {
+    pub(crate) name: TableName,
+    pub(crate) temporary: bool,
+    pub(crate) unlogged: bool,
+    pub(crate) if_not_exists: bool,
+    pub(crate) body: TableBody,
+    pub(crate) options: TableOptions,
+}
+
+/// The source of a new table's columns.
+#[derive(Debug)]
+pub(crate) enum TableBody {
+    Elements(Vec<TableElement>),
+    Partition(PartitionOf),
+    /// `AS query`. `columns` renames the query's first columns.
+    Query {
+        columns: Vec<Ident>,
+        query: Box<Query>,
+        with_data: bool,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) enum TableElement {
+    Column(ColumnDef),
+    Like(LikeClause),
+    Constraint(Constraint),
+}
+
+/// `PARTITION OF parent [(...)] FOR VALUES ...`
+#[derive(Debug)]
+pub(crate) struct PartitionOf {
+    pub(crate) parent: TableName,
+    /// Options that the partition adds to columns of its parent.
+    pub(crate) columns: Vec<(Ident, Vec<ColumnOption>)>,
+    pub(crate) constraints: Vec<Constraint>,
+    pub(crate) bound: BoundSyntax,
+}
+
+/// The clauses after the column list of CREATE TABLE.
+#[derive(Debug, Default)]
+pub(crate) struct TableOptions {
+    pub(crate) partition_by: Option<KeySyntax>,
+    pub(crate) parameters: Vec<Parameter>,
+    pub(crate) on_commit: Option<OnCommit>,
+    pub(crate) interleave: Option<InterleaveClause>,
+    pub(crate) locality: Option<LocalityClause>,
+}
+
+/// `INTERLEAVE IN PARENT name [ON DELETE {CASCADE | NO ACTION}]`
+#[derive(Debug)]
+pub(crate) struct InterleaveClause {
+    pub(crate) parent: Vec<String>,
+    pub(crate) cascade: bool,
+    pub(crate) position: u32,
+}
+
+/// `LIKE table INCLUDING ...`. Each flag is a property to copy along with the columns.
+#[derive(Clone, Debug)]
+pub(crate) struct LikeClause {
+    pub(crate) table: TableName,
+    pub(crate) comments: bool,
+    pub(crate) constraints: bool,
+    pub(crate) defaults: bool,
+    pub(crate) generated: bool,
+    pub(crate) identity: bool,
+    pub(crate) indexes: bool,
+}
+
+/// A storage parameter. The value is `true` if none is written.
+#[derive(Clone, Debug)]
+pub(crate) struct Parameter {
+    pub(crate) name: String,
+    pub(crate) value: String,
+    pub(crate) position: u32,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ColumnDef {
+    pub(crate) name: Ident,
+    pub(crate) data_type: DataType,
+    pub(crate) options: Vec<ColumnOption>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum ColumnOption {
+    Null,
+    NotNull,
+    Default(Box<Expr>),
+    Collation(TableName),
+    Identity(Identity, SequenceOptions),
+    /// `GENERATED ALWAYS AS (expression) STORED`
+    Generated(Box<Expr>),
+    /// A column constraint, as the equivalent table constraint on that column.
+    Constraint(Constraint),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Constraint {
+    pub(crate) name: Option<String>,
+    pub(crate) kind: ConstraintKind,
+    pub(crate) timing: Timing,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum ConstraintKind {
+    PrimaryKey(UniqueKey),
+    Unique(UniqueKey),
+    /// `{PRIMARY KEY | UNIQUE} USING INDEX index`
+    UsingIndex {
+        index: Ident,
+        is_primary: bool,
+    },
+    Check {
+        condition: Box<Expr>,
+        no_inherit: bool,
+    },
+    ForeignKey(ForeignKey),
+    Exclude(Exclude),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct UniqueKey {
+    pub(crate) columns: Vec<(Ident, Direction)>,
+    pub(crate) include: Vec<Ident>,
+    /// `NULLS NOT DISTINCT`
+    pub(crate) nulls_equal: bool,
+    /// The bucket count of `USING HASH`; 0 without that clause.
+    pub(crate) buckets: u32,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ForeignKey {
+    pub(crate) columns: Vec<Ident>,
+    pub(crate) parent: TableName,
+    /// Empty for the parent's primary key.
+    pub(crate) referenced: Vec<Ident>,
+    pub(crate) matching: Matching,
+    pub(crate) on_update: KeyAction,
+    pub(crate) on_delete: KeyAction,
+    /// The list in `ON DELETE SET NULL (a, b)`; empty for all columns of the key.
+    pub(crate) set_columns: Vec<Ident>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Exclude {
+    pub(crate) method: Option<String>,
+    pub(crate) elements: Vec<IndexElement>,
+    /// One operator symbol for each element.
+    pub(crate) operators: Vec<String>,
+    pub(crate) include: Vec<Ident>,
+    pub(crate) predicate: Option<Box<Expr>>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct CreateIndex {
+    pub(crate) name: Option<String>,
+    pub(crate) table: TargetTable,
+    pub(crate) unique: bool,
+    pub(crate) concurrently: bool,
+    pub(crate) if_not_exists: bool,
+    pub(crate) method: Option<String>,
+    pub(crate) columns: Vec<IndexElement>,
+    pub(crate) include: Vec<Ident>,
+    /// `NULLS NOT DISTINCT`
+    pub(crate) nulls_equal: bool,
+    /// The bucket count of `USING HASH` after the columns; 0 without that clause.
+    pub(crate) buckets: u32,
+    pub(crate) parameters: Vec<Parameter>,
+    pub(crate) predicate: Option<Expr>,
+}
+
+/// A column or expression of an index key. An option that is not written is `None`.
+#[derive(Clone, Debug)]
+pub(crate) struct IndexElement {
+    pub(crate) expr: Expr,
+    pub(crate) operator_class: Option<TableName>,
+    pub(crate) direction: Option<Direction>,
+    pub(crate) nulls_first: Option<bool>,
+}
+
+#[derive(Debug)]
+pub(crate) struct AlterTable {
+    pub(crate) table: TargetTable,
+    pub(crate) if_exists: bool,
+    pub(crate) actions: Vec<TableAction>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum TableAction {
+    AddColumn {
+        column: ColumnDef,
+        if_not_exists: bool,
+    },
+    DropColumn {
+        column: Ident,
+        if_exists: bool,
+        cascade: bool,
+    },
+    AlterColumn {
+        column: Ident,
+        change: ColumnChange,
+    },
+    AddConstraint {
+        constraint: Constraint,
+        not_valid: bool,
+    },
+    DropConstraint {
+        name: String,
+        if_exists: bool,
+        cascade: bool,
+    },
+    ValidateConstraint {
+        name: String,
+    },
+    RenameTable {
+        to: String,
+    },
+    RenameColumn {
+        from: Ident,
+        to: Ident,
+    },
+    RenameConstraint {
+        from: String,
+        to: String,
+    },
+    /// The binder refuses this action after it has found the table, so that IF EXISTS can skip it.
+    Unsupported {
+        what: String,
+        position: u32,
+    },
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum ColumnChange {
+    SetNotNull,
+    DropNotNull,
+    SetDefault(Box<Expr>),
+    DropDefault,
+    SetType { data_type: DataType, collation: Option<TableName>, using: Option<Box<Expr>> },
+    AddIdentity(Identity, SequenceOptions),
+    Identity(IdentityChange),
+}
+
+#[derive(Debug)]
+pub(crate) struct CreateExtension {
+    pub(crate) name: Ident,
+    pub(crate) if_not_exists: bool,
+    pub(crate) schema: Option<Ident>,
+}
+
+#[derive(Debug)]
+pub(crate) struct DropObjects {
+    pub(crate) kind: DropKind,
+    pub(crate) names: Vec<TableName>,
+    pub(crate) if_exists: bool,
+    pub(crate) cascade: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum DropKind {
+    Database { force: bool },
+    Extension,
+    Index { concurrently: bool },
+    MaterializedView,
+    Schema,
+    Sequence,
+    Table,
+    Type,
+    View,
+}
+
+#[derive(Debug)]
+pub(crate) struct Truncate {
+    pub(crate) tables: Vec<TargetTable>,
+    pub(crate) if_exists: bool,
+    pub(crate) restart_identity: bool,
+    pub(crate) cascade: bool,
+}
+
+impl TableBody {
+    /// All table constraints and column constraints.
+    pub(crate) fn constraints(&self) -> Vec<&Constraint> {
+        let mut all = Vec::new();
+        match self {
+            TableBody::Elements(elements) => {
+                for element in elements {
+                    match element {
+                        TableElement::Column(c) => {
+                            all.extend(c.options.iter().filter_map(ColumnOption::constraint))
+                        }
+                        TableElement::Constraint(constraint) => all.push(constraint),
+                        TableElement::Like(_) => {}
+                    }
+                }
+            }
+            TableBody::Partition(of) => {
+                let options = of.columns.iter().flat_map(|(_, options)| options);
+                all.extend(options.filter_map(ColumnOption::constraint).chain(&of.constraints));
+            }
+            TableBody::Query { .. } => {}
+        }
+        all
+    }
+}
+
+impl ColumnOption {
+    fn constraint(&self) -> Option<&Constraint> {
+        if let ColumnOption::Constraint(constraint) = self { Some(constraint) } else { None }
+    }
+}

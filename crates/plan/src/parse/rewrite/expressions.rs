@@ -1,0 +1,152 @@
+//! Rewrites within expressions and types. `at` is the index of the key word that starts the rewrite.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::{has_at, words};
+use crate::parse::cursor::is_word;
+
+/// `integer ARRAY` and `integer ARRAY[4]` become `integer[]`.
+pub(super) fn bracket_array(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    let names_type = |t: &Token| {
+        matches!(t, Token::Word(w) if w.quote_style.is_none()
+            && meridian_datum::DataType::from_name(&w.value.to_ascii_lowercase()).is_some())
+    };
+    // `varchar(10) ARRAY`
+    let before = match at.checked_sub(1).map(|i| &tokens[i].token) {
+        Some(Token::RParen) => tokens[..at].iter().rposition(|t| t.token == Token::LParen),
+        Some(_) => Some(at),
+        None => None,
+    };
+    let is_type = before.and_then(|i| i.checked_sub(1)).is_some_and(|i| names_type(&tokens[i].token));
+    if !is_type {
+        return;
+    }
+    let kind = |i: usize| tokens.get(i).map(|t| &t.token);
+    let end = match (kind(at + 1), kind(at + 2), kind(at + 3)) {
+        (Some(Token::LBracket), Some(Token::Number(..)), Some(Token::RBracket)) => at + 4,
+        (Some(Token::LBracket | Token::LParen), ..) => return,
+        _ => at + 1,
+    };
+    let span = tokens[at].span;
+    tokens.splice(at..end, [Token::LBracket, Token::RBracket].map(|token| TokenWithSpan { token, span }));
+}
+
+/// `SUBSTRING(text SIMILAR pattern ESCAPE mark)` becomes the older `SUBSTRING(text FROM pattern FOR mark)`.
+pub(super) fn read_similar_as_from(tokens: &mut [TokenWithSpan], at: usize) {
+    let (mut depth, mut similar) = (0, false);
+    for i in at + 1..tokens.len() {
+        let follows_to = tokens.get(i + 1).is_some_and(|t| is_word(&t.token, "TO"));
+        let token = &mut tokens[i].token;
+        match token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth -= 1,
+            t if depth == 1 && !similar && !follows_to && is_word(t, "SIMILAR") => {
+                *t = Token::make_keyword("FROM");
+                similar = true;
+            }
+            t if depth == 1 && similar && is_word(t, "ESCAPE") => *t = Token::make_keyword("FOR"),
+            _ => {}
+        }
+        if depth == 0 {
+            return;
+        }
+    }
+}
+
+/// `SUBSTRING(text FOR length FROM start)` becomes `SUBSTRING(text FROM start FOR length)`.
+pub(super) fn start_before_length(tokens: &mut [TokenWithSpan], at: usize) {
+    let (mut depth, mut length, mut start) = (0usize, None, None);
+    for end in at + 1..tokens.len() {
+        match &tokens[end].token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.saturating_sub(1),
+            word if depth == 1 && is_word(word, "FOR") => length = Some(end),
+            word if depth == 1 && is_word(word, "FROM") => start = Some(end),
+            _ => {}
+        }
+        if depth == 0 {
+            if let Some((length, start)) = length.zip(start).filter(|(length, start)| length < start) {
+                tokens[length..end].rotate_left(start - length);
+            }
+            return;
+        }
+    }
+}
+
+/// Removes FROM in `trim([LEADING] FROM x)`: sqlparser accepts it only after the characters to trim.
+pub(super) fn shorten_trim(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    if tokens.get(at + 1).is_none_or(|t| t.token != Token::LParen) {
+        return;
+    }
+    let is_side = |t: &TokenWithSpan| ["LEADING", "TRAILING", "BOTH"].iter().any(|w| is_word(&t.token, w));
+    let from = if tokens.get(at + 2).is_some_and(is_side) { at + 3 } else { at + 2 };
+    if words(tokens, from, &["FROM"]) {
+        tokens.remove(from);
+    }
+}
+
+/// `normalize(x, NFC)` becomes `normalize(x, 'NFC')`.
+pub(super) fn quote_form(tokens: &mut [TokenWithSpan], at: usize) {
+    let mut depth = 0;
+    for end in at + 1..tokens.len() {
+        match tokens[end].token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth -= 1,
+            _ => {}
+        }
+        if depth > 0 {
+            continue;
+        }
+        let [.., comma, form] = &mut tokens[at..end] else { return };
+        if comma.token == Token::Comma
+            && let Token::Word(word) = &form.token
+            && ["NFC", "NFD", "NFKC", "NFKD"].iter().any(|known| word.value.eq_ignore_ascii_case(known))
+        {
+            form.token = Token::SingleQuotedString(word.value.clone());
+        }
+        return;
+    }
+}
+
+/// Makes the key word in `pg_catalog.substring(a, 1)` a plain name: a qualified call has no special syntax.
+pub(super) fn name_after_schema(tokens: &mut [TokenWithSpan], at: usize) {
+    if tokens.get(at + 1).is_some_and(|next| next.token == Token::LParen)
+        && let Token::Word(word) = &mut tokens[at].token
+    {
+        word.keyword = Keyword::NoKeyword;
+    }
+}
+
+/// `OPERATOR(pg_catalog.~)` becomes `~`. The binder resolves operators of other schemas.
+pub(super) fn flatten_operator(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    let kind = |k: usize| tokens.get(at + k).map(|t| &t.token);
+    if kind(1) != Some(&Token::LParen) {
+        return;
+    }
+    let operator = match (kind(2), kind(3)) {
+        (Some(Token::Word(w)), Some(Token::Period)) if w.value.eq_ignore_ascii_case("pg_catalog") => at + 4,
+        (Some(Token::Word(_)), _) => return,
+        _ => at + 2,
+    };
+    if tokens.get(operator + 1).is_some_and(|t| t.token == Token::RParen) {
+        let op = tokens[operator].clone();
+        tokens.splice(at..operator + 2, [op]);
+    }
+}
+
+/// Puts the string of `'1 day'::interval PRECEDING` in parentheses. sqlparser would read it as an interval, and
+/// then reject the cast. `at` is the index of PRECEDING or FOLLOWING.
+pub(super) fn frame_bound(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    let begins = |t: &TokenWithSpan| {
+        ["RANGE", "ROWS", "GROUPS", "BETWEEN", "AND"].iter().any(|w| is_word(&t.token, w))
+    };
+    let Some(first) = tokens[..at].iter().rposition(begins).map(|before| before + 1) else { return };
+    if matches!(tokens[first].token, Token::SingleQuotedString(_))
+        && (first + 1 == at || has_at(tokens, first + 1, &Token::DoubleColon))
+    {
+        let span = tokens[first].span;
+        tokens.insert(first + 1, TokenWithSpan { token: Token::RParen, span });
+        tokens.insert(first, TokenWithSpan { token: Token::LParen, span });
+    }
+}

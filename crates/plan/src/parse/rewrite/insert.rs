@@ -1,0 +1,49 @@
+//! Rewrites between the target of an INSERT and its rows.
+
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::{closing, has_at, is_at, name_end, words};
+
+/// `OVERRIDING {SYSTEM | USER} VALUE`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Overriding {
+    System,
+    User,
+}
+
+/// Removes `OVERRIDING ... VALUE` and the parentheses of `(VALUES ...)` from the INSERT at `insert`. Returns the
+/// OVERRIDING clause with the position of the table name.
+pub(super) fn take(tokens: &mut Vec<TokenWithSpan>, insert: usize) -> Option<(u32, Overriding)> {
+    let name = insert + 1 + usize::from(is_at(tokens, insert + 1, "INTO"));
+    let mut at = name_end(tokens, name).filter(|_| name > insert + 1 || insert == 0)?;
+    if is_at(tokens, at, "AS") {
+        at += 2;
+    } else if super::is_table_name(tokens, at)
+        && !is_at(tokens, at, "OVERRIDING")
+        && !is_at(tokens, at, "VALUES")
+    {
+        // An alias without AS.
+        at += 1;
+    }
+    if has_at(tokens, at, &Token::LParen) && !wraps_values(tokens, at) {
+        at = closing(tokens, at)? + 1;
+    }
+    let kinds = [("SYSTEM", Overriding::System), ("USER", Overriding::User)];
+    let overriding = kinds.into_iter().find(|(word, _)| words(tokens, at, &["OVERRIDING", word, "VALUE"]));
+    if overriding.is_some() {
+        tokens.drain(at..at + 3);
+    }
+    if wraps_values(tokens, at) {
+        let close = closing(tokens, at)?;
+        tokens.remove(close);
+        tokens.remove(at);
+    }
+    overriding.map(|(_, kind)| (tokens[name].span.start.column as u32, kind))
+}
+
+/// `true` for `(VALUES (`. Without the second parenthesis, `values` is the name of a column.
+fn wraps_values(tokens: &[TokenWithSpan], at: usize) -> bool {
+    has_at(tokens, at, &Token::LParen)
+        && is_at(tokens, at + 1, "VALUES")
+        && has_at(tokens, at + 2, &Token::LParen)
+}

@@ -1,0 +1,67 @@
+//! Marker names that rewrites leave in sqlparser's tree, and the functions that recognise them.
+//!
+//! A marker begins with a zero byte. SQL text from a client cannot contain one, so a marker never equals a user's name.
+
+use sqlparser::ast::{self, Expr, Ident};
+
+/// The only item of an empty select list.
+pub(super) const EMPTY_LIST: &str = "\0";
+
+/// The only column of MERGE's `INSERT DEFAULT VALUES`.
+pub(super) const DEFAULTS: &str = "\0";
+
+/// The left side of the comparison that replaces `CURRENT OF cursor`.
+pub(super) const CURRENT_OF: &str = "\0current of";
+
+/// The function that replaces `ROWS FROM`.
+pub(super) const ROWS_FROM: &str = "\0rows from";
+
+/// The prefix of the alias in `USING (a) AS alias`.
+pub(super) const JOIN_ALIAS: &str = "\0as ";
+
+/// The column name that replaces the star of `t.*`. Stored views contain it, so it must not change.
+pub(super) const WHOLE_ROW: &str = "\0row *";
+
+/// The prefix of an index into one of the lists of [`super::ExtraClauses`].
+pub(super) const CONFLICT_TARGET: &str = "\0target";
+pub(super) const COLUMN_PART: &str = "\0part";
+
+/// `true` if the item stands for an empty select list.
+pub(crate) fn is_empty_list(item: &ast::SelectItem) -> bool {
+    matches!(item, ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(i)) if i.value == EMPTY_LIST)
+}
+
+/// `true` for `INSERT DEFAULT VALUES` in MERGE.
+pub(crate) fn inserts_defaults(insert: &ast::MergeInsertExpr) -> bool {
+    let name = |name: &ast::ObjectName| name.0.first().and_then(|p| p.as_ident()).map(|i| i.value.clone());
+    matches!(insert.columns.as_slice(), [only] if name(only).as_deref() == Some(DEFAULTS))
+}
+
+/// The cursor, if the condition is `CURRENT OF cursor`.
+pub(crate) fn current_of(condition: &Expr) -> Option<&Ident> {
+    let Expr::BinaryOp { left, right, .. } = condition else { return None };
+    match (&**left, &**right) {
+        (Expr::Identifier(marker), Expr::Identifier(cursor)) if marker.value == CURRENT_OF => Some(cursor),
+        _ => None,
+    }
+}
+
+/// `true` if a table function of this name is `ROWS FROM`. Its arguments are the listed calls.
+pub(crate) fn is_rows_from(function: &str) -> bool {
+    function == ROWS_FROM
+}
+
+/// The alias of `USING (...) AS alias`, if this last name of the list holds one.
+pub(crate) fn join_alias(column: &str) -> Option<&str> {
+    column.strip_prefix(JOIN_ALIAS)
+}
+
+/// `true` if the column name is the star of `t.*` used as a value.
+pub(crate) fn is_whole_row(column: &str) -> bool {
+    column == WHOLE_ROW
+}
+
+/// The identifier that [`is_whole_row`] recognises. It prints in the form that stored SQL text uses.
+pub(crate) fn whole_row() -> Ident {
+    Ident::with_quote('"', WHOLE_ROW)
+}

@@ -1,0 +1,196 @@
+//! Rewrites of SELECT and its clauses. `at` is the index of the key word that starts the rewrite.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::markers::EMPTY_LIST;
+use super::{has_at, is_at, is_label, is_table_name, words};
+use crate::parse::TableName;
+use crate::parse::cursor::is_word;
+
+/// `SELECT ... INTO [TEMP] [TABLE] t FROM ...` becomes `CREATE [TEMP] TABLE t AS SELECT ... FROM ...`.
+pub(in crate::parse) fn select_into(tokens: &mut Vec<TokenWithSpan>) {
+    if !is_at(tokens, 0, "SELECT") && !is_at(tokens, 0, "WITH") {
+        return;
+    }
+    let mut depth = 0usize;
+    let into = tokens.iter().position(|t| {
+        match t.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        depth == 0 && is_word(&t.token, "INTO")
+    });
+    // INTO may also belong to a write after WITH, or be a column name.
+    let is_other = |at: usize| {
+        ["INSERT", "MERGE", "AS"].iter().any(|word| is_at(tokens, at, word))
+            || has_at(tokens, at, &Token::Period)
+    };
+    let Some(into) = into.filter(|at| !is_other(at - 1)) else { return };
+    let is_kind =
+        |at: &usize| ["LOCAL", "TEMP", "TEMPORARY", "UNLOGGED"].iter().any(|w| is_at(tokens, *at, w));
+    let kinds = (into + 1..).take_while(is_kind).count();
+    let name = into + 1 + kinds + usize::from(is_at(tokens, into + 1 + kinds, "TABLE"));
+    let mut end = name + 1;
+    while has_at(tokens, end, &Token::Period) {
+        end += 2;
+    }
+    if end > tokens.len() {
+        return;
+    }
+    let span = tokens[0].span;
+    let word = |word| [TokenWithSpan { token: Token::make_keyword(word), span }];
+    let kind = &tokens[into + 1..into + 1 + kinds];
+    *tokens = [
+        &word("CREATE"),
+        kind,
+        &word("TABLE"),
+        &tokens[name..end],
+        &word("AS"),
+        &tokens[..into],
+        &tokens[end..],
+    ]
+    .concat();
+}
+
+/// `TABLE t` becomes `SELECT * FROM t`, wherever a query can begin.
+pub(super) fn expand_table(tokens: &mut Vec<TokenWithSpan>) {
+    for at in (0..tokens.len().saturating_sub(1)).rev() {
+        if is_word(&tokens[at].token, "TABLE") && begins_query(tokens, at) {
+            let span = tokens[at].span;
+            let select = [Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")];
+            tokens.splice(at..=at, select.map(|token| TokenWithSpan { token, span }));
+        }
+    }
+}
+
+/// `true` if the word TABLE at `at` begins a query, unlike in `LOCK TABLE t` or as a column label.
+fn begins_query(tokens: &[TokenWithSpan], at: usize) -> bool {
+    if at == 0 || has_at(tokens, at - 1, &Token::LParen) {
+        return true;
+    }
+    if is_label(tokens, at) || !is_table_name(tokens, at + 1) && !is_at(tokens, at + 1, "ONLY") {
+        return false;
+    }
+    let start = || super::enclosing(tokens, at).map_or(0, |open| open + 1);
+    ["UNION", "INTERSECT", "EXCEPT", "ALL", "DISTINCT"].iter().any(|word| is_at(tokens, at - 1, word))
+        || ["INSERT", "WITH"].iter().any(|word| is_at(tokens, start(), word))
+}
+
+/// Puts a marker into an empty select list, which sqlparser accepts only before FROM.
+pub(super) fn name_empty_list(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    let is_empty = match tokens.get(at + 1).map(|t| &t.token) {
+        None | Some(Token::RParen) => true,
+        Some(Token::Word(w)) => matches!(
+            w.keyword,
+            Keyword::WHERE
+                | Keyword::GROUP
+                | Keyword::HAVING
+                | Keyword::ORDER
+                | Keyword::LIMIT
+                | Keyword::OFFSET
+                | Keyword::FETCH
+                | Keyword::FOR
+                | Keyword::UNION
+                | Keyword::INTERSECT
+                | Keyword::EXCEPT
+        ),
+        Some(_) => false,
+    };
+    if is_empty && !is_label(tokens, at) {
+        let span = tokens[at].span;
+        tokens.insert(at + 1, TokenWithSpan { token: Token::make_word(EMPTY_LIST, Some('"')), span });
+    }
+}
+
+/// `FOR NO KEY UPDATE` becomes `FOR UPDATE`, and `FOR KEY SHARE` becomes `FOR SHARE`: Meridian has only these two
+/// row locks. `FOR READ ONLY` locks nothing and is removed.
+pub(super) fn shorten_lock(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    if words(tokens, at, &["FOR", "NO", "KEY", "UPDATE"]) {
+        tokens.drain(at + 1..at + 3);
+    } else if words(tokens, at, &["FOR", "KEY", "SHARE"]) {
+        tokens.remove(at + 1);
+    } else if words(tokens, at, &["FOR", "READ", "ONLY"])
+        && tokens.get(at + 3).is_none_or(|t| t.token == Token::RParen)
+    {
+        tokens.drain(at..at + 3);
+    }
+    repeat_lock(tokens, at);
+}
+
+/// `FOR UPDATE OF a, b NOWAIT` becomes `FOR UPDATE OF a NOWAIT FOR UPDATE OF b NOWAIT`.
+fn repeat_lock(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    if !words(tokens, at, &["FOR", "UPDATE", "OF"]) && !words(tokens, at, &["FOR", "SHARE", "OF"]) {
+        return;
+    }
+    let mut end = at + 4;
+    while matches!(tokens.get(end..end + 2), Some([comma, name]) if comma.token == Token::Comma && matches!(name.token, Token::Word(_)))
+    {
+        end += 2;
+    }
+    if end == at + 4 {
+        return;
+    }
+    let waits = if words(tokens, end, &["SKIP", "LOCKED"]) {
+        2
+    } else {
+        usize::from(words(tokens, end, &["NOWAIT"]))
+    };
+    let between = [&tokens[end..end + waits], &tokens[at..at + 3]].concat();
+    let names = tokens[at + 5..end].iter().step_by(2);
+    let clauses: Vec<_> = names.flat_map(|name| between.iter().chain([name]).cloned()).collect();
+    tokens.splice(at + 4..end, clauses);
+}
+
+/// `FETCH FIRST (n) ROWS ONLY` becomes `LIMIT (n)`: sqlparser accepts no expression after FETCH.
+pub(super) fn fetch(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    let is = |i: usize, word: &str| tokens.get(i).is_some_and(|t| is_word(&t.token, word));
+    if at == 0 || !is(at + 1, "FIRST") && !is(at + 1, "NEXT") {
+        return;
+    }
+    let mut depth = 0usize;
+    let mut end = at + 2;
+    while let Some(t) = tokens.get(end) {
+        match t.token {
+            Token::LParen => depth += 1,
+            Token::RParen if depth == 0 => return,
+            Token::RParen => depth -= 1,
+            _ if depth == 0 && (is(end, "ROW") || is(end, "ROWS")) => break,
+            _ => {}
+        }
+        end += 1;
+    }
+    // sqlparser reads a count of one token, or none, by itself.
+    if end > at + 3 && is(end + 1, "ONLY") {
+        tokens.drain(end..end + 2);
+        tokens.remove(at + 1);
+        tokens[at].token = Token::make_keyword("LIMIT");
+    } else if end > at + 3 && is(end + 1, "WITH") {
+        // `LIMIT (n) FETCH FIRST ROWS WITH TIES`
+        let limit = TokenWithSpan { token: Token::make_keyword("LIMIT"), span: tokens[at].span };
+        tokens[at..end].rotate_left(2);
+        tokens.insert(at, limit);
+    }
+}
+
+/// The query of a recursive view: `WITH RECURSIVE name (columns) AS (query) SELECT columns FROM name`.
+pub(in crate::parse) fn recursive_view(
+    name: &TableName,
+    columns: &[TokenWithSpan],
+    query: Vec<TokenWithSpan>,
+) -> Vec<TokenWithSpan> {
+    let span = query[0].span;
+    let token = |token| TokenWithSpan { token, span };
+    let word = |word: &str| token(Token::make_keyword(word));
+    let own = token(Token::make_word(name.parts.last().map_or("", String::as_str), Some('"')));
+    let mut out = vec![word("WITH"), word("RECURSIVE"), own.clone()];
+    out.extend_from_slice(columns);
+    out.extend([token(Token::make_word("AS", None)), token(Token::LParen)]);
+    out.extend(query);
+    out.extend([token(Token::RParen), word("SELECT")]);
+    out.extend_from_slice(&columns[1..columns.len() - 1]);
+    out.extend([word("FROM"), own]);
+    debug_assert!(matches!(&out[0].token, Token::Word(w) if w.keyword == Keyword::WITH));
+    out
+}
