@@ -40,7 +40,7 @@ impl Binder<'_> {
         let mut wanted = Wanted { columns: Vec::new(), expressions: Vec::new(), conds: Vec::new() };
         match names {
             [single] if target_number(single).is_some() => {
-                let targets = self.clauses.conflict_targets;
+                let targets = &self.clauses.conflict_targets;
                 let target =
                     target_number(single).and_then(|n| targets.get(n)).expect("the parser took it out");
                 for e in &target.elements {

@@ -87,10 +87,13 @@ impl Binder<'_> {
                 let constraints = names.as_ref().map(|names| self.resolver.deferrable(names)).transpose()?;
                 SessionStatement::SetConstraints { constraints, is_deferred: *is_deferred }
             }
-            Command::Routine(RoutineSyntax::Call(call)) => self.call_procedure(call)?,
-            Command::Routine(RoutineSyntax::Do { body }) => {
-                SessionStatement::Do { block: Arc::new(crate::routine::parse_body(body)?) }
-            }
+            Command::Routine(statement) => match &**statement {
+                RoutineSyntax::Call(call) => self.call_procedure(call)?,
+                RoutineSyntax::Do { body } => {
+                    SessionStatement::Do { block: Arc::new(crate::routine::parse_body(body)?) }
+                }
+                _ => unreachable!("the planner has dispatched schema changes"),
+            },
             Command::Unsupported(what, at) => return Err(SqlError::unsupported(what).at(*at)),
             Command::UnsupportedObject { verb, kind, position } => {
                 return Err(SqlError::unsupported(format!("{verb} {kind}")).at(*position));

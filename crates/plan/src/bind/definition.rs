@@ -6,6 +6,7 @@ use meridian_catalog::{
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
+use super::expr::{Clause, Cx};
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{At, Binder};
 use crate::ddl::{NewCheck, NewColumn, NewForeignKey, NewIndex};
@@ -103,6 +104,17 @@ impl Binder<'_> {
             e
         };
         self.default_expr(e, &desc).map_err(scope_error)
+    }
+
+    /// A condition over a row of the table, and the ordinals that it reads.
+    pub(super) fn row_condition(&mut self, e: &ast::Expr, d: &Definition) -> Result<(Expr, Vec<usize>)> {
+        let cols = self.draft.new_cols(d.columns.len());
+        let scope = row_scope(d, &cols);
+        let condition = self.condition(e, &mut Cx::new(&scope, Clause::Check))?;
+        let used = condition.cols();
+        let ordinals = (0..cols.len()).filter(|i| used.contains(cols[*i])).collect();
+        let lowered = Lowerer::new(self.ctx.snapshot).expr_over(&condition, &cols)?;
+        Ok((lowered, ordinals))
     }
 }
 

@@ -244,7 +244,7 @@ impl Binder<'_> {
         Ok(Some((SetFunction::Routine(Arc::new(routine)), args, outputs)))
     }
 
-    fn call_procedure(&mut self, call: &ast::Function) -> Result<SessionStatement> {
+    pub(super) fn call_procedure(&mut self, call: &ast::Function) -> Result<SessionStatement> {
         let call = super::func::call_syntax(call)?;
         let scope = Scope { from: variables_scope(self.ctx.variables), ..Scope::default() };
         let mut cx = Cx::new(&scope, Clause::Execute);

@@ -76,9 +76,8 @@ use sqlparser::ast::Statement;
 use sqlparser::parser::{Parser, ParserOptions};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-pub(crate) use buckets::BucketClause;
 pub(crate) use commands::{AlterSyntax, Command, MaintainedTable, TableName};
-pub(crate) use conflict::{ConflictElements, target_number};
+pub(crate) use conflict::target_number;
 pub(crate) use copy::{CopySource, CopySyntax};
 pub(crate) use copy_options::ForcedColumns;
 pub(crate) use current_of::CURRENT_OF;
@@ -103,7 +102,6 @@ pub(crate) use policies::{PolicyAction, PolicyRest, PolicySyntax};
 pub(crate) use publications::{MemberSyntax, OptionSyntax, PublicationSyntax};
 pub(crate) use range_types::RangeOptions;
 pub(crate) use rebuild::Rebuilt;
-pub(crate) use references::SetColumns;
 pub(crate) use regions::{LocalityClause, NewRegions, RegionChange, RegionName, RegionSyntax};
 pub(crate) use roles::{Members, RoleName, RoleSyntax};
 pub(crate) use routines::{

@@ -244,7 +244,7 @@ impl DdlBinder<'_> {
                     .find(|c| c.name == name)
                     .ok_or_else(|| no_constraint(table, &name))?;
                 let ast = crate::parse::parse_expression(&check.expr)?;
-                let (condition, _) = self.row_condition(&ast, d)?;
+                let (condition, _) = self.with_binder(|b| b.row_condition(&ast, d))?;
                 out.push(AlterAction::ValidateCheck { name, condition });
                 Ok(())
             }
@@ -387,7 +387,7 @@ impl DdlBinder<'_> {
         let before = definition_of(self.ctx.snapshot, table);
         for k in &table.checks {
             let ast = crate::parse::parse_expression(&k.expr)?;
-            let (_, used) = self.row_condition(&ast, &before)?;
+            let (_, used) = self.with_binder(|b| b.row_condition(&ast, &before))?;
             if used.contains(&ordinal) {
                 checks.push(k);
             }

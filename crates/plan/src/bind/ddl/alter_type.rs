@@ -79,11 +79,11 @@ impl DdlBinder<'_> {
                 continue;
             }
             let ast = crate::parse::parse_expression(&check.expr)?;
-            let (_, used) = self.row_condition(&ast, &before)?;
+            let (_, used) = self.with_binder(|b| b.row_condition(&ast, &before))?;
             if !used.iter().any(|o| retyped.contains(o)) {
                 continue;
             }
-            let (condition, _) = self.row_condition(&ast, d)?;
+            let (condition, _) = self.with_binder(|b| b.row_condition(&ast, d))?;
             if check.validated {
                 out.push(AlterAction::ValidateCheck { name: check.name.clone(), condition });
             }

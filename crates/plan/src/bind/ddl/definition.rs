@@ -6,13 +6,12 @@ use sqlparser::ast::{self, ColumnOption, GeneratedAs};
 
 use super::DdlBinder;
 use super::sequence::NEXT_OF_NEW;
-use crate::bind::definition::{Definition, ROW_ID, row_scope};
-use crate::bind::expr::{Clause, Cx};
+use crate::bind::definition::{Definition, ROW_ID};
+use crate::bind::expr::Clause;
 use crate::bind::row::is_record;
 use crate::bind::{At, name_of, names_of, pos, position_of};
 use crate::ddl::{KeyPart, NewCheck, NewColumn, NewExpression, NewIndex};
 use crate::expr::Expr;
-use crate::lower::Lowerer;
 use crate::parse::{Category, SequenceOptions, options_number};
 use crate::same::same_form;
 
@@ -401,7 +400,7 @@ impl DdlBinder<'_> {
         not_valid: bool,
         d: &mut Definition,
     ) -> Result<()> {
-        let (condition, used) = self.row_condition(e, d)?;
+        let (condition, used) = self.with_binder(|b| b.row_condition(e, d))?;
         let name = match name {
             Some(n) => {
                 if d.constraints.contains(&n) {
@@ -425,21 +424,6 @@ impl DdlBinder<'_> {
         };
         d.checks.push(NewCheck { name, expr, condition, not_valid });
         Ok(())
-    }
-
-    /// A condition over a row of the table, and the ordinals that it reads.
-    pub(in crate::bind) fn row_condition(
-        &mut self,
-        e: &ast::Expr,
-        d: &Definition,
-    ) -> Result<(Expr, Vec<usize>)> {
-        let cols = self.draft.new_cols(d.columns.len());
-        let scope = row_scope(d, &cols);
-        let condition = self.with_binder(|b| b.condition(e, &mut Cx::new(&scope, Clause::Check)))?;
-        let used = condition.cols();
-        let ordinals = (0..cols.len()).filter(|i| used.contains(cols[*i])).collect();
-        let lowered = Lowerer::new(self.ctx.snapshot).expr_over(&condition, &cols)?;
-        Ok((lowered, ordinals))
     }
 
     /// The key of an index as written: ordinals, those behind the table's columns being the expressions'.

@@ -44,7 +44,7 @@ pub(super) fn check_unique(table: &str, kind: &str, columns: &[&str], key: &[Opt
 }
 
 /// Refuses checks that partitions are not to have.
-pub(super) fn refuse_own_checks<'c>(
+pub(in crate::bind::ddl) fn refuse_own_checks<'c>(
     table: &str,
     mut checks: impl Iterator<Item = &'c ast::CheckConstraint>,
 ) -> Result<()> {
@@ -62,7 +62,7 @@ pub(super) fn no_exclusion() -> SqlError {
 }
 
 /// The checks of a new table.
-pub(super) fn checks(c: &ast::CreateTable) -> impl Iterator<Item = &ast::CheckConstraint> {
+pub(in crate::bind::ddl) fn checks(c: &ast::CreateTable) -> impl Iterator<Item = &ast::CheckConstraint> {
     let of_table = c.constraints.iter().filter_map(|constraint| match constraint {
         ast::TableConstraint::Check(check) => Some(check),
         _ => None,
