@@ -3,7 +3,7 @@
 
 use meridian_catalog::{CatalogSnapshot, ColumnId, KeyAction, TableDesc, TableId};
 
-use crate::logical::{LogicalAction, LogicalModify, MergeDeed};
+use crate::logical::{LogicalAction, LogicalModify, MergeAction};
 
 /// The tables that foreign keys make a write look at or change; none where they ask nothing of it.
 pub(crate) fn concerned(snapshot: &CatalogSnapshot, m: &LogicalModify) -> Vec<TableId> {
@@ -27,13 +27,13 @@ pub(crate) fn concerned(snapshot: &CatalogSnapshot, m: &LogicalModify) -> Vec<Ta
         LogicalAction::Delete { .. } => search.removed(table),
         LogicalAction::Merge { clauses, .. } => {
             for clause in clauses {
-                match &clause.deed {
-                    MergeDeed::Nothing => {}
-                    MergeDeed::Insert(_) => search.parents(table, None),
-                    MergeDeed::Update(assignments) => {
+                match &clause.action {
+                    MergeAction::Nothing => {}
+                    MergeAction::Insert(_) => search.parents(table, None),
+                    MergeAction::Update(assignments) => {
                         search.changed(table, &ids(&mut assignments.iter().map(|(o, _)| *o)));
                     }
-                    MergeDeed::Delete => search.removed(table),
+                    MergeAction::Delete => search.removed(table),
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast::{self, Statement};
 
-use crate::bind::{Binder, BoundDdl, BoundQuery, Byproducts, DdlBinder, Scope, variables_scope};
+use crate::bind::{Binder, BoundDdl, BoundQuery, Byproducts, Consumer, DdlBinder, Scope, variables_scope};
 use crate::ddl::{CopyDirection, Ddl};
 use crate::explain::Form;
 use crate::lower::{Lowerer, is_single_operation, shorten};
@@ -155,7 +155,6 @@ fn parameters_to_columns(e: &mut Expr) {
 
 fn plan_ast(ctx: &PlanContext<'_>, parsed: &ParsedStatement, s: &Statement) -> Result<PlannedStatement> {
     let mut binder = Binder::for_statement(ctx, parsed);
-    binder.keeps_keys = parsed.hooks.keeps_keys;
     if let Some(database) = &parsed.hooks.shown_database {
         binder.resolver.database_named(&database.name, database.position)?;
     }
@@ -167,7 +166,10 @@ fn plan_ast(ctx: &PlanContext<'_>, parsed: &ParsedStatement, s: &Statement) -> R
         | Statement::Merge(_) => {
             let scope = Scope { from: variables_scope(ctx.variables), ..Scope::default() };
             let (bound, tag) = match s {
-                Statement::Query(q) => (binder.query(q, &scope)?, query_tag(q)),
+                Statement::Query(q) => {
+                    let consumer = if parsed.hooks.keeps_keys { Consumer::Cursor } else { Consumer::Plain };
+                    (binder.query_for(consumer, q, &scope)?, query_tag(q))
+                }
                 Statement::Insert(_) => (binder.write(s, &scope)?, CommandTag::Insert),
                 Statement::Update(_) => (binder.write(s, &scope)?, CommandTag::Update),
                 Statement::Merge(_) => (binder.write(s, &scope)?, CommandTag::Merge),

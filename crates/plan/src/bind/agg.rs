@@ -38,12 +38,11 @@ impl Binder<'_> {
         let bound = self.aggregate_call(call, cx)?;
         let ty = bound.function.result_type();
         if let Some(level) = self.level_of(&bound, cx)? {
-            let enclosing = &mut self.enclosing[level];
+            let enclosing = &mut self.nesting.enclosing[level];
             if !enclosing.takes_aggregates {
                 return Err(misplaced(enclosing.clause).at(at));
             }
-            let id = self.draft.next_col;
-            self.draft.next_col += 1;
+            let id = self.draft.new_col();
             enclosing.aggregates.push((id, bound));
             return Ok(Expr::column(id, ty));
         }
@@ -68,7 +67,7 @@ impl Binder<'_> {
         if used.is_empty() || used.intersects(&cx.scope.from.cols()) {
             return Ok(None);
         }
-        match self.enclosing.iter().rposition(|level| used.intersects(&level.cols)) {
+        match self.nesting.enclosing.iter().rposition(|level| used.intersects(&level.cols)) {
             Some(level) => Ok(Some(level)),
             None if cx.scope.parent.is_some() => {
                 let message = "aggregate functions are not allowed in FROM clause of their own query level";
@@ -81,16 +80,16 @@ impl Binder<'_> {
     /// Binds name, arguments, DISTINCT, ORDER BY and FILTER of an aggregate call.
     pub(super) fn aggregate_call(&mut self, call: &CallSyntax<'_>, cx: &Cx<'_, '_>) -> Result<AggregateCall> {
         let at = call.position;
-        if self.in_aggregate > 0 {
+        if self.nesting.in_aggregate {
             let message = "aggregate function calls cannot be nested";
             return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
         }
-        self.in_aggregate += 1;
+        self.nesting.in_aggregate = true;
         let result = match call.within_group {
             [] => self.aggregate_parts(call, cx),
             _ => self.ordered_set(call, cx),
         };
-        self.in_aggregate -= 1;
+        self.nesting.in_aggregate = false;
         result
     }
 

@@ -150,8 +150,9 @@ impl Binder<'_> {
                 None => self.default_of(desc)?,
             });
         }
-        let new_cols = self.row_cols(&table);
-        let checks = self.checks(&table, &new_cols)?;
+        let routed = table.partitioning.is_some();
+        let new_cols = self.row_cols(&table, routed);
+        let checks = self.checks(&table, &new_cols, routed)?;
         let filter = match filter {
             None => None,
             Some(e) => {
@@ -167,7 +168,7 @@ impl Binder<'_> {
             Rel::Project { input: Box::new(Rel::Values { cols: Vec::new(), rows: Vec::new() }), exprs };
         let action = LogicalAction::Insert { input, row, on_conflict: None };
         let view_checks = Vec::new();
-        let (returning, routing) = (None, self.routing(&table, false)?);
+        let (returning, routing) = (None, routed.then(|| self.routing(&table, false)).transpose()?);
         let m =
             LogicalModify { table: table.clone(), action, new_cols, checks, view_checks, returning, routing };
         self.note_concerned(&m);

@@ -486,7 +486,7 @@ impl Binder<'_> {
                 self.refresh(rel, cols)
             }
             CteSource::Work { index, depth } => {
-                if *depth != self.subquery_depth {
+                if *depth != self.nesting.subquery_depth() {
                     return Err(super::recursive::within(name, "a subquery").at(at));
                 }
                 let cols = self.draft.new_cols(entry.columns.len());

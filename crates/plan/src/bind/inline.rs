@@ -14,9 +14,6 @@ use crate::planner::only_value;
 use crate::routine::syntax::Action;
 use crate::routine::{Routine, Variable, VariableRow, Variables, parse_body};
 
-/// Functions within functions. Deeper ones are called.
-const DEPTH_MAX: usize = 8;
-
 /// Parts of an expression after its arguments are put in. An argument is copied for each use, so that nested calls multiply.
 const PARTS_MAX: usize = 1_000;
 
@@ -79,7 +76,7 @@ impl Binder<'_> {
             && !(desc.is_definer || desc.returns_set || routine.gives_rows() || routine.has_outputs())
             && routine.result != DataType::Void
             && desc.settings.iter().all(|(name, _)| name == "search_path");
-        let is_nested = self.inlining.contains(&desc.head.id) || self.inlining.len() == DEPTH_MAX;
+        let is_nested = !self.nesting.can_inline(desc.head.id);
         if self.verbatim || !is_plain || is_nested || args.iter().any(|a| a.is_volatile() || a.has_subquery())
         {
             return None;
@@ -122,7 +119,7 @@ impl Binder<'_> {
             ..self.ctx.clone()
         };
         let mut inner = Binder::new(&ctx, &text);
-        inner.inlining = [self.inlining.as_slice(), &[desc.head.id]].concat();
+        inner.nesting = self.nesting.for_inlined(desc.head.id);
         let body = inner.value(strip_nested(only_value(statement)?), &variables).ok()?;
         let body = inner.coerce(body, result, CastContext::Assignment, 0).ok()?;
         let needs_more = |e: &Expr| match e {

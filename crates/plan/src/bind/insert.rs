@@ -9,6 +9,7 @@ use sqlparser::ast::{self, ConflictTarget, OnConflictAction, OnInsert, SetExpr, 
 use super::expr::{Clause, Cx, position};
 use super::from::table_columns;
 use super::part::{Assigned, Place};
+use super::query::Consumer;
 use super::scope::{FromScope, Scope, ScopeTable};
 use super::view_write::Write;
 use super::{At, Binder, BoundQuery, name_of, names_of, pos, position_of};
@@ -40,16 +41,16 @@ impl Binder<'_> {
         self.effects.accesses.target_inserts(target, columns.iter().map(|place| place.ordinal));
         let overriding =
             self.clauses.overriding.iter().find(|(at, _)| *at == position_of(name)).map(|(_, kind)| *kind);
-        let outer = std::mem::replace(&mut self.overrides, overriding);
-        let source = self.insert_source(&table, &columns, !i.columns.is_empty(), i.source.as_deref(), parent);
-        self.overrides = outer;
-        let (input, mut given) = source?;
+        let listed = !i.columns.is_empty();
+        let (input, mut given) =
+            self.insert_source(&table, &columns, listed, overriding, i.source.as_deref(), parent)?;
         if overriding == Some(Overriding::User) {
             given.retain(|(ordinal, _)| table.columns[*ordinal].identity.is_none());
         }
         let row = self.insert_row(&table, given)?;
-        let new_cols = self.row_cols(&table);
-        let mut checks = self.checks(&table, &new_cols)?;
+        let routed = table.partitioning.is_some();
+        let new_cols = self.row_cols(&table, routed);
+        let mut checks = self.checks(&table, &new_cols, routed)?;
         let mut on_conflict = match &i.on {
             None => None,
             Some(OnInsert::OnConflict(c)) => {
@@ -61,7 +62,7 @@ impl Binder<'_> {
         let (mut scope, _) = self.written_scope(&table, alias, &new_cols)?;
         if let Some(update) = on_conflict.as_mut().and_then(|c| c.update.as_mut())
             && i.returning.is_some()
-            && !self.spreads(&table)
+            && !routed
         {
             let met = self.draft.new_col();
             update.met = Some(met);
@@ -73,7 +74,7 @@ impl Binder<'_> {
         checks.extend(self.behind_view(written)?);
         let view_checks = self.view_checks(&table, &new_cols)?;
         let updates = on_conflict.as_ref().is_some_and(|c| c.update.is_some());
-        let routing = self.routing(&table, updates)?;
+        let routing = routed.then(|| self.routing(&table, updates)).transpose()?;
         let action = LogicalAction::Insert { input, row, on_conflict };
         let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, routing };
         Ok(self.modify(m, out))
@@ -130,6 +131,7 @@ impl Binder<'_> {
         table: &TableRef,
         columns: &[Place],
         listed: bool,
+        overriding: Option<Overriding>,
         source: Option<&ast::Query>,
         parent: &Scope<'_>,
     ) -> Result<(Rel, Vec<(usize, Expr)>)> {
@@ -142,17 +144,15 @@ impl Binder<'_> {
             && q.limit_clause.is_none()
             && q.fetch.is_none()
         {
-            return self.insert_values(table, columns, listed, v, parent);
+            return self.insert_values(table, columns, listed, overriding, v, parent);
         }
-        self.target_types = Some(columns.iter().map(|place| place.ty.base()).collect());
-        let bound = self.query(q, parent);
-        self.target_types = None;
-        let bound = bound?;
+        let types: Vec<_> = columns.iter().map(|place| place.ty.base()).collect();
+        let bound = self.query_for(Consumer::Insert(&types), q, parent)?;
         let at = pos(ast::Spanned::span(q));
         self.check_width(columns, listed, bound.columns.len(), at)?;
         let mut given = Vec::with_capacity(bound.columns.len());
         for (place, c) in columns.iter().zip(&bound.columns) {
-            self.refuse_identity(&table.columns[place.ordinal])?;
+            check_insertable(&table.columns[place.ordinal], overriding)?;
             let value = self.assign_to(place, table, Expr::column(c.col, c.ty.clone()), at)?;
             given.push((place.clone(), value));
         }
@@ -201,6 +201,7 @@ impl Binder<'_> {
         table: &TableRef,
         columns: &[Place],
         listed: bool,
+        overriding: Option<Overriding>,
         v: &ast::Values,
         parent: &Scope<'_>,
     ) -> Result<(Rel, Vec<(usize, Expr)>)> {
@@ -232,7 +233,7 @@ impl Binder<'_> {
                     row.push(default);
                     continue;
                 }
-                self.refuse_identity(desc)?;
+                check_insertable(desc, overriding)?;
                 let bound = self.expr(e, &mut Cx::new(parent, Clause::Values))?;
                 row.push(self.assign_to(place, table, bound, position(e))?);
             }
@@ -246,24 +247,6 @@ impl Binder<'_> {
             .collect();
         let given = self.gathered(table, given)?;
         Ok((Rel::Values { cols, rows }, given))
-    }
-
-    pub(super) fn refuse_identity(&self, column: &meridian_catalog::ColumnDesc) -> Result<()> {
-        if column.generated {
-            let message = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
-            return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message)
-                .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
-        }
-        if column.identity == Some(Identity::Always) && self.overrides.is_none() {
-            let message = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
-            return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message)
-                .with_detail(format!(
-                    "Column \"{}\" is an identity column defined as GENERATED ALWAYS.",
-                    column.name
-                ))
-                .with_hint("Use OVERRIDING SYSTEM VALUE to override."));
-        }
-        Ok(())
     }
 
     /// One expression per column of the table: what is given, and defaults.
@@ -371,6 +354,28 @@ impl Binder<'_> {
         };
         Ok(LogicalConflictUpdate { old_cols, excluded_cols, assignments, filter, met: None })
     }
+}
+
+/// Refuses an explicit value for a generated column, or for a GENERATED ALWAYS identity without OVERRIDING.
+pub(super) fn check_insertable(
+    column: &meridian_catalog::ColumnDesc,
+    overriding: Option<Overriding>,
+) -> Result<()> {
+    if column.generated {
+        let message = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
+        return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message)
+            .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
+    }
+    if column.identity == Some(Identity::Always) && overriding.is_none() {
+        let message = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
+        return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message)
+            .with_detail(format!(
+                "Column \"{}\" is an identity column defined as GENERATED ALWAYS.",
+                column.name
+            ))
+            .with_hint("Use OVERRIDING SYSTEM VALUE to override."));
+    }
+    Ok(())
 }
 
 /// The word DEFAULT as a value.

@@ -6,17 +6,17 @@
 
 use meridian_catalog::{Object, PolicyCommand, Relation, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast::{self, MergeAction, MergeClauseKind, MergeInsertKind, MergeUpdateKind, TableFactor};
+use sqlparser::ast::{self, MergeClauseKind, MergeInsertKind, MergeUpdateKind, TableFactor};
 
 use super::expr::{Clause, Cx, position};
 use super::from::conjuncts;
-use super::insert::is_default;
+use super::insert::{check_insertable, is_default};
 use super::part::Place;
 use super::scope::{FromScope, Scope};
 use super::view_write::Write;
 use super::{Binder, BoundQuery, name_of, names_of, pos, position_of};
 use crate::expr::Expr;
-use crate::logical::{ColId, LogicalAction, LogicalMergeClause, LogicalModify, MergeDeed, Rel};
+use crate::logical::{ColId, LogicalAction, LogicalMergeClause, LogicalModify, MergeAction, Rel};
 use crate::parse::{Overriding, inserts_defaults};
 use crate::physical::JoinKind;
 
@@ -45,10 +45,10 @@ impl Binder<'_> {
         let TableFactor::Table { name, alias, args: None, .. } = &m.table else {
             return Err(SqlError::unsupported("MERGE into something other than a table"));
         };
-        self.writes_only = self.is_only(position_of(name));
         let table = self.merge_target(name)?;
+        let routed = self.is_routed(&table, name);
         let alias = alias.as_ref().map(|a| name_of(&a.name));
-        let (target, old_cols) = self.locked_target(&table)?;
+        let (target, old_cols) = self.locked_target(&table, routed)?;
         let target = self.guarded(&table, target, &old_cols)?;
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);
@@ -65,7 +65,7 @@ impl Binder<'_> {
         let on = conjuncts(self.condition(&m.on, &mut Cx::new(&both, Clause::JoinOn))?);
         let mut of_source = Scope::child(parent);
         of_source.from = hidden.beside(source.scope);
-        let new_cols = self.row_cols(&table);
+        let new_cols = self.row_cols(&table, routed);
         let rows = Rows { table: &table, old_cols, new_cols, both, source: of_source };
         let mut written = Written::default();
         let mut clauses = Vec::with_capacity(m.clauses.len());
@@ -86,8 +86,8 @@ impl Binder<'_> {
         let (left, right) = (Box::new(source.rel), Box::new(target));
         let input = Rel::Join { kind, left, right, on, lateral: false };
         let Rows { old_cols, new_cols, .. } = rows;
-        let checks = self.checks(&table, &new_cols)?;
-        let routing = self.routing(&table, false)?;
+        let checks = self.checks(&table, &new_cols, routed)?;
+        let routing = routed.then(|| self.routing(&table, false)).transpose()?;
         let action = LogicalAction::Merge { input, old_cols, clauses };
         let (view_checks, returning) = (Vec::new(), None);
         let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, routing };
@@ -120,14 +120,14 @@ impl Binder<'_> {
         let condition =
             condition.map(|e| self.condition(e, &mut Cx::new(scope, Clause::MergeWhen))).transpose()?;
         let (mut allowed, mut checks) = (None, Vec::new());
-        let deed = match &clause.action {
-            MergeAction::DoNothing { .. } => MergeDeed::Nothing,
-            MergeAction::Delete { .. } => {
+        let action = match &clause.action {
+            ast::MergeAction::DoNothing { .. } => MergeAction::Nothing,
+            ast::MergeAction::Delete { .. } => {
                 written.deletes = true;
                 allowed = self.merged_rows(rows.table, &rows.old_cols, PolicyCommand::Delete)?;
-                MergeDeed::Delete
+                MergeAction::Delete
             }
-            MergeAction::Update(update) => {
+            ast::MergeAction::Update(update) => {
                 let MergeUpdateKind::Set(list) = &update.kind else {
                     return Err(SqlError::unsupported("UPDATE SET * in MERGE"));
                 };
@@ -135,14 +135,14 @@ impl Binder<'_> {
                 written.updated.get_or_insert_default().extend(assignments.iter().map(|(o, _)| *o));
                 allowed = self.merged_rows(rows.table, &rows.old_cols, PolicyCommand::Update)?;
                 checks = self.policy_checks(rows.table, &rows.new_cols, PolicyCommand::Update, true)?;
-                MergeDeed::Update(assignments)
+                MergeAction::Update(assignments)
             }
-            MergeAction::Insert(insert) => {
+            ast::MergeAction::Insert(insert) => {
                 checks = self.policy_checks(rows.table, &rows.new_cols, PolicyCommand::Insert, false)?;
-                MergeDeed::Insert(self.merge_insert(insert, rows, written)?)
+                MergeAction::Insert(self.merge_insert(insert, rows, written)?)
             }
         };
-        Ok(LogicalMergeClause { matched, condition, allowed, deed, checks })
+        Ok(LogicalMergeClause { matched, condition, allowed, action, checks })
     }
 
     /// `INSERT (columns) VALUES (...)`: one value for each column of the table.
@@ -169,10 +169,8 @@ impl Binder<'_> {
         inserted.extend(columns.iter().map(|place| place.ordinal));
         let at = pos(insert.insert_token.0.span);
         let overriding = self.clauses.overriding.iter().find(|(o, _)| *o == at).map(|(_, kind)| *kind);
-        let outer = std::mem::replace(&mut self.overrides, overriding);
-        let given = self.merge_values(&columns, &row.content, rows, overriding);
-        self.overrides = outer;
-        self.insert_row(table, given?)
+        let given = self.merge_values(&columns, &row.content, rows, overriding)?;
+        self.insert_row(table, given)
     }
 
     fn merge_values(
@@ -189,7 +187,7 @@ impl Binder<'_> {
                 place.refuse_default()?;
                 continue;
             }
-            self.refuse_identity(column)?;
+            check_insertable(column, overriding)?;
             let bound = self.expr(e, &mut Cx::new(&rows.source, Clause::Values))?;
             let value = self.assign_to(place, rows.table, bound, position(e))?;
             if overriding != Some(Overriding::User) || column.identity.is_none() {

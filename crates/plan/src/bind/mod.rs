@@ -59,6 +59,7 @@ mod interval;
 mod json;
 mod literal;
 mod merge;
+mod nesting;
 mod operator;
 mod ops;
 mod order;
@@ -99,7 +100,7 @@ mod window;
 
 use std::sync::{Arc, LazyLock};
 
-use meridian_catalog::{ObjectId, TableRef};
+use meridian_catalog::TableRef;
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast::{Ident, ObjectName};
 use sqlparser::tokenizer::Span;
@@ -107,9 +108,10 @@ use sqlparser::tokenizer::Span;
 use crate::PlanContext;
 use crate::expr::Expr;
 use crate::logical::{ColId, Rel};
-use crate::parse::{Category, Hooks, Overriding, ParsedStatement, key_word};
+use crate::parse::{Category, Hooks, ParsedStatement, key_word};
 use draft::PlanDraft;
 use effects::Effects;
+use nesting::Nesting;
 use params::Params;
 use resolver::Resolver;
 use text::Findings;
@@ -118,7 +120,7 @@ use view_write::WrittenView;
 pub(crate) use ddl::{BoundDdl, DdlBinder};
 pub(crate) use expr::{conjunction, disjunction};
 pub(crate) use policy::is_leakproof;
-pub(crate) use query::BoundQuery;
+pub(crate) use query::{BoundQuery, Consumer};
 pub(crate) use routine::variables_scope;
 pub use routine::{VariableType, plan_type, trigger_rows};
 pub(crate) use row::{is_expanded, of_columns as row_of_columns};
@@ -137,34 +139,15 @@ pub(crate) struct Binder<'a> {
     pub(crate) effects: Effects,
     params: Params,
     pub(crate) draft: PlanDraft,
+    nesting: Nesting,
     /// The owner of the view whose query is being bound.
     acting_as: Option<String>,
     /// The role that the statement runs as, where that is not the current one: the owner of a view that is refreshed.
     invoker: Option<String>,
-    /// The tables whose policies are being bound, one within the other.
-    policing: Vec<ObjectId>,
     /// Every reference to a column in order: for messages about ungrouped columns.
     col_refs: Vec<ColRef>,
-    /// Depth of aggregate arguments that are being bound.
-    in_aggregate: usize,
-    /// What the INSERT that is being bound overrides.
-    overrides: Option<Overriding>,
-    /// The write that is being bound says ONLY.
-    writes_only: bool,
-    /// What untyped columns of the next SELECT list become: the types of an INSERT's columns.
-    target_types: Option<Vec<DataType>>,
-    /// The next SELECT list is an operand of a set operation, which gives its untyped columns their types.
-    keeps_untyped: bool,
-    /// The next SELECT is a cursor's, and gives the keys of its rows, too.
-    pub(crate) keeps_keys: bool,
-    /// Operands of BETWEEN SYMMETRIC that are being bound: each is used more than once.
-    symmetric_depth: usize,
     /// Within an expression: the collation that its operands have named.
     collations: Option<collation::Named>,
-    /// Subqueries in expressions that are being bound.
-    subquery_depth: usize,
-    /// The queries around them, the outermost first.
-    enclosing: Vec<agg::Enclosing>,
     /// Expressions are bound as they are written, for their text: nothing is folded or flattened.
     verbatim: bool,
     /// What the parts of the syntax tree mean, where its text is to be kept.
@@ -173,10 +156,6 @@ pub(crate) struct Binder<'a> {
     only_defines: bool,
     /// The partitioned tables in FROM, with their columns: the plan has only their partitions.
     partitioned: Vec<(TableRef, Vec<ColId>)>,
-    /// Views whose queries are being bound, each within the one before it.
-    views: Vec<ObjectId>,
-    /// Functions whose bodies are being bound in the place of their calls, each within the one before it.
-    inlining: Vec<ObjectId>,
     /// GROUPING has been asked for.
     asks_grouping: bool,
     /// The view that rows are being written through.
@@ -205,28 +184,17 @@ impl<'a> Binder<'a> {
             effects: Effects::default(),
             params: Params::new(ctx.param_types),
             draft: PlanDraft::default(),
+            nesting: Nesting::default(),
             acting_as: None,
             invoker: None,
-            policing: Vec::new(),
             col_refs: Vec::new(),
-            in_aggregate: 0,
-            overrides: None,
-            writes_only: false,
-            target_types: None,
-            keeps_untyped: false,
-            symmetric_depth: 0,
             collations: None,
-            subquery_depth: 0,
-            enclosing: Vec::new(),
             verbatim: false,
             findings: None,
             only_defines: false,
             partitioned: Vec::new(),
-            views: Vec::new(),
-            inlining: Vec::new(),
             asks_grouping: false,
             written: None,
-            keeps_keys: false,
         }
     }
 

@@ -14,9 +14,6 @@ use super::{At, Binder};
 use crate::expr::Expr;
 use crate::parse::SYMMETRIC;
 
-/// Nested BETWEEN SYMMETRIC. Every level takes four copies of what is below it.
-const SYMMETRIC_DEPTH_MAX: usize = 5;
-
 impl Binder<'_> {
     pub(super) fn binary(
         &mut self,
@@ -373,13 +370,9 @@ impl Binder<'_> {
         at: u32,
         cx: &mut Cx<'_, '_>,
     ) -> Result<Expr> {
-        if self.symmetric_depth == SYMMETRIC_DEPTH_MAX {
-            let message = "BETWEEN SYMMETRIC is nested too deeply";
-            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message).at(at));
-        }
-        self.symmetric_depth += 1;
+        self.nesting.enter_symmetric().at(at)?;
         let operands = [e, low, high].map(|o| self.expr(o, cx));
-        self.symmetric_depth -= 1;
+        self.nesting.leave_symmetric();
         let [value, low, high] = operands;
         let (value, low, high) = (value?, low?, high?);
         let mut within = |a: &Expr, b: &Expr| -> Result<Expr> {

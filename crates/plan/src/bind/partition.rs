@@ -20,7 +20,7 @@ use crate::partition::{Below, EXTRA_COLUMNS, Leaf, Level, PARTITION_CHECK, PARTI
 use crate::physical::SetOpKind;
 
 impl Resolver<'_> {
-    /// The tables of a TRUNCATE with their partitions.
+    /// Adds the partitions of each table, without duplicates.
     pub(super) fn with_partitions(&self, tables: Vec<TableRef>) -> Vec<TableRef> {
         let mut all: Vec<TableRef> = Vec::with_capacity(tables.len());
         for table in tables {
@@ -41,9 +41,9 @@ impl Binder<'_> {
         at > 0 && self.clauses.only.contains(&at)
     }
 
-    /// Whether a write to the table goes to its partitions.
-    pub(super) fn spreads(&self, table: &TableRef) -> bool {
-        table.partitioning.is_some() && !self.writes_only
+    /// `true` if a write to the table under this name goes to its partitions.
+    pub(super) fn is_routed(&self, table: &TableRef, name: &ast::ObjectName) -> bool {
+        table.partitioning.is_some() && !self.is_only(super::position_of(name))
     }
 
     /// A partitioned table in FROM.
@@ -175,8 +175,8 @@ impl Binder<'_> {
     }
 
     /// Identities for a row of the target of a write.
-    pub(super) fn row_cols(&mut self, table: &TableRef) -> Vec<ColId> {
-        let extra = if self.spreads(table) { EXTRA_COLUMNS } else { 0 };
+    pub(super) fn row_cols(&mut self, table: &TableRef, routed: bool) -> Vec<ColId> {
+        let extra = if routed { EXTRA_COLUMNS } else { 0 };
         self.draft.new_cols(table.columns.len() + extra)
     }
 
@@ -195,14 +195,11 @@ impl Binder<'_> {
         Ok(vec![(PARTITION_CHECK.to_owned(), condition)])
     }
 
-    /// Where a write to a table takes its rows; `None` where they are its own. `updates`: by DO UPDATE.
-    pub(super) fn routing(&mut self, table: &TableRef, updates: bool) -> Result<Option<Box<Routing>>> {
-        if !self.spreads(table) {
-            return Ok(None);
-        }
+    /// Plans the routing of rows to partitions. `updates` is `true` for ON CONFLICT DO UPDATE.
+    pub(super) fn routing(&mut self, table: &TableRef, updates: bool) -> Result<Box<Routing>> {
         let mut leaves = Vec::new();
         let root = self.routing_level(table, table, updates, &mut leaves)?;
-        Ok(Some(Box::new(Routing { root, leaves })))
+        Ok(Box::new(Routing { root, leaves }))
     }
 
     fn routing_level(

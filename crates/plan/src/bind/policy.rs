@@ -90,15 +90,9 @@ impl Binder<'_> {
                             what,
                         ));
                     }
-                    let id = table.id.into();
-                    if self.policing.contains(&id) {
-                        let message =
-                            format!("infinite recursion detected in policy for relation \"{}\"", table.name);
-                        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-                    }
-                    self.policing.push(id);
+                    self.nesting.enter_policy(table)?;
                     let bound = self.unasked(|b| b.kept_condition(sql, table, cols));
-                    self.policing.pop();
+                    self.nesting.leave_policy();
                     bound?
                 }
             };

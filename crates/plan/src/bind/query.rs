@@ -45,9 +45,32 @@ impl OutCol {
     }
 }
 
+/// What the consumer of a query asks of its select list.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Consumer<'t> {
+    /// Untyped literals and parameters become text.
+    #[default]
+    Plain,
+    /// Untyped items take the types of the INSERT's target columns.
+    Insert(&'t [DataType]),
+    /// Untyped items stay untyped until the set operation has seen both operands.
+    SetOperation,
+    /// The key columns of each row are appended, for WHERE CURRENT OF.
+    Cursor,
+}
+
 impl Binder<'_> {
-    /// Binds a query below a scope. Untyped output columns become text.
+    /// Binds a query inside the scope `parent`. Untyped output columns become text.
     pub(crate) fn query(&mut self, q: &ast::Query, parent: &Scope<'_>) -> Result<BoundQuery> {
+        self.query_for(Consumer::Plain, q, parent)
+    }
+
+    pub(crate) fn query_for(
+        &mut self,
+        mut consumer: Consumer<'_>,
+        q: &ast::Query,
+        parent: &Scope<'_>,
+    ) -> Result<BoundQuery> {
         if q.for_clause.is_some()
             || q.settings.is_some()
             || q.format_clause.is_some()
@@ -55,25 +78,29 @@ impl Binder<'_> {
         {
             return Err(SqlError::unsupported("this query clause"));
         }
-        let keeps_untyped = std::mem::take(&mut self.keeps_untyped);
-        let keeps_keys = std::mem::take(&mut self.keeps_keys) && matches!(&*q.body, SetExpr::Select(_));
+        if matches!(consumer, Consumer::Cursor) && !matches!(&*q.body, SetExpr::Select(_)) {
+            consumer = Consumer::Plain;
+        }
         let mut scope = Scope::child(parent);
         if let Some(with) = &q.with {
             if with.recursive && matches!(&*q.body, SetExpr::Merge(_)) {
                 let message = "WITH RECURSIVE is not supported for MERGE statement";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
-            self.with(with, &mut scope, q)?;
+            self.with(with, &mut scope, q, &mut consumer)?;
         }
-        self.keeps_untyped = keeps_untyped;
-        self.keeps_keys = keeps_keys;
-        self.query_body(q, &scope)
+        self.query_body(q, &scope, consumer)
     }
 
-    fn query_body(&mut self, q: &ast::Query, scope: &Scope<'_>) -> Result<BoundQuery> {
+    fn query_body(
+        &mut self,
+        q: &ast::Query,
+        scope: &Scope<'_>,
+        consumer: Consumer<'_>,
+    ) -> Result<BoundQuery> {
         let keys = order_keys(q.order_by.as_ref())?;
         if let SetExpr::Select(select) = &*q.body {
-            let mut bound = self.select(select, keys, &q.locks, scope)?;
+            let mut bound = self.select(select, keys, &q.locks, scope, consumer)?;
             bound.rel = self.limit(bound.rel, q)?;
             return Ok(bound);
         }
@@ -83,7 +110,7 @@ impl Binder<'_> {
             let message = format!("FOR UPDATE is not allowed with {what}");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        let mut bound = self.set_expr(&q.body, scope)?;
+        let mut bound = self.set_expr(&q.body, scope, consumer)?;
         if !keys.is_empty() {
             bound.rel = self.sort_output(bound.rel, &bound.columns, keys)?;
         }
@@ -91,27 +118,21 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    pub(super) fn set_expr(&mut self, body: &SetExpr, scope: &Scope<'_>) -> Result<BoundQuery> {
+    pub(super) fn set_expr(
+        &mut self,
+        body: &SetExpr,
+        scope: &Scope<'_>,
+        consumer: Consumer<'_>,
+    ) -> Result<BoundQuery> {
         meridian_datum::tick(64);
-        // Only a select list may leave columns untyped: VALUES and writes give theirs types.
-        let keeps_untyped = std::mem::take(&mut self.keeps_untyped);
         match body {
-            SetExpr::Select(s) => {
-                self.keeps_untyped = keeps_untyped;
-                self.select(s, &[], &[], scope)
-            }
-            SetExpr::Query(q) => {
-                self.keeps_untyped = keeps_untyped;
-                self.query(q, scope)
-            }
+            SetExpr::Select(s) => self.select(s, &[], &[], scope, consumer),
+            SetExpr::Query(q) => self.query_for(consumer, q, scope),
             SetExpr::Values(v) => self.values(v, scope),
             SetExpr::SetOperation { left, op, set_quantifier, right } => {
                 // The operands settle the types among themselves before the target of an INSERT is looked at.
-                self.target_types = None;
-                self.keeps_untyped = true;
-                let l = self.set_expr(left, scope)?;
-                self.keeps_untyped = true;
-                let r = self.set_expr(right, scope)?;
+                let l = self.set_expr(left, scope, Consumer::SetOperation)?;
+                let r = self.set_expr(right, scope, Consumer::SetOperation)?;
                 let at = set_expr_position(right);
                 let bound = self.set_operation(l, *op, *set_quantifier, r, at)?;
                 if let Some(findings) = &mut self.findings {
@@ -313,7 +334,13 @@ impl Binder<'_> {
     }
 
     /// Defines the common table expressions of a query.
-    pub(super) fn with(&mut self, with: &ast::With, scope: &mut Scope<'_>, q: &ast::Query) -> Result<()> {
+    pub(super) fn with(
+        &mut self,
+        with: &ast::With,
+        scope: &mut Scope<'_>,
+        q: &ast::Query,
+        consumer: &mut Consumer<'_>,
+    ) -> Result<()> {
         let uses = count_relations(q);
         for cte in in_order_of_use(with)? {
             let name = name_of(&cte.alias.name);
@@ -327,9 +354,18 @@ impl Binder<'_> {
                 return Err(e.at(pos(cte.alias.name.span)));
             }
             let own = if with.recursive { count_relations(&cte.query).get(&name).copied() } else { None };
+            // Unlike in PostgreSQL, the column types of an INSERT go to the first select list, even one in WITH.
+            let has_select_list = matches!(
+                &*cte.query.body,
+                SetExpr::Select(_) | SetExpr::Query(_) | SetExpr::SetOperation { .. }
+            );
+            let cte_consumer = match consumer {
+                Consumer::Insert(_) if has_select_list => std::mem::take(consumer),
+                _ => Consumer::Plain,
+            };
             let bound = match own {
                 Some(_) => self.recursive_query(cte, &name, scope)?,
-                None => self.query(&cte.query, scope)?,
+                None => self.query_for(cte_consumer, &cte.query, scope)?,
             };
             let columns = cte_columns(&name, &bound, cte)?;
             let uses = uses.get(&name).copied().unwrap_or(0) - own.unwrap_or(0);

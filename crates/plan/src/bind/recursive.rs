@@ -6,7 +6,7 @@
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier};
 
-use super::query::{OutCol, count_relations, cte_columns, set_expr_position};
+use super::query::{Consumer, OutCol, count_relations, cte_columns, set_expr_position};
 use super::scope::{CteEntry, CteSource, Scope};
 use super::types::{common_type, needs_equality};
 use super::{At, Binder, BoundQuery, pos};
@@ -71,18 +71,14 @@ impl Binder<'_> {
         }
         let mut scope = Scope::child(scope);
         if let Some(with) = &q.with {
-            self.with(with, &mut scope, q)?;
+            self.with(with, &mut scope, q, &mut Consumer::Plain)?;
         }
-        self.target_types = None;
-        self.keeps_untyped = false;
-        let base = self.set_expr(left, &scope)?;
+        let base = self.set_expr(left, &scope, Consumer::Plain)?;
         let columns = cte_columns(name, &base, cte)?;
         let index = self.draft.new_work_table();
-        let source = CteSource::Work { index, depth: self.subquery_depth };
+        let source = CteSource::Work { index, depth: self.nesting.subquery_depth() };
         scope.ctes.insert(name.to_owned(), CteEntry { columns: columns.clone(), source });
-        self.keeps_untyped = true;
-        let mut step = self.set_expr(right, &scope)?;
-        self.keeps_untyped = false;
+        let mut step = self.set_expr(right, &scope, Consumer::SetOperation)?;
         check_places(&step.rel, index, name).map_err(|e| e.or_position(at))?;
         let step_at = set_expr_position(right);
         if base.columns.len() != step.columns.len() {

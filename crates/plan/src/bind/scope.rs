@@ -183,7 +183,7 @@ impl Binder<'_> {
     fn note_ref(&mut self, column: &ScopeColumn, table: &Arc<str>, position: u32) {
         self.effects.accesses.note_read(column);
         if let Expr::Column { index, .. } = column.expr {
-            let in_aggregate = self.in_aggregate > 0;
+            let in_aggregate = self.nesting.in_aggregate;
             let name = column.name.clone();
             self.col_refs.push(ColRef { col: index, position, table: table.clone(), name, in_aggregate });
         }

@@ -15,7 +15,7 @@ use super::expr::{Clause, Cx, position};
 use super::from::{FromItem, conjuncts};
 use super::group::Grouping;
 use super::order::{direction, ordinal};
-use super::query::OutCol;
+use super::query::{Consumer, OutCol};
 use super::scope::{Scope, find_table, missing_table};
 use super::set_functions::SetFunctions;
 use super::types::{needs_equality, needs_order};
@@ -84,11 +84,9 @@ impl Binder<'_> {
         order_by: &[ast::OrderByExpr],
         locks: &[ast::LockClause],
         parent: &Scope<'_>,
+        consumer: Consumer<'_>,
     ) -> Result<BoundQuery> {
         unsupported_clauses(s)?;
-        let targets = self.target_types.take();
-        let keeps_untyped = std::mem::take(&mut self.keeps_untyped);
-        let keeps_keys = std::mem::take(&mut self.keeps_keys);
         let FromItem { mut rel, scope: from } = self.bind_from_clause(&s.from, parent)?;
         if let Some(findings) = &mut self.findings {
             findings.note_from(s, &from);
@@ -110,9 +108,10 @@ impl Binder<'_> {
         self.note_windows(s, &scope)?;
         let own = rel.all_cols();
         let since = self.col_refs.len();
-        let targets = targets.unwrap_or_default();
+        let targets = if let Consumer::Insert(types) = consumer { types } else { &[] };
+        let keeps_untyped = matches!(consumer, Consumer::SetOperation);
         let mut parts = Parts { keeps_untyped, ..Parts::default() };
-        let mut items = self.select_list(&s.projection, &targets, &scope, &mut parts)?;
+        let mut items = self.select_list(&s.projection, targets, &scope, &mut parts)?;
         if let Some(w) = &s.selection {
             let condition = self.condition(w, &mut Cx::new(&scope, Clause::Where))?;
             rel = rel.filter(conjuncts(condition));
@@ -161,7 +160,7 @@ impl Binder<'_> {
                 needs_equality(&item.named.expr.ty(), at)?;
             }
         }
-        if keeps_keys && !grouped && !is_distinct && distinct_on.is_none() {
+        if matches!(consumer, Consumer::Cursor) && !grouped && !is_distinct && distinct_on.is_none() {
             items.extend(self.key_items(s, &scope, parent)?);
         }
         self.project(rel, items, sort, is_distinct, distinct_on)

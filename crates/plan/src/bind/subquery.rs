@@ -26,23 +26,21 @@ impl Binder<'_> {
             }
             _ => {
                 // Aggregates inside belong to the subquery, whatever surrounds it.
-                let depth = std::mem::take(&mut self.in_aggregate);
+                let in_aggregate = std::mem::take(&mut self.nesting.in_aggregate);
                 let collations = self.collations.take();
-                self.subquery_depth += 1;
-                self.enclosing.push(Enclosing {
+                self.nesting.enclosing.push(Enclosing {
                     cols: cx.scope.from.cols(),
                     clause: cx.clause,
                     takes_aggregates: cx.aggregates.is_some(),
                     aggregates: Vec::new(),
                 });
                 let result = self.query(q, cx.scope);
-                let enclosing = self.enclosing.pop().expect("pushed above");
+                let enclosing = self.nesting.enclosing.pop().expect("pushed above");
                 if let Some(own) = &mut cx.aggregates {
                     own.calls.extend(enclosing.aggregates);
                 }
                 self.collations = collations;
-                self.subquery_depth -= 1;
-                self.in_aggregate = depth;
+                self.nesting.in_aggregate = in_aggregate;
                 if let (Some(findings), Ok(bound)) = (&mut self.findings, &result) {
                     findings.note_types(q, &bound.columns.iter().map(|c| c.ty.clone()).collect::<Vec<_>>());
                 }
@@ -56,7 +54,7 @@ impl Binder<'_> {
         use super::expr::Clause as C;
         let may_be_key =
             matches!(cx.clause, C::Select | C::GroupBy | C::Having | C::OrderBy | C::WindowDefinition);
-        (may_be_key && self.inlining.is_empty()).then(|| format!("{operator}{q}").into())
+        (may_be_key && !self.nesting.is_inlining()).then(|| format!("{operator}{q}").into())
     }
 
     pub(super) fn scalar_subquery(&mut self, q: &ast::Query, cx: &mut Cx<'_, '_>) -> Result<Expr> {

@@ -20,7 +20,6 @@ impl Binder<'_> {
     pub(crate) fn write(&mut self, s: &ast::Statement, scope: &Scope<'_>) -> Result<BoundQuery> {
         // A write may stand within another, in WITH.
         let outer = self.written.take();
-        let outer_only = std::mem::take(&mut self.writes_only);
         let bound = match s {
             ast::Statement::Insert(i) => self.insert(i, scope),
             ast::Statement::Update(u) => self.update(u, scope),
@@ -29,7 +28,6 @@ impl Binder<'_> {
             _ => Err(SqlError::unsupported("this statement inside a query")),
         };
         self.written = outer;
-        self.writes_only = outer_only;
         bound
     }
 
@@ -139,9 +137,14 @@ impl Binder<'_> {
     }
 
     /// The table's checks over a row, in order of name.
-    pub(super) fn checks(&mut self, table: &TableRef, cols: &[ColId]) -> Result<Vec<(String, Expr)>> {
+    pub(super) fn checks(
+        &mut self,
+        table: &TableRef,
+        cols: &[ColId],
+        routed: bool,
+    ) -> Result<Vec<(String, Expr)>> {
         // Each partition has the constraints of its parent.
-        if self.spreads(table) {
+        if routed {
             return self.partition_checks(table, cols);
         }
         let mut out = Vec::with_capacity(table.checks.len());

@@ -27,8 +27,8 @@ impl Binder<'_> {
         if !u.table.joins.is_empty() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error: UPDATE of a join"));
         }
-        let (table, alias) = self.write_target(&u.table.relation, Write::Update)?;
-        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table))?;
+        let (table, alias, routed) = self.write_target(&u.table.relation, Write::Update)?;
+        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table, routed))?;
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);
         let (target, shown) = self.written_scope(&table, alias.clone(), &old_cols)?;
@@ -42,9 +42,9 @@ impl Binder<'_> {
         let assignments = self.assignments(&table, &u.assignments, &scope, &old_cols)?;
         self.effects.accesses.target_updates(reached, assignments.iter().map(|(o, _)| *o));
         let selected = self.selection(u.selection.as_ref(), &table, &old_cols, &scope)?;
-        let new_cols = self.row_cols(&table);
+        let new_cols = self.row_cols(&table, routed);
         self.effects.accesses.target_known_as(reached, &new_cols);
-        let mut checks = self.checks(&table, &new_cols)?;
+        let mut checks = self.checks(&table, &new_cols, routed)?;
         let visible = self.written_scope(&table, alias, &new_cols)?.0.join(others)?;
         let (returning, out) = self.returning(u.returning.as_deref(), visible, parent)?;
         let reads = self.effects.accesses.reads_target(reached);
@@ -53,7 +53,7 @@ impl Binder<'_> {
         let rel = self.writable_rows(&table, (rel, &old_cols), PolicyCommand::Update, reads, shown)?;
         let rel = cross(rel, joined).filter(selected);
         let view_checks = self.view_checks(&table, &new_cols)?;
-        let routing = self.routing(&table, false)?;
+        let routing = routed.then(|| self.routing(&table, false)).transpose()?;
         let action = LogicalAction::Update { input: rel, old_cols, assignments };
         let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, routing };
         Ok(self.modify(m, out))
@@ -70,8 +70,8 @@ impl Binder<'_> {
         if !only.joins.is_empty() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error: DELETE from a join"));
         }
-        let (table, alias) = self.write_target(&only.relation, Write::Delete)?;
-        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table))?;
+        let (table, alias, routed) = self.write_target(&only.relation, Write::Delete)?;
+        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table, routed))?;
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);
         self.effects.accesses.target_deletes(reached);
@@ -89,22 +89,24 @@ impl Binder<'_> {
         let new_cols = old_cols.clone();
         let action = LogicalAction::Delete { input: rel, old_cols };
         let (checks, view_checks) = (Vec::new(), Vec::new());
-        let routing = self.routing(&table, false)?;
+        let routing = routed.then(|| self.routing(&table, false)).transpose()?;
         let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, routing };
         Ok(self.modify(m, out))
     }
 
-    fn write_target(&mut self, t: &TableFactor, write: Write) -> Result<(TableRef, Option<String>)> {
+    /// Returns the target table, its alias, and whether the write goes to its partitions.
+    fn write_target(&mut self, t: &TableFactor, write: Write) -> Result<(TableRef, Option<String>, bool)> {
         let TableFactor::Table { name, alias, args: None, .. } = t else {
             return Err(SqlError::unsupported("a write to something other than a table"));
         };
-        self.writes_only = self.is_only(position_of(name));
-        Ok((self.target(name, write)?, alias.as_ref().map(|a| name_of(&a.name))))
+        let table = self.target(name, write)?;
+        let routed = self.is_routed(&table, name);
+        Ok((table, alias.as_ref().map(|a| name_of(&a.name)), routed))
     }
 
     /// The target's rows, locked for the write that follows. The caller applies the policies.
-    pub(super) fn locked_target(&mut self, table: &TableRef) -> Result<(Rel, Vec<ColId>)> {
-        if self.spreads(table) {
+    pub(super) fn locked_target(&mut self, table: &TableRef, routed: bool) -> Result<(Rel, Vec<ColId>)> {
+        if routed {
             return self.spread_rows(table, Locking::ROW, true);
         }
         if let Some(Object::View(view)) = self.ctx.snapshot.object(table.id.into()).cloned() {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{Sql, ViewDesc};
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{Result, SqlError};
 use sqlparser::ast;
 
 use super::from::{FromItem, named};
@@ -47,15 +47,11 @@ impl Binder<'_> {
     ) -> Result<FromItem> {
         let id = view.head.id;
         self.effects.note_use(id);
-        if self.views.contains(&id) {
-            let message = format!("infinite recursion detected in rules for relation \"{}\"", view.head.name);
-            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-        }
-        self.views.push(id);
+        self.nesting.enter_view(view)?;
         // A position in the view's text means nothing to the client.
         let bound = self.as_view(view, |b| b.stored_query(&view.query));
         let bound = bound.map_err(SqlError::without_position);
-        self.views.pop();
+        self.nesting.leave_view();
         let bound = bound.at(at)?;
         assert_eq!(bound.columns.len(), view.columns.len(), "a view has the columns of its query");
         let column =
@@ -125,9 +121,9 @@ impl Binder<'_> {
     ) -> Result<T> {
         let parse = || parse_stored(&text(sql)).map(Arc::new);
         let parsed: Arc<ParsedStatement> = sql.memo.get_or_make(parse)?;
-        let is_deep = parsed.is_deep || self.views.len() > 1;
+        let is_deep = parsed.is_deep || self.nesting.view_depth() > 1;
         let has_room = || stacker::remaining_stack().is_some_and(|left| left >= DEEP_STACK_MIN);
-        if self.views.len() > DEPTH_MAX || is_deep && !has_room() {
+        if self.nesting.view_depth() > DEPTH_MAX || is_deep && !has_room() {
             // The planner tries once more on a larger stack.
             return Err(too_complex());
         }
@@ -137,13 +133,11 @@ impl Binder<'_> {
         inner.resolver.stored = Some(sql.refs.as_slice().into());
         inner.only_defines = self.only_defines;
         inner.draft = std::mem::take(&mut self.draft);
-        inner.views = std::mem::take(&mut self.views);
+        inner.nesting = self.nesting.for_stored_sql();
         inner.acting_as.clone_from(&self.acting_as);
         inner.invoker.clone_from(&self.invoker);
-        inner.policing.clone_from(&self.policing);
         let bound = bind(&mut inner, query);
         self.draft = inner.draft;
-        self.views = inner.views;
         self.effects.absorb(inner.effects);
         bound
     }

@@ -190,14 +190,14 @@ pub(crate) struct LogicalMergeClause {
     pub(crate) condition: Option<Expr>,
     /// What policies ask of the row that is changed or removed.
     pub(crate) allowed: Option<Expr>,
-    pub(crate) deed: MergeDeed,
+    pub(crate) action: MergeAction,
     /// What policies ask of the row that is written, over `new_cols`.
     pub(crate) checks: Vec<(String, Expr)>,
 }
 
 /// What a `WHEN` clause does.
 #[derive(Clone, Debug)]
-pub(crate) enum MergeDeed {
+pub(crate) enum MergeAction {
     Nothing,
     Insert(Vec<Expr>),
     Update(Vec<(usize, Expr)>),
@@ -206,10 +206,10 @@ pub(crate) enum MergeDeed {
 
 impl LogicalMergeClause {
     pub(crate) fn exprs(&self) -> impl Iterator<Item = &Expr> {
-        let (row, assignments): (&[Expr], &[(usize, Expr)]) = match &self.deed {
-            MergeDeed::Insert(row) => (row, &[]),
-            MergeDeed::Update(assignments) => (&[], assignments),
-            MergeDeed::Nothing | MergeDeed::Delete => (&[], &[]),
+        let (row, assignments): (&[Expr], &[(usize, Expr)]) = match &self.action {
+            MergeAction::Insert(row) => (row, &[]),
+            MergeAction::Update(assignments) => (&[], assignments),
+            MergeAction::Nothing | MergeAction::Delete => (&[], &[]),
         };
         let checks = self.checks.iter().map(|(_, e)| e);
         let values = row.iter().chain(assignments.iter().map(|(_, e)| e));
@@ -217,10 +217,10 @@ impl LogicalMergeClause {
     }
 
     fn exprs_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
-        let (row, assignments): (&mut [Expr], &mut [(usize, Expr)]) = match &mut self.deed {
-            MergeDeed::Insert(row) => (row, &mut []),
-            MergeDeed::Update(assignments) => (&mut [], assignments),
-            MergeDeed::Nothing | MergeDeed::Delete => (&mut [], &mut []),
+        let (row, assignments): (&mut [Expr], &mut [(usize, Expr)]) = match &mut self.action {
+            MergeAction::Insert(row) => (row, &mut []),
+            MergeAction::Update(assignments) => (&mut [], assignments),
+            MergeAction::Nothing | MergeAction::Delete => (&mut [], &mut []),
         };
         let checks = self.checks.iter_mut().map(|(_, e)| e);
         let values = row.iter_mut().chain(assignments.iter_mut().map(|(_, e)| e));

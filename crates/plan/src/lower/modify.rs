@@ -8,7 +8,7 @@ use crate::expr::Expr;
 use crate::foreign_keys::concerned;
 use crate::logical::{
     ColId, ColSet, LogicalAction, LogicalConflict, LogicalConflictUpdate, LogicalMergeClause, LogicalModify,
-    MergeDeed, Rel,
+    MergeAction, Rel,
 };
 use crate::modify::{Check, ConflictAction, InsertSource, MergeClause, Modify, ModifyAction, OnConflict};
 use crate::partition::{Leaf, Routing};
@@ -114,18 +114,18 @@ impl Lowerer<'_> {
         let condition = clause.condition.as_ref().map(|e| self.expr(e, cols)).transpose()?;
         let allowed = clause.allowed.as_ref().map(|e| self.expr(e, cols)).transpose()?;
         let no_input = || plan(Operator::Values { rows: Vec::new() }, Vec::new(), 0.0);
-        let action = match &clause.deed {
-            MergeDeed::Nothing => None,
-            MergeDeed::Insert(row) => {
+        let action = match &clause.action {
+            MergeAction::Nothing => None,
+            MergeAction::Insert(row) => {
                 let source = InsertSource::Query { input: no_input(), row: self.exprs(row, cols)? };
                 Some(ModifyAction::Insert { source, on_conflict: None })
             }
-            MergeDeed::Update(assignments) => {
+            MergeAction::Update(assignments) => {
                 let value = |(o, e): &(usize, Expr)| Ok((*o, self.expr(e, cols)?));
                 let assignments = assignments.iter().map(value).collect::<Result<_>>()?;
                 Some(ModifyAction::Update { input: no_input(), assignments })
             }
-            MergeDeed::Delete => Some(ModifyAction::Delete { input: no_input() }),
+            MergeAction::Delete => Some(ModifyAction::Delete { input: no_input() }),
         };
         let mut own = checks.to_vec();
         for (name, c) in &clause.checks {

@@ -1,0 +1,239 @@
+//! Prints one SELECT: its list, DISTINCT, WHERE, GROUP BY, HAVING and ORDER BY.
+
+use meridian_catalog::quote_ident;
+use meridian_datum::{DataType, Result, SqlError};
+use sqlparser::ast::{self, SelectItem};
+
+use super::node::{Key, Node, STEP};
+use super::{Names, Output, Source, Writer};
+use crate::bind::column_name::column_name;
+use crate::bind::order::{direction, ordinal};
+use crate::bind::scope::ScopeColumn;
+use crate::bind::{name_of, names_of};
+
+impl<'q> Writer<'_, 'q> {
+    /// The columns of a select list, `*` spelled out.
+    pub(super) fn outputs(&mut self, select: &'q ast::Select, types: &[DataType]) -> Result<Vec<Output<'q>>> {
+        let mut outputs = Vec::with_capacity(select.projection.len());
+        let findings = self.findings;
+        let star =
+            |c: &'q ScopeColumn| Output { source: Source::Star(c), name: c.name.to_string(), ty: None };
+        for item in select.projection.iter().filter(|item| !crate::parse::is_empty_list(item)) {
+            match item {
+                SelectItem::UnnamedExpr(e) if crate::bind::row::is_expanded(e) => {
+                    for (at, field) in self.ty(e).fields().iter().enumerate() {
+                        outputs.push(Output {
+                            source: Source::Field(e, at),
+                            name: field.name.clone(),
+                            ty: None,
+                        });
+                    }
+                }
+                SelectItem::UnnamedExpr(e) | SelectItem::ExprWithAlias { expr: e, .. } => {
+                    let name = match item {
+                        SelectItem::ExprWithAlias { alias, .. } => name_of(alias),
+                        _ => column_name(e).unwrap_or("?column?".into()),
+                    };
+                    outputs.push(Output {
+                        source: Source::Expr(e),
+                        name,
+                        ty: types.get(outputs.len()).cloned(),
+                    });
+                }
+                SelectItem::Wildcard(_) => {
+                    let scope =
+                        findings.from(select).ok_or_else(|| SqlError::internal("a query was bound"))?;
+                    outputs.extend(scope.columns.iter().map(|(c, _)| c).filter(|c| !c.hidden).map(star));
+                }
+                SelectItem::QualifiedWildcard(ast::SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
+                    let alias = names_of(name)?.pop().unwrap_or_default();
+                    let scope =
+                        findings.from(select).ok_or_else(|| SqlError::internal("a query was bound"))?;
+                    let table = scope.tables.iter().find(|t| *t.alias == *alias);
+                    let table =
+                        table.ok_or_else(|| SqlError::unsupported("* of an outer query in a view"))?;
+                    outputs.extend(table.columns.iter().filter(|c| !c.hidden).map(star));
+                }
+                _ => return Err(SqlError::unsupported("this form of a select list in a view")),
+            }
+        }
+        Ok(outputs)
+    }
+
+    fn output_node(&mut self, output: &Output<'q>) -> Result<Node<'q>> {
+        match (output.source, &output.ty) {
+            (Source::Star(column), _) => self.star_column(column),
+            (Source::Expr(e), Some(ty)) if self.ty(e) == DataType::Unknown => self.coerced(e, ty),
+            (Source::Field(e, at), _) => {
+                Ok(Node::Field { row: Box::new(self.expr(e)?), name: self.ty(e).fields()[at].name.clone() })
+            }
+            (Source::Expr(e), _) => Ok(match self.settled(e)? {
+                // Without a cast `t.*` would be read as columns here.
+                Node::Column { qualifier, name, domain } if name == names::whole_row_mark() => {
+                    let name = format!("{name}::{}", self.type_name(&self.ty(e)));
+                    Node::Column { qualifier, name, domain }
+                }
+                node => node,
+            }),
+        }
+    }
+
+    pub(super) fn select(
+        &mut self,
+        s: &'q ast::Select,
+        outputs: &[Output<'q>],
+        names: Names,
+        own: &[String],
+    ) -> Result<()> {
+        self.indent += STEP;
+        self.text(" SELECT");
+        match &s.distinct {
+            Some(ast::Distinct::On(keys)) => {
+                self.text(" DISTINCT ON (");
+                for (i, e) in keys.iter().enumerate() {
+                    self.text(if i > 0 { ", " } else { "" });
+                    let node = self.key_node(e, outputs, true)?;
+                    self.key(&node)?;
+                }
+                self.text(")");
+            }
+            Some(ast::Distinct::Distinct) => self.text(" DISTINCT"),
+            _ => {}
+        }
+        for (i, output) in outputs.iter().enumerate() {
+            self.text(if i > 0 { ", " } else { " " });
+            let node = self.output_node(output)?;
+            self.item_of_list(i == 0, |w| w.output(&node, i, &output.name, names, own))?;
+        }
+        for (i, item) in s.from.iter().enumerate() {
+            if i == 0 {
+                self.key_word(" FROM ", -STEP, STEP, 2);
+                self.joined(item)?;
+            } else {
+                self.text(", ");
+                self.item_of_list(false, |w| w.joined(item))?;
+            }
+        }
+        if let Some(condition) = &s.selection {
+            self.key_word(" WHERE ", -STEP, STEP, 1);
+            let node = self.coerced(condition, &DataType::Bool)?;
+            self.node(&node, false)?;
+        }
+        self.group_by(&s.group_by, outputs)?;
+        if let Some(condition) = &s.having {
+            self.key_word(" HAVING ", -STEP, STEP, 0);
+            let node = self.coerced(condition, &DataType::Bool)?;
+            self.node(&node, false)?;
+        }
+        for (i, window) in s.named_window.iter().enumerate() {
+            if i == 0 {
+                self.key_word(" WINDOW ", -STEP, STEP, 1);
+            } else {
+                self.text(", ");
+            }
+            let ast::NamedWindowExpr::WindowSpec(spec) = &window.1 else {
+                return Err(SqlError::unsupported("a window defined as another one"));
+            };
+            self.texts(&[&quote_ident(&name_of(&window.0)), " AS "]);
+            let spec = self.window_spec(spec)?;
+            self.window(&spec)?;
+        }
+        Ok(())
+    }
+
+    /// A column of a select list, with its name where it has not got that anyway.
+    fn output(&mut self, node: &Node<'q>, at: usize, name: &str, names: Names, own: &[String]) -> Result<()> {
+        let alias = match names {
+            Names::OfView | Names::BehindView => format!("\"\0:{}\"", at + 1),
+            Names::Visible | Names::Hidden => quote_ident(name),
+        };
+        if let Node::Column { qualifier, name: column, .. } = node {
+            if *column == alias {
+                self.texts(&[qualifier, column]);
+            } else {
+                self.texts(&[qualifier, "\0~", column, "\0= AS ", &alias, "\0;"]);
+            }
+            return Ok(());
+        }
+        self.node(node, true)?;
+        let name = own.get(at).map_or(name, String::as_str);
+        if matches!(names, Names::OfView | Names::Visible) || name != "?column?" {
+            self.texts(&[" AS ", &alias]);
+        }
+        Ok(())
+    }
+
+    fn group_by(&mut self, group_by: &'q ast::GroupByExpr, outputs: &[Output<'q>]) -> Result<()> {
+        let ast::GroupByExpr::Expressions(exprs, _) = group_by else { return Ok(()) };
+        for (i, e) in exprs.iter().enumerate() {
+            if i == 0 {
+                self.key_word(" GROUP BY ", -STEP, STEP, 1);
+            } else {
+                self.text(", ");
+            }
+            let (word, sets) = match e {
+                ast::Expr::GroupingSets(sets) => ("GROUPING SETS (", sets),
+                ast::Expr::Rollup(sets) => ("ROLLUP(", sets),
+                ast::Expr::Cube(sets) => ("CUBE(", sets),
+                ast::Expr::Tuple(list) if list.is_empty() => {
+                    self.text("()");
+                    continue;
+                }
+                _ => {
+                    let node = self.key_node(e, outputs, false)?;
+                    self.key(&node)?;
+                    continue;
+                }
+            };
+            self.text(word);
+            for (i, set) in sets.iter().enumerate() {
+                self.text(if i > 0 { ", " } else { "" });
+                let is_bare = set.len() == 1 && !word.starts_with('G');
+                self.text(if is_bare { "" } else { "(" });
+                for (j, e) in set.iter().enumerate() {
+                    self.text(if j > 0 { ", " } else { "" });
+                    let node = self.key_node(e, outputs, false)?;
+                    self.key(&node)?;
+                }
+                self.text(if is_bare { "" } else { ")" });
+            }
+            self.text(")");
+        }
+        Ok(())
+    }
+
+    /// What a key of ORDER BY, DISTINCT ON or GROUP BY stands for: a place or a name of the select list, or itself.
+    fn key_node(&mut self, e: &'q ast::Expr, outputs: &[Output<'q>], names_first: bool) -> Result<Node<'q>> {
+        if let Some(place) = ordinal(e, "ORDER BY", outputs.len())? {
+            return self.output_node(&outputs[place]);
+        }
+        if let ast::Expr::Identifier(i) = e {
+            let name = name_of(i);
+            let output = outputs.iter().find(|o| o.name == name);
+            let own = if names_first { None } else { self.own_column(i) };
+            if let (None, Some(output)) = (own, output) {
+                return self.output_node(output);
+            }
+        }
+        if !names_first
+            && let ast::Expr::Identifier(i) = e
+            && let Some(node) = self.own_column(i)
+        {
+            return Ok(node);
+        }
+        self.settled(e)
+    }
+
+    pub(super) fn order_by(&mut self, keys: &'q [ast::OrderByExpr], outputs: &[Output<'q>]) -> Result<()> {
+        if keys.is_empty() {
+            return Ok(());
+        }
+        self.key_word(" ORDER BY ", -STEP, STEP, 1);
+        let mut written = Vec::with_capacity(keys.len());
+        for key in keys {
+            let (descending, nulls_first) = direction(&key.options);
+            written.push(Key { node: self.key_node(&key.expr, outputs, true)?, descending, nulls_first });
+        }
+        self.keys(&written)
+    }
+}
