@@ -5,15 +5,14 @@
 //!                                (names, types)      (conditions, joins)          (indexes, algorithms, positions)
 //! ```
 //!
-//! The crate is pure: it reads a [`CatalogSnapshot`] and nothing else, so that equal inputs give equal plans. It knows
-//! nothing of shards, of time or of transactions; it tells the executor which index spans a statement reads and how it
-//! locks them.
+//! Planning does no I/O: it reads only its [`PlanContext`], so equal inputs give equal plans. It knows nothing about
+//! shards or transactions. A plan tells the executor which index spans to read and how to lock them.
 //!
-//! A plan holds the table descriptors that it was made from. It is good for as long as the snapshot's version, for any
-//! parameters; sessions keep it by text, parameter types, search path, user, database and time zone.
+//! A plan holds the table descriptors that it was made from. It is valid for any parameter values until an object that
+//! it uses changes, so sessions can cache it.
 //!
-//! Statements that touch one row by primary key have forms of their own ([`StatementPlan::PointSelect`] and its kin),
-//! which need no operators.
+//! A statement that touches one row by primary key gets a special plan without an operator tree, such as
+//! [`StatementPlan::PointSelect`].
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod backup;
@@ -61,7 +60,7 @@ pub use same::{same_expr, same_value};
 pub use steering::{Steering, Way, Ways};
 pub use template::{Literal, Template};
 
-/// What planning depends on besides the statement.
+/// The inputs of planning other than the statement: the catalog and the session's settings.
 #[derive(Clone, Debug)]
 pub struct PlanContext<'a> {
     /// The catalog.
@@ -72,7 +71,7 @@ pub struct PlanContext<'a> {
     pub user: &'a str,
     /// The role that has logged in.
     pub session_user: &'a str,
-    /// `row_security`: policies are applied, and not an error.
+    /// `row_security`. If `false`, a query that a policy would filter fails instead.
     pub row_security: bool,
     /// The schemas that unqualified names are looked for in, in order.
     pub search_path: &'a [String],
@@ -80,21 +79,22 @@ pub struct PlanContext<'a> {
     pub param_types: &'a [DataType],
     /// For folding constants and reading literals: the time zone, and the times for literals like `'today'`.
     pub eval: &'a EvalContext,
-    /// The variables of the routine that the statement is a part of.
+    /// The variables of the routine that contains the statement.
     pub variables: &'a Variables,
     /// New serial and identity columns have random values (`serial_values = random`) instead of a sequence's.
     pub random_serials: bool,
     /// `check_function_bodies`
     pub checks_bodies: bool,
-    /// What steers the choice among plans.
+    /// The inputs that influence the choice among equivalent plans.
     pub steering: Steering<'a>,
 }
 
-/// What most statements have.
+/// The variables of a statement outside any routine.
 pub static NO_VARIABLES: Variables = Variables(Vec::new(), routine::Conflict::Column);
 
 impl<'a> PlanContext<'a> {
-    /// For texts that mean the same in every session: what they name has an id, or is built in.
+    /// A context for stored SQL, which must mean the same in every session. It has no search path, because stored SQL
+    /// refers to user-defined objects by id.
     pub(crate) fn fixed(snapshot: &'a CatalogSnapshot, eval: &'a EvalContext) -> Self {
         PlanContext {
             snapshot,

@@ -171,7 +171,7 @@ impl Binder<'_> {
         let (returning, routing) = (None, routed.then(|| self.routing(&table, false)).transpose()?);
         let m =
             LogicalModify { table: table.clone(), action, new_cols, checks, view_checks, returning, routing };
-        self.note_concerned(&m);
+        self.note_foreign_key_tables(&m);
         let plan = Lowerer::new(self.ctx.snapshot).query(Rel::Modify(Box::new(m)), &[])?;
         let Plan { op: Operator::Modify(insert), .. } = plan else {
             return Err(SqlError::internal("a write is lowered to a write"));

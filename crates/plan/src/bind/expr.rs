@@ -10,7 +10,7 @@ use super::window::Windows;
 use super::{At, Binder, name_of, pos};
 use crate::expr::Expr;
 
-/// The clause that an expression stands in, for what may stand there and for messages.
+/// The clause that contains an expression. It decides which constructs are allowed, and appears in errors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Clause {
     Select,
@@ -73,17 +73,17 @@ impl Clause {
     }
 }
 
-/// Where an expression is bound.
+/// The context in which an expression is bound.
 pub(crate) struct Cx<'c, 's> {
     pub(crate) scope: &'c Scope<'s>,
     pub(crate) clause: Clause,
-    /// Gathers aggregates, where they may stand.
+    /// Collects aggregates. `None` if the clause does not allow them.
     pub(crate) aggregates: Option<&'c mut Aggregates>,
-    /// Gathers window functions, where they may stand.
+    /// Collects window functions. `None` if the clause does not allow them.
     pub(crate) windows: Option<&'c mut Windows>,
-    /// Gathers set-returning functions, where they may stand.
+    /// Collects set-returning functions. `None` if the clause does not allow them.
     pub(crate) functions: Option<&'c mut SetFunctions>,
-    /// What the expression is part of that can have none.
+    /// The name of an enclosing construct that forbids set-returning functions.
     pub(crate) refuses_sets: Option<&'static str>,
 }
 
@@ -195,7 +195,7 @@ impl Binder<'_> {
         self.settle(bound)
     }
 
-    /// Binds a condition.
+    /// Binds an expression and coerces it to boolean.
     pub(crate) fn condition(&mut self, e: &ast::Expr, cx: &mut Cx<'_, '_>) -> Result<Expr> {
         let bound = self.expr(e, cx)?;
         let clause = match cx.clause {
@@ -258,7 +258,7 @@ impl Binder<'_> {
 
     fn is_null(&mut self, e: &ast::Expr, negated: bool, cx: &mut Cx<'_, '_>) -> Result<Expr> {
         let input = match self.expr(e, cx)? {
-            // That it may be NULL says nothing of a parameter's type, which it has from another place or not at all.
+            // IS NULL does not determine a parameter's type. Another mention has to.
             parameter @ Expr::Param { .. } => parameter,
             other => self.settle(other)?,
         };
@@ -339,7 +339,7 @@ impl Binder<'_> {
         self.distinct_pair(l, r, negated, at)
     }
 
-    /// `=` as one call, also of rows.
+    /// Binds `=` as a single function call, even for composite values.
     fn compare_values(&mut self, l: Expr, r: Expr, position: u32) -> Result<Expr> {
         if l.ty().is_composite() || r.ty().is_composite() {
             return self.compare("=", l, r, position);
@@ -364,7 +364,7 @@ impl Binder<'_> {
         };
         let [left, right]: [Expr; 2] =
             args.try_into().map_err(|_| SqlError::internal("a comparison has two arguments"))?;
-        // `=` takes floats of both widths, and dates beside timestamps, as they are.
+        // `=` compares mixed float widths, and dates with timestamps, without casts. Here both sides need one type.
         let is_converted = |ty| matches!(ty, DataType::Float4 | DataType::Date | DataType::Timestamp);
         let mut both = [(left, position), (right, position)];
         if both.iter().any(|(e, _)| is_converted(e.ty())) {
@@ -395,7 +395,7 @@ impl Binder<'_> {
     fn collate(&mut self, e: &ast::Expr, collation: &ast::ObjectName, cx: &mut Cx<'_, '_>) -> Result<Expr> {
         let name = super::names_of(collation)?;
         let last = name.last().map_or("", String::as_str);
-        // Text is ordered by bytes, which is what these collations say.
+        // Text is ordered by bytes, so only collations with that order are accepted.
         if !matches!(
             last.to_ascii_lowercase().as_str(),
             "c" | "posix" | "default" | "ucs_basic" | "c.utf8" | "c.utf-8"
@@ -412,14 +412,14 @@ impl Binder<'_> {
         Ok(inner)
     }
 
-    /// Where the first character stands behind an expression that is no blank.
+    /// The position of the first non-blank character after an expression.
     pub(super) fn behind(&self, e: &ast::Expr) -> u32 {
         let end = end(e);
         let rest = crate::parse::slice(self.source, end, u64::MAX);
         end as u32 + rest.chars().take_while(|c| c.is_whitespace()).count() as u32
     }
 
-    /// Where the operator between two expressions stands: the first character after the left one that is no blank.
+    /// The position of a binary operator: the first non-blank character after its left operand.
     pub(super) fn operator_position(&self, left: &ast::Expr, right: &ast::Expr) -> u32 {
         let (end, start) = (end(left), u64::from(position(right)));
         if end == 0 || start <= end {
@@ -431,7 +431,8 @@ impl Binder<'_> {
     }
 }
 
-/// Where an expression begins. The left side of a chain of operators is walked in a loop, since every link asks.
+/// The start position of an expression. It follows left operands in a loop, because every operator of a long chain
+/// calls it.
 pub(crate) fn position(e: &ast::Expr) -> u32 {
     let mut first = e;
     while let ast::Expr::BinaryOp { left, .. }
@@ -448,7 +449,7 @@ pub(crate) fn position(e: &ast::Expr) -> u32 {
     }
 }
 
-/// Behind which column an expression ends.
+/// The end position of an expression.
 fn end(e: &ast::Expr) -> u64 {
     let mut last = e;
     loop {
@@ -472,7 +473,7 @@ pub(super) fn strip_nested(mut e: &ast::Expr) -> &ast::Expr {
     e
 }
 
-/// NOT, pushed into what has a negated form.
+/// Negates an expression, using its negated form if it has one.
 pub(crate) fn negate(e: Expr) -> Expr {
     match e {
         Expr::Not(inner) => *inner,
@@ -524,7 +525,7 @@ pub(crate) fn disjunction(parts: Vec<Expr>) -> Expr {
     }
 }
 
-/// Words that are values rather than columns.
+/// `true` for keywords that look like column names but denote values.
 fn is_value_keyword(name: &str) -> bool {
     matches!(
         name,

@@ -17,14 +17,14 @@ use crate::parse::JOIN_ALIAS;
 use crate::physical::{JoinKind, SetFunction};
 use crate::routine::Variables;
 
-/// A FROM item: its rows and its names.
+/// A bound FROM item: its plan and the names that it makes visible.
 pub(crate) struct FromItem {
     pub(crate) rel: Rel,
     pub(crate) scope: FromScope,
 }
 
 impl Binder<'_> {
-    /// A FROM clause: its items side by side.
+    /// Binds a FROM clause as the cross join of its items.
     pub(crate) fn bind_from_clause(
         &mut self,
         items: &[TableWithJoins],
@@ -107,7 +107,7 @@ impl Binder<'_> {
                     if self.findings.is_some() {
                         return Err(SqlError::unsupported("an alias behind USING in a view").at(at));
                     }
-                    // The alias has the merged columns, which come first.
+                    // The alias of USING exposes only the merged columns, which come first in the scope.
                     let columns = scope.columns[..names.len()].iter().map(|(c, _)| c.clone()).collect();
                     let alias = alias[JOIN_ALIAS.len()..].into();
                     let table =
@@ -138,7 +138,7 @@ impl Binder<'_> {
         Ok(FromItem { rel, scope })
     }
 
-    /// The names that a column in USING has on both sides.
+    /// The left and right names of a USING column. In stored SQL they can differ after a rename.
     fn using_names(&self, name: &str) -> (String, String) {
         match Mark::of(name) {
             Some(Mark::Merged(left, right)) => {
@@ -272,7 +272,7 @@ impl Binder<'_> {
             return self.cte_item(single, alias, parent, at);
         }
         if let [single] = parts.as_slice()
-            && let Some(item) = self.given_item(single, alias)?
+            && let Some(item) = self.transition_table(single, alias)?
         {
             return Ok(item);
         }
@@ -280,7 +280,7 @@ impl Binder<'_> {
         if let Some(findings) = &mut self.findings {
             findings.note_relation(name, &relation);
         }
-        // The columns of a mark's relation have the mark before them.
+        // Stored SQL qualifies columns with their relation's mark, so the mark serves as the alias.
         let mark =
             parts.first().filter(|p| alias.is_none() && Mark::of(p).is_some()).map(|mark| marked(mark));
         let alias = alias.or(mark.as_ref());
@@ -319,10 +319,10 @@ impl Binder<'_> {
         }
     }
 
-    /// A table that exists for the call of a trigger.
-    fn given_item(&mut self, name: &str, alias: Option<&ast::TableAlias>) -> Result<Option<FromItem>> {
+    /// Binds a trigger's transition table, if one has this name.
+    fn transition_table(&mut self, name: &str, alias: Option<&ast::TableAlias>) -> Result<Option<FromItem>> {
         let variables = self.ctx.variables;
-        let Some(at) = given_at(variables, name) else { return Ok(None) };
+        let Some(at) = transition_table_index(variables, name) else { return Ok(None) };
         let index = variables.0[..at].iter().map(|row| row.values.len()).sum();
         let Some((rows, own)) = variables.0[at].values.split_first() else { return Ok(None) };
         let cols = self.draft.new_cols(own.len());
@@ -348,7 +348,7 @@ impl Binder<'_> {
         Ok(Some(FromItem { rel, scope: FromScope::of_table(table) }))
     }
 
-    /// The one row of a sequence.
+    /// Binds a sequence as a table of one row.
     fn sequence_item(
         &mut self,
         sequence: &SequenceDesc,
@@ -379,7 +379,7 @@ impl Binder<'_> {
         Ok(FromItem { rel, scope: FromScope::of_table(table) })
     }
 
-    /// A table with fresh identities.
+    /// Creates a table read with new column ids, and records the dependency on the table.
     pub(super) fn get(&mut self, table: &TableRef, locking: Locking) -> Get {
         self.effects.note_table(table);
         let cols = self.draft.new_cols(table.columns.len());
@@ -395,7 +395,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The names of a table.
+    /// Binds a stored table as a FROM item.
     pub(super) fn table_item(
         &mut self,
         table: &TableRef,
@@ -427,7 +427,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Notes the rights that reading a virtual table takes, whether it is written as a table or as a function.
+    /// Records the privileges needed to read a virtual table, whether it is named as a table or as a function.
     pub(super) fn note_virtual_read(&mut self, v: &Arc<VirtualTable>) {
         if v.readers != meridian_catalog::Readers::All {
             self.effects.needs.push(Need::Virtual(v.clone()));
@@ -483,7 +483,7 @@ impl Binder<'_> {
             }
             CteSource::Inline { rel, cols } => {
                 self.draft.size.inline(rel)?;
-                self.refresh(rel, cols)
+                self.copy_with_new_cols(rel, cols)
             }
             CteSource::Work { index, depth } => {
                 if *depth != self.nesting.subquery_depth() {
@@ -537,7 +537,7 @@ impl Binder<'_> {
             scope.from = left.clone();
             self.query(subquery, &scope)?
         } else {
-            // Names of sibling items are known to be there, and may not be used: the error says so.
+            // Sibling items stay in scope as invisible, so that a reference to one gets a precise error.
             let mut scope = Scope::child(parent);
             scope.from = hide(left.clone());
             self.query(subquery, &scope)?
@@ -564,7 +564,7 @@ impl Binder<'_> {
     }
 }
 
-/// The names of a stored table's columns.
+/// The scope entries for a stored table's columns.
 pub(super) fn table_columns(table: &TableRef, cols: &[ColId]) -> Vec<ScopeColumn> {
     table
         .columns
@@ -579,8 +579,8 @@ pub(super) fn table_columns(table: &TableRef, cols: &[ColId]) -> Vec<ScopeColumn
         .collect()
 }
 
-/// The system column `tableoid`: the table's oid where there is a row. An outer join has rows in which there is none, which
-/// a column that is never null tells.
+/// The system column `tableoid`. It must be NULL in rows that an outer join pads; `never_null` is a NOT NULL column
+/// that detects them.
 fn tableoid(oid: u32, never_null: Option<Expr>) -> ScopeColumn {
     let value = Expr::Const(Datum::Int(i64::from(oid)), DataType::Oid);
     let expr = match never_null {
@@ -594,25 +594,25 @@ fn tableoid(oid: u32, never_null: Option<Expr>) -> ScopeColumn {
     tableoid_column(expr)
 }
 
-/// The same, of rows that know it themselves.
+/// The system column `tableoid` with a given value.
 pub(super) fn tableoid_column(expr: Expr) -> ScopeColumn {
     ScopeColumn { name: "tableoid".into(), expr, hidden: true, origin: (0, 0) }
 }
 
-/// The alias of a relation that stands in stored SQL as a mark: the mark.
+/// Makes an alias from a relation's mark in stored SQL.
 pub(super) fn marked(mark: &str) -> ast::TableAlias {
     let name = ast::Ident::with_quote('"', mark);
     ast::TableAlias { explicit: false, name, columns: Vec::new(), at: None }
 }
 
-/// The place of a table among a routine's variables.
-pub(super) fn given_at(variables: &Variables, name: &str) -> Option<usize> {
-    // Most statements have none.
+/// The index of a transition table among the routine's variables.
+pub(super) fn transition_table_index(variables: &Variables, name: &str) -> Option<usize> {
+    // The names of transition tables start with a NUL byte.
     let mut tables = variables.0.iter().enumerate().filter(|(_, row)| row.name.starts_with('\0'));
     tables.find(|(_, row)| row.name[1..] == *name).map(|(at, _)| at)
 }
 
-/// A FROM item under an alias, its columns renamed as far as the alias says.
+/// Applies an alias and its column list to a FROM item.
 pub(super) fn named(
     rel: Rel,
     columns: Vec<ScopeColumn>,
@@ -688,7 +688,7 @@ fn using_column<'s>(scope: &'s FromScope, name: &str, side: &str) -> Result<&'s 
     })
 }
 
-/// The parts of a conjunction.
+/// Splits a condition at AND.
 pub(crate) fn conjuncts(e: Expr) -> Vec<Expr> {
     match e {
         Expr::And(parts) => parts,

@@ -32,7 +32,7 @@ impl Binder<'_> {
             let message = "GROUPING must have fewer than 32 arguments";
             return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message).at(call.position));
         }
-        self.asks_grouping = true;
+        self.calls_grouping = true;
         let int = |n: i64| Expr::Const(Datum::Int(n), DataType::Int4);
         let mut bits = int(0);
         for (place, arg) in call.args.iter().rev().enumerate() {
@@ -120,7 +120,7 @@ impl Binder<'_> {
                 .flat_map(|p| sets.iter().map(move |s| p.iter().chain(s).copied().collect::<Vec<_>>()))
                 .collect();
         }
-        if has_sets && self.asks_grouping {
+        if has_sets && self.calls_grouping {
             for key in 0..keys.len() {
                 let marker = Key { col: self.draft.new_col(), expr: marker(&keys[key].expr), item: None };
                 keys.push(marker);

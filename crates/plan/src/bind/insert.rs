@@ -64,9 +64,9 @@ impl Binder<'_> {
             && i.returning.is_some()
             && !routed
         {
-            let met = self.draft.new_col();
-            update.met = Some(met);
-            scope.tell_met(met);
+            let existed = self.draft.new_col();
+            update.existed = Some(existed);
+            scope.expose_existed(existed);
         }
         let (returning, out) = self.returning(i.returning.as_deref(), scope, parent)?;
         let reads = self.effects.accesses.reads_target(target);
@@ -80,7 +80,7 @@ impl Binder<'_> {
         Ok(self.modify(m, out))
     }
 
-    /// What values are given for.
+    /// Resolves the column list. Without one, the targets are the visible columns in order.
     pub(super) fn insert_columns(
         &mut self,
         table: &TableRef,
@@ -111,8 +111,8 @@ impl Binder<'_> {
         Ok(out)
     }
 
-    /// Brings values for parts of columns together.
-    pub(super) fn gathered(
+    /// Combines the values for elements or fields of a column into one value per column.
+    pub(super) fn combine_parts(
         &mut self,
         table: &TableRef,
         values: Vec<(Place, Expr)>,
@@ -125,7 +125,7 @@ impl Binder<'_> {
         out.finish(self, table)
     }
 
-    /// The rows, and for each given ordinal its value over them.
+    /// Binds the source. Returns its plan, and for each target column's ordinal an expression over that plan.
     fn insert_source(
         &mut self,
         table: &TableRef,
@@ -156,7 +156,7 @@ impl Binder<'_> {
             let value = self.assign_to(place, table, Expr::column(c.col, c.ty.clone()), at)?;
             given.push((place.clone(), value));
         }
-        Ok((bound.rel, self.gathered(table, given)?))
+        Ok((bound.rel, self.combine_parts(table, given)?))
     }
 
     pub(super) fn check_width(&self, columns: &[Place], listed: bool, width: usize, at: u32) -> Result<()> {
@@ -174,7 +174,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// One row of VALUES that calls a function which yields rows, as the SELECT that it stands for.
+    /// Rewrites a single VALUES row that calls a set-returning function into the equivalent SELECT.
     fn values_with_sets(&self, q: &ast::Query) -> Result<Option<ast::Query>> {
         let SetExpr::Values(values) = &*q.body else { return Ok(None) };
         let [row] = values.rows.as_slice() else { return Ok(None) };
@@ -245,11 +245,11 @@ impl Binder<'_> {
             .zip(&cols)
             .map(|(place, c)| (place.clone(), Expr::column(*c, place.ty.base())))
             .collect();
-        let given = self.gathered(table, given)?;
+        let given = self.combine_parts(table, given)?;
         Ok((Rel::Values { cols, rows }, given))
     }
 
-    /// One expression per column of the table: what is given, and defaults.
+    /// Builds a full row from the given values and the defaults of the other columns.
     pub(super) fn insert_row(&mut self, table: &TableRef, given: Vec<(usize, Expr)>) -> Result<Vec<Expr>> {
         let mut row: Vec<Option<Expr>> = vec![None; table.columns.len()];
         for (o, e) in given {
@@ -280,7 +280,7 @@ impl Binder<'_> {
             Some(ConflictTarget::Columns(names)) => Some(self.arbiters(table, alias.clone(), names)?),
             Some(ConflictTarget::OnConstraint(name)) => Some(self.arbiter_by_name(table, name)?),
         };
-        // A conflict tells of the values in the arbiter's columns.
+        // A conflict reveals the values of the arbiter's columns, so they require the SELECT privilege.
         let cols = self.draft.new_cols(table.columns.len());
         let indexes = arbiters.iter().flatten().filter_map(|id| table.index(*id));
         let ordinals = indexes.flat_map(|index| {
@@ -342,7 +342,7 @@ impl Binder<'_> {
             is_optional: false,
         });
         let mut scope = Scope::child(parent);
-        // A table of that name is ambiguous where it is mentioned.
+        // A target named `excluded` is an error only if the name is referenced.
         scope.from = self.target_scope(table, alias, &old_cols).beside(excluded);
         self.effects.accesses.target_known_as(target, &old_cols);
         self.effects.accesses.target_known_as(target, &excluded_cols);
@@ -352,7 +352,7 @@ impl Binder<'_> {
             Some(w) => Some(self.condition(w, &mut Cx::new(&scope, Clause::Where))?),
             None => None,
         };
-        Ok(LogicalConflictUpdate { old_cols, excluded_cols, assignments, filter, met: None })
+        Ok(LogicalConflictUpdate { old_cols, excluded_cols, assignments, filter, existed: None })
     }
 }
 
@@ -378,7 +378,7 @@ pub(super) fn check_insertable(
     Ok(())
 }
 
-/// The word DEFAULT as a value.
+/// `true` for the keyword DEFAULT, which sqlparser reads as an identifier.
 pub(super) fn is_default(e: &ast::Expr) -> bool {
     matches!(e, ast::Expr::Identifier(i) if i.quote_style.is_none() && i.value.eq_ignore_ascii_case("default"))
 }

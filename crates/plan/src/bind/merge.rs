@@ -194,7 +194,7 @@ impl Binder<'_> {
                 given.push((place.clone(), value));
             }
         }
-        self.gathered(rows.table, given)
+        self.combine_parts(rows.table, given)
     }
 }
 

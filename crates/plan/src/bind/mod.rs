@@ -1,32 +1,27 @@
-//! Names and types: a syntax tree becomes a logical plan.
+//! The binder turns a syntax tree into a logical plan.
 //!
-//! What is settled here: which table, column, function, operator and cast every name and symbol means; the type of every
-//! expression, literal and parameter; whether aggregates and subqueries stand where they may. Messages, codes and
-//! positions are PostgreSQL's, since people and programs read them.
+//! It resolves tables, columns, functions, operators and casts, infers the types of expressions and parameters, and
+//! checks where aggregates and subqueries appear. Errors have PostgreSQL's messages, codes and positions. [`Binder`]
+//! binds queries, writes and session commands; schema changes are bound in [`ddl`].
 //!
-//! | file | what |
-//! |---|---|
-//! | [`scope`] | what names are visible where |
-//! | [`expr`], [`ops`], [`special`], [`subquery`], [`collation`] | scalar expressions |
-//! | [`func`], [`agg`], [`ordered_set`], [`window`] | calls |
-//! | [`types`] | coercion, untyped literals, parameters |
+//! | file | job |
+//! | --- | --- |
+//! | [`resolver`], [`scope`] | names in the catalog, and names in the query |
+//! | [`effects`], [`params`], [`draft`], [`nesting`], [`size`] | the binder's state and limits |
+//! | [`expr`], [`ops`], [`special`], [`subquery`], [`collation`], [`row`] | scalar expressions |
+//! | [`func`], [`agg`], [`ordered_set`], [`window`] | function calls |
+//! | [`types`], [`user_type`], [`domain`], [`composite`] | types and coercion |
 //! | [`from`], [`select`], [`column_name`], [`query`], [`recursive`], [`order`] | queries |
-//! | [`size`] | what a statement may grow to |
 //! | [`insert`], [`arbiter`], [`update`], [`merge`], [`target`], [`part`] | writes |
-//! | [`ddl`], [`alter`], [`drop`], [`definition`], [`exclusion`], [`foreign_key`], [`sequence`], [`stored`] | schema changes, expressions of indexes |
-//! | [`access_method`], [`near`] | which indexes there are |
-//! | [`user_type`], [`domain`], [`composite`] | types that users make |
-//! | [`partition`] | partitioned tables |
-//! | [`view`], [`view_query`], [`view_write`], [`text`] | views: their making, their use, their text |
-//! | [`command`], [`copy`], [`rebuild`] | statements of the session |
-//! | [`subject`], [`comment`], [`owner`], [`grant`] | what is said of objects |
-//! | [`routine`], [`trigger`] | functions and procedures that users write, and when they are called |
-//! | [`inline`] | functions whose body takes the place of their call |
-//! | [`defined`], [`fold`], [`operator`], [`cast`] | aggregates, operators and casts that users define |
-//! | [`row`] | whole rows as values |
-//! | [`placement`] | the replicas of databases, tables and indexes |
-//! | [`region`] | regions of databases, localities of tables |
-//! | [`role`], [`permission`], [`policy`] | roles, what they may do, and which rows they see |
+//! | [`partition`] | reads and writes of partitioned tables |
+//! | [`view_query`], [`view_write`] | reads and writes through views |
+//! | [`definition`], [`stored`], [`successor`] | stored expressions of tables and indexes |
+//! | [`text`], [`deparse`], [`pinned`] | printing SQL for the catalog |
+//! | [`command`], [`copy`], [`rebuild`] | session commands |
+//! | [`routine`], [`inline`] | calls of user-defined routines |
+//! | [`defined`], [`fold`], [`operator`], [`cast`] | uses of user-defined aggregates, operators and casts |
+//! | [`permission`], [`policy`] | privileges and row-level security |
+//! | [`ddl`] | schema changes |
 
 mod agg;
 mod arbiter;
@@ -128,10 +123,10 @@ pub(crate) use scope::Scope;
 pub use stored::{generated_columns, index_expressions, index_predicate, published_rows};
 pub use successor::{SuccessorExprs, plan_successor};
 
-/// The state of binding one statement.
+/// Binds one query, write or session command, or one expression of a schema change.
 pub(crate) struct Binder<'a> {
     pub(crate) ctx: &'a PlanContext<'a>,
-    /// The whole query string, for positions and for texts that descriptors keep.
+    /// The whole query string, for error positions.
     pub(crate) source: &'a str,
     /// The clauses that the parser took out before sqlparser read the statement.
     clauses: &'a Hooks,
@@ -140,25 +135,26 @@ pub(crate) struct Binder<'a> {
     params: Params,
     pub(crate) draft: PlanDraft,
     nesting: Nesting,
-    /// The owner of the view whose query is being bound.
+    /// The role whose privileges and policies apply, such as the owner of the enclosing view. `None` is the current
+    /// role.
     acting_as: Option<String>,
-    /// The role that the statement runs as, where that is not the current one: the owner of a view that is refreshed.
+    /// The role that the whole statement runs as, if not the current one. REFRESH runs as the view's owner.
     invoker: Option<String>,
-    /// Every reference to a column in order: for messages about ungrouped columns.
+    /// All column references in binding order, for errors about ungrouped columns.
     col_refs: Vec<ColRef>,
-    /// Within an expression: the collation that its operands have named.
+    /// The explicit collation of the current expression's operands. `None` outside an expression.
     collations: Option<collation::Named>,
-    /// Expressions are bound as they are written, for their text: nothing is folded or flattened.
+    /// Disables folding, flattening and inlining, so that an expression can be printed as it was written.
     verbatim: bool,
-    /// What the parts of the syntax tree mean, where its text is to be kept.
+    /// Records what each syntax node resolves to. Set only for SQL that will be printed and stored.
     findings: Option<Box<Findings>>,
-    /// The statement stores its queries and does not run them, so they may name materialized views without rows.
+    /// The query is stored and not run, so it may name unpopulated materialized views.
     only_defines: bool,
-    /// The partitioned tables in FROM, with their columns: the plan has only their partitions.
+    /// The partitioned tables in FROM and their columns. GROUP BY needs their keys, but the plan has only partitions.
     partitioned: Vec<(TableRef, Vec<ColId>)>,
-    /// GROUPING has been asked for.
-    asks_grouping: bool,
-    /// The view that rows are being written through.
+    /// The statement calls `GROUPING()`.
+    calls_grouping: bool,
+    /// The updatable view that the current write targets.
     written: Option<Arc<WrittenView>>,
 }
 
@@ -193,7 +189,7 @@ impl<'a> Binder<'a> {
             findings: None,
             only_defines: false,
             partitioned: Vec::new(),
-            asks_grouping: false,
+            calls_grouping: false,
             written: None,
         }
     }
@@ -236,7 +232,7 @@ pub(crate) fn undefined_table(name: &[String]) -> SqlError {
 /// Longest identifier in bytes (`NAMEDATALEN - 1`).
 pub(crate) const NAME_BYTES_MAX: usize = 63;
 
-/// The name that an identifier means: folded unless quoted, cut to 63 bytes.
+/// Normalizes an identifier: folds it to lower case unless it is quoted, and truncates it to 63 bytes.
 pub(crate) fn name_of(ident: &Ident) -> String {
     let mut name =
         if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() };
@@ -250,7 +246,7 @@ pub(crate) fn name_of(ident: &Ident) -> String {
     name
 }
 
-/// The parts of a dotted name, of which the first is no reserved word.
+/// Splits a qualified name. The first part must not be a reserved word.
 pub(crate) fn names_of(name: &ObjectName) -> Result<Vec<String>> {
     if let Some(first) = name.0.first().and_then(|p| p.as_ident()) {
         refuse_key_word(first, &[Category::Reserved])?;
@@ -258,7 +254,7 @@ pub(crate) fn names_of(name: &ObjectName) -> Result<Vec<String>> {
     function_names(name)
 }
 
-/// A syntax error for a key word of these categories that names something.
+/// Fails with a syntax error if the identifier is an unquoted keyword of one of these categories.
 pub(crate) fn refuse_key_word(ident: &Ident, categories: &[Category]) -> Result<()> {
     match key_word(&ident.value) {
         Some(k) if ident.quote_style.is_none() && categories.contains(&k.category) => {
@@ -269,7 +265,7 @@ pub(crate) fn refuse_key_word(ident: &Ident, categories: &[Category]) -> Result<
     }
 }
 
-/// The parts of a function's name. Some functions are reserved words.
+/// Splits a function's name, which may be a reserved word.
 fn function_names(name: &ObjectName) -> Result<Vec<String>> {
     name.0
         .iter()
@@ -280,12 +276,12 @@ fn function_names(name: &ObjectName) -> Result<Vec<String>> {
         .collect()
 }
 
-/// Where a name stands, 0 where it is not known.
+/// The position of a name in the query string, or 0 if unknown.
 pub(crate) fn position_of(name: &ObjectName) -> u32 {
     name.0.first().and_then(|p| p.as_ident()).map_or(0, |i| pos(i.span))
 }
 
-/// A span's beginning as a position of an error.
+/// The error position of the start of a span.
 pub(crate) fn pos(span: Span) -> u32 {
     span.start.column as u32
 }
@@ -307,7 +303,7 @@ impl<T> At for Result<T> {
     }
 }
 
-/// A cast of an expression to `bigint` for LIMIT, counts and the like happens in many places; this is its type.
+/// The type of row counts, as in LIMIT and OFFSET.
 pub(crate) const COUNT: DataType = DataType::Int8;
 
 /// An expression and the name that PostgreSQL would give its column.

@@ -52,7 +52,7 @@ impl Binder<'_> {
         table: &TableRef,
         alias: Option<&ast::TableAlias>,
     ) -> Result<FromItem> {
-        let (rel, cols) = self.spread_rows(table, Locking::PLAIN, false)?;
+        let (rel, cols) = self.all_partition_rows(table, Locking::PLAIN, false)?;
         self.reach_table(table, &cols);
         self.partitioned.push((table.clone(), cols.clone()));
         let mut columns = table_columns(table, &cols);
@@ -69,7 +69,7 @@ impl Binder<'_> {
     }
 
     /// The rows of all partitions, with the columns of the partitioned table and [`EXTRA_COLUMNS`] behind them.
-    pub(super) fn spread_rows(
+    pub(super) fn all_partition_rows(
         &mut self,
         table: &TableRef,
         locking: Locking,
@@ -191,7 +191,8 @@ impl Binder<'_> {
         };
         let ast = crate::parse::parse_expression(&text)?;
         let scope = Scope { from: self.target_scope(table, None, cols), ..Scope::default() };
-        let condition = self.unasked(|b| b.condition(&ast, &mut Cx::new(&scope, Clause::Check)))?;
+        let condition =
+            self.without_column_privileges(|b| b.condition(&ast, &mut Cx::new(&scope, Clause::Check)))?;
         Ok(vec![(PARTITION_CHECK.to_owned(), condition)])
     }
 
@@ -240,7 +241,7 @@ impl Binder<'_> {
         let mut checks = Vec::with_capacity(texts.len());
         for (name, text) in texts {
             let ast = crate::parse::parse_expression(&text)?;
-            let condition = self.unasked(|b| b.table_condition(table, &ast))?;
+            let condition = self.without_column_privileges(|b| b.table_condition(table, &ast))?;
             checks.push(Check { name, condition, of_view: false });
         }
         let mut concerned: Vec<_> = table.foreign_keys.iter().map(|k| k.parent).collect();

@@ -132,7 +132,7 @@ impl Binder<'_> {
 
     /// Binds a stored expression, such as a check or a policy. It reads the statement's rows without privileges, but its
     /// subqueries need them.
-    pub(super) fn unasked<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn without_column_privileges<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
         let (mut read, first_own) = (self.effects.accesses.read.clone(), self.draft.next_col);
         let bound = bind(self);
         read.extend(self.effects.accesses.read.iter().filter(|col| *col >= first_own));

@@ -91,7 +91,7 @@ impl Binder<'_> {
                         ));
                     }
                     self.nesting.enter_policy(table)?;
-                    let bound = self.unasked(|b| b.kept_condition(sql, table, cols));
+                    let bound = self.without_column_privileges(|b| b.kept_condition(sql, table, cols));
                     self.nesting.leave_policy();
                     bound?
                 }

@@ -1,4 +1,4 @@
-//! Queries: WITH, set operations, VALUES, and what stands around a SELECT.
+//! Binds the clauses around a SELECT: WITH, set operations and VALUES.
 
 use std::collections::HashMap;
 
@@ -29,8 +29,7 @@ pub(crate) struct OutCol {
     pub(crate) col: ColId,
     pub(crate) ty: DataType,
     pub(crate) origin: (u32, i16),
-    /// What a set operation has to give a type: an untyped literal or parameter, and where it stands. Until then the
-    /// column is text.
+    /// An untyped literal or parameter and its position. `ty` is text until a set operation resolves the type.
     pub(crate) untyped: Option<(Expr, u32)>,
 }
 
@@ -39,7 +38,7 @@ impl OutCol {
         OutCol { name, col, ty, origin, untyped: None }
     }
 
-    /// The type, unknown where a set operation has yet to find it.
+    /// The column's type, or `Unknown` while it is untyped.
     pub(super) fn own_type(&self) -> DataType {
         if self.untyped.is_some() { DataType::Unknown } else { self.ty.clone() }
     }
@@ -130,7 +129,7 @@ impl Binder<'_> {
             SetExpr::Query(q) => self.query_for(consumer, q, scope),
             SetExpr::Values(v) => self.values(v, scope),
             SetExpr::SetOperation { left, op, set_quantifier, right } => {
-                // The operands settle the types among themselves before the target of an INSERT is looked at.
+                // The operands get their common type first, regardless of the target columns of an INSERT.
                 let l = self.set_expr(left, scope, Consumer::SetOperation)?;
                 let r = self.set_expr(right, scope, Consumer::SetOperation)?;
                 let at = set_expr_position(right);
@@ -275,7 +274,7 @@ impl Binder<'_> {
     /// Casts a query's output to the given types.
     pub(super) fn convert(&mut self, q: &mut BoundQuery, types: &[DataType], at: u32) -> Result<Vec<ColId>> {
         for (c, t) in q.columns.iter_mut().zip(types) {
-            // A literal is text already; only a parameter has yet to become it.
+            // An untyped literal was already bound as text. A parameter still needs the coercion.
             if *t == DataType::Text && matches!(c.untyped, Some((Expr::Const(..), _))) {
                 c.untyped = None;
             }
@@ -375,8 +374,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// PostgreSQL's rule: a query that is mentioned once and has no side effects is put in place of its mention, any
-    /// other is run once. What depends on an enclosing query's row can't be run once and is put in place always.
+    /// Decides whether to inline a common table expression. As in PostgreSQL, the default is to inline one that is
+    /// referenced once and has no side effects. A correlated read is always inlined, because its rows vary.
     fn cte_source(&mut self, bound: BoundQuery, cte: &ast::Cte, uses: usize) -> CteSource {
         let writes = bound.rel.has_modify();
         let mut volatile = false;
@@ -403,8 +402,8 @@ impl Binder<'_> {
         CteSource::Materialized { index }
     }
 
-    /// A copy of a relation in which every column that it makes has a fresh identity.
-    pub(super) fn refresh(&mut self, rel: &Rel, cols: &[ColId]) -> (Rel, Vec<ColId>) {
+    /// Copies a relation with new ids for all columns that it produces, and maps `cols` to the new ids.
+    pub(super) fn copy_with_new_cols(&mut self, rel: &Rel, cols: &[ColId]) -> (Rel, Vec<ColId>) {
         let mut copy = rel.clone();
         let mut map: HashMap<ColId, ColId> = HashMap::new();
         for c in rel.deep_cols().iter() {
@@ -416,7 +415,7 @@ impl Binder<'_> {
     }
 }
 
-/// The columns of a common table expression: its query's, under the names that it gives them.
+/// The output columns of a common table expression, renamed by its column list.
 pub(super) fn cte_columns(
     name: &str,
     bound: &BoundQuery,
@@ -439,7 +438,7 @@ pub(super) fn cte_columns(
     Ok(columns)
 }
 
-/// How often each unqualified relation name occurs in a query, whatever it means there.
+/// Counts the occurrences of each unqualified relation name, without resolving them.
 pub(super) fn count_relations<V: ast::Visit>(q: &V) -> HashMap<String, usize> {
     let mut counts = HashMap::new();
     let _ = walk(q, &mut |step| {
@@ -465,7 +464,7 @@ pub(super) fn set_expr_position(e: &SetExpr) -> u32 {
     }
 }
 
-/// The queries of a WITH, each behind those that it names. Under RECURSIVE one may name any other.
+/// Sorts the queries of a WITH so that each follows those it references. RECURSIVE allows forward references.
 fn in_order_of_use(with: &ast::With) -> Result<Vec<&ast::Cte>> {
     if !with.recursive || with.cte_tables.len() == 1 {
         return Ok(with.cte_tables.iter().collect());

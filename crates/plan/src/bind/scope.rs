@@ -1,4 +1,4 @@
-//! What names are visible where.
+//! Scopes: the tables, columns and common table expressions that are visible at each level of a query.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use crate::routine::{Conflict, labelled_row};
 pub(crate) struct ScopeTable {
     /// The alias, or the table's name.
     pub(crate) alias: Arc<str>,
-    /// The schema, where there is no alias: `public.t.x` is a name then.
+    /// Set if the table has no alias, so that `public.t.x` resolves.
     pub(crate) schema: Option<Arc<str>>,
     pub(crate) columns: Vec<ScopeColumn>,
-    /// Not to be seen from here: the left side of a join that is not LATERAL.
+    /// The table cannot be referenced from here, as from a sibling subquery without LATERAL.
     pub(crate) invisible: bool,
-    /// An outer join may give rows without one of this table.
+    /// The table is on the nullable side of an outer join.
     pub(crate) is_optional: bool,
 }
 
@@ -33,16 +33,16 @@ pub(crate) struct ScopeColumn {
     pub(crate) expr: Expr,
     /// Left out of `*`.
     pub(crate) hidden: bool,
-    /// Oid and number of the column in its table.
+    /// The table's oid and the column's number, for RowDescription.
     pub(crate) origin: (u32, i16),
 }
 
-/// What a FROM clause makes visible.
+/// The tables and columns that a FROM clause makes visible.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FromScope {
     /// For qualified names.
     pub(crate) tables: Vec<ScopeTable>,
-    /// For unqualified names and `*`: columns merged by USING stand here once. With the index of their table.
+    /// The columns for unqualified names and `*`, each with its index in `tables`. A USING column appears once.
     pub(crate) columns: Vec<(ScopeColumn, usize)>,
 }
 
@@ -53,20 +53,20 @@ pub(crate) struct CteEntry {
     pub(crate) source: CteSource,
 }
 
-/// What a reference to a common table expression becomes.
+/// How a reference to a common table expression is planned.
 #[derive(Clone, Debug)]
 pub(crate) enum CteSource {
     /// Run once, as `ctes[index]`.
     Materialized { index: usize },
-    /// Put in place, with fresh identities.
+    /// Copied into each reference, with new column ids.
     Inline { rel: Box<Rel>, cols: Vec<ColId> },
-    /// The query that is being defined: the rows that its last step added. A reference stands at this depth of subqueries.
+    /// The work table of a recursive query. It may be referenced only at subquery depth `depth`.
     Work { index: usize, depth: usize },
     /// A write without RETURNING, which cannot be read.
     NoRows,
 }
 
-/// A level of names; the enclosing query's level is the parent.
+/// The names of one query level. The parent is the scope of the enclosing query.
 #[derive(Debug, Default)]
 pub(crate) struct Scope<'p> {
     pub(crate) parent: Option<&'p Scope<'p>>,
@@ -77,12 +77,11 @@ pub(crate) struct Scope<'p> {
 }
 
 impl<'p> Scope<'p> {
-    /// A level below another.
     pub(crate) fn child(parent: &'p Scope<'p>) -> Scope<'p> {
         Scope { parent: Some(parent), ..Scope::default() }
     }
 
-    /// The routine's variable with this name: variables are the outermost level, and its only parameters.
+    /// Finds a variable of the enclosing routine. Variables are the parameters in the outermost scope.
     fn variable(&self, name: &str) -> Option<&Expr> {
         let Some(parent) = self.parent else {
             let mut columns = self.from.columns.iter().map(|(column, _)| column);
@@ -93,27 +92,25 @@ impl<'p> Scope<'p> {
         parent.variable(name)
     }
 
-    /// The common table expression with this name.
+    /// Finds the innermost common table expression with this name.
     pub(crate) fn cte(&self, name: &str) -> Option<&CteEntry> {
         self.ctes.get(name).or_else(|| self.parent.and_then(|p| p.cte(name)))
     }
 }
 
 impl FromScope {
-    /// The scope of one table.
     pub(crate) fn of_table(table: ScopeTable) -> FromScope {
         let columns = table.columns.iter().map(|c| (c.clone(), 0)).collect();
         FromScope { tables: vec![table], columns }
     }
 
-    /// The columns of the tables.
     pub(crate) fn cols(&self) -> ColSet {
         let mut cols = ColSet::new();
         self.tables.iter().flat_map(|t| &t.columns).for_each(|c| c.expr.collect_cols(&mut cols));
         cols
     }
 
-    /// Both scopes side by side. A table alias may be used once only: 42712.
+    /// Combines two scopes. Fails with 42712 if they share a table alias.
     pub(crate) fn join(self, other: FromScope) -> Result<FromScope> {
         for t in &other.tables {
             let clash = self.tables.iter().any(|s| {
@@ -127,7 +124,7 @@ impl FromScope {
         Ok(self.beside(other))
     }
 
-    /// Both scopes side by side, whatever their tables are called.
+    /// Combines two scopes without checking for duplicate aliases.
     pub(crate) fn beside(mut self, other: FromScope) -> FromScope {
         let offset = self.tables.len();
         self.tables.extend(other.tables);
@@ -137,7 +134,7 @@ impl FromScope {
 }
 
 impl Binder<'_> {
-    /// The column that an unqualified name means. `None` where no level has it.
+    /// Resolves an unqualified column name, from the innermost scope outwards.
     pub(super) fn find_column(
         &mut self,
         scope: &Scope<'_>,
@@ -189,12 +186,12 @@ impl Binder<'_> {
         }
     }
 
-    /// An unqualified column; 42703 where there is none.
+    /// Resolves an unqualified name, or fails with 42703.
     pub(super) fn column(&mut self, scope: &Scope<'_>, name: &str, position: u32) -> Result<Expr> {
         if let Some(e) = self.find_column(scope, name, position)? {
             return Ok(e);
         }
-        // A table's name alone is its row.
+        // A bare table name is a whole-row reference.
         if let Some(t) = find_table(scope, None, name) {
             return Ok(self.row_value(t));
         }
@@ -292,7 +289,7 @@ pub(super) fn ambiguous(name: &str, position: u32) -> SqlError {
     SqlError::new(SqlState::AMBIGUOUS_COLUMN, message).at(position)
 }
 
-/// The nearest table with this alias.
+/// Finds the innermost table with this alias.
 pub(super) fn find_table<'s>(
     scope: &'s Scope<'_>,
     schema: Option<&str>,

@@ -40,11 +40,11 @@ impl Item {
     }
 }
 
-/// What ORDER BY and DISTINCT ON name.
+/// A key of ORDER BY or DISTINCT ON.
 pub(super) enum OutputKey {
     /// An item of the select list, with its expression over the input.
     Item(usize, Expr),
-    /// An expression of its own.
+    /// An expression that is not a reference to the select list.
     Own(Expr),
 }
 
@@ -67,13 +67,13 @@ pub(super) struct SortItem {
     position: u32,
 }
 
-/// A select list under construction.
+/// The aggregates, window functions and set-returning functions collected while binding a SELECT.
 #[derive(Default)]
 pub(super) struct Parts {
     pub(super) aggregates: Aggregates,
     pub(super) windows: Windows,
     pub(super) functions: SetFunctions,
-    /// Untyped columns are left to a set operation.
+    /// Untyped items stay untyped, for the enclosing set operation to resolve.
     keeps_untyped: bool,
 }
 
@@ -153,7 +153,7 @@ impl Binder<'_> {
         rel = functions.join(rel);
         let is_distinct = matches!(s.distinct, Some(Distinct::Distinct));
         if is_distinct {
-            // An expansion of * may stand before; then the place is not known.
+            // If `*` was expanded, items no longer line up with the syntax, and errors get no position.
             let places: Vec<u32> = s.projection.iter().map(item_position).collect();
             for (i, item) in items.iter().enumerate() {
                 let at = if places.len() == items.len() { places[i] } else { 0 };
@@ -270,8 +270,8 @@ impl Binder<'_> {
             _ if parts.keeps_untyped && expr.ty() == DataType::Unknown => {
                 untyped = Some((expr.clone(), position(e)));
                 match expr {
-                    // Its type is not settled here, and it is equal for all rows: grouping and sorting do not care what
-                    // it stands for.
+                    // The set operation will infer the parameter's type. A NULL can stand in until then, because a
+                    // value that is equal in all rows does not affect grouping or sorting.
                     Expr::Param { .. } => Expr::null(DataType::Text),
                     literal => self.settle(literal)?,
                 }
@@ -377,7 +377,8 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    /// `SELECT DISTINCT ON (x) x, f()` with an order: the rows of set-returning functions come after both.
+    /// Plans `SELECT DISTINCT ON (x) x, f() ... ORDER BY x`. Set-returning functions run after DISTINCT ON and the
+    /// sort.
     fn distinct_before_functions(
         &mut self,
         rel: Rel,
@@ -386,7 +387,7 @@ impl Binder<'_> {
         distinct_on: Option<Vec<OutputKey>>,
         functions: SetFunctions,
     ) -> Result<BoundQuery> {
-        // Everything passes: the items and the functions read it above.
+        // Keep all input columns: the select list and the functions are evaluated above this operator.
         let everything = rel.typed_cols().into_iter().map(|(col, ty)| Item {
             named: NamedExpr { expr: Expr::column(col, ty), name: String::new() },
             origin: (0, 0),
@@ -403,8 +404,8 @@ impl Binder<'_> {
         self.project(functions.join(distinct.rel), items, Vec::new(), false, None)
     }
 
-    /// Volatile items that are no keys of the order are computed after the sort, as in PostgreSQL: their effects come in
-    /// that order, and only for the rows that a LIMIT takes.
+    /// Evaluates volatile items after the sort unless they are sort keys, as PostgreSQL does. Their side effects then
+    /// happen in output order, and only for rows within the LIMIT.
     fn project_after_sort(
         &mut self,
         rel: Rel,
@@ -428,7 +429,7 @@ impl Binder<'_> {
         self.project(sorted.rel, items, Vec::new(), false, None)
     }
 
-    /// The output: a projection, duplicates dropped, sorted.
+    /// Adds the final projection, DISTINCT and sort.
     fn project(
         &mut self,
         rel: Rel,
@@ -477,7 +478,7 @@ impl Binder<'_> {
                 let message = "for SELECT DISTINCT, ORDER BY expressions must appear in select list";
                 return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(s.position));
             }
-            // A second mention of a column decides nothing.
+            // A repeated sort key cannot change the order.
             if !keys.iter().any(|k| k.col == col) {
                 keys.push(Order { col, descending: s.descending, nulls_first: s.nulls_first });
             }
@@ -519,9 +520,8 @@ impl Binder<'_> {
         Ok(BoundQuery { rel, columns })
     }
 
-    /// The column of an expression in a projection: its own identity for a column of the input, a known one for an
-    /// expression that is there already. A column of an enclosing query gets one of its own, since only then an outer join
-    /// around this query can make NULL of it.
+    /// Adds an expression to a projection and returns its column id. Input columns and duplicates reuse their ids. A
+    /// column of an enclosing query gets a new id, so that an outer join around this query can set it to NULL.
     fn project_expr(&mut self, exprs: &mut Vec<(ColId, Expr)>, e: Expr, made: &ColSet) -> ColId {
         if let Some((id, _)) = exprs.iter().find(|(_, known)| same_expr(known, &e)) {
             return *id;
@@ -586,7 +586,7 @@ fn unsupported_clauses(s: &ast::Select) -> Result<()> {
     Err(SqlError::unsupported(what))
 }
 
-/// A name behind `t.*` is allowed, and names nothing, as in PostgreSQL.
+/// Refuses the wildcard options of other dialects. An alias after `t.*` has no effect, as in PostgreSQL.
 fn plain_wildcard(o: &ast::WildcardAdditionalOptions) -> Result<()> {
     if o.opt_ilike.is_some()
         || o.opt_exclude.is_some()
@@ -599,7 +599,7 @@ fn plain_wildcard(o: &ast::WildcardAdditionalOptions) -> Result<()> {
     Ok(())
 }
 
-/// The table column that an expression is, for RowDescription.
+/// The table oid and column number of a plain column reference, for RowDescription.
 fn origin_of(e: &Expr, scope: &Scope<'_>) -> (u32, i16) {
     let Expr::Column { index, .. } = e else { return (0, 0) };
     scope

@@ -139,6 +139,6 @@ pub fn published_rows(snapshot: &CatalogSnapshot, table: &TableRef, filter: &Sql
     let ctx = PlanContext::fixed(snapshot, &eval);
     let mut binder = Binder::new(&ctx, &filter.text);
     let cols = binder.draft.new_cols(table.columns.len());
-    let bound = binder.unasked(|b| b.kept_condition(filter, table, &cols))?;
+    let bound = binder.without_column_privileges(|b| b.kept_condition(filter, table, &cols))?;
     Lowerer::new(snapshot).expr_over(&bound, &cols)
 }

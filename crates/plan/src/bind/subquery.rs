@@ -194,7 +194,7 @@ impl Binder<'_> {
         let mut out = Vec::with_capacity(cols.len());
         for (i, column) in bound.columns.into_iter().enumerate() {
             self.draft.size.inline(&bound.rel)?;
-            let (rel, cols) = self.refresh(&bound.rel, &cols);
+            let (rel, cols) = self.copy_with_new_cols(&bound.rel, &cols);
             let ty = column.ty.clone();
             let column = super::query::OutCol { col: cols[i], ..column };
             out.push(unplanned(UnplannedKind::Scalar, BoundQuery { rel, columns: vec![column] }, ty, None));

@@ -25,7 +25,7 @@ pub(super) fn is_system_column(name: &str) -> bool {
 
 impl FromScope {
     /// Says in which column the rows of ON CONFLICT tell whether they were there.
-    pub(super) fn tell_met(&mut self, met: ColId) {
+    pub(super) fn expose_existed(&mut self, met: ColId) {
         let expr = Expr::column(met, DataType::Oid);
         let column = ScopeColumn { name: XMAX.into(), expr, hidden: true, origin: (0, 0) };
         self.tables[0].columns.push(column.clone());

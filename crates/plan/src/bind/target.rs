@@ -1,4 +1,4 @@
-//! What INSERT, UPDATE and DELETE share: the target table, defaults, checks, RETURNING.
+//! The parts common to all writes: the target table, defaults, checks and RETURNING.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ use crate::expr::Expr;
 use crate::logical::{ColId, LogicalModify, Rel};
 
 impl Binder<'_> {
-    /// A write, at the top of a statement or in WITH.
+    /// Binds an INSERT, UPDATE, DELETE or MERGE, at the top level or in WITH.
     pub(crate) fn write(&mut self, s: &ast::Statement, scope: &Scope<'_>) -> Result<BoundQuery> {
-        // A write may stand within another, in WITH.
+        // Writes can nest through WITH, and each has its own target view.
         let outer = self.written.take();
         let bound = match s {
             ast::Statement::Insert(i) => self.insert(i, scope),
@@ -35,7 +35,7 @@ impl Binder<'_> {
         let parts = names_of(name)?;
         let at = position_of(name);
         if let [single] = parts.as_slice()
-            && super::from::given_at(self.ctx.variables, single).is_some()
+            && super::from::transition_table_index(self.ctx.variables, single).is_some()
         {
             let message = format!("relation \"{single}\" cannot be the target of a modifying statement");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -74,7 +74,7 @@ impl Binder<'_> {
     pub(super) fn target_scope(&self, table: &TableRef, alias: Option<String>, cols: &[ColId]) -> FromScope {
         let schema = alias.is_none().then(|| self.ctx.snapshot.schema_name(table).into());
         let mut columns = table_columns(table, cols);
-        // Rows of partitions know where they lie.
+        // Rows read from partitions carry their `tableoid` in an extra column.
         let oid = || Expr::Const(Datum::Int(i64::from(table.id.oid())), DataType::Oid);
         let known = cols.get(table.columns.len()).map(|c| Expr::column(*c, DataType::Oid));
         columns.push(tableoid_column(known.unwrap_or_else(oid)));
@@ -87,14 +87,14 @@ impl Binder<'_> {
         })
     }
 
-    /// A column of the target by name.
+    /// Resolves a column name of the target to its ordinal.
     pub(super) fn target_column(&self, table: &TableRef, ident: &ast::Ident) -> Result<usize> {
         let name = name_of(ident);
         if let Some(view) = &self.written {
             return view.ordinal(ident);
         }
         match table.column_by_name(&name) {
-            // A row's region is not shown, but may be said.
+            // The region column is hidden but can be assigned.
             Some((i, c)) if !c.hidden || c.name == ROW_REGION => Ok(i),
             _ => Err(no_column(table, ident)),
         }
@@ -102,7 +102,7 @@ impl Binder<'_> {
 
     /// A column's default, of the column's type; NULL where there is none.
     pub(crate) fn default_of(&mut self, column: &ColumnDesc) -> Result<Expr> {
-        // The writer of the row computes what is generated.
+        // The executor computes generated columns when it writes the row.
         if column.generated {
             return Ok(Expr::null(column.ty.clone()));
         }
@@ -136,14 +136,14 @@ impl Binder<'_> {
         })
     }
 
-    /// The table's checks over a row, in order of name.
+    /// Binds the CHECK constraints in order of name, then the partition constraint.
     pub(super) fn checks(
         &mut self,
         table: &TableRef,
         cols: &[ColId],
         routed: bool,
     ) -> Result<Vec<(String, Expr)>> {
-        // Each partition has the constraints of its parent.
+        // Partitions inherit the CHECK constraints, so these are checked after routing.
         if routed {
             return self.partition_checks(table, cols);
         }
@@ -152,7 +152,7 @@ impl Binder<'_> {
             let ast = crate::parse::parse_expression(&check.expr)?;
             let scope = Scope { from: self.target_scope(table, None, cols), ..Scope::default() };
             let bind = |binder: &mut Self| binder.condition(&ast, &mut Cx::new(&scope, Clause::Check));
-            out.push((check.name.clone(), self.unasked(bind)?));
+            out.push((check.name.clone(), self.without_column_privileges(bind)?));
         }
         out.sort_by(|a, b| a.0.cmp(&b.0));
         out.extend(self.partition_checks(table, cols)?);
@@ -179,20 +179,20 @@ impl Binder<'_> {
         Ok((Some(exprs), columns))
     }
 
-    /// The finished write.
+    /// Wraps a write as a query and records its dependencies.
     pub(super) fn modify(&mut self, m: LogicalModify, columns: Vec<OutCol>) -> BoundQuery {
-        self.note_concerned(&m);
+        self.note_foreign_key_tables(&m);
         BoundQuery { rel: Rel::Modify(Box::new(m)), columns }
     }
 
-    /// A write is planned anew when a table changes that foreign keys make it look at.
-    pub(super) fn note_concerned(&mut self, m: &LogicalModify) {
+    /// Records a dependency on each table that the write reaches through foreign keys.
+    pub(super) fn note_foreign_key_tables(&mut self, m: &LogicalModify) {
         for table in crate::foreign_keys::concerned(self.ctx.snapshot, m) {
             self.effects.note_use(table.into());
         }
     }
 
-    /// A condition kept as text, over all columns of its table.
+    /// Binds and lowers a condition over a table's row. Columns are referenced by ordinal.
     pub(crate) fn table_condition(&mut self, table: &TableRef, ast: &ast::Expr) -> Result<Expr> {
         let cols = self.draft.new_cols(table.columns.len());
         let scope = Scope { from: self.target_scope(table, None, &cols), ..Scope::default() };
@@ -200,8 +200,7 @@ impl Binder<'_> {
         crate::lower::Lowerer::new(self.ctx.snapshot).expr_over(&bound, &cols)
     }
 
-    /// Object identifiers with names (`regclass` and its kin) leave a statement as their names, which only the catalog
-    /// knows.
+    /// Casts output columns of `regclass` and similar types to text, because printing them needs the catalog.
     pub(crate) fn name_objects(&mut self, bound: &mut BoundQuery) -> Result<()> {
         let named = |c: &OutCol| c.ty.is_oid_like() && c.ty != meridian_datum::DataType::Oid;
         if !bound.columns.iter().any(named) {

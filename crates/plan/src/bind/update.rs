@@ -104,13 +104,13 @@ impl Binder<'_> {
         Ok((table, alias.as_ref().map(|a| name_of(&a.name)), routed))
     }
 
-    /// The target's rows, locked for the write that follows. The caller applies the policies.
+    /// Plans a locking read of the target's rows. The caller applies the policies.
     pub(super) fn locked_target(&mut self, table: &TableRef, routed: bool) -> Result<(Rel, Vec<ColId>)> {
         if routed {
-            return self.spread_rows(table, Locking::ROW, true);
+            return self.all_partition_rows(table, Locking::ROW, true);
         }
         if let Some(Object::View(view)) = self.ctx.snapshot.object(table.id.into()).cloned() {
-            // Triggers get its rows; what these do to tables is theirs to lock.
+            // The view has INSTEAD OF triggers. Their own statements lock the rows that they change.
             let item = self.view_item(&view, None, 0)?;
             self.effects.accesses.reached_as_target();
             let columns: Vec<_> = item.scope.tables.into_iter().flat_map(|t| t.columns).collect();
@@ -124,7 +124,8 @@ impl Binder<'_> {
         Ok((Rel::Get(Box::new(get)), cols))
     }
 
-    /// The rows that policies and the conditions of views leave to a write. `reads`: it reads a column of them.
+    /// Filters the target's rows by its policies and by the conditions of the views written through. If the write
+    /// `reads` a column, the SELECT policies apply too.
     fn writable_rows(
         &mut self,
         table: &TableRef,
@@ -153,7 +154,7 @@ impl Binder<'_> {
         }))
     }
 
-    /// The tables of FROM or USING beside the target.
+    /// Binds the FROM clause of an UPDATE or the USING clause of a DELETE.
     fn other_tables(
         &mut self,
         items: &[ast::TableWithJoins],
@@ -166,7 +167,8 @@ impl Binder<'_> {
         Ok((Some(others.rel), others.scope))
     }
 
-    /// `SET a = 1, (b, c) = (2, 3)`: ordinals with their values. Parts of columns are put into the old ones.
+    /// Binds `SET a = 1, (b, c) = (2, 3)` to column ordinals and values. An assignment to an element or field is merged
+    /// into the column's old value.
     pub(super) fn assignments(
         &mut self,
         table: &TableRef,
@@ -253,7 +255,7 @@ fn cross(target: Rel, others: Option<Rel>) -> Rel {
     Rel::Join { kind: JoinKind::Inner, left, right, on: Vec::new(), lateral: false }
 }
 
-/// A column whose values are always generated takes no other.
+/// Refuses an explicit value for a generated column or a GENERATED ALWAYS identity.
 fn refuse_generated(table: &TableRef, ordinal: usize, name: &ast::ObjectName) -> Result<()> {
     let column = &table.columns[ordinal];
     if column.identity != Some(Identity::Always) && !column.generated {

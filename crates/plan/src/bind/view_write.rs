@@ -175,7 +175,7 @@ impl Binder<'_> {
         let Some(written) = self.written.clone() else {
             return Ok((self.target_scope(table, alias, cols), Vec::new()));
         };
-        let row = self.unasked(|b| b.view_row(&written.view, table, cols))?;
+        let row = self.without_column_privileges(|b| b.view_row(&written.view, table, cols))?;
         let head = &written.view.head;
         let schema = self.ctx.snapshot.schema_by_id(head.schema).map(|s| s.name.as_str().into());
         let scope = FromScope::of_table(ScopeTable {
@@ -194,7 +194,7 @@ impl Binder<'_> {
         let mut checks = Vec::new();
         let mut is_cascaded = false;
         // From the view down to its table.
-        let row = self.unasked(|b| b.view_row(&written.view, table, cols))?;
+        let row = self.without_column_privileges(|b| b.view_row(&written.view, table, cols))?;
         for (view, condition) in row.conditions.into_iter().rev() {
             if is_cascaded || view.check_option.is_some() {
                 let condition = Expr::IsBool { input: Box::new(condition), value: true, negated: false };

@@ -1,8 +1,8 @@
-//! Logical plans: what the binder makes and the optimizer turns.
+//! Logical plans: the binder produces them and the optimizer rewrites them.
 //!
-//! Columns have identities ([`ColId`]) that are unique within a statement, so that operators can be moved about without
-//! renumbering. A column that a subquery mentions and does not produce is free in it: that is all there is to
-//! correlation. [`crate::lower`] turns identities into positions and free columns into arguments.
+//! Column ids ([`ColId`]) are unique within a statement, so operators can move without renumbering. A column that a
+//! subquery references but does not produce is *free* in it, which makes the subquery correlated. [`crate::lower`]
+//! turns ids into positions and free columns into arguments.
 
 mod cols;
 mod walk;
@@ -19,39 +19,39 @@ use crate::optimize::Place;
 use crate::partition::Routing;
 use crate::physical::{AggregateCall, JoinKind, SetFunction, SetOpKind, WindowCall};
 
-/// The identity of a column within a statement.
+/// Identifies a column within a statement.
 pub(crate) type ColId = usize;
 
 /// A relational operator.
 #[derive(Clone, Debug)]
 pub(crate) enum Rel {
-    /// A table's rows; `cols` has one identity per column of the table.
+    /// Reads a stored table.
     Get(Box<Get>),
-    /// A virtual table's rows; one identity per column.
+    /// Reads a virtual table. `cols` has one id per column.
     Virtual { table: Arc<VirtualTable>, cols: Vec<ColId> },
     /// Rows of expressions without input.
     Values { cols: Vec<ColId>, rows: Vec<Vec<Expr>> },
     /// A set-returning function.
     Function { function: SetFunction, args: Vec<Expr>, ordinality: bool, cols: Vec<ColId> },
-    /// A common table expression that is run once.
+    /// Reads a materialized common table expression.
     Cte { index: usize, cols: Vec<ColId>, types: Vec<DataType> },
-    /// A recursive query: rows of `base`, and of `step` run over the rows that were new the last time, until there are none.
+    /// Runs `base`, then runs `step` over the rows of the previous iteration until it adds none.
     Recursive(Box<LogicalRecursive>),
-    /// Inside of `step`: those rows.
+    /// The work table of a recursive query: the rows of the previous iteration.
     Work { index: usize, cols: Vec<ColId>, types: Vec<DataType> },
     /// Rows for which all conditions are true.
     Filter { input: Box<Rel>, conds: Vec<Expr> },
-    /// Exactly these columns.
+    /// Computes these columns and drops all others.
     Project { input: Box<Rel>, exprs: Vec<(ColId, Expr)> },
     /// A join; `on` is a conjunction.
     Join { kind: JoinKind, left: Box<Rel>, right: Box<Rel>, on: Vec<Expr>, lateral: bool },
-    /// Groups: keys, then aggregates.
+    /// Groups the input. Outputs the keys, then the aggregates.
     Aggregate(Box<LogicalAggregate>),
-    /// The input's columns, then the functions'.
+    /// Appends the results of window functions to the input's columns.
     Window { input: Box<Rel>, partition: Vec<ColId>, order: Vec<Order>, functions: Vec<(ColId, WindowCall)> },
     /// Distinct rows.
     Distinct { input: Box<Rel> },
-    /// The rows that policies show: no condition goes below that could tell of the others.
+    /// A security barrier for policies and views. Only leakproof conditions may be pushed below it.
     Guard { input: Box<Rel> },
     /// The first row of each group of equal keys.
     DistinctOn { input: Box<Rel>, keys: Vec<ColId>, order: Vec<Order> },
@@ -69,19 +69,19 @@ pub(crate) enum Rel {
 #[derive(Clone, Debug)]
 pub(crate) struct Get {
     pub(crate) table: TableRef,
-    /// What hints call it.
+    /// The name by which planner hints refer to the table.
     pub(crate) alias: Arc<str>,
     pub(crate) cols: Vec<ColId>,
-    /// Identities of the indexes' expressions. Only lowering speaks of them: no operator above asks for one.
+    /// Column ids for index expressions. Only lowering uses them; they are never part of the output.
     pub(crate) virtuals: Vec<ColId>,
     pub(crate) locking: Locking,
     pub(crate) for_update: bool,
-    /// What is known of its rows, where it is read as a partition.
+    /// For a partition, its place in each ancestor's partition map. Used for pruning.
     pub(crate) places: Option<Arc<[Place]>>,
 }
 
 impl Get {
-    /// The identity of a column or of an index's expression, by ordinal.
+    /// The id of a column or index expression, by ordinal.
     pub(crate) fn col(&self, ordinal: usize) -> ColId {
         match ordinal.checked_sub(self.cols.len()) {
             None => self.cols[ordinal],
@@ -89,7 +89,7 @@ impl Get {
         }
     }
 
-    /// The ordinal of an identity.
+    /// The inverse of [`Get::col`].
     pub(crate) fn ordinal(&self, col: ColId) -> Option<usize> {
         self.cols.iter().chain(&self.virtuals).position(|c| *c == col)
     }
@@ -107,7 +107,7 @@ pub(crate) struct LogicalAggregate {
 pub(crate) struct LogicalSetOp {
     pub(crate) kind: SetOpKind,
     pub(crate) all: bool,
-    /// The rows of partitions one after the other: a UNION ALL that the planner has made.
+    /// `true` for a UNION ALL that the binder made to concatenate partitions.
     pub(crate) appends: bool,
     pub(crate) left: Rel,
     pub(crate) right: Rel,
@@ -119,9 +119,9 @@ pub(crate) struct LogicalSetOp {
 /// A recursive query; the inputs' columns are listed in the order of `cols`.
 #[derive(Clone, Debug)]
 pub(crate) struct LogicalRecursive {
-    /// What [`Rel::Work`] calls it.
+    /// The id by which [`Rel::Work`] refers to this query.
     pub(crate) index: usize,
-    /// `UNION ALL`; otherwise a row that was there before is not new.
+    /// `true` for UNION ALL. Otherwise rows that were already produced are discarded.
     pub(crate) all: bool,
     pub(crate) base: Rel,
     pub(crate) step: Rel,
@@ -131,7 +131,7 @@ pub(crate) struct LogicalRecursive {
     pub(crate) types: Vec<DataType>,
 }
 
-/// One key of an order.
+/// A sort key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Order {
     pub(crate) col: ColId,
@@ -139,19 +139,19 @@ pub(crate) struct Order {
     pub(crate) nulls_first: bool,
 }
 
-/// A write, with the identities under which its expressions see rows.
+/// An INSERT, UPDATE, DELETE or MERGE.
 #[derive(Clone, Debug)]
 pub(crate) struct LogicalModify {
     pub(crate) table: TableRef,
     pub(crate) action: LogicalAction,
-    /// The row as it will be (for DELETE, as it was).
+    /// The column ids of the new row; for DELETE, of the old row.
     pub(crate) new_cols: Vec<ColId>,
     pub(crate) checks: Vec<(String, Expr)>,
-    /// `WITH CHECK OPTION` of the views that it is written through, by their names.
+    /// The WITH CHECK OPTION conditions of the views written through, with the views' names.
     pub(crate) view_checks: Vec<(String, Expr)>,
     /// Output columns.
     pub(crate) returning: Option<Vec<(ColId, Expr)>>,
-    /// Where the rows go, for a partitioned table.
+    /// Routes rows to partitions, if the table is partitioned.
     pub(crate) routing: Option<Box<Routing>>,
 }
 
@@ -165,7 +165,7 @@ pub(crate) enum LogicalAction {
     },
     Update {
         input: Rel,
-        /// The old row's identities in the input.
+        /// The column ids of the old row in the input.
         old_cols: Vec<ColId>,
         assignments: Vec<(usize, Expr)>,
     },
@@ -173,7 +173,7 @@ pub(crate) enum LogicalAction {
         input: Rel,
         old_cols: Vec<ColId>,
     },
-    /// `MERGE`: the source's rows, each beside the row of the table that it matches.
+    /// The input joins each source row with the target row that it matches.
     Merge {
         input: Rel,
         old_cols: Vec<ColId>,
@@ -186,16 +186,16 @@ pub(crate) enum LogicalAction {
 pub(crate) struct LogicalMergeClause {
     /// `WHEN MATCHED`
     pub(crate) matched: bool,
-    /// `AND`
+    /// The condition after AND.
     pub(crate) condition: Option<Expr>,
-    /// What policies ask of the row that is changed or removed.
+    /// The policies' USING condition on the row that is updated or deleted.
     pub(crate) allowed: Option<Expr>,
     pub(crate) action: MergeAction,
-    /// What policies ask of the row that is written, over `new_cols`.
+    /// The policies' checks on the new row, over `new_cols`.
     pub(crate) checks: Vec<(String, Expr)>,
 }
 
-/// What a `WHEN` clause does.
+/// The action after THEN.
 #[derive(Clone, Debug)]
 pub(crate) enum MergeAction {
     Nothing,
@@ -241,11 +241,11 @@ pub(crate) struct LogicalConflictUpdate {
     pub(crate) excluded_cols: Vec<ColId>,
     pub(crate) assignments: Vec<(usize, Expr)>,
     pub(crate) filter: Option<Expr>,
-    /// Tells RETURNING whether the row was there.
-    pub(crate) met: Option<ColId>,
+    /// A column that tells RETURNING whether the row already existed.
+    pub(crate) existed: Option<ColId>,
 }
 
-/// A subquery that is not planned yet.
+/// A subquery expression that has not been lowered yet.
 #[derive(Clone, Debug)]
 pub struct Unplanned {
     pub(crate) kind: UnplannedKind,
@@ -254,14 +254,14 @@ pub struct Unplanned {
     pub(crate) cols: Vec<ColId>,
     /// The left side of ANY and ALL.
     pub(crate) left: Vec<Expr>,
-    /// The identities under which `condition` sees the left side.
+    /// The column ids by which `condition` refers to `left`.
     pub(crate) left_cols: Vec<ColId>,
     /// The comparison of ANY and ALL.
     pub(crate) condition: Option<Expr>,
     /// `condition` is equality, column by column, of equal types.
     pub(crate) is_equality: bool,
     pub(crate) ty: DataType,
-    /// Its text with the operator before it, in the clauses where it may be a key of a group or of an order.
+    /// The subquery's operator and text, used to match it with a GROUP BY or ORDER BY key.
     pub(crate) written: Option<Box<str>>,
 }
 

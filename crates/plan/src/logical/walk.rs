@@ -296,7 +296,7 @@ impl Rel {
                 on_conflict: Some(LogicalConflict { update: Some(u), .. }), ..
             } = &m.action
             {
-                made.extend(u.old_cols.iter().chain(&u.excluded_cols).chain(&u.met).copied());
+                made.extend(u.old_cols.iter().chain(&u.excluded_cols).chain(&u.existed).copied());
             }
         }
         self.for_each_input(&mut |r| r.gather(used, made));
@@ -397,7 +397,7 @@ impl Rel {
                         if let Some(u) = on_conflict.as_mut().and_then(|c| c.update.as_mut()) {
                             many(&mut u.old_cols, map);
                             many(&mut u.excluded_cols, map);
-                            u.met.iter_mut().for_each(|c| one(c, map));
+                            u.existed.iter_mut().for_each(|c| one(c, map));
                         }
                     }
                 }

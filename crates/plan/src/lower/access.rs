@@ -1,4 +1,5 @@
-//! How a table is read: by which index, which part of it, and whether its rows must be fetched besides.
+//! Chooses the access path of a table: the index, the spans to scan, and whether rows must also be fetched from the
+//! primary index.
 
 use meridian_catalog::{Direction, IndexDesc, IndexState};
 use meridian_datum::{DataType, Result};
@@ -6,48 +7,48 @@ use meridian_datum::{DataType, Result};
 use super::inverted::{self, Search};
 use super::partial::{self, Row, all_implied, implied};
 use super::spans::{self, IndexSpans, index_key};
-use super::{Ask, Lowered, Lowerer, plan};
+use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Order};
 use crate::optimize::{Estimator, cost};
 use crate::physical::{IndexJoin, Operator, Plan, Scan, SpanBound, SpanKey, Spans};
 
-/// A way to read a table.
+/// A candidate access path with its estimates.
 struct Path<'t> {
     index: &'t IndexDesc,
-    /// The part of the index; it consumes what the index's own condition says, too.
+    /// The spans to scan. Conditions that a partial index's predicate implies count as consumed.
     spans: IndexSpans,
-    /// What is searched for, if the index is an inverted one.
+    /// The search terms, for an inverted index.
     search: Option<Search>,
     /// The conditions, with the index's expressions as columns.
     conds: Vec<Expr>,
     covering: bool,
-    /// The asked order comes out, forwards or backwards.
+    /// `Some(reverse)` if the scan produces the demanded order.
     order: Option<bool>,
     rows: f64,
-    /// How many of them are read before there are as many as are asked for.
+    /// The estimated rows read before the limit is reached.
     read: f64,
     cost: f64,
 }
 
-/// What it costs to read the rows of a table that meet some conditions, all columns of them.
+/// The cost of reading all columns of the rows that satisfy `conds`.
 pub(crate) fn access_cost(est: Estimator<'_>, get: &Get, conds: &[Expr]) -> Result<f64> {
-    let ask = Ask::columns(ColSet::from_cols(get.cols.iter().copied()));
-    Ok(Lowerer::guided(est).cheapest(get, conds, &ask)?.cost)
+    let demand = Demand::columns(ColSet::from_cols(get.cols.iter().copied()));
+    Ok(Lowerer::guided(est).cheapest(get, conds, &demand)?.cost)
 }
 
 impl Lowerer<'_> {
-    pub(super) fn table(&mut self, get: &Get, conds: &[Expr], ask: Ask) -> Result<Lowered> {
-        let best = self.cheapest(get, conds, &ask)?;
-        // All rows that are read would have to be compared.
-        if let Some(nearest) = self.nearest(get, conds, &ask, best.cost)? {
+    pub(super) fn table(&mut self, get: &Get, conds: &[Expr], demand: Demand) -> Result<Lowered> {
+        let best = self.cheapest(get, conds, &demand)?;
+        // A vector index may beat computing the distance of every row on the best ordinary path.
+        if let Some(nearest) = self.nearest(get, conds, &demand, best.cost)? {
             return Ok(nearest);
         }
-        self.read(get, conds, &ask, best)
+        self.read(get, conds, &demand, best)
     }
 
-    /// The cheapest way to read the rows that meet the conditions.
-    fn cheapest<'t>(&self, get: &'t Get, conds: &[Expr], ask: &Ask) -> Result<Path<'t>> {
+    /// Costs a path through each usable index and returns the cheapest.
+    fn cheapest<'t>(&self, get: &'t Get, conds: &[Expr], demand: &Demand) -> Result<Path<'t>> {
         let total = self.est.table_rows(&get.table);
         let virtuals = partial::virtuals(self.snapshot, get)?;
         let mut best: Option<Path<'_>> = None;
@@ -60,18 +61,19 @@ impl Lowerer<'_> {
             let is_own = |(col, _): &&(ColId, Expr)| get.ordinal(*col).is_some_and(|o| own.contains(&o));
             let own: Vec<(ColId, Expr)> = virtuals.iter().filter(is_own).cloned().collect();
             let path = if index.is_inverted() {
-                self.inverted_path(get, (index, &own), conds, ask, total)
+                self.inverted_path(get, (index, &own), conds, demand, total)
             } else {
-                let order = partial::order_of(&ask.order, &virtuals, &own);
-                Some(self.path(get, (index, &predicate, &own), conds, (ask, &order), total))
+                let order = partial::order_of(&demand.order, &virtuals, &own);
+                Some(self.path(get, (index, &predicate, &own), conds, (demand, &order), total))
             };
             let path = path.map(|path| {
-                let is_whole = matches!(path.spans.spans, Spans::All)
+                let is_full_scan = matches!(path.spans.spans, Spans::All)
                     && path.search.is_none()
                     && predicate.is_empty()
-                    && !(ask.must_sort && path.order.is_some());
-                let shunned = if self.est.guide.shuns(get, index, is_whole) { cost::SHUNNED } else { 0.0 };
-                Path { cost: path.cost + shunned, ..path }
+                    && !(demand.must_sort && path.order.is_some());
+                let penalty =
+                    if self.est.guide.shuns(get, index, is_full_scan) { cost::SHUNNED } else { 0.0 };
+                Path { cost: path.cost + penalty, ..path }
             });
             best = match (best, path) {
                 (Some(best), Some(path)) if path.cost < best.cost => Some(path),
@@ -86,7 +88,7 @@ impl Lowerer<'_> {
         get: &'t Get,
         (index, predicate, virtuals): (&'t IndexDesc, &[Expr], &[(ColId, Expr)]),
         written: &[Expr],
-        (ask, order): (&Ask, &[Order]),
+        (demand, order): (&Demand, &[Order]),
         total: f64,
     ) -> Path<'t> {
         let mut conds = written.to_vec();
@@ -95,13 +97,13 @@ impl Lowerer<'_> {
         }
         let mut spans = spans::spans(get, index, &conds);
         let total = if predicate.is_empty() { total } else { total * self.est.keeps_of(predicate, get) };
-        let is_said = |i: &usize| !predicate.is_empty() && implied(Row::of(get), predicate, &written[*i]);
-        let said: Vec<usize> = (0..conds.len()).filter(is_said).collect();
-        // What an entry must have: the conditions that its being there says are not looked at again.
-        let mut read = ask.needed.clone();
-        let asked = conds.iter().enumerate().filter(|(i, _)| !said.contains(i));
-        asked.for_each(|(_, c)| c.collect_cols(&mut read));
-        spans.consumed.extend(said);
+        let is_implied = |i: &usize| !predicate.is_empty() && implied(Row::of(get), predicate, &written[*i]);
+        let by_predicate: Vec<usize> = (0..conds.len()).filter(is_implied).collect();
+        // Conditions that the index predicate implies are not rechecked, so their columns need not be read.
+        let mut read = demand.needed.clone();
+        let rechecked = conds.iter().enumerate().filter(|(i, _)| !by_predicate.contains(i));
+        rechecked.for_each(|(_, c)| c.collect_cols(&mut read));
+        spans.consumed.extend(by_predicate);
         if spans::never(&conds) {
             spans.spans = Spans::Empty;
         }
@@ -122,56 +124,58 @@ impl Lowerer<'_> {
         if matches!(spans.spans, Spans::Empty) {
             rows = 0.0;
         }
-        let read_rows = self.read_rows(get, (&conds, &spans.used), ask, order.is_some(), rows);
+        let read_rows = self.read_rows(get, (&conds, &spans.used), demand, order.is_some(), rows);
         let mut cost = read_rows * if covering { 1.0 } else { 1.0 + cost::FETCH };
-        if ask.must_sort && order.is_none() {
-            cost += sorting(rows);
+        if demand.must_sort && order.is_none() {
+            cost += sort_cost(rows);
         }
-        // Between equals the primary index is the one whose rows are whole.
+        // Break ties in favour of the primary index, which holds whole rows.
         if !primary {
             cost += 0.5;
         }
-        // Unless all of its columns are fixed, each bucket is looked into.
+        // A hash-sharded index needs one scan per bucket unless all of its columns are fixed.
         if index.buckets > 0 && spans.fixed < index.columns.len() {
             cost += f64::from(index.buckets);
         }
         Path { index, spans, search: None, conds, covering, order, rows, read: read_rows, cost }
     }
 
-    /// How many rows are read before there are as many as are asked for.
+    /// Estimates how many rows the scan reads before the limit is reached.
     fn read_rows(
         &self,
         get: &Get,
         (conds, used): (&[Expr], &[usize]),
-        ask: &Ask,
+        demand: &Demand,
         has_order: bool,
         rows: f64,
     ) -> f64 {
-        let Some(wanted) = ask.wanted().filter(|_| ask.order.is_empty() || has_order) else { return rows };
-        // A filter makes the scan go on for longer.
+        let Some(wanted) = demand.wanted().filter(|_| demand.order.is_empty() || has_order) else {
+            return rows;
+        };
+        // The more selective the residual filter, the more rows are read.
         let rest = conds.iter().enumerate().filter(|(i, _)| !used.contains(i)).map(|(_, c)| c);
         rows.min(wanted / self.est.keeps_of(rest, get).max(0.001))
     }
 
-    /// The way by an inverted index, where some condition asks for what its entries tell.
+    /// The path through an inverted index, if it supports one of the conditions.
     fn inverted_path<'t>(
         &self,
         get: &'t Get,
         (index, virtuals): (&'t IndexDesc, &[(ColId, Expr)]),
         written: &[Expr],
-        ask: &Ask,
+        demand: &Demand,
         total: f64,
     ) -> Option<Path<'t>> {
         let mut conds = written.to_vec();
         conds.iter_mut().for_each(|c| partial::substitute(c, virtuals));
         let search = inverted::search(get, index, &conds)?;
         let rows = (total * self.est.keeps_of(search.used.iter().map(|at| &written[*at]), get)).max(1.0);
-        let order = inverted::has_order(get, &ask.order).then_some(false);
-        let read_rows = self.read_rows(get, (written, &search.used), ask, order.is_some(), rows);
-        // Each list of entries is a span by itself, and is longer than what the lists have in common.
+        let order = inverted::has_order(get, &demand.order).then_some(false);
+        let read_rows = self.read_rows(get, (written, &search.used), demand, order.is_some(), rows);
+        // Each posting list is a separate span, and is longer than the intersection of the lists.
         let mut cost = 2.0 * cost::SEEK + read_rows * (2.0 + cost::FETCH);
-        if ask.must_sort && order.is_none() {
-            cost += sorting(rows);
+        if demand.must_sort && order.is_none() {
+            cost += sort_cost(rows);
         }
         let spans =
             IndexSpans { spans: Spans::All, consumed: Vec::new(), fixed: 0, used: Vec::new(), points: false };
@@ -188,27 +192,27 @@ impl Lowerer<'_> {
         })
     }
 
-    fn read(&mut self, get: &Get, conds: &[Expr], ask: &Ask, path: Path<'_>) -> Result<Lowered> {
+    fn read(&mut self, get: &Get, conds: &[Expr], demand: &Demand, path: Path<'_>) -> Result<Lowered> {
         if let Some(search) = path.search {
             let ordered = path.order.is_some();
             let input = self.inverted_scan(get, path.index, search, ordered, path.rows)?;
             let rows = (self.est.table_rows(&get.table) * self.est.keeps_of(conds, get)).max(1.0);
-            // Entries tell less than the conditions do.
-            return self.fetched(get, ask, (input, ordered), conds, rows);
+            // An inverted index is lossy, so all conditions are rechecked on the rows.
+            return self.fetched(get, demand, (input, ordered), conds, rows);
         }
-        // What is left to be looked at: as the index has it, and as it was written.
-        let is_left =
+        // The residual conditions, each in two forms: over the index's expressions, and as written.
+        let is_residual =
             |i: &usize| !path.spans.consumed.contains(i) || matches!(path.spans.spans, Spans::Empty);
         let left: Vec<(Expr, Expr)> =
-            (0..conds.len()).filter(is_left).map(|i| (path.conds[i].clone(), conds[i].clone())).collect();
+            (0..conds.len()).filter(is_residual).map(|i| (path.conds[i].clone(), conds[i].clone())).collect();
         let residual: Vec<Expr> = left.iter().map(|(c, _)| c.clone()).collect();
         let ordered = path.order.is_some();
-        let limit = match &ask.limit {
-            Some(l) if ask.order.is_empty() || ordered => Some(self.expr(l, &[])?),
+        let limit = match &demand.limit {
+            Some(l) if demand.order.is_empty() || ordered => Some(self.expr(l, &[])?),
             _ => None,
         };
         let likely =
-            ask.likely.filter(|_| ask.order.is_empty() || ordered).map(|_| path.read.ceil() as usize);
+            demand.likely.filter(|_| demand.order.is_empty() || ordered).map(|_| path.read.ceil() as usize);
         let spans = self.spans(path.spans.spans)?;
         let reverse = path.order == Some(true);
         let rows = match (path.rows == 0.0, path.spans.points || conds.is_empty()) {
@@ -218,7 +222,7 @@ impl Lowerer<'_> {
         };
         let is_primary = path.index.id == get.table.primary.id;
         if path.covering {
-            let wanted = read_ordinals(get, &needed_after(ask, &residual));
+            let wanted = read_ordinals(get, &needed_after(demand, &residual));
             let cols: Vec<_> = wanted.iter().map(|o| get.col(*o)).collect();
             let filter = self.conjunction(&residual, &cols)?;
             let scan = Scan {
@@ -240,7 +244,7 @@ impl Lowerer<'_> {
             return Ok(Lowered { plan, cols, ordered });
         }
         assert!(!is_primary, "the primary index has every column");
-        // Conditions on the entry's columns spare fetching rows.
+        // Filter index entries first where possible, to fetch fewer rows.
         let stored = stored_columns(get, path.index);
         let stored_set = ColSet::from_cols(stored.iter().map(|o| get.col(*o)));
         let own = ColSet::from_cols(get.cols.iter().chain(&get.virtuals).copied());
@@ -278,19 +282,19 @@ impl Lowerer<'_> {
             ships: !self.est.guide.off.has(crate::Way::Fragments),
         };
         let input = plan(Operator::Scan(Box::new(scan)), types_of(get, &entry), path.rows);
-        self.fetched(get, ask, (input, ordered), &row_conds, rows)
+        self.fetched(get, demand, (input, ordered), &row_conds, rows)
     }
 
-    /// The rows of entries that begin with the primary key, as far as they meet some conditions.
+    /// Fetches rows from the primary index and filters them. The input's first columns are the primary key.
     pub(super) fn fetched(
         &mut self,
         get: &Get,
-        ask: &Ask,
+        demand: &Demand,
         (input, ordered): (Plan, bool),
         conds: &[Expr],
         rows: f64,
     ) -> Result<Lowered> {
-        let wanted = read_ordinals(get, &needed_after(ask, conds));
+        let wanted = read_ordinals(get, &needed_after(demand, conds));
         let cols: Vec<_> = wanted.iter().map(|o| get.cols[*o]).collect();
         let join = IndexJoin {
             input,
@@ -306,7 +310,7 @@ impl Lowerer<'_> {
         Ok(Lowered { plan, cols, ordered })
     }
 
-    /// Span values see no row of the scan: what they read comes from enclosing rows.
+    /// Lowers the values of spans. They can reference outer rows, but not the scanned row.
     fn spans(&mut self, spans: Spans) -> Result<Spans> {
         Ok(match spans {
             Spans::All => Spans::All,
@@ -347,13 +351,13 @@ impl Lowerer<'_> {
     }
 }
 
-fn sorting(rows: f64) -> f64 {
+fn sort_cost(rows: f64) -> f64 {
     rows * cost::SORT * rows.max(2.0).log2()
 }
 
-/// The columns to put out: what is asked for and what conditions that remain read.
-fn needed_after(ask: &Ask, residual: &[Expr]) -> ColSet {
-    let mut out = ask.needed.clone();
+/// The demanded columns plus those that the residual conditions read.
+fn needed_after(demand: &Demand, residual: &[Expr]) -> ColSet {
+    let mut out = demand.needed.clone();
     residual.iter().for_each(|c| c.collect_cols(&mut out));
     out
 }
@@ -362,7 +366,7 @@ fn read_ordinals(get: &Get, read: &ColSet) -> Vec<usize> {
     (0..get.cols.len() + get.virtuals.len()).filter(|o| read.contains(get.col(*o))).collect()
 }
 
-/// The columns that an entry of a secondary index has.
+/// The ordinals of the columns stored in a secondary index entry.
 fn stored_columns(get: &Get, index: &IndexDesc) -> Vec<usize> {
     let mut out = get.table.index_ordinals(index);
     out.extend(get.table.key_ordinals());
@@ -374,7 +378,7 @@ pub(super) fn types_of(get: &Get, ordinals: &[usize]) -> Vec<DataType> {
     ordinals.iter().map(|o| get.table.part_type(*o).clone()).collect()
 }
 
-/// Whether reading the spans yields the asked order: `Some(reverse)`.
+/// Returns `Some(reverse)` if scanning the spans produces the wanted order.
 fn ordering(get: &Get, index: &IndexDesc, spans: &IndexSpans, wanted: &[Order]) -> Option<bool> {
     if wanted.is_empty() {
         return None;
@@ -386,7 +390,7 @@ fn ordering(get: &Get, index: &IndexDesc, spans: &IndexSpans, wanted: &[Order]) 
         .collect();
     let unique_at = if index.unique { columns.len() } else { usize::MAX };
     let key = get.table.key_ordinals();
-    // Entries of an index that is not unique end in the primary key, whose direction is sure only when ascending.
+    // Entries of a non-unique index end with the primary key. Only its ascending prefix is relied on for order.
     if !index.unique {
         for (k, c) in key.iter().zip(&get.table.primary.columns) {
             if c.direction == Direction::Descending {
@@ -406,7 +410,7 @@ fn ordering(get: &Get, index: &IndexDesc, spans: &IndexSpans, wanted: &[Order]) 
         if fixed.contains(&ordinal) {
             continue;
         }
-        // After a whole key that can't be NULL, rows are told apart and further keys decide nothing.
+        // A complete unique key without NULLs determines the order, so later sort keys do not matter.
         let whole = seen >= unique_at
             && index.columns.iter().all(|c| !get.table.is_nullable(get.table.ordinal(c.column)));
         if whole {
@@ -420,7 +424,7 @@ fn ordering(get: &Get, index: &IndexDesc, spans: &IndexSpans, wanted: &[Order]) 
         if *reverse.get_or_insert(backwards) != backwards {
             return None;
         }
-        // Indexes keep NULLs last where they ascend.
+        // An ascending index stores NULLs last.
         if get.table.is_nullable(ordinal) && w.nulls_first != w.descending {
             return None;
         }

@@ -2,7 +2,7 @@
 
 use meridian_datum::Result;
 
-use super::{Ask, Lowered, Lowerer, arrange, plan};
+use super::{Demand, Lowered, Lowerer, arrange, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, LogicalAggregate, LogicalSetOp, Order, Rel};
 use crate::optimize::foremost;
@@ -10,10 +10,10 @@ use crate::physical::{Operator, Plan, SetOpKind};
 
 impl Lowerer<'_> {
     /// What is asked of the rows is asked of each partition: only the columns that are needed, and as many rows as are wanted.
-    pub(super) fn append(&mut self, s: &LogicalSetOp, ask: &Ask) -> Result<Lowered> {
-        let kept: Vec<usize> = (0..s.cols.len()).filter(|at| ask.needed.contains(s.cols[*at])).collect();
-        let left = self.appended(&s.left, &s.left_cols, (s, &kept), ask)?;
-        let right = self.appended(&s.right, &s.right_cols, (s, &kept), ask)?;
+    pub(super) fn append(&mut self, s: &LogicalSetOp, demand: &Demand) -> Result<Lowered> {
+        let kept: Vec<usize> = (0..s.cols.len()).filter(|at| demand.needed.contains(s.cols[*at])).collect();
+        let left = self.appended(&s.left, &s.left_cols, (s, &kept), demand)?;
+        let right = self.appended(&s.right, &s.right_cols, (s, &kept), demand)?;
         let (types, rows) = (left.types.to_vec(), left.rows + right.rows);
         let (left, right) = (Box::new(left), Box::new(right));
         let op = Operator::SetOp { kind: SetOpKind::Union, all: true, appends: true, left, right };
@@ -47,23 +47,23 @@ impl Lowerer<'_> {
         input: &Rel,
         cols: &[ColId],
         (s, kept): (&LogicalSetOp, &[usize]),
-        ask: &Ask,
+        demand: &Demand,
     ) -> Result<Plan> {
         let own: Vec<ColId> = kept.iter().map(|at| cols[*at]).collect();
         let order = |o: &Order| {
             let at = s.cols.iter().position(|c| *c == o.col)?;
             Some(Order { col: cols[at], ..*o })
         };
-        let order: Option<Vec<Order>> = ask.order.iter().map(order).collect();
-        let limit = ask.limit.clone().filter(|_| order.is_some());
+        let order: Option<Vec<Order>> = demand.order.iter().map(order).collect();
+        let limit = demand.limit.clone().filter(|_| order.is_some());
         let mut needed = ColSet::from_cols(own.iter().copied());
         needed.extend(order.iter().flatten().map(|o| o.col));
-        let below = Ask {
+        let below = Demand {
             needed,
             order: order.unwrap_or_default(),
-            must_sort: ask.must_sort,
+            must_sort: demand.must_sort,
             limit,
-            ..Ask::default()
+            ..Demand::default()
         };
         let lowered = self.rel(input, below)?;
         arrange(lowered, &own)

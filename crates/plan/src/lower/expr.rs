@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_datum::{DataType, Result};
 
-use super::{Ask, Lowerer, arrange, lost_column, position};
+use super::{Demand, Lowerer, arrange, lost_column, position};
 use crate::expr::{Expr, Subquery, SubqueryComparison, SubqueryKind};
 use crate::logical::{ColId, ColSet, Unplanned, UnplannedKind};
 
@@ -82,11 +82,11 @@ impl Lowerer<'_> {
         let exists = u.kind == UnplannedKind::Exists;
         let wanted: &[ColId] = if exists { &[] } else { &u.cols };
         self.frames.push(Vec::new());
-        let mut ask = Ask::columns(ColSet::from_cols(wanted.iter().copied()));
+        let mut demand = Demand::columns(ColSet::from_cols(wanted.iter().copied()));
         if exists {
-            ask.limit = Some(Expr::Const(meridian_datum::Datum::Int(1), DataType::Int8));
+            demand.limit = Some(Expr::Const(meridian_datum::Datum::Int(1), DataType::Int8));
         }
-        let lowered = self.rel(&rel, ask);
+        let lowered = self.rel(&rel, demand);
         let frame = self.frames.pop().expect("pushed above");
         let lowered = lowered?;
         let plan = Arc::new(if exists { lowered.plan } else { arrange(lowered, wanted)? });

@@ -7,7 +7,7 @@ use meridian_kv_api::Locking;
 use super::access::types_of;
 use super::merge::Merging;
 use super::partial::{self, Row, all_implied};
-use super::{Ask, Lowered, Lowerer, plan};
+use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Rel};
 use crate::optimize::{cost, looked_up};
@@ -26,7 +26,7 @@ struct Lookups<'n> {
     needed: &'n ColSet,
     rows: f64,
     /// What the left side is asked for besides its columns.
-    of_left: Ask,
+    of_left: Demand,
     /// Whatever it costs.
     is_forced: bool,
 }
@@ -39,9 +39,9 @@ impl Lowerer<'_> {
         right: &Rel,
         on: &[Expr],
         lateral: bool,
-        ask: &Ask,
+        demand: &Demand,
     ) -> Result<Lowered> {
-        let mut needed = ask.needed.clone();
+        let mut needed = demand.needed.clone();
         on.iter().for_each(|c| c.collect_cols(&mut needed));
         if lateral {
             return self.apply(kind, left, right, on, needed);
@@ -61,21 +61,22 @@ impl Lowerer<'_> {
         // Rows that are looked up come in the order of those that look for them.
         let order_of = |outer: &Rel, inner: &Rel| {
             let cols = outer.col_set();
-            let keeps = is_plain(outer) && is_plain(inner) && ask.order.iter().all(|o| cols.contains(o.col));
-            keeps.then(|| ask.order.clone())
+            let keeps =
+                is_plain(outer) && is_plain(inner) && demand.order.iter().all(|o| cols.contains(o.col));
+            keeps.then(|| demand.order.clone())
         };
         if let Some(wanted) =
-            ask.wanted().filter(|_| !off.has(Way::NestLoop) && !self.est.guide.off.has(Way::EarlyRows))
+            demand.wanted().filter(|_| !off.has(Way::NestLoop) && !self.est.guide.off.has(Way::EarlyRows))
         {
             for (outer, inner, pairs) in ways {
                 let Some(order) = order_of(outer, inner) else { continue };
                 // Twice of what is expected: rows that match may lie together, and late.
                 let likely = Some(2.0 * wanted * self.est.rows(outer) / rows).filter(|_| 4.0 * wanted < rows);
-                let of_left = Ask { must_sort: !order.is_empty(), order, likely, ..Ask::default() };
+                let of_left = Demand { must_sort: !order.is_empty(), order, likely, ..Demand::default() };
                 let asked = Lookups { needed: &needed, rows, of_left, is_forced: false };
                 if likely.is_some()
                     && let Some(l) = self.lookup(kind, outer, inner, pairs, &rest, asked)?
-                    && (l.ordered || ask.order.is_empty())
+                    && (l.ordered || demand.order.is_empty())
                 {
                     return Ok(l);
                 }
@@ -85,7 +86,8 @@ impl Lowerer<'_> {
         // Rows that are locked as they are read are better few, whatever is off.
         if !off.has(Way::NestLoop) || !is_plain(left) || !is_plain(right) {
             for (outer, inner, pairs) in ways {
-                let of_left = Ask { order: order_of(outer, inner).unwrap_or_default(), ..Ask::default() };
+                let of_left =
+                    Demand { order: order_of(outer, inner).unwrap_or_default(), ..Demand::default() };
                 let asked = Lookups { needed: &needed, rows, of_left, is_forced };
                 if let Some(l) = self.lookup(kind, outer, inner, pairs, &rest, asked)? {
                     return Ok(l);
@@ -93,7 +95,7 @@ impl Lowerer<'_> {
             }
             if kind == JoinKind::Semi
                 && rest.is_empty()
-                && let Some(l) = self.semi_lookup(left, right, &pairs, &ask.needed, rows)?
+                && let Some(l) = self.semi_lookup(left, right, &pairs, &demand.needed, rows)?
             {
                 return Ok(l);
             }
@@ -113,10 +115,10 @@ impl Lowerer<'_> {
         let merging = self.merging(kind, (left, right), &pairs, off);
         let (left_order, right_order) = merging.as_ref().map(Merging::orders).unwrap_or_default();
         let must_sort = merging.as_ref().is_some_and(|merging| merging.is_forced);
-        let l = self.rel(left, Ask { order: left_order, must_sort, ..Ask::columns(needed.clone()) })?;
-        let r = self.rel(right, Ask { order: right_order, must_sort, ..Ask::columns(needed) })?;
+        let l = self.rel(left, Demand { order: left_order, must_sort, ..Demand::columns(needed.clone()) })?;
+        let r = self.rel(right, Demand { order: right_order, must_sort, ..Demand::columns(needed) })?;
         if let Some(merging) = merging.filter(|_| must_sort || (l.ordered && r.ordered)) {
-            return self.merge(merging, (l, r), &rest, (&ask.order, rows));
+            return self.merge(merging, (l, r), &rest, (&demand.order, rows));
         }
         let (l, r) = (l.in_any_order(), r.in_any_order());
         if pairs.is_empty() || (is_forced && !matches!(kind, JoinKind::Right | JoinKind::Full)) {
@@ -189,9 +191,9 @@ impl Lowerer<'_> {
     ) -> Result<Lowered> {
         let mut left_needed = needed.clone();
         left_needed.union(&right.free_cols());
-        let l = self.rel(left, Ask::columns(left_needed))?;
+        let l = self.rel(left, Demand::columns(left_needed))?;
         self.frames.push(Vec::new());
-        let r = self.rel(right, Ask::columns(needed));
+        let r = self.rel(right, Demand::columns(needed));
         let frame = self.frames.pop().expect("pushed above");
         let r = r?;
         let args = self.frame_args(frame, &l.cols)?;
@@ -229,7 +231,7 @@ impl Lowerer<'_> {
         let project = Rel::Project { input: Box::new(right.clone()), exprs: keys };
         let distinct = Rel::Distinct { input: Box::new(project) };
         let swapped: Vec<Pair> = pairs.iter().map(|(l, r)| (r.clone(), l.clone())).collect();
-        let asked = Lookups { needed, rows, of_left: Ask::default(), is_forced: false };
+        let asked = Lookups { needed, rows, of_left: Demand::default(), is_forced: false };
         self.lookup(JoinKind::Inner, &distinct, left, &swapped, &[], asked)
     }
 
@@ -275,7 +277,7 @@ impl Lowerer<'_> {
             e.collect_cols(&mut left_needed);
         }
         let has_order = !of_left.order.is_empty();
-        let l = self.rel(left, Ask { needed: left_needed, ..of_left })?;
+        let l = self.rel(left, Demand { needed: left_needed, ..of_left })?;
         // What the key does not say is checked afterwards.
         let mut on: Vec<Expr> = rest.to_vec();
         for (i, (a, b)) in pairs.iter().enumerate() {

@@ -1,8 +1,8 @@
-//! Logical plans become physical ones: identities turn into positions, tables into scans of the index that costs least,
-//! joins into the algorithm that does.
+//! Lowers a logical plan to a physical one: replaces column ids by positions, and chooses the cheapest index for each
+//! table and the cheapest algorithm for each join.
 //!
-//! Lowering goes top-down with what is asked of each operator, so that nothing is computed that nobody reads: the
-//! columns needed, an order that would spare a sort, and how many rows are wanted at most.
+//! Lowering works top-down. Each operator passes a [`Demand`] to its input: the columns that it needs, an order that
+//! would avoid a sort, and a row limit.
 
 mod access;
 mod aggregate;
@@ -31,44 +31,44 @@ use crate::physical::{Aggregate, Operator, Plan};
 pub(crate) use access::access_cost;
 pub(crate) use point::{is_single_operation, shorten};
 
-/// What the operator above wants.
+/// The properties that an operator requires or prefers in its input.
 #[derive(Clone, Debug, Default)]
-struct Ask {
-    /// Columns that must be put out.
+struct Demand {
+    /// The columns that the input must produce.
     needed: ColSet,
-    /// An order that would be of use.
+    /// The preferred order.
     order: Vec<Order>,
-    /// Without the order a sort is needed; otherwise it only spares a hash table.
+    /// `true` if a missing order costs a sort; `false` if it only costs a hash table.
     must_sort: bool,
-    /// Rows wanted, as an expression without input.
+    /// A hard row limit, as an expression that reads no columns.
     limit: Option<Expr>,
-    /// Rows that are likely to be enough, though more may be asked for.
+    /// A soft limit: the number of rows that will probably be consumed.
     likely: Option<f64>,
-    /// Those nearest to something are wanted, and no others.
+    /// Set if only the nearest neighbours of a vector are needed.
     near: Option<Box<near::Near>>,
 }
 
-impl Ask {
+impl Demand {
     fn columns(needed: ColSet) -> Self {
-        Ask { needed, ..Ask::default() }
+        Demand { needed, ..Demand::default() }
     }
 
-    /// How many rows are expected to be taken, if not all.
+    /// The estimated number of rows consumed, or `None` for all.
     fn wanted(&self) -> Option<f64> {
         let count = |limit: &Expr| limit.as_const().and_then(Datum::as_int).map_or(100.0, |n| n as f64);
         self.limit.as_ref().map(count).or(self.likely)
     }
 }
 
-/// A physical plan with the identities of its columns.
+/// A physical plan with the ids of its output columns.
 struct Lowered {
     plan: Plan,
     cols: Vec<ColId>,
-    /// The asked order is the plan's.
+    /// `true` if the plan produces the demanded order.
     ordered: bool,
 }
 
-/// The state of lowering.
+/// Lowers the plans of one statement.
 pub(crate) struct Lowerer<'a> {
     snapshot: &'a CatalogSnapshot,
     est: Estimator<'a>,
@@ -76,7 +76,7 @@ pub(crate) struct Lowerer<'a> {
     frames: Vec<Vec<(ColId, DataType)>>,
     /// Expected rows of common table expressions.
     cte_rows: Vec<f64>,
-    /// The costly aggregates so far, no two of them equal.
+    /// The distinct expensive aggregates lowered so far.
     aggregates: Vec<Aggregate>,
 }
 
@@ -95,15 +95,15 @@ impl<'a> Lowerer<'a> {
         }
     }
 
-    /// A whole query: exactly the columns asked for, in order.
+    /// Optimizes and lowers a query. The plan outputs exactly `cols`, in order.
     pub(crate) fn query(&mut self, rel: Rel, cols: &[ColId]) -> Result<Plan> {
         let rel = crate::optimize::optimize(rel, &self.est);
         let needed = ColSet::from_cols(cols.iter().copied());
-        let lowered = self.rel(&rel, Ask::columns(needed))?;
+        let lowered = self.rel(&rel, Demand::columns(needed))?;
         arrange(lowered, cols)
     }
 
-    /// A common table expression, which later ones and the statement may read.
+    /// Lowers a materialized common table expression and records its row estimate for its readers.
     pub(crate) fn cte(&mut self, rel: Rel) -> Result<Plan> {
         let cols = rel.cols();
         let plan = self.query(rel, &cols)?;
@@ -112,7 +112,7 @@ impl<'a> Lowerer<'a> {
     }
 }
 
-/// The plan with exactly these columns in this order.
+/// Projects a plan to exactly these columns, in this order.
 fn arrange(lowered: Lowered, cols: &[ColId]) -> Result<Plan> {
     if lowered.cols == cols {
         return Ok(lowered.plan);
@@ -139,8 +139,7 @@ fn arrange(lowered: Lowered, cols: &[ColId]) -> Result<Plan> {
     })
 }
 
-/// A column that an operator was asked for and does not put out: a bug of a rewriting, which must not cost more than its
-/// statement.
+/// The error for a demanded column that the input lacks. This is a planner bug, and fails only the statement.
 fn lost_column(c: ColId) -> SqlError {
     SqlError::internal(format!("column {c} of the plan is lost"))
 }

@@ -3,7 +3,7 @@
 use meridian_catalog::TableRef;
 use meridian_datum::Result;
 
-use super::{Ask, Lowered, Lowerer, arrange, plan};
+use super::{Demand, Lowered, Lowerer, arrange, plan};
 use crate::expr::Expr;
 use crate::foreign_keys::concerned;
 use crate::logical::{
@@ -32,7 +32,7 @@ impl Lowerer<'_> {
                 if let InsertSource::Query { input, .. } = &source {
                     rows = input.rows;
                 }
-                visible.extend(on_conflict.iter().filter_map(|c| c.update.as_ref()?.met));
+                visible.extend(on_conflict.iter().filter_map(|c| c.update.as_ref()?.existed));
                 let on_conflict = on_conflict.as_ref().map(|c| self.conflict(c)).transpose()?;
                 ModifyAction::Insert { source, on_conflict }
             }
@@ -167,7 +167,7 @@ impl Lowerer<'_> {
                 .filter_map(|(o, e)| Some((leaf.columns.iter().position(|at| *at == Some(*o))?, e.clone())))
                 .collect(),
             filter: u.filter.clone(),
-            met: None,
+            existed: None,
         });
         let table = &leaf.write.table;
         let arbiters = c
@@ -208,7 +208,7 @@ impl Lowerer<'_> {
         }
         let mut needed = ColSet::new();
         row.iter().for_each(|e| e.collect_cols(&mut needed));
-        let lowered = self.rel(input, Ask::columns(needed))?;
+        let lowered = self.rel(input, Demand::columns(needed))?;
         let row = self.exprs(row, &lowered.cols)?;
         Ok(InsertSource::Query { input: lowered.plan, row })
     }
@@ -223,7 +223,7 @@ impl Lowerer<'_> {
                     assignments.push((*o, self.expr(e, &cols)?));
                 }
                 let filter = u.filter.as_ref().map(|f| self.expr(f, &cols)).transpose()?;
-                ConflictAction::Update { assignments, filter, tells_met: u.met.is_some() }
+                ConflictAction::Update { assignments, filter, tells_met: u.existed.is_some() }
             }
         };
         Ok(OnConflict { arbiters: c.arbiters.clone(), action })
@@ -241,7 +241,7 @@ impl Lowerer<'_> {
     /// The rows to change: all columns of the table, then the others.
     fn write_input(&mut self, input: &Rel, old_cols: &[ColId], extra: &[ColId]) -> Result<Plan> {
         let cols: Vec<ColId> = old_cols.iter().chain(extra).copied().collect();
-        let lowered = self.rel(input, Ask::columns(ColSet::from_cols(cols.iter().copied())))?;
+        let lowered = self.rel(input, Demand::columns(ColSet::from_cols(cols.iter().copied())))?;
         arrange(lowered, &cols)
     }
 }

@@ -10,7 +10,7 @@ use meridian_datum::{Datum, Result};
 use super::access::types_of;
 use super::partial::{self, Row, all_implied};
 use super::spans::is_value;
-use super::{Ask, Lowered, Lowerer, plan};
+use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Order};
 use crate::optimize::{cost, strip_relabel};
@@ -65,10 +65,10 @@ impl Lowerer<'_> {
         &mut self,
         get: &Get,
         conds: &[Expr],
-        ask: &Ask,
+        demand: &Demand,
         best_cost: f64,
     ) -> Result<Option<Lowered>> {
-        let Some(near) = ask.near.as_deref().filter(|_| !get.for_update) else { return Ok(None) };
+        let Some(near) = demand.near.as_deref().filter(|_| !get.for_update) else { return Ok(None) };
         for index in get.table.indexes.iter().filter(|index| near.is_found_by(get, index)) {
             let predicate = partial::predicate(self.snapshot, Row::of(get), index)?;
             if !all_implied(Row::of(get), conds, &predicate) {
@@ -87,7 +87,7 @@ impl Lowerer<'_> {
             if looked_at * (1.0 + cost::FETCH) + total * lists * ENTRY > best_cost {
                 continue;
             }
-            return self.nearest_by(get, conds, ask, near, index, wanted).map(Some);
+            return self.nearest_by(get, conds, demand, near, index, wanted).map(Some);
         }
         Ok(None)
     }
@@ -96,7 +96,7 @@ impl Lowerer<'_> {
         &mut self,
         get: &Get,
         conds: &[Expr],
-        ask: &Ask,
+        demand: &Demand,
         near: &Near,
         index: &IndexDesc,
         rows: f64,
@@ -122,7 +122,7 @@ impl Lowerer<'_> {
         let sought = Sought::Nearest { query: self.expr(&near.query, &[])?, wanted: wanted.clone() };
         let scan = InvertedScan { index: index.id, sought, whole };
         let input = plan(Operator::InvertedScan(Box::new(scan)), types, rows);
-        let mut lowered = self.fetched(get, ask, (input, false), conds, rows)?;
+        let mut lowered = self.fetched(get, demand, (input, false), conds, rows)?;
         if let Operator::IndexJoin(join) = &mut lowered.plan.op {
             join.enough = Some(wanted);
         }

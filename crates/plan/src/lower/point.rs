@@ -1,4 +1,4 @@
-//! Statements that touch one row by its primary key leave the operators behind.
+//! Replaces the operator tree by a point plan if a statement touches one row by primary key.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::modify::{InsertSource, Modify, ModifyAction, PointDelete, PointSelect
 use crate::physical::{Operator, Plan, Scan, SpanKey, Spans};
 use crate::planned::StatementPlan;
 
-/// The plan in its shortest form.
+/// Returns a point plan if the statement qualifies, and otherwise the operator tree.
 pub(crate) fn shorten(plan: Plan) -> StatementPlan {
     match plan.op {
         Operator::Scan(scan) if point_key(&scan).is_some() => {
@@ -36,7 +36,7 @@ fn identity(scan: &Scan, types: &Arc<[meridian_datum::DataType]>) -> Vec<Expr> {
     scan.columns.iter().enumerate().map(|(i, _)| Expr::column(i, types[i].clone())).collect()
 }
 
-/// The only key of a scan of one row by primary key.
+/// The key that a scan reads, if it reads a single row by primary key.
 fn point_key(scan: &Scan) -> Option<Vec<Expr>> {
     if scan.index != scan.table.primary.id || scan.filter.as_ref().is_some_and(Expr::has_subquery) {
         return None;
@@ -52,7 +52,7 @@ fn point_key(scan: &Scan) -> Option<Vec<Expr>> {
 }
 
 fn point_select(scan: Scan, exprs: Vec<Expr>, is_identity: bool) -> StatementPlan {
-    let key = point_key(&scan).expect("the caller has looked");
+    let key = point_key(&scan).expect("checked by the caller");
     StatementPlan::PointSelect(Box::new(PointSelect {
         table: scan.table,
         key,
@@ -70,11 +70,11 @@ fn modify(m: Modify, types: Arc<[meridian_datum::DataType]>, rows: f64) -> State
         return StatementPlan::Query(Plan { op: Operator::Modify(Box::new(m)), types, rows });
     }
     match m.action {
-        ModifyAction::Merge { .. } => unreachable!("is_point has looked"),
+        ModifyAction::Merge { .. } => unreachable!("checked by is_point"),
         ModifyAction::Insert { .. } => StatementPlan::PointInsert(Box::new(m)),
         ModifyAction::Update { input, assignments } => {
-            let Operator::Scan(scan) = input.op else { unreachable!("is_point has looked") };
-            let key = point_key(&scan).expect("is_point has looked");
+            let Operator::Scan(scan) = input.op else { unreachable!("checked by is_point") };
+            let key = point_key(&scan).expect("checked by is_point");
             StatementPlan::PointUpdate(Box::new(PointUpdate {
                 table: m.table,
                 key,
@@ -85,8 +85,8 @@ fn modify(m: Modify, types: Arc<[meridian_datum::DataType]>, rows: f64) -> State
             }))
         }
         ModifyAction::Delete { input } => {
-            let Operator::Scan(scan) = input.op else { unreachable!("is_point has looked") };
-            let key = point_key(&scan).expect("is_point has looked");
+            let Operator::Scan(scan) = input.op else { unreachable!("checked by is_point") };
+            let key = point_key(&scan).expect("checked by is_point");
             StatementPlan::PointDelete(Box::new(PointDelete {
                 table: m.table,
                 key,
@@ -101,7 +101,7 @@ fn is_point(m: &Modify) -> bool {
     let plain = |e: &Expr| !e.has_subquery();
     let returning = m.returning.iter().flatten().all(plain);
     let whole_row = |p: &Plan| match &p.op {
-        // The old row, all of it and nothing else.
+        // The scan must produce exactly the table's columns, in order.
         Operator::Scan(s) => {
             point_key(s).is_some()
                 && s.columns.len() == m.table.columns.len()
@@ -117,7 +117,7 @@ fn is_point(m: &Modify) -> bool {
                     && on_conflict.is_none()
                     && m.parent.is_none()
                     && m.table.notes.triggers.is_empty()
-                    // The tables above a partition may have some for its rows.
+                    // A partition's ancestors may have row triggers.
                     && m.table.partition.is_none()
             }
             ModifyAction::Insert { .. } => false,
@@ -135,7 +135,7 @@ fn is_point(m: &Modify) -> bool {
         }
 }
 
-/// Whether everything that a read-only statement reads lies in one operation of the store.
+/// `true` if a read-only statement needs only one operation of the store.
 pub(crate) fn is_single_operation(plan: &StatementPlan) -> bool {
     match plan {
         StatementPlan::PointSelect(_) => true,
@@ -154,7 +154,7 @@ fn is_single_read(p: &Plan) -> bool {
                 }
                 Spans::Empty => true,
             };
-            // A secondary entry whose row is read as well is a second operation.
+            // A subquery in the filter may need further reads.
             one && !s.filter.as_ref().is_some_and(Expr::has_subquery)
         }
         Operator::Filter { input, condition } => !condition.has_subquery() && is_single_read(input),

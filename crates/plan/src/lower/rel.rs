@@ -3,7 +3,7 @@
 use meridian_datum::{DataType, Datum, Result};
 
 use super::near::Near;
-use super::{Ask, Lowered, Lowerer, plan, position, project};
+use super::{Demand, Lowered, Lowerer, plan, position, project};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, LogicalAggregate, LogicalRecursive, LogicalSetOp, Order, Rel};
 use crate::optimize::Input;
@@ -14,13 +14,13 @@ use crate::physical::{
 use crate::same::same_expr;
 
 impl Lowerer<'_> {
-    pub(super) fn rel(&mut self, rel: &Rel, ask: Ask) -> Result<Lowered> {
+    pub(super) fn rel(&mut self, rel: &Rel, demand: Demand) -> Result<Lowered> {
         meridian_datum::tick(64);
         match rel {
-            Rel::Get(g) => self.table(g, &[], ask),
-            Rel::Filter { input, conds } => self.filter(input, conds, ask),
-            Rel::Virtual { table, cols } => Ok(self.virtual_scan(table, cols, &ask.needed)),
-            Rel::Values { cols, rows } => self.values(cols, rows, &ask.needed),
+            Rel::Get(g) => self.table(g, &[], demand),
+            Rel::Filter { input, conds } => self.filter(input, conds, demand),
+            Rel::Virtual { table, cols } => Ok(self.virtual_scan(table, cols, &demand.needed)),
+            Rel::Values { cols, rows } => self.values(cols, rows, &demand.needed),
             Rel::Function { function, args, ordinality, cols } => {
                 let types = rel.typed_cols().into_iter().map(|(_, t)| t).collect();
                 let function = match function {
@@ -44,47 +44,49 @@ impl Lowerer<'_> {
                 let plan = plan(Operator::WorkScan { index: *index }, types.clone(), 10.0);
                 Ok(Lowered { plan, cols: cols.clone(), ordered: false })
             }
-            Rel::Project { input, exprs } => self.project(input, exprs, ask),
-            Rel::Join { kind, left, right, on, lateral } => self.join(*kind, left, right, on, *lateral, &ask),
-            Rel::Aggregate(a) => self.aggregate(a, &ask),
+            Rel::Project { input, exprs } => self.project(input, exprs, demand),
+            Rel::Join { kind, left, right, on, lateral } => {
+                self.join(*kind, left, right, on, *lateral, &demand)
+            }
+            Rel::Aggregate(a) => self.aggregate(a, &demand),
             Rel::Window { input, partition, order, functions } => {
-                self.window(input, partition, order, functions, &ask)
+                self.window(input, partition, order, functions, &demand)
             }
             Rel::Distinct { input } => {
                 // All columns tell rows apart, also those that nobody reads above.
-                let lowered = self.rel(input, Ask::columns(input.col_set()))?;
+                let lowered = self.rel(input, Demand::columns(input.col_set()))?;
                 let rows = self.est.rows(rel);
                 let types = lowered.plan.types.to_vec();
                 let plan = plan(Operator::Distinct { input: Box::new(lowered.plan) }, types, rows);
                 Ok(Lowered { plan, cols: lowered.cols, ordered: false })
             }
-            Rel::Guard { input } => self.rel(input, ask),
-            Rel::DistinctOn { input, keys, order } => self.distinct_on(input, keys, order, ask),
-            Rel::Sort { input, keys } => self.sort(input, keys, ask),
-            Rel::Limit { input, limit, offset } => self.limit(input, limit.as_ref(), offset.as_ref(), ask),
-            Rel::SetOp(s) if s.appends => self.append(s, &ask),
+            Rel::Guard { input } => self.rel(input, demand),
+            Rel::DistinctOn { input, keys, order } => self.distinct_on(input, keys, order, demand),
+            Rel::Sort { input, keys } => self.sort(input, keys, demand),
+            Rel::Limit { input, limit, offset } => self.limit(input, limit.as_ref(), offset.as_ref(), demand),
+            Rel::SetOp(s) if s.appends => self.append(s, &demand),
             Rel::SetOp(s) => self.set_op(s, rel),
             Rel::Modify(m) => self.modify(m),
         }
     }
 
-    fn filter(&mut self, input: &Rel, conds: &[Expr], ask: Ask) -> Result<Lowered> {
+    fn filter(&mut self, input: &Rel, conds: &[Expr], demand: Demand) -> Result<Lowered> {
         if let Rel::Get(g) = input {
             // A scan filters whole pages, so calls would have effects for rows beyond the LIMIT.
             let is_call =
                 |e: &Expr| matches!(e, Expr::Session { .. } | Expr::Routine { .. }) && e.is_volatile();
             let has_effects = |cond: &Expr| cond.any(&mut |e| is_call(e));
-            if ask.limit.is_none() || g.for_update || !conds.iter().any(has_effects) {
-                return self.table(g, conds, ask);
+            if demand.limit.is_none() || g.for_update || !conds.iter().any(has_effects) {
+                return self.table(g, conds, demand);
             }
             let (calls, plain): (Vec<_>, Vec<_>) = conds.iter().cloned().partition(has_effects);
             if !plain.is_empty() {
-                return self.filter(&input.clone().filter(plain), &calls, ask);
+                return self.filter(&input.clone().filter(plain), &calls, demand);
             }
         }
-        let mut needed = ask.needed.clone();
+        let mut needed = demand.needed.clone();
         conds.iter().for_each(|c| c.collect_cols(&mut needed));
-        let lowered = self.rel(input, Ask { needed, limit: None, near: None, ..ask })?;
+        let lowered = self.rel(input, Demand { needed, limit: None, near: None, ..demand })?;
         let part = self.est.keeps(conds, Input::Rels(&[input]));
         let rows = (lowered.plan.rows * part).max(1.0);
         let condition = self.conjunction(conds, &lowered.cols)?.expect("a filter has conditions");
@@ -126,14 +128,14 @@ impl Lowerer<'_> {
         Ok(Lowered { plan: plan(Operator::Values { rows: out }, types, count), cols, ordered: false })
     }
 
-    fn project(&mut self, input: &Rel, exprs: &[(ColId, Expr)], ask: Ask) -> Result<Lowered> {
+    fn project(&mut self, input: &Rel, exprs: &[(ColId, Expr)], demand: Demand) -> Result<Lowered> {
         let kept: Vec<&(ColId, Expr)> =
-            exprs.iter().filter(|(c, e)| ask.needed.contains(*c) || e.is_volatile()).collect();
+            exprs.iter().filter(|(c, e)| demand.needed.contains(*c) || e.is_volatile()).collect();
         let mut needed = ColSet::new();
         kept.iter().for_each(|(_, e)| e.collect_cols(&mut needed));
         // An order by plain columns is the input's order, and so may be one by what an index has among its columns.
-        let mut order: Option<Vec<Order>> = Some(Vec::with_capacity(ask.order.len()));
-        for o in &ask.order {
+        let mut order: Option<Vec<Order>> = Some(Vec::with_capacity(demand.order.len()));
+        for o in &demand.order {
             let col = match exprs.iter().find(|(c, _)| *c == o.col) {
                 Some((_, Expr::Column { index, .. })) => Some(*index),
                 Some((_, e)) => self.indexed_expression(input, e)?,
@@ -144,15 +146,15 @@ impl Lowerer<'_> {
                 order
             });
         }
-        let key = ask.order.first().and_then(|o| exprs.iter().find(|(c, _)| *c == o.col));
-        let near = key.and_then(|(_, key)| Near::of(&ask.order, key, ask.limit.as_ref()));
-        let below = Ask {
+        let key = demand.order.first().and_then(|o| exprs.iter().find(|(c, _)| *c == o.col));
+        let near = key.and_then(|(_, key)| Near::of(&demand.order, key, demand.limit.as_ref()));
+        let below = Demand {
             needed,
             order: order.clone().unwrap_or_default(),
-            limit: ask.limit.clone().filter(|_| order.is_some()),
-            likely: ask.likely.filter(|_| order.is_some()),
+            limit: demand.limit.clone().filter(|_| order.is_some()),
+            likely: demand.likely.filter(|_| order.is_some()),
             near: near.map(Box::new),
-            ..ask
+            ..demand
         };
         let lowered = self.rel(input, below)?;
         let cols: Vec<ColId> = kept.iter().map(|(c, _)| *c).collect();
@@ -184,15 +186,15 @@ impl Lowerer<'_> {
         Ok(known.into_iter().find(|(_, known)| same_expr(known, e)).map(|(col, _)| col))
     }
 
-    fn aggregate(&mut self, a: &LogicalAggregate, ask: &Ask) -> Result<Lowered> {
+    fn aggregate(&mut self, a: &LogicalAggregate, demand: &Demand) -> Result<Lowered> {
         if let Some(l) = self.extremum_by_index(a)? {
             return Ok(l);
         }
         if let Some(first) = self.extremum_of_partitions(a) {
-            return self.aggregate(&first, ask);
+            return self.aggregate(&first, demand);
         }
         let aggs: Vec<&(ColId, AggregateCall)> =
-            a.aggs.iter().filter(|(c, _)| ask.needed.contains(*c)).collect();
+            a.aggs.iter().filter(|(c, _)| demand.needed.contains(*c)).collect();
         let mut needed = ColSet::new();
         a.keys.iter().for_each(|(_, e)| e.collect_cols(&mut needed));
         for (_, c) in &aggs {
@@ -214,7 +216,7 @@ impl Lowerer<'_> {
             _ => Vec::new(),
         };
         let wants_order = !order.is_empty();
-        let input = self.rel(&a.input, Ask { needed, order, ..Ask::default() })?;
+        let input = self.rel(&a.input, Demand { needed, order, ..Demand::default() })?;
         let mut group_by = Vec::with_capacity(a.keys.len());
         for (_, e) in &a.keys {
             group_by.push(self.expr(e, &input.cols)?);
@@ -276,14 +278,14 @@ impl Lowerer<'_> {
         }
         let order = vec![Order { col: *arg, descending, nulls_first: descending }];
         let one = Expr::Const(Datum::Int(1), DataType::Int8);
-        let ask = Ask {
+        let demand = Demand {
             needed: ColSet::from_cols([*arg]),
             order,
             must_sort: true,
             limit: Some(one.clone()),
-            ..Ask::default()
+            ..Demand::default()
         };
-        let scan = self.table(get, &conds, ask)?;
+        let scan = self.table(get, &conds, demand)?;
         if !scan.ordered {
             return Ok(None);
         }
@@ -314,14 +316,14 @@ impl Lowerer<'_> {
         partition: &[ColId],
         order: &[Order],
         functions: &[(ColId, WindowCall)],
-        ask: &Ask,
+        demand: &Demand,
     ) -> Result<Lowered> {
-        let mut needed = ask.needed.clone();
+        let mut needed = demand.needed.clone();
         needed.extend(partition.iter().copied().chain(order.iter().map(|o| o.col)));
         for (_, f) in functions {
             f.args.iter().chain(&f.filter).for_each(|e| e.collect_cols(&mut needed));
         }
-        let input = self.rel(input, Ask::columns(needed))?;
+        let input = self.rel(input, Demand::columns(needed))?;
         let at = |c: ColId| position(&input.cols, c).expect("asked for above");
         let partition_by = partition.iter().map(|c| at(*c)).collect();
         let order_by = order
@@ -349,11 +351,17 @@ impl Lowerer<'_> {
         Ok(Lowered { plan: plan(Operator::Window(Box::new(node)), types, rows), cols, ordered: false })
     }
 
-    fn distinct_on(&mut self, input: &Rel, keys: &[ColId], order: &[Order], ask: Ask) -> Result<Lowered> {
-        let mut needed = ask.needed;
+    fn distinct_on(
+        &mut self,
+        input: &Rel,
+        keys: &[ColId],
+        order: &[Order],
+        demand: Demand,
+    ) -> Result<Lowered> {
+        let mut needed = demand.needed;
         needed.extend(keys.iter().copied().chain(order.iter().map(|o| o.col)));
         let lowered =
-            self.rel(input, Ask { needed, order: order.to_vec(), must_sort: true, ..Ask::default() })?;
+            self.rel(input, Demand { needed, order: order.to_vec(), must_sort: true, ..Demand::default() })?;
         let lowered = sorted(lowered, order);
         let keys = keys.iter().map(|c| position(&lowered.cols, *c).expect("asked for above")).collect();
         let types = lowered.plan.types.to_vec();
@@ -362,12 +370,18 @@ impl Lowerer<'_> {
         Ok(Lowered { plan, cols: lowered.cols, ordered: false })
     }
 
-    fn sort(&mut self, input: &Rel, keys: &[Order], ask: Ask) -> Result<Lowered> {
-        let mut needed = ask.needed;
+    fn sort(&mut self, input: &Rel, keys: &[Order], demand: Demand) -> Result<Lowered> {
+        let mut needed = demand.needed;
         needed.extend(keys.iter().map(|k| k.col));
-        let below = Ask { needed, order: keys.to_vec(), must_sort: true, limit: ask.limit, ..Ask::default() };
+        let below = Demand {
+            needed,
+            order: keys.to_vec(),
+            must_sort: true,
+            limit: demand.limit,
+            ..Demand::default()
+        };
         let lowered = self.rel(input, below)?;
-        let ordered = ask.order.is_empty() || ask.order == keys;
+        let ordered = demand.order.is_empty() || demand.order == keys;
         Ok(Lowered { ordered, ..sorted(lowered, keys) })
     }
 
@@ -376,7 +390,7 @@ impl Lowerer<'_> {
         input: &Rel,
         limit: Option<&Expr>,
         offset: Option<&Expr>,
-        ask: Ask,
+        demand: Demand,
     ) -> Result<Lowered> {
         let wanted = match (limit, offset) {
             (Some(l), None) => Some(l.clone()),
@@ -385,7 +399,7 @@ impl Lowerer<'_> {
             }
             _ => None,
         };
-        let below = Ask { limit: wanted, ..ask };
+        let below = Demand { limit: wanted, ..demand };
         let lowered = self.rel(input, below)?;
         let limit = limit.map(|e| self.expr(e, &[])).transpose()?;
         let offset = offset.map(|e| self.expr(e, &[])).transpose()?;
@@ -406,7 +420,7 @@ impl Lowerer<'_> {
 
     /// An input whose columns are counted by their places.
     fn side(&mut self, r: &Rel, cols: &[ColId]) -> Result<super::Plan> {
-        let lowered = self.rel(r, Ask::columns(ColSet::from_cols(cols.iter().copied())))?;
+        let lowered = self.rel(r, Demand::columns(ColSet::from_cols(cols.iter().copied())))?;
         super::arrange(lowered, cols)
     }
 

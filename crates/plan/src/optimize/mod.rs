@@ -1,12 +1,11 @@
 //! Rewriting of logical plans.
 //!
-//! One recursive pass ([`push_down`]) carries conditions towards the tables, turns outer joins into inner ones where a
-//! condition rejects the rows that make the difference, turns EXISTS and IN into semi and anti joins ([`unnest`]), and
-//! orders inner joins ([`join_order`], [`search`]) by what they cost ([`cost`]). Which index is read and how two inputs are joined is decided by
-//! [`crate::lower`], which knows what the rewritten plan asks of every table.
+//! One recursive pass ([`push_down`]) pushes conditions towards the tables. On the way it turns an outer join into an
+//! inner join if a condition rejects NULL-padded rows, turns EXISTS and IN into semi and anti joins ([`unnest`]), and
+//! orders inner joins by cost ([`join_order`], [`search`], [`cost`]). [`crate::lower`] then chooses indexes and join
+//! algorithms.
 //!
-//! Every rewriting keeps results and errors but for this: conditions are evaluated in another order than written, which
-//! SQL allows.
+//! Rewrites preserve results. They may change the order in which conditions are evaluated, as SQL allows.
 
 pub(crate) mod cost;
 pub(crate) mod estimate;
