@@ -82,7 +82,7 @@ impl Binder<'_> {
         Lowerer::new(self.ctx.snapshot).expr_alone(&bound)
     }
 
-    /// The same, bound.
+    /// Binds the default of a new column without lowering it.
     pub(super) fn default_bound(&mut self, e: &ast::Expr, column: &NewColumn) -> Result<Expr> {
         let desc = ColumnDesc {
             id: ColumnId(1),

@@ -1,4 +1,4 @@
-//! Row-level security: policies as they are made, and as they are applied to the tables of a statement.
+//! Row-level security: applies policies to the tables of a statement.
 //!
 //! ```text
 //!   rows of a table --policies--> rows that the role sees --Guard--> what the statement asks of them

@@ -28,7 +28,7 @@ impl<'a> Resolver<'a> {
         Resolver { ctx, stored: None, types_used: RefCell::default() }
     }
 
-    /// The user's type that a name means.
+    /// Looks up a user-defined type.
     pub(super) fn find_type(&self, parts: &[String]) -> Result<Option<Object>> {
         let snapshot = self.ctx.snapshot;
         let (schema, name) = match parts {
@@ -44,7 +44,7 @@ impl<'a> Resolver<'a> {
         Ok(schemas.find_map(|s| snapshot.type_in(s.id, name)).cloned())
     }
 
-    /// The relation that a name means, or `None`.
+    /// Looks up a relation by name, or by its mark in stored SQL.
     pub(super) fn find_relation(&self, name: &[String]) -> Result<Option<Relation>> {
         if let [mark] = name
             && let Some(Mark::Reference(number)) = Mark::of(mark)
@@ -78,7 +78,7 @@ impl<'a> Resolver<'a> {
         table.or_else(|| snapshot.object(id).cloned().map(Relation::Object))
     }
 
-    /// The name of a column that may stand in stored SQL as a mark.
+    /// Replaces a column's mark in stored SQL by its current name. Other names are returned unchanged.
     pub(super) fn unmarked(&self, name: &str) -> String {
         match Mark::of(name) {
             Some(Mark::Reference(number)) => self.marked_column(number),
@@ -100,7 +100,7 @@ impl<'a> Resolver<'a> {
         self.ctx.snapshot.column_name(id, column).unwrap_or_default().to_owned()
     }
 
-    /// The relation that a name means; 42P01 where there is none.
+    /// Looks up a relation, or fails with 42P01.
     pub(super) fn relation(&self, name: &[String], position: u32) -> Result<Relation> {
         match self.find_relation(name).map_err(|e| e.or_position(position))? {
             Some(r) => Ok(r),
@@ -108,7 +108,7 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// The table with storage that a name means: the target of a write or of a schema change.
+    /// Looks up the target of a write or schema change, which must be a stored table.
     pub(super) fn stored_table(&self, name: &[String], position: u32) -> Result<TableRef> {
         match self.relation(name, position)? {
             Relation::Table(t) => Ok(t),
@@ -127,13 +127,13 @@ impl<'a> Resolver<'a> {
         self.types_used.borrow_mut().push(id);
     }
 
-    /// Refuses a schema that a name mentions, unless the role may look into it. Every look-up of a qualified name comes
-    /// here; stored SQL names objects by id, and the search path has no closed schemas.
+    /// Checks USAGE on the schema of a qualified name. Unqualified names need no check, because the search path omits
+    /// schemas that the role may not use.
     pub(super) fn check_schema(&self, schema: &str) -> Result<()> {
         self.authority().check_schema(self.ctx.snapshot, self.ctx.database, schema)
     }
 
-    /// A database by its name.
+    /// Looks up a database, or fails with 3D000.
     pub(crate) fn database_named(&self, name: &str, at: u32) -> Result<&Arc<DatabaseDesc>> {
         self.ctx.snapshot.database(name).ok_or_else(|| {
             let message = format!("database \"{name}\" does not exist");
@@ -141,13 +141,12 @@ impl<'a> Resolver<'a> {
         })
     }
 
-    /// What the current role may do.
+    /// The privileges of the current role.
     pub(crate) fn authority(&self) -> Authority {
         Authority::of(self.ctx.snapshot, self.ctx.user, self.ctx.database, true)
     }
 }
 
-/// There is no schema of this name.
 pub(super) fn undefined_schema(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
 }

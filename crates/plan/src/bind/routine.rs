@@ -81,7 +81,7 @@ impl Binder<'_> {
         self.resolver.routines_named(name).iter().any(|r| r.returns_set)
     }
 
-    /// The same as something that the statement calls.
+    /// Resolves a call to a routine, and records the dependency and the EXECUTE privilege that it needs.
     pub(super) fn find_routine(
         &mut self,
         name: &str,

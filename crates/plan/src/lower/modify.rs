@@ -1,4 +1,4 @@
-//! Writes.
+//! Lowers INSERT, UPDATE, DELETE and MERGE.
 
 use meridian_catalog::TableRef;
 use meridian_datum::Result;
@@ -23,7 +23,7 @@ impl Lowerer<'_> {
         for (name, c) in &m.view_checks {
             checks.push(Check { name: name.clone(), condition: self.expr(c, &m.new_cols)?, of_view: true });
         }
-        // RETURNING sees the new row and what the input has besides the old one.
+        // RETURNING sees the new row and the columns of other tables in the input.
         let mut visible = m.new_cols.clone();
         let mut rows = 1.0;
         let action = match &m.action {
@@ -135,7 +135,7 @@ impl Lowerer<'_> {
         Ok(MergeClause { matched: clause.matched, condition, allowed, write })
     }
 
-    /// The partitions, with what a conflict does in each.
+    /// Completes the routing with the ON CONFLICT action of each partition.
     fn routing(&mut self, m: &LogicalModify) -> Result<Option<Box<Routing>>> {
         let Some(mut routing) = m.routing.clone() else { return Ok(None) };
         let LogicalAction::Insert { on_conflict: Some(conflict), .. } = &m.action else {
@@ -149,9 +149,9 @@ impl Lowerer<'_> {
         Ok(Some(routing))
     }
 
-    /// A conflict over rows of a partition, whose columns may stand in another order.
+    /// Lowers ON CONFLICT for a partition, whose columns may be in a different order.
     fn conflict_in(&mut self, c: &LogicalConflict, root: &TableRef, leaf: &Leaf) -> Result<OnConflict> {
-        // No expression speaks of a column that the partitioned table has not.
+        // Expressions never reference a column that exists only in the partition.
         let own = |cols: &[ColId]| -> Vec<ColId> {
             leaf.columns
                 .iter()
@@ -238,7 +238,7 @@ impl Lowerer<'_> {
         extra
     }
 
-    /// The rows to change: all columns of the table, then the others.
+    /// Lowers the input of a write. It outputs all columns of the table, then `extra`.
     fn write_input(&mut self, input: &Rel, old_cols: &[ColId], extra: &[ColId]) -> Result<Plan> {
         let cols: Vec<ColId> = old_cols.iter().chain(extra).copied().collect();
         let lowered = self.rel(input, Demand::columns(ColSet::from_cols(cols.iter().copied())))?;

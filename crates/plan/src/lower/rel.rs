@@ -1,4 +1,4 @@
-//! Operators, but for joins and writes.
+//! Lowers all operators except joins and writes.
 
 use meridian_datum::{DataType, Datum, Result};
 
@@ -53,7 +53,7 @@ impl Lowerer<'_> {
                 self.window(input, partition, order, functions, &demand)
             }
             Rel::Distinct { input } => {
-                // All columns tell rows apart, also those that nobody reads above.
+                // DISTINCT compares all columns, including those that are not demanded.
                 let lowered = self.rel(input, Demand::columns(input.col_set()))?;
                 let rows = self.est.rows(rel);
                 let types = lowered.plan.types.to_vec();
@@ -92,7 +92,7 @@ impl Lowerer<'_> {
         let condition = self.conjunction(conds, &lowered.cols)?.expect("a filter has conditions");
         let types = lowered.plan.types.to_vec();
         let plan = match lowered.plan.op {
-            // Virtual tables filter as they are made.
+            // A virtual scan filters rows as it generates them.
             Operator::VirtualScan { table, columns, filter: None } if !condition.has_subquery() => {
                 plan(Operator::VirtualScan { table, columns, filter: Some(condition) }, types, rows)
             }
@@ -133,7 +133,7 @@ impl Lowerer<'_> {
             exprs.iter().filter(|(c, e)| demand.needed.contains(*c) || e.is_volatile()).collect();
         let mut needed = ColSet::new();
         kept.iter().for_each(|(_, e)| e.collect_cols(&mut needed));
-        // An order by plain columns is the input's order, and so may be one by what an index has among its columns.
+        // Pass the order on to the input if each key is a plain column or an indexed expression.
         let mut order: Option<Vec<Order>> = Some(Vec::with_capacity(demand.order.len()));
         for o in &demand.order {
             let col = match exprs.iter().find(|(c, _)| *c == o.col) {
@@ -172,7 +172,7 @@ impl Lowerer<'_> {
         Ok(Lowered { plan: project(lowered.plan, exprs, rows), cols, ordered })
     }
 
-    /// The identity under which the indexes of a table that is read know an expression.
+    /// The column id of an expression, if the input reads a table that has an index on it.
     fn indexed_expression(&self, input: &Rel, e: &Expr) -> Result<Option<ColId>> {
         let get = match input {
             Rel::Get(get) => get,
@@ -200,7 +200,7 @@ impl Lowerer<'_> {
         for (_, c) in &aggs {
             c.args.iter().chain(&c.order_args).chain(&c.filter).for_each(|e| e.collect_cols(&mut needed));
         }
-        // Groups that arrive one after the other need no table.
+        // An input that is sorted by the group keys needs no hash table.
         let key_order: Option<Vec<Order>> = a
             .keys
             .iter()
@@ -289,7 +289,7 @@ impl Lowerer<'_> {
         if !scan.ordered {
             return Ok(None);
         }
-        // One row at most goes into the aggregate, which makes NULL of none.
+        // The aggregate stays above the scan, so that an empty table yields NULL.
         let types = scan.plan.types.to_vec();
         let cols = scan.cols.clone();
         let limited =
@@ -418,7 +418,7 @@ impl Lowerer<'_> {
         Ok(Lowered { plan: plan(op, types, rows), cols: lowered.cols, ordered: lowered.ordered })
     }
 
-    /// An input whose columns are counted by their places.
+    /// Lowers an operand so that it outputs exactly `cols`, in order.
     fn side(&mut self, r: &Rel, cols: &[ColId]) -> Result<super::Plan> {
         let lowered = self.rel(r, Demand::columns(ColSet::from_cols(cols.iter().copied())))?;
         super::arrange(lowered, cols)

@@ -1,4 +1,4 @@
-//! Which part of an index a set of conditions leaves.
+//! Derives the spans of an index to scan from a set of conditions.
 //!
 //! The columns of an index are walked in order. A column that a condition fixes (equality, a list, NULL) narrows the span
 //! and lets the next column narrow it further; a column that conditions bound ends the walk. Conditions that the span
@@ -12,13 +12,13 @@ use crate::logical::{ColId, ColSet, Get};
 use crate::optimize::strip_relabel;
 use crate::physical::{SpanBound, SpanKey, SpanRange, Spans};
 
-/// Most spans that lists and disjunctions are multiplied out to; beyond, the filter does the rest.
+/// The most spans that lists and disjunctions expand to. Further conditions stay in the filter.
 const SPANS_MAX: usize = 4_096;
 
-/// The same behind an array, whose length is not known yet and multiplies them.
+/// The limit after an array, whose length is unknown at planning time and multiplies the spans.
 const SPANS_BY_ARRAY_MAX: usize = 16;
 
-/// What a condition says about one column.
+/// A constraint that a condition puts on one column.
 #[derive(Clone, Debug)]
 enum Fact {
     Equal(Expr),
@@ -30,7 +30,7 @@ enum Fact {
     Upper(Expr, bool),
 }
 
-/// A condition and what it says.
+/// A fact together with the condition that it came from.
 struct Known<'a> {
     col: ColId,
     fact: Fact,
@@ -43,11 +43,11 @@ struct Known<'a> {
 /// The spans of an index.
 pub(super) struct IndexSpans {
     pub(super) spans: Spans,
-    /// Conditions that the spans express.
+    /// The conditions that the spans express exactly, so the filter can omit them.
     pub(super) consumed: Vec<usize>,
-    /// Columns fixed to one value each, from the first on.
+    /// The number of leading columns that are fixed to one value each.
     pub(super) fixed: usize,
-    /// Conditions that the spans were made of, whether they express them or only narrow the index.
+    /// All conditions that narrow the spans, exactly or not.
     pub(super) used: Vec<usize>,
     /// A whole unique key is fixed: one row per span.
     pub(super) points: bool,
@@ -85,7 +85,7 @@ fn facts<'a>(conds: &'a [Expr], own: &ColSet) -> Vec<Known<'a>> {
     out
 }
 
-/// What one condition says about columns.
+/// Extracts the constraints that one condition puts on columns.
 fn facts_of(e: &Expr, own: &ColSet) -> Vec<(ColId, Fact, bool)> {
     let column = |e: &Expr| match strip_relabel(e) {
         Expr::Column { index, ty } if own.contains(*index) => Some((*index, ty.clone())),
@@ -179,12 +179,12 @@ fn same_column_list(arms: &[Expr], own: &ColSet) -> Vec<(ColId, Fact, bool)> {
     column.map(|c| vec![(c, Fact::In(values), true)]).unwrap_or_default()
 }
 
-/// Values that the executor can compute before it reads: no rows, no subqueries, and the same for the whole scan.
+/// `true` if the executor can compute the expression once, before the scan.
 pub(super) fn is_value(e: &Expr) -> bool {
     !e.is_volatile() && !e.has_subquery()
 }
 
-/// Both sides have the representation of the column, so that the value's encoding is the column's.
+/// `true` if both operands have the same representation, so the value can be encoded as a key of the column.
 fn comparable(function: &meridian_datum::ResolvedFunction) -> bool {
     let integer = |t: &DataType| t.is_integer() || matches!(t, DataType::Oid);
     let text = |t: &DataType| matches!(t, DataType::Text | DataType::Varchar(_) | DataType::Name);
