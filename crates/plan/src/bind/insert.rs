@@ -9,6 +9,7 @@ use sqlparser::ast::{self, ConflictTarget, OnConflictAction, OnInsert, SetExpr, 
 use super::expr::{Clause, Cx, position};
 use super::from::table_columns;
 use super::part::{Assigned, Place};
+use super::query::Consumer;
 use super::scope::{FromScope, Scope, ScopeTable};
 use super::view_write::Write;
 use super::{At, Binder, BoundQuery, name_of, names_of, pos, position_of};
@@ -39,16 +40,16 @@ impl Binder<'_> {
         let target = self.reach_target(&table);
         self.effects.accesses.target_inserts(target, columns.iter().map(|place| place.ordinal));
         let overriding = self.clauses.overriding(position_of(name));
-        let outer = std::mem::replace(&mut self.overrides, overriding);
-        let source = self.insert_source(&table, &columns, !i.columns.is_empty(), i.source.as_deref(), parent);
-        self.overrides = outer;
-        let (input, mut given) = source?;
+        let listed = !i.columns.is_empty();
+        let (input, mut given) =
+            self.insert_source(&table, &columns, listed, overriding, i.source.as_deref(), parent)?;
         if overriding == Some(Overriding::User) {
             given.retain(|(ordinal, _)| table.columns[*ordinal].identity.is_none());
         }
         let row = self.insert_row(&table, given)?;
-        let new_cols = self.row_cols(&table);
-        let mut checks = self.checks(&table, &new_cols)?;
+        let routed = table.partitioning.is_some();
+        let new_cols = self.row_cols(&table, routed);
+        let mut checks = self.checks(&table, &new_cols, routed)?;
         let mut on_conflict = match &i.on {
             None => None,
             Some(OnInsert::OnConflict(c)) => {
@@ -60,11 +61,11 @@ impl Binder<'_> {
         let (mut scope, _) = self.written_scope(&table, alias, &new_cols)?;
         if let Some(update) = on_conflict.as_mut().and_then(|c| c.update.as_mut())
             && i.returning.is_some()
-            && !self.spreads(&table)
+            && !routed
         {
-            let met = self.draft.new_col();
-            update.met = Some(met);
-            scope.tell_met(met);
+            let existed = self.draft.new_col();
+            update.existed = Some(existed);
+            scope.expose_existed(existed);
         }
         let (returning, out) = self.returning(i.returning.as_deref(), scope, parent)?;
         let reads = self.effects.accesses.reads_target(target);
@@ -72,13 +73,13 @@ impl Binder<'_> {
         checks.extend(self.behind_view(written)?);
         let view_checks = self.view_checks(&table, &new_cols)?;
         let updates = on_conflict.as_ref().is_some_and(|c| c.update.is_some());
-        let routing = self.routing(&table, updates)?;
+        let routing = routed.then(|| self.routing(&table, updates)).transpose()?;
         let action = LogicalAction::Insert { input, row, on_conflict };
         let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, routing };
         Ok(self.modify(m, out))
     }
 
-    /// What values are given for.
+    /// Resolves the column list. Without one, the targets are the visible columns in order.
     pub(super) fn insert_columns(
         &mut self,
         table: &TableRef,
@@ -109,8 +110,8 @@ impl Binder<'_> {
         Ok(out)
     }
 
-    /// Brings values for parts of columns together.
-    pub(super) fn gathered(
+    /// Combines the values for elements or fields of a column into one value per column.
+    pub(super) fn combine_parts(
         &mut self,
         table: &TableRef,
         values: Vec<(Place, Expr)>,
@@ -123,12 +124,13 @@ impl Binder<'_> {
         out.finish(self, table)
     }
 
-    /// The rows, and for each given ordinal its value over them.
+    /// Binds the source. Returns its plan, and for each target column's ordinal an expression over that plan.
     fn insert_source(
         &mut self,
         table: &TableRef,
         columns: &[Place],
         listed: bool,
+        overriding: Option<Overriding>,
         source: Option<&ast::Query>,
         parent: &Scope<'_>,
     ) -> Result<(Rel, Vec<(usize, Expr)>)> {
@@ -141,21 +143,19 @@ impl Binder<'_> {
             && q.limit_clause.is_none()
             && q.fetch.is_none()
         {
-            return self.insert_values(table, columns, listed, v, parent);
+            return self.insert_values(table, columns, listed, overriding, v, parent);
         }
-        self.target_types = Some(columns.iter().map(|place| place.ty.base()).collect());
-        let bound = self.query(q, parent);
-        self.target_types = None;
-        let bound = bound?;
+        let types: Vec<_> = columns.iter().map(|place| place.ty.base()).collect();
+        let bound = self.query_for(Consumer::Insert(&types), q, parent)?;
         let at = pos(ast::Spanned::span(q));
         self.check_width(columns, listed, bound.columns.len(), at)?;
         let mut given = Vec::with_capacity(bound.columns.len());
         for (place, c) in columns.iter().zip(&bound.columns) {
-            self.refuse_identity(&table.columns[place.ordinal])?;
+            check_insertable(&table.columns[place.ordinal], overriding)?;
             let value = self.assign_to(place, table, Expr::column(c.col, c.ty.clone()), at)?;
             given.push((place.clone(), value));
         }
-        Ok((bound.rel, self.gathered(table, given)?))
+        Ok((bound.rel, self.combine_parts(table, given)?))
     }
 
     pub(super) fn check_width(&self, columns: &[Place], listed: bool, width: usize, at: u32) -> Result<()> {
@@ -173,7 +173,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// One row of VALUES that calls a function which yields rows, as the SELECT that it stands for.
+    /// Rewrites a single VALUES row that calls a set-returning function into the equivalent SELECT.
     fn values_with_sets(&self, q: &ast::Query) -> Result<Option<ast::Query>> {
         let SetExpr::Values(values) = &*q.body else { return Ok(None) };
         let [row] = values.rows.as_slice() else { return Ok(None) };
@@ -200,6 +200,7 @@ impl Binder<'_> {
         table: &TableRef,
         columns: &[Place],
         listed: bool,
+        overriding: Option<Overriding>,
         v: &ast::Values,
         parent: &Scope<'_>,
     ) -> Result<(Rel, Vec<(usize, Expr)>)> {
@@ -231,7 +232,7 @@ impl Binder<'_> {
                     row.push(default);
                     continue;
                 }
-                self.refuse_identity(desc)?;
+                check_insertable(desc, overriding)?;
                 let bound = self.expr(e, &mut Cx::new(parent, Clause::Values))?;
                 row.push(self.assign_to(place, table, bound, position(e))?);
             }
@@ -243,29 +244,11 @@ impl Binder<'_> {
             .zip(&cols)
             .map(|(place, c)| (place.clone(), Expr::column(*c, place.ty.base())))
             .collect();
-        let given = self.gathered(table, given)?;
+        let given = self.combine_parts(table, given)?;
         Ok((Rel::Values { cols, rows }, given))
     }
 
-    pub(super) fn refuse_identity(&self, column: &meridian_catalog::ColumnDesc) -> Result<()> {
-        if column.generated {
-            let message = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
-            return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message)
-                .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
-        }
-        if column.identity == Some(Identity::Always) && self.overrides.is_none() {
-            let message = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
-            return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message)
-                .with_detail(format!(
-                    "Column \"{}\" is an identity column defined as GENERATED ALWAYS.",
-                    column.name
-                ))
-                .with_hint("Use OVERRIDING SYSTEM VALUE to override."));
-        }
-        Ok(())
-    }
-
-    /// One expression per column of the table: what is given, and defaults.
+    /// Builds a full row from the given values and the defaults of the other columns.
     pub(super) fn insert_row(&mut self, table: &TableRef, given: Vec<(usize, Expr)>) -> Result<Vec<Expr>> {
         let mut row: Vec<Option<Expr>> = vec![None; table.columns.len()];
         for (o, e) in given {
@@ -296,7 +279,7 @@ impl Binder<'_> {
             Some(ConflictTarget::Columns(names)) => Some(self.arbiters(table, alias.clone(), names)?),
             Some(ConflictTarget::OnConstraint(name)) => Some(self.arbiter_by_name(table, name)?),
         };
-        // A conflict tells of the values in the arbiter's columns.
+        // A conflict reveals the values of the arbiter's columns, so they require the SELECT privilege.
         let cols = self.draft.new_cols(table.columns.len());
         let indexes = arbiters.iter().flatten().filter_map(|id| table.index(*id));
         let ordinals = indexes.flat_map(|index| {
@@ -358,7 +341,7 @@ impl Binder<'_> {
             is_optional: false,
         });
         let mut scope = Scope::child(parent);
-        // A table of that name is ambiguous where it is mentioned.
+        // A target named `excluded` is an error only if the name is referenced.
         scope.from = self.target_scope(table, alias, &old_cols).beside(excluded);
         self.effects.accesses.target_known_as(target, &old_cols);
         self.effects.accesses.target_known_as(target, &excluded_cols);
@@ -368,11 +351,33 @@ impl Binder<'_> {
             Some(w) => Some(self.condition(w, &mut Cx::new(&scope, Clause::Where))?),
             None => None,
         };
-        Ok(LogicalConflictUpdate { old_cols, excluded_cols, assignments, filter, met: None })
+        Ok(LogicalConflictUpdate { old_cols, excluded_cols, assignments, filter, existed: None })
     }
 }
 
-/// The word DEFAULT as a value.
+/// Refuses an explicit value for a generated column, or for a GENERATED ALWAYS identity without OVERRIDING.
+pub(super) fn check_insertable(
+    column: &meridian_catalog::ColumnDesc,
+    overriding: Option<Overriding>,
+) -> Result<()> {
+    if column.generated {
+        let message = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
+        return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message)
+            .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
+    }
+    if column.identity == Some(Identity::Always) && overriding.is_none() {
+        let message = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
+        return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message)
+            .with_detail(format!(
+                "Column \"{}\" is an identity column defined as GENERATED ALWAYS.",
+                column.name
+            ))
+            .with_hint("Use OVERRIDING SYSTEM VALUE to override."));
+    }
+    Ok(())
+}
+
+/// `true` for the keyword DEFAULT, which sqlparser reads as an identifier.
 pub(super) fn is_default(e: &ast::Expr) -> bool {
     matches!(e, ast::Expr::Identifier(i) if i.quote_style.is_none() && i.value.eq_ignore_ascii_case("default"))
 }

@@ -20,7 +20,7 @@ use crate::partition::{Below, EXTRA_COLUMNS, Leaf, Level, PARTITION_CHECK, PARTI
 use crate::physical::SetOpKind;
 
 impl Resolver<'_> {
-    /// The tables of a TRUNCATE with their partitions.
+    /// Adds the partitions of each table, without duplicates.
     pub(super) fn with_partitions(&self, tables: Vec<TableRef>) -> Vec<TableRef> {
         let mut all: Vec<TableRef> = Vec::with_capacity(tables.len());
         for table in tables {
@@ -41,9 +41,9 @@ impl Binder<'_> {
         self.clauses.is_only(at)
     }
 
-    /// Whether a write to the table goes to its partitions.
-    pub(super) fn spreads(&self, table: &TableRef) -> bool {
-        table.partitioning.is_some() && !self.writes_only
+    /// `true` if a write to the table under this name goes to its partitions.
+    pub(super) fn is_routed(&self, table: &TableRef, name: &ast::ObjectName) -> bool {
+        table.partitioning.is_some() && !self.is_only(super::position_of(name))
     }
 
     /// A partitioned table in FROM.
@@ -52,7 +52,7 @@ impl Binder<'_> {
         table: &TableRef,
         alias: Option<&ast::TableAlias>,
     ) -> Result<FromItem> {
-        let (rel, cols) = self.spread_rows(table, Locking::PLAIN, false)?;
+        let (rel, cols) = self.all_partition_rows(table, Locking::PLAIN, false)?;
         self.reach_table(table, &cols);
         self.partitioned.push((table.clone(), cols.clone()));
         let mut columns = table_columns(table, &cols);
@@ -69,7 +69,7 @@ impl Binder<'_> {
     }
 
     /// The rows of all partitions, with the columns of the partitioned table and [`EXTRA_COLUMNS`] behind them.
-    pub(super) fn spread_rows(
+    pub(super) fn all_partition_rows(
         &mut self,
         table: &TableRef,
         locking: Locking,
@@ -175,8 +175,8 @@ impl Binder<'_> {
     }
 
     /// Identities for a row of the target of a write.
-    pub(super) fn row_cols(&mut self, table: &TableRef) -> Vec<ColId> {
-        let extra = if self.spreads(table) { EXTRA_COLUMNS } else { 0 };
+    pub(super) fn row_cols(&mut self, table: &TableRef, routed: bool) -> Vec<ColId> {
+        let extra = if routed { EXTRA_COLUMNS } else { 0 };
         self.draft.new_cols(table.columns.len() + extra)
     }
 
@@ -191,18 +191,16 @@ impl Binder<'_> {
         };
         let ast = crate::parse::parse_expression(&text)?;
         let scope = Scope { from: self.target_scope(table, None, cols), ..Scope::default() };
-        let condition = self.unasked(|b| b.condition(&ast, &mut Cx::new(&scope, Clause::Check)))?;
+        let condition =
+            self.without_column_privileges(|b| b.condition(&ast, &mut Cx::new(&scope, Clause::Check)))?;
         Ok(vec![(PARTITION_CHECK.to_owned(), condition)])
     }
 
-    /// Where a write to a table takes its rows; `None` where they are its own. `updates`: by DO UPDATE.
-    pub(super) fn routing(&mut self, table: &TableRef, updates: bool) -> Result<Option<Box<Routing>>> {
-        if !self.spreads(table) {
-            return Ok(None);
-        }
+    /// Plans the routing of rows to partitions. `updates` is `true` for ON CONFLICT DO UPDATE.
+    pub(super) fn routing(&mut self, table: &TableRef, updates: bool) -> Result<Box<Routing>> {
         let mut leaves = Vec::new();
         let root = self.routing_level(table, table, updates, &mut leaves)?;
-        Ok(Some(Box::new(Routing { root, leaves })))
+        Ok(Box::new(Routing { root, leaves }))
     }
 
     fn routing_level(
@@ -243,7 +241,7 @@ impl Binder<'_> {
         let mut checks = Vec::with_capacity(texts.len());
         for (name, text) in texts {
             let ast = crate::parse::parse_expression(&text)?;
-            let condition = self.unasked(|b| b.table_condition(table, &ast))?;
+            let condition = self.without_column_privileges(|b| b.table_condition(table, &ast))?;
             checks.push(Check { name, condition, of_view: false });
         }
         let mut concerned: Vec<_> = table.foreign_keys.iter().map(|k| k.parent).collect();

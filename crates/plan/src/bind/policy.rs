@@ -1,4 +1,4 @@
-//! Row-level security: policies as they are made, and as they are applied to the tables of a statement.
+//! Row-level security: applies policies to the tables of a statement.
 //!
 //! ```text
 //!   rows of a table --policies--> rows that the role sees --Guard--> what the statement asks of them
@@ -90,15 +90,9 @@ impl Binder<'_> {
                             what,
                         ));
                     }
-                    let id = table.id.into();
-                    if self.policing.contains(&id) {
-                        let message =
-                            format!("infinite recursion detected in policy for relation \"{}\"", table.name);
-                        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-                    }
-                    self.policing.push(id);
-                    let bound = self.unasked(|b| b.kept_condition(sql, table, cols));
-                    self.policing.pop();
+                    self.nesting.enter_policy(table)?;
+                    let bound = self.without_column_privileges(|b| b.kept_condition(sql, table, cols));
+                    self.nesting.leave_policy();
                     bound?
                 }
             };

@@ -27,8 +27,8 @@ impl Binder<'_> {
         if !u.table.joins.is_empty() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error: UPDATE of a join"));
         }
-        let (table, alias) = self.write_target(&u.table.relation, Write::Update)?;
-        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table))?;
+        let (table, alias, routed) = self.write_target(&u.table.relation, Write::Update)?;
+        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table, routed))?;
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);
         let (target, shown) = self.written_scope(&table, alias.clone(), &old_cols)?;
@@ -42,9 +42,9 @@ impl Binder<'_> {
         let assignments = self.assignments(&table, &u.assignments, &scope, &old_cols)?;
         self.effects.accesses.target_updates(reached, assignments.iter().map(|(o, _)| *o));
         let selected = self.selection(u.selection.as_ref(), &table, &old_cols, &scope)?;
-        let new_cols = self.row_cols(&table);
+        let new_cols = self.row_cols(&table, routed);
         self.effects.accesses.target_known_as(reached, &new_cols);
-        let mut checks = self.checks(&table, &new_cols)?;
+        let mut checks = self.checks(&table, &new_cols, routed)?;
         let visible = self.written_scope(&table, alias, &new_cols)?.0.join(others)?;
         let (returning, out) = self.returning(u.returning.as_deref(), visible, parent)?;
         let reads = self.effects.accesses.reads_target(reached);
@@ -53,7 +53,7 @@ impl Binder<'_> {
         let rel = self.writable_rows(&table, (rel, &old_cols), PolicyCommand::Update, reads, shown)?;
         let rel = cross(rel, joined).filter(selected);
         let view_checks = self.view_checks(&table, &new_cols)?;
-        let routing = self.routing(&table, false)?;
+        let routing = routed.then(|| self.routing(&table, false)).transpose()?;
         let action = LogicalAction::Update { input: rel, old_cols, assignments };
         let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, routing };
         Ok(self.modify(m, out))
@@ -70,8 +70,8 @@ impl Binder<'_> {
         if !only.joins.is_empty() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error: DELETE from a join"));
         }
-        let (table, alias) = self.write_target(&only.relation, Write::Delete)?;
-        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table))?;
+        let (table, alias, routed) = self.write_target(&only.relation, Write::Delete)?;
+        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table, routed))?;
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);
         self.effects.accesses.target_deletes(reached);
@@ -89,26 +89,28 @@ impl Binder<'_> {
         let new_cols = old_cols.clone();
         let action = LogicalAction::Delete { input: rel, old_cols };
         let (checks, view_checks) = (Vec::new(), Vec::new());
-        let routing = self.routing(&table, false)?;
+        let routing = routed.then(|| self.routing(&table, false)).transpose()?;
         let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, routing };
         Ok(self.modify(m, out))
     }
 
-    fn write_target(&mut self, t: &TableFactor, write: Write) -> Result<(TableRef, Option<String>)> {
+    /// Returns the target table, its alias, and whether the write goes to its partitions.
+    fn write_target(&mut self, t: &TableFactor, write: Write) -> Result<(TableRef, Option<String>, bool)> {
         let TableFactor::Table { name, alias, args: None, .. } = t else {
             return Err(SqlError::unsupported("a write to something other than a table"));
         };
-        self.writes_only = self.is_only(position_of(name));
-        Ok((self.target(name, write)?, alias.as_ref().map(|a| name_of(&a.name))))
+        let table = self.target(name, write)?;
+        let routed = self.is_routed(&table, name);
+        Ok((table, alias.as_ref().map(|a| name_of(&a.name)), routed))
     }
 
-    /// The target's rows, locked for the write that follows. The caller applies the policies.
-    pub(super) fn locked_target(&mut self, table: &TableRef) -> Result<(Rel, Vec<ColId>)> {
-        if self.spreads(table) {
-            return self.spread_rows(table, Locking::ROW, true);
+    /// Plans a locking read of the target's rows. The caller applies the policies.
+    pub(super) fn locked_target(&mut self, table: &TableRef, routed: bool) -> Result<(Rel, Vec<ColId>)> {
+        if routed {
+            return self.all_partition_rows(table, Locking::ROW, true);
         }
         if let Some(Object::View(view)) = self.ctx.snapshot.object(table.id.into()).cloned() {
-            // Triggers get its rows; what these do to tables is theirs to lock.
+            // The view has INSTEAD OF triggers. Their own statements lock the rows that they change.
             let item = self.view_item(&view, None, 0)?;
             self.effects.accesses.reached_as_target();
             let columns: Vec<_> = item.scope.tables.into_iter().flat_map(|t| t.columns).collect();
@@ -122,7 +124,8 @@ impl Binder<'_> {
         Ok((Rel::Get(Box::new(get)), cols))
     }
 
-    /// The rows that policies and the conditions of views leave to a write. `reads`: it reads a column of them.
+    /// Filters the target's rows by its policies and by the conditions of the views written through. If the write
+    /// `reads` a column, the SELECT policies apply too.
     fn writable_rows(
         &mut self,
         table: &TableRef,
@@ -151,7 +154,7 @@ impl Binder<'_> {
         }))
     }
 
-    /// The tables of FROM or USING beside the target.
+    /// Binds the FROM clause of an UPDATE or the USING clause of a DELETE.
     fn other_tables(
         &mut self,
         items: &[ast::TableWithJoins],
@@ -164,7 +167,8 @@ impl Binder<'_> {
         Ok((Some(others.rel), others.scope))
     }
 
-    /// `SET a = 1, (b, c) = (2, 3)`: ordinals with their values. Parts of columns are put into the old ones.
+    /// Binds `SET a = 1, (b, c) = (2, 3)` to column ordinals and values. An assignment to an element or field is merged
+    /// into the column's old value.
     pub(super) fn assignments(
         &mut self,
         table: &TableRef,
@@ -251,7 +255,7 @@ fn cross(target: Rel, others: Option<Rel>) -> Rel {
     Rel::Join { kind: JoinKind::Inner, left, right, on: Vec::new(), lateral: false }
 }
 
-/// A column whose values are always generated takes no other.
+/// Refuses an explicit value for a generated column or a GENERATED ALWAYS identity.
 fn refuse_generated(table: &TableRef, ordinal: usize, name: &ast::ObjectName) -> Result<()> {
     let column = &table.columns[ordinal];
     if column.identity != Some(Identity::Always) && !column.generated {
