@@ -1,7 +1,6 @@
-//! Collations that a statement names with COLLATE: two different ones can't order the same texts.
+//! Explicit collations. The operands of one operator, function or list must not name different ones.
 //!
-//! An expression has the collation that one of its operands names, if its own value is text. It meets those of its siblings
-//! at the operator, function or list that they are operands of.
+//! An expression of a text type inherits the explicit collation of its operands.
 
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
@@ -9,11 +8,11 @@ use super::{At, Binder};
 use crate::expr::Expr;
 use crate::parse::TableName;
 
-/// What the operands of an expression that have been bound so far name.
+/// The explicit collation of the operands bound so far.
 pub(super) type Named = Option<String>;
 
 impl Binder<'_> {
-    /// Binds an expression, and lets its collation meet those of its siblings. `position` is where it stands.
+    /// Binds an expression, and fails if its explicit collation differs from that of an earlier operand.
     pub(super) fn with_collation(
         &mut self,
         position: impl Fn() -> u32,
@@ -24,7 +23,6 @@ impl Binder<'_> {
         let own = self.collations.take().flatten();
         self.collations = siblings;
         let bound = bound?;
-        // Few statements name any.
         if let (Some(siblings), Some(own)) = (&mut self.collations, own)
             && takes_part(bound.ty())
         {
@@ -40,7 +38,7 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    /// The expression that is being bound has this collation, whatever its operands name.
+    /// Sets the collation of the current expression, overriding those of its operands.
     pub(super) fn name_collation(&mut self, name: &str) {
         self.collations = Some(Some(name.to_owned()));
     }
@@ -53,7 +51,7 @@ fn takes_part(ty: DataType) -> bool {
     }
 }
 
-/// The collation that a column of a type is given; `None` for the default.
+/// Checks the COLLATE clause of a column. Returns the name to store, or `None` for the default.
 pub(super) fn of_column(name: &TableName, ty: &DataType) -> Result<Option<String>> {
     let last = name.last();
     let kept = match last.to_ascii_lowercase().as_str() {

@@ -3,10 +3,10 @@
 //! sqlparser asks the dialect first whenever an expression or an operator begins. What is read here:
 //!
 //! - how tightly operators bind, and that comparisons do not chain ([`Dialect::get_next_precedence`]);
-//! - prefix operators: the sign binds tighter than `^`, all others as loosely as other operators do. Those that sqlparser has
-//!   no name for come out as `Prefixed`;
-//! - `a BETWEEN [NOT] SYMMETRIC b AND c`: the lower bound comes out as `Prefixed` with [`SYMMETRIC`], which prints as it
-//!   was written, so that the text of a constraint can be read again;
+//! - prefix operators. A sign binds tighter than `^`; the others have the precedence of ordinary operators. An
+//!   operator that sqlparser lacks becomes a `Prefixed` node;
+//! - `a BETWEEN SYMMETRIC b AND c`. The lower bound becomes a `Prefixed` node with [`SYMMETRIC`], which prints as it
+//!   was written, so that a stored constraint can be parsed again;
 //! - any operator, LIKE and ILIKE before ANY, SOME and ALL;
 //! - `(VALUES ...)` and `((SELECT ...) UNION ...)` as subqueries; `VARIADIC x`; `type 'string'` for any type;
 //! - which key words may be names and labels ([`super::keywords`]).

@@ -118,7 +118,10 @@ impl DdlBinder<'_> {
             }
         };
         // Partitions have the foreign keys of their parent under the same names.
-        let is_shared = |partition: &&TableRef| matches!(&action, AlterAction::SetTiming { name, .. } if partition.foreign_keys.iter().any(|key| key.name == *name));
+        let is_shared = |partition: &&TableRef| match &action {
+            AlterAction::SetTiming { name, .. } => partition.foreign_keys.iter().any(|key| key.name == *name),
+            _ => false,
+        };
         let below = self.ctx.snapshot.partition_tree(table.id).into_iter().filter(is_shared).cloned();
         let mut changes: Vec<Ddl> = below
             .chain([table])

@@ -58,8 +58,8 @@ impl DdlBinder<'_> {
         Ok(AlterAction::SetType { column, ty, using: bound, text })
     }
 
-    /// What is kept as text and stays is read again where it mentions a column that has another type now: checks have to hold
-    /// for the new values, and keys of indexes may have other types.
+    /// Rebinds the stored expressions that read a column whose type changes. Checks must hold for the new values,
+    /// and index expressions may get new types.
     pub(super) fn read_again(
         &mut self,
         table: &TableRef,
@@ -119,14 +119,14 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
-    /// Whether a column's default can be one of another type.
+    /// Fails if the column's default cannot be cast to the new type.
     fn check_default_as(&mut self, column: &NewColumn, ty: &DataType) -> Result<()> {
         let is_plain = column.identity.is_none() && !column.generated;
         let Some(text) = column.default.as_deref().filter(|_| is_plain) else {
             return Ok(());
         };
         let ast = crate::parse::parse_expression(text)?;
-        // The cast to the column's type so far does not count, but an untyped literal has taken that type.
+        // The cast to the old type is ignored, except that an untyped literal keeps that type.
         let own = self.with_binder(|b| b.expr(&ast, &mut Cx::new(&Scope::default(), Clause::Default)))?;
         let bound = if own.ty() == DataType::Unknown {
             self.with_binder(|b| b.default_bound(&ast, column))?

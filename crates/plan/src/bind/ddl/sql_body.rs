@@ -147,7 +147,7 @@ impl DdlBinder<'_> {
 
     fn plan_body(&self, desc: &RoutineDesc, search_path: &[String]) -> Result<Vec<PlannedStatement>> {
         let statements = parse(&desc.body).map_err(SqlError::without_position)?;
-        // Only a call tells the types.
+        // The types are known only at a call.
         if is_polymorphic(desc) {
             return Ok(Vec::new());
         }
@@ -219,7 +219,7 @@ impl DdlBinder<'_> {
     fn is_assignable(&self, from: &DataType, to: &DataType) -> bool {
         let (from, to, context) = (from.of_values(), to.of_values(), CastContext::Assignment);
         let is_row = |ty: &DataType| ty.is_composite() || *ty == DataType::Record;
-        // Names of objects leave a query as text.
+        // A query returns object identifier types as text.
         to.is_oid_like()
             || from.same_type(&to)
             || is_row(&from) && is_row(&to) && [&from, &to].into_iter().any(crate::bind::row::is_record)
@@ -229,7 +229,7 @@ impl DdlBinder<'_> {
     }
 }
 
-/// Other statements find their objects when they run.
+/// `true` for queries, writes and CALL. Other statements resolve their names only when they run.
 fn is_analyzed(statement: &ParsedStatement) -> bool {
     use Statement as S;
     match &*statement.syntax {

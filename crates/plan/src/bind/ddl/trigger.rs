@@ -26,7 +26,7 @@ fn undefined(name: &str, table: &TableRef) -> SqlError {
 }
 
 impl DdlBinder<'_> {
-    /// The table with this name, or the view in the guise of one; and what messages call it.
+    /// Resolves a table, or a view presented as a table. Also returns its kind, for messages.
     pub(super) fn with_triggers(&self, name: &TableName) -> Result<(TableRef, &'static str)> {
         match self.resolver.relation(&name.parts, name.position)? {
             Relation::Object(Object::View(view)) => Ok((Arc::new(view.as_table()), "view")),
@@ -56,7 +56,7 @@ impl DdlBinder<'_> {
         let who = self.resolver.authority();
         if let TriggerAction::Create(new) = &s.action {
             refuse_kind(new, &table, kind)?;
-            // A row trigger is also one of each partition.
+            // Partitions inherit row triggers.
             let snapshot = self.ctx.snapshot;
             let partitions = snapshot.partition_tree(table.id).into_iter().filter(|_| new.is_of_rows);
             for table in std::iter::once(&table).chain(partitions) {
@@ -158,8 +158,8 @@ impl DdlBinder<'_> {
         Ok(changed(&table, notes))
     }
 
-    /// What changes in partitions when row triggers are enabled or disabled above them: with ONLY they stay as they were, and
-    /// otherwise they follow.
+    /// The changes to partitions when their ancestor's row triggers are enabled or disabled. With ONLY, the
+    /// partitions keep their previous state.
     fn switch_below(&self, table: &TableRef, before: &[TriggerDesc], is_only: bool) -> Vec<Ddl> {
         let snapshot = self.ctx.snapshot;
         let below = if is_only { snapshot.partitions(table.id) } else { snapshot.partition_tree(table.id) };
@@ -177,13 +177,13 @@ impl DdlBinder<'_> {
         below.into_iter().filter_map(change).collect()
     }
 
-    /// The table above a partition that has a row trigger of this name.
+    /// The ancestor of a partition that has a row trigger of this name.
     fn bequeathing(&self, name: &str, table: &TableRef) -> Option<&TableRef> {
         let has_it = |above: &&TableRef| above.notes.triggers.iter().any(|t| t.is_of_rows && t.name == name);
         self.ctx.snapshot.partition_ancestors(table).into_iter().find(has_it)
     }
 
-    /// Partitions call the row triggers of the tables above them as their own, so that they share one set of names.
+    /// Partitions inherit row triggers, so a name must be unique among ancestors and partitions.
     pub(super) fn check_free_in_partitions(
         &self,
         name: &str,
@@ -345,7 +345,7 @@ impl DdlBinder<'_> {
     }
 }
 
-/// Triggers that a relation of its kind can't have.
+/// Refuses a trigger that this kind of relation cannot have.
 fn refuse_kind(new: &CreateTrigger, table: &TableRef, kind: &str) -> Result<()> {
     let has_rows = new.is_of_rows && new.time != TriggerTime::Instead;
     let detail = match kind {
@@ -364,7 +364,7 @@ fn refuse_kind(new: &CreateTrigger, table: &TableRef, kind: &str) -> Result<()> 
     Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_detail(detail))
 }
 
-/// Triggers that there are not.
+/// Refuses invalid combinations of trigger options.
 fn refuse_form(new: &CreateTrigger, table: &TableRef, kind: &str) -> Result<()> {
     let is_about = |event: TriggerEvent| new.events & event as u32 != 0;
     let unsupported = |message: &'static str| Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -437,7 +437,7 @@ pub(super) fn taken(name: &str, table: &TableRef) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_OBJECT, message)
 }
 
-/// They are called in the order of their names.
+/// Triggers fire in the order of their names.
 fn changed(table: &TableRef, Notes { mut triggers, switched, skips_keys, .. }: Notes) -> Ddl {
     triggers.sort_by(|a, b| a.name.cmp(&b.name));
     Ddl::Triggers { table: table.id.into(), triggers, switched, skips_keys }

@@ -125,8 +125,7 @@ fn repeat_lock(tokens: &mut Vec<TokenWithSpan>, at: usize) {
         return;
     }
     let mut end = at + 4;
-    while matches!(tokens.get(end..end + 2), Some([comma, name]) if comma.token == Token::Comma && matches!(name.token, Token::Word(_)))
-    {
+    while has_at(tokens, end, &Token::Comma) && super::name_end(tokens, end + 1) == Some(end + 2) {
         end += 2;
     }
     if end == at + 4 {

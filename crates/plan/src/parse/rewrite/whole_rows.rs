@@ -47,7 +47,10 @@ fn compares(tokens: &[TokenWithSpan], at: usize) -> bool {
 /// `true` for `(t.*)` before an operator or a field name, unless the parentheses belong to a call or to ROW.
 fn stands_alone(tokens: &[TokenWithSpan], star: usize) -> bool {
     let is = |at: usize, token: &Token| tokens.get(at).is_some_and(|t| t.token == *token);
-    let is_function = |at: usize| matches!(&tokens[at].token, Token::Word(word) if matches!(word.keyword, Keyword::NoKeyword | Keyword::ROW));
+    let is_function = |at: usize| match &tokens[at].token {
+        Token::Word(word) => matches!(word.keyword, Keyword::NoKeyword | Keyword::ROW),
+        _ => false,
+    };
     let Some(open) = name_start(tokens, star).checked_sub(1) else { return false };
     is(open, &Token::LParen)
         && is(star + 1, &Token::RParen)
