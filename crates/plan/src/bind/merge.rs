@@ -14,7 +14,7 @@ use super::insert::{check_insertable, is_default};
 use super::part::Place;
 use super::scope::{FromScope, Scope};
 use super::view_write::Write;
-use super::{Binder, BoundQuery, name_of, names_of, pos, position_of};
+use super::{Binder, BoundQuery, name_of, names_of, pos};
 use crate::expr::Expr;
 use crate::logical::{ColId, LogicalAction, LogicalMergeClause, LogicalModify, MergeAction, Rel};
 use crate::parse::{Overriding, inserts_defaults};

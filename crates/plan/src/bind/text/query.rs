@@ -170,7 +170,7 @@ impl<'q> Writer<'_, 'q> {
             let place = place.ok_or_else(|| SqlError::internal("a key of a set operation names a column"))?;
             self.text(&(place + 1).to_string());
             let (descending, nulls_first) = direction(&key.options);
-            self.text(node::direction(descending, nulls_first));
+            self.text(super::node::direction(descending, nulls_first));
         }
         Ok(())
     }

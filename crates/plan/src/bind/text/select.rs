@@ -69,7 +69,7 @@ impl<'q> Writer<'_, 'q> {
             }
             (Source::Expr(e), _) => Ok(match self.settled(e)? {
                 // Without a cast `t.*` would be read as columns here.
-                Node::Column { qualifier, name, domain } if name == names::whole_row_mark() => {
+                Node::Column { qualifier, name, domain } if name == super::names::whole_row_mark() => {
                     let name = format!("{name}::{}", self.type_name(&self.ty(e)));
                     Node::Column { qualifier, name, domain }
                 }
