@@ -66,8 +66,6 @@ use sqlparser::ast::Statement;
 use sqlparser::parser::{Parser, ParserOptions};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::session::SessionStatement;
-
 pub(crate) use commands::{AlterSyntax, Command, MaintainedTable, TableName};
 pub(crate) use copy::{CopySource, CopySyntax};
 pub(crate) use copy_options::ForcedColumns;
@@ -347,14 +345,15 @@ fn parse_statement(
         keeps_keys: false,
     };
     let Some(options) = explain else { return Ok(parsed(syntax)) };
-    let explained = |statement| parsed(Syntax::Explain { options, statement: Opaque::new(statement) });
+    let explained = |statement| parsed(Syntax::Explain { options, statement });
     Ok(match syntax {
-        // Only the session knows the prepared statement. It fills that in with `ParsedStatement::of`.
+        // Only the session knows the prepared statement, and fills it in with `ParsedStatement::of`. Before that it
+        // plans the EXPLAIN to describe its result, so any query must hold the place.
         Syntax::Command(Command::Execute { name, args, .. }) => {
-            let explain = explained(Syntax::Command(Command::Session(SessionStatement::Empty)));
+            let explain = explained(parse_stored("SELECT 1")?.syntax);
             parsed(Syntax::Command(Command::Execute { name, args, explain: Some(Arc::new(explain)) }))
         }
-        other => explained(other),
+        other => explained(Opaque::new(other)),
     })
 }
 
