@@ -50,7 +50,7 @@ impl Binder<'_> {
                 let ordinals = self.copy_columns(&table, columns)?;
                 let get = self.get(&table, meridian_kv_api::Locking::PLAIN);
                 self.reach_table(&table, &get.cols);
-                self.read.extend(ordinals.iter().map(|o| get.cols[*o]));
+                self.effects.accesses.read.extend(ordinals.iter().map(|o| get.cols[*o]));
                 let columns = ordinals
                     .iter()
                     .map(|o| {
@@ -77,7 +77,7 @@ impl Binder<'_> {
                 let ordinals = self.copy_columns(&table, columns)?;
                 self.refuse_policies(&table, "COPY FROM")?;
                 let target = self.reach_target(&table);
-                self.target_inserts(target, ordinals.iter().copied());
+                self.effects.accesses.target_inserts(target, ordinals.iter().copied());
                 self.copy_from(table, ordinals, c.filter.as_ref())?
             }
         };
@@ -139,7 +139,7 @@ impl Binder<'_> {
         columns: Vec<usize>,
         filter: Option<&ast::Expr>,
     ) -> Result<CopyDirection> {
-        let cols = self.new_cols(columns.len());
+        let cols = self.draft.new_cols(columns.len());
         let mut row = Vec::with_capacity(table.columns.len());
         for (o, desc) in table.columns.iter().enumerate() {
             row.push(match columns.iter().position(|c| *c == o) {
@@ -150,8 +150,9 @@ impl Binder<'_> {
                 None => self.default_of(desc)?,
             });
         }
-        let new_cols = self.row_cols(&table);
-        let checks = self.checks(&table, &new_cols)?;
+        let routed = table.partitioning.is_some();
+        let new_cols = self.row_cols(&table, routed);
+        let checks = self.checks(&table, &new_cols, routed)?;
         let filter = match filter {
             None => None,
             Some(e) => {
@@ -167,10 +168,10 @@ impl Binder<'_> {
             Rel::Project { input: Box::new(Rel::Values { cols: Vec::new(), rows: Vec::new() }), exprs };
         let action = LogicalAction::Insert { input, row, on_conflict: None };
         let view_checks = Vec::new();
-        let (returning, routing) = (None, self.routing(&table, false)?);
+        let (returning, routing) = (None, routed.then(|| self.routing(&table, false)).transpose()?);
         let m =
             LogicalModify { table: table.clone(), action, new_cols, checks, view_checks, returning, routing };
-        self.note_concerned(&m);
+        self.note_foreign_key_tables(&m);
         let plan = Lowerer::new(self.ctx.snapshot).query(Rel::Modify(Box::new(m)), &[])?;
         let Plan { op: Operator::Modify(insert), .. } = plan else {
             return Err(SqlError::internal("a write is lowered to a write"));

@@ -12,18 +12,12 @@ use super::select::Item;
 use super::{Binder, names_of};
 use crate::expr::Expr;
 use crate::logical::ColId;
-use crate::parse::CURRENT_OF;
+use crate::parse::markers::current_of;
 use crate::routine::{KEY_COLUMN, cursor_row};
 
 /// The cursor that a condition names.
 pub(super) fn cursor_of(condition: &ast::Expr) -> Option<&str> {
-    let ast::Expr::BinaryOp { left, right, .. } = condition else { return None };
-    match (&**left, &**right) {
-        (ast::Expr::Identifier(name), ast::Expr::Identifier(cursor)) if name.value == CURRENT_OF => {
-            Some(&cursor.value)
-        }
-        _ => None,
-    }
+    current_of(condition).map(|cursor| cursor.value.as_str())
 }
 
 impl Binder<'_> {
@@ -41,9 +35,11 @@ impl Binder<'_> {
         };
         let parts = names_of(name)?;
         let is_named = matches!(parts.as_slice(), [single] if parent.cte(single).is_some());
-        let (Some(Relation::Table(table)), [own], true) =
-            (self.find_relation(&parts)?, scope.from.tables.as_slice(), joins.is_empty() && !is_named)
-        else {
+        let (Some(Relation::Table(table)), [own], true) = (
+            self.resolver.find_relation(&parts)?,
+            scope.from.tables.as_slice(),
+            joins.is_empty() && !is_named,
+        ) else {
             return Ok(Vec::new());
         };
         if table.partitioning.is_some() {

@@ -1,6 +1,5 @@
 //! FROM: tables, joins, subqueries, functions.
 
-use crate::parse::JOIN_ALIAS;
 use std::sync::Arc;
 
 use meridian_catalog::{Mark, Object, Relation, SEQUENCE_COLUMNS, SequenceDesc, TableRef, VirtualTable};
@@ -14,17 +13,18 @@ use super::{At, Binder, name_of, names_of, pos, position_of, undefined_table};
 use crate::expr::Expr;
 use crate::logical::{ColId, Get, Rel};
 use crate::needs::Need;
+use crate::parse::markers::join_alias;
 use crate::physical::{JoinKind, SetFunction};
 use crate::routine::Variables;
 
-/// A FROM item: its rows and its names.
+/// A bound FROM item: its plan and the names that it makes visible.
 pub(crate) struct FromItem {
     pub(crate) rel: Rel,
     pub(crate) scope: FromScope,
 }
 
 impl Binder<'_> {
-    /// A FROM clause: its items side by side.
+    /// Binds a FROM clause as the cross join of its items.
     pub(crate) fn bind_from_clause(
         &mut self,
         items: &[TableWithJoins],
@@ -43,7 +43,7 @@ impl Binder<'_> {
     }
 
     fn cross(&mut self, left: FromItem, right: FromItem) -> Result<FromItem> {
-        self.size.join()?;
+        self.draft.size.join()?;
         cross(left, right)
     }
 
@@ -72,7 +72,7 @@ impl Binder<'_> {
         parent: &Scope<'_>,
     ) -> Result<FromItem> {
         use JoinOperator as J;
-        self.size.join()?;
+        self.draft.size.join()?;
         let (kind, constraint) = match operator {
             J::Join(c) | J::Inner(c) => (JoinKind::Inner, c),
             J::Left(c) | J::LeftOuter(c) => (JoinKind::Left, c),
@@ -101,15 +101,15 @@ impl Binder<'_> {
                     .iter()
                     .map(|n| Ok((names_of(n)?.pop().unwrap_or_default(), position_of(n))))
                     .collect::<Result<Vec<_>>>()?;
-                let alias = names.pop_if(|(name, _)| name.starts_with(JOIN_ALIAS));
+                let alias = names.last().and_then(|(name, at)| Some((join_alias(name)?.into(), *at)));
+                names.pop_if(|_| alias.is_some());
                 let (on, mut scope) = self.using(&left.scope, &right.scope, &names, kind)?;
                 if let Some((alias, at)) = alias {
                     if self.findings.is_some() {
                         return Err(SqlError::unsupported("an alias behind USING in a view").at(at));
                     }
-                    // The alias has the merged columns, which come first.
+                    // The alias of USING exposes only the merged columns, which come first in the scope.
                     let columns = scope.columns[..names.len()].iter().map(|(c, _)| c.clone()).collect();
-                    let alias = alias[JOIN_ALIAS.len()..].into();
                     let table =
                         ScopeTable { alias, schema: None, columns, invisible: false, is_optional: false };
                     scope = scope.join(FromScope { tables: vec![table], columns: Vec::new() })?;
@@ -138,10 +138,12 @@ impl Binder<'_> {
         Ok(FromItem { rel, scope })
     }
 
-    /// The names that a column in USING has on both sides.
+    /// The left and right names of a USING column. In stored SQL they can differ after a rename.
     fn using_names(&self, name: &str) -> (String, String) {
         match Mark::of(name) {
-            Some(Mark::Merged(left, right)) => (self.side_name(left), self.side_name(right)),
+            Some(Mark::Merged(left, right)) => {
+                (self.resolver.side_name(left), self.resolver.side_name(right))
+            }
             _ => (name.to_owned(), name.to_owned()),
         }
     }
@@ -160,8 +162,8 @@ impl Binder<'_> {
         for ((on_left, on_right), (_, at)) in sides.iter().zip(names) {
             let l = using_column(left, on_left, "left").at(*at)?;
             let r = using_column(right, on_right, "right").at(*at)?;
-            l.0.expr.collect_cols(&mut self.read);
-            r.0.expr.collect_cols(&mut self.read);
+            l.0.expr.collect_cols(&mut self.effects.accesses.read);
+            r.0.expr.collect_cols(&mut self.effects.accesses.read);
             pairs.push((l.0.expr.clone(), r.0.expr.clone()));
             let expr = match kind {
                 JoinKind::Right => r.0.expr.clone(),
@@ -270,15 +272,15 @@ impl Binder<'_> {
             return self.cte_item(single, alias, parent, at);
         }
         if let [single] = parts.as_slice()
-            && let Some(item) = self.given_item(single, alias)?
+            && let Some(item) = self.transition_table(single, alias)?
         {
             return Ok(item);
         }
-        let relation = self.relation(&parts, at)?;
+        let relation = self.resolver.relation(&parts, at)?;
         if let Some(findings) = &mut self.findings {
             findings.note_relation(name, &relation);
         }
-        // The columns of a mark's relation have the mark before them.
+        // Stored SQL qualifies columns with their relation's mark, so the mark serves as the alias.
         let mark =
             parts.first().filter(|p| alias.is_none() && Mark::of(p).is_some()).map(|mark| marked(mark));
         let alias = alias.or(mark.as_ref());
@@ -317,13 +319,13 @@ impl Binder<'_> {
         }
     }
 
-    /// A table that exists for the call of a trigger.
-    fn given_item(&mut self, name: &str, alias: Option<&ast::TableAlias>) -> Result<Option<FromItem>> {
+    /// Binds a trigger's transition table, if one has this name.
+    fn transition_table(&mut self, name: &str, alias: Option<&ast::TableAlias>) -> Result<Option<FromItem>> {
         let variables = self.ctx.variables;
-        let Some(at) = given_at(variables, name) else { return Ok(None) };
+        let Some(at) = transition_table_index(variables, name) else { return Ok(None) };
         let index = variables.0[..at].iter().map(|row| row.values.len()).sum();
         let Some((rows, own)) = variables.0[at].values.split_first() else { return Ok(None) };
-        let cols = self.new_cols(own.len());
+        let cols = self.draft.new_cols(own.len());
         let types = own.iter().map(|column| column.ty.clone()).collect();
         let rel = Rel::Function {
             function: SetFunction::Given(types),
@@ -346,15 +348,15 @@ impl Binder<'_> {
         Ok(Some(FromItem { rel, scope: FromScope::of_table(table) }))
     }
 
-    /// The one row of a sequence.
+    /// Binds a sequence as a table of one row.
     fn sequence_item(
         &mut self,
         sequence: &SequenceDesc,
         alias: Option<&ast::TableAlias>,
     ) -> Result<FromItem> {
         let id = sequence.head.id;
-        self.note_use(id);
-        let cols = self.new_cols(SEQUENCE_COLUMNS.len());
+        self.effects.note_use(id);
+        let cols = self.draft.new_cols(SEQUENCE_COLUMNS.len());
         self.reach(id, Vec::new(), &cols);
         let columns = SEQUENCE_COLUMNS.iter().zip(&cols).zip(1..);
         let mut columns: Vec<ScopeColumn> = columns
@@ -377,11 +379,11 @@ impl Binder<'_> {
         Ok(FromItem { rel, scope: FromScope::of_table(table) })
     }
 
-    /// A table with fresh identities.
+    /// Creates a table read with new column ids, and records the dependency on the table.
     pub(super) fn get(&mut self, table: &TableRef, locking: Locking) -> Get {
-        self.note_table(table);
-        let cols = self.new_cols(table.columns.len());
-        let virtuals = self.new_cols(table.expressions().count());
+        self.effects.note_table(table);
+        let cols = self.draft.new_cols(table.columns.len());
+        let virtuals = self.draft.new_cols(table.expressions().count());
         Get {
             table: table.clone(),
             alias: table.name.as_str().into(),
@@ -393,7 +395,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The names of a table.
+    /// Binds a stored table as a FROM item.
     pub(super) fn table_item(
         &mut self,
         table: &TableRef,
@@ -425,16 +427,16 @@ impl Binder<'_> {
         }
     }
 
-    /// Notes the rights that reading a virtual table takes, whether it is written as a table or as a function.
+    /// Records the privileges needed to read a virtual table, whether it is named as a table or as a function.
     pub(super) fn note_virtual_read(&mut self, v: &Arc<VirtualTable>) {
         if v.readers != meridian_catalog::Readers::All {
-            self.needs.push(Need::Virtual(v.clone()));
+            self.effects.needs.push(Need::Virtual(v.clone()));
         }
     }
 
     fn virtual_item(&mut self, v: &Arc<VirtualTable>, alias: Option<&ast::TableAlias>) -> Result<FromItem> {
         self.note_virtual_read(v);
-        let cols = self.new_cols(v.columns.len());
+        let cols = self.draft.new_cols(v.columns.len());
         let mut columns: Vec<ScopeColumn> = v
             .columns
             .iter()
@@ -475,19 +477,19 @@ impl Binder<'_> {
         let Some(entry) = parent.cte(name) else { return Err(undefined_table(&[name.to_owned()]).at(at)) };
         let (rel, cols) = match &entry.source {
             CteSource::Materialized { index } => {
-                let cols = self.new_cols(entry.columns.len());
+                let cols = self.draft.new_cols(entry.columns.len());
                 let types = entry.columns.iter().map(|(_, t)| t.clone()).collect();
                 (Rel::Cte { index: *index, cols: cols.clone(), types }, cols)
             }
             CteSource::Inline { rel, cols } => {
-                self.size.inline(rel)?;
-                self.refresh(rel, cols)
+                self.draft.size.inline(rel)?;
+                self.copy_with_new_cols(rel, cols)
             }
             CteSource::Work { index, depth } => {
-                if *depth != self.subquery_depth {
+                if *depth != self.nesting.subquery_depth() {
                     return Err(super::recursive::within(name, "a subquery").at(at));
                 }
-                let cols = self.new_cols(entry.columns.len());
+                let cols = self.draft.new_cols(entry.columns.len());
                 let types = entry.columns.iter().map(|(_, t)| t.clone()).collect();
                 (Rel::Work { index: *index, cols: cols.clone(), types }, cols)
             }
@@ -535,7 +537,7 @@ impl Binder<'_> {
             scope.from = left.clone();
             self.query(subquery, &scope)?
         } else {
-            // Names of sibling items are known to be there, and may not be used: the error says so.
+            // Sibling items stay in scope as invisible, so that a reference to one gets a precise error.
             let mut scope = Scope::child(parent);
             scope.from = hide(left.clone());
             self.query(subquery, &scope)?
@@ -562,7 +564,7 @@ impl Binder<'_> {
     }
 }
 
-/// The names of a stored table's columns.
+/// The scope entries for a stored table's columns.
 pub(super) fn table_columns(table: &TableRef, cols: &[ColId]) -> Vec<ScopeColumn> {
     table
         .columns
@@ -577,8 +579,8 @@ pub(super) fn table_columns(table: &TableRef, cols: &[ColId]) -> Vec<ScopeColumn
         .collect()
 }
 
-/// The system column `tableoid`: the table's oid where there is a row. An outer join has rows in which there is none, which
-/// a column that is never null tells.
+/// The system column `tableoid`. It must be NULL in rows that an outer join pads; `never_null` is a NOT NULL column
+/// that detects them.
 fn tableoid(oid: u32, never_null: Option<Expr>) -> ScopeColumn {
     let value = Expr::Const(Datum::Int(i64::from(oid)), DataType::Oid);
     let expr = match never_null {
@@ -592,25 +594,25 @@ fn tableoid(oid: u32, never_null: Option<Expr>) -> ScopeColumn {
     tableoid_column(expr)
 }
 
-/// The same, of rows that know it themselves.
+/// The system column `tableoid` with a given value.
 pub(super) fn tableoid_column(expr: Expr) -> ScopeColumn {
     ScopeColumn { name: "tableoid".into(), expr, hidden: true, origin: (0, 0) }
 }
 
-/// The alias of a relation that stands in stored SQL as a mark: the mark.
+/// Makes an alias from a relation's mark in stored SQL.
 pub(super) fn marked(mark: &str) -> ast::TableAlias {
     let name = ast::Ident::with_quote('"', mark);
     ast::TableAlias { explicit: false, name, columns: Vec::new(), at: None }
 }
 
-/// The place of a table among a routine's variables.
-pub(super) fn given_at(variables: &Variables, name: &str) -> Option<usize> {
-    // Most statements have none.
+/// The index of a transition table among the routine's variables.
+pub(super) fn transition_table_index(variables: &Variables, name: &str) -> Option<usize> {
+    // The names of transition tables start with a NUL byte.
     let mut tables = variables.0.iter().enumerate().filter(|(_, row)| row.name.starts_with('\0'));
     tables.find(|(_, row)| row.name[1..] == *name).map(|(at, _)| at)
 }
 
-/// A FROM item under an alias, its columns renamed as far as the alias says.
+/// Applies an alias and its column list to a FROM item.
 pub(super) fn named(
     rel: Rel,
     columns: Vec<ScopeColumn>,
@@ -686,7 +688,7 @@ fn using_column<'s>(scope: &'s FromScope, name: &str, side: &str) -> Result<&'s 
     })
 }
 
-/// The parts of a conjunction.
+/// Splits a condition at AND.
 pub(crate) fn conjuncts(e: Expr) -> Vec<Expr> {
     match e {
         Expr::And(parts) => parts,

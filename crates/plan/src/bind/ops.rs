@@ -1,6 +1,5 @@
 //! Operators: overloads, AND and OR, comparisons of rows, IN, BETWEEN, LIKE, ANY and ALL over arrays.
 
-use super::operator::built_in;
 use std::sync::Arc;
 
 use meridian_datum::{
@@ -10,12 +9,10 @@ use meridian_datum::{
 use sqlparser::ast::{self, BinaryOperator};
 
 use super::expr::{Clause, Cx, conjunction, disjunction, negate, position, strip_nested};
+use super::operator::built_in;
 use super::{At, Binder};
 use crate::expr::Expr;
 use crate::parse::SYMMETRIC;
-
-/// Nested BETWEEN SYMMETRIC. Every level takes four copies of what is below it.
-const SYMMETRIC_DEPTH_MAX: usize = 5;
 
 impl Binder<'_> {
     pub(super) fn binary(
@@ -236,7 +233,7 @@ impl Binder<'_> {
             }
             cast.push(self.coerce_argument(a, t, at)?);
         }
-        self.is_costly |= function.def.is_costly();
+        self.effects.is_costly |= function.def.is_costly();
         if function.def.volatility == Volatility::Immutable && !self.verbatim && !function.def.is_costly() {
             let constants: Option<Vec<Datum>> = cast.iter().map(|a| a.as_const().cloned()).collect();
             if let Some(values) = constants
@@ -373,13 +370,9 @@ impl Binder<'_> {
         at: u32,
         cx: &mut Cx<'_, '_>,
     ) -> Result<Expr> {
-        if self.symmetric_depth == SYMMETRIC_DEPTH_MAX {
-            let message = "BETWEEN SYMMETRIC is nested too deeply";
-            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message).at(at));
-        }
-        self.symmetric_depth += 1;
+        self.nesting.enter_symmetric().at(at)?;
         let operands = [e, low, high].map(|o| self.expr(o, cx));
-        self.symmetric_depth -= 1;
+        self.nesting.leave_symmetric();
         let [value, low, high] = operands;
         let (value, low, high) = (value?, low?, high?);
         let mut within = |a: &Expr, b: &Expr| -> Result<Expr> {
@@ -460,7 +453,7 @@ impl Binder<'_> {
         let is_list = symbol == if all { "<>" } else { "=" };
         if is_list
             && !self.verbatim
-            && (self.stored.is_some()
+            && (self.resolver.stored.is_some()
                 || matches!(
                     cx.clause,
                     Clause::Check | Clause::IndexPredicate | Clause::IndexExpression | Clause::Generated

@@ -1,4 +1,4 @@
-//! Queries: WITH, set operations, VALUES, and what stands around a SELECT.
+//! Binds the clauses around a SELECT: WITH, set operations and VALUES.
 
 use std::collections::HashMap;
 
@@ -29,8 +29,7 @@ pub(crate) struct OutCol {
     pub(crate) col: ColId,
     pub(crate) ty: DataType,
     pub(crate) origin: (u32, i16),
-    /// What a set operation has to give a type: an untyped literal or parameter, and where it stands. Until then the
-    /// column is text.
+    /// An untyped literal or parameter and its position. `ty` is text until a set operation resolves the type.
     pub(crate) untyped: Option<(Expr, u32)>,
 }
 
@@ -39,15 +38,38 @@ impl OutCol {
         OutCol { name, col, ty, origin, untyped: None }
     }
 
-    /// The type, unknown where a set operation has yet to find it.
+    /// The column's type, or `Unknown` while it is untyped.
     pub(super) fn own_type(&self) -> DataType {
         if self.untyped.is_some() { DataType::Unknown } else { self.ty.clone() }
     }
 }
 
+/// What the consumer of a query asks of its select list.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Consumer<'t> {
+    /// Untyped literals and parameters become text.
+    #[default]
+    Plain,
+    /// Untyped items take the types of the INSERT's target columns.
+    Insert(&'t [DataType]),
+    /// Untyped items stay untyped until the set operation has seen both operands.
+    SetOperation,
+    /// The key columns of each row are appended, for WHERE CURRENT OF.
+    Cursor,
+}
+
 impl Binder<'_> {
-    /// Binds a query below a scope. Untyped output columns become text.
+    /// Binds a query inside the scope `parent`. Untyped output columns become text.
     pub(crate) fn query(&mut self, q: &ast::Query, parent: &Scope<'_>) -> Result<BoundQuery> {
+        self.query_for(Consumer::Plain, q, parent)
+    }
+
+    pub(crate) fn query_for(
+        &mut self,
+        mut consumer: Consumer<'_>,
+        q: &ast::Query,
+        parent: &Scope<'_>,
+    ) -> Result<BoundQuery> {
         if q.for_clause.is_some()
             || q.settings.is_some()
             || q.format_clause.is_some()
@@ -55,25 +77,29 @@ impl Binder<'_> {
         {
             return Err(SqlError::unsupported("this query clause"));
         }
-        let keeps_untyped = std::mem::take(&mut self.keeps_untyped);
-        let keeps_keys = std::mem::take(&mut self.keeps_keys) && matches!(&*q.body, SetExpr::Select(_));
+        if matches!(consumer, Consumer::Cursor) && !matches!(&*q.body, SetExpr::Select(_)) {
+            consumer = Consumer::Plain;
+        }
         let mut scope = Scope::child(parent);
         if let Some(with) = &q.with {
             if with.recursive && matches!(&*q.body, SetExpr::Merge(_)) {
                 let message = "WITH RECURSIVE is not supported for MERGE statement";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
-            self.with(with, &mut scope, q)?;
+            self.with(with, &mut scope, q, &mut consumer)?;
         }
-        self.keeps_untyped = keeps_untyped;
-        self.keeps_keys = keeps_keys;
-        self.query_body(q, &scope)
+        self.query_body(q, &scope, consumer)
     }
 
-    fn query_body(&mut self, q: &ast::Query, scope: &Scope<'_>) -> Result<BoundQuery> {
+    fn query_body(
+        &mut self,
+        q: &ast::Query,
+        scope: &Scope<'_>,
+        consumer: Consumer<'_>,
+    ) -> Result<BoundQuery> {
         let keys = order_keys(q.order_by.as_ref())?;
         if let SetExpr::Select(select) = &*q.body {
-            let mut bound = self.select(select, keys, &q.locks, scope)?;
+            let mut bound = self.select(select, keys, &q.locks, scope, consumer)?;
             bound.rel = self.limit(bound.rel, q)?;
             return Ok(bound);
         }
@@ -83,7 +109,7 @@ impl Binder<'_> {
             let message = format!("FOR UPDATE is not allowed with {what}");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        let mut bound = self.set_expr(&q.body, scope)?;
+        let mut bound = self.set_expr(&q.body, scope, consumer)?;
         if !keys.is_empty() {
             bound.rel = self.sort_output(bound.rel, &bound.columns, keys)?;
         }
@@ -91,27 +117,21 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    pub(super) fn set_expr(&mut self, body: &SetExpr, scope: &Scope<'_>) -> Result<BoundQuery> {
+    pub(super) fn set_expr(
+        &mut self,
+        body: &SetExpr,
+        scope: &Scope<'_>,
+        consumer: Consumer<'_>,
+    ) -> Result<BoundQuery> {
         meridian_datum::tick(64);
-        // Only a select list may leave columns untyped: VALUES and writes give theirs types.
-        let keeps_untyped = std::mem::take(&mut self.keeps_untyped);
         match body {
-            SetExpr::Select(s) => {
-                self.keeps_untyped = keeps_untyped;
-                self.select(s, &[], &[], scope)
-            }
-            SetExpr::Query(q) => {
-                self.keeps_untyped = keeps_untyped;
-                self.query(q, scope)
-            }
+            SetExpr::Select(s) => self.select(s, &[], &[], scope, consumer),
+            SetExpr::Query(q) => self.query_for(consumer, q, scope),
             SetExpr::Values(v) => self.values(v, scope),
             SetExpr::SetOperation { left, op, set_quantifier, right } => {
-                // The operands settle the types among themselves before the target of an INSERT is looked at.
-                self.target_types = None;
-                self.keeps_untyped = true;
-                let l = self.set_expr(left, scope)?;
-                self.keeps_untyped = true;
-                let r = self.set_expr(right, scope)?;
+                // The operands get their common type first, regardless of the target columns of an INSERT.
+                let l = self.set_expr(left, scope, Consumer::SetOperation)?;
+                let r = self.set_expr(right, scope, Consumer::SetOperation)?;
                 let at = set_expr_position(right);
                 let bound = self.set_operation(l, *op, *set_quantifier, r, at)?;
                 if let Some(findings) = &mut self.findings {
@@ -180,7 +200,7 @@ impl Binder<'_> {
                 column.push((bound, position(e)));
             }
         }
-        let cols = self.new_cols(width);
+        let cols = self.draft.new_cols(width);
         let mut out = Vec::with_capacity(width);
         for (i, (column, id)) in columns.iter_mut().zip(&cols).enumerate() {
             let ty = self.unify("VALUES", column)?;
@@ -230,7 +250,7 @@ impl Binder<'_> {
         }
         let left_cols = self.convert(&mut l, &types, at)?;
         let right_cols = self.convert(&mut r, &types, at)?;
-        let cols = self.new_cols(types.len());
+        let cols = self.draft.new_cols(types.len());
         let columns = l
             .columns
             .iter()
@@ -254,7 +274,7 @@ impl Binder<'_> {
     /// Casts a query's output to the given types.
     pub(super) fn convert(&mut self, q: &mut BoundQuery, types: &[DataType], at: u32) -> Result<Vec<ColId>> {
         for (c, t) in q.columns.iter_mut().zip(types) {
-            // A literal is text already; only a parameter has yet to become it.
+            // An untyped literal was already bound as text. A parameter still needs the coercion.
             if *t == DataType::Text && matches!(c.untyped, Some((Expr::Const(..), _))) {
                 c.untyped = None;
             }
@@ -266,7 +286,7 @@ impl Binder<'_> {
         let mut exprs = Vec::with_capacity(types.len());
         let mut cols = Vec::with_capacity(types.len());
         for (c, t) in q.columns.iter_mut().zip(types) {
-            let id = self.new_col();
+            let id = self.draft.new_col();
             let (value, at) = c.untyped.take().unwrap_or_else(|| (Expr::column(c.col, c.ty.clone()), at));
             let cast = self.coerce(value, t, CastContext::Implicit, at)?;
             exprs.push((id, cast));
@@ -313,7 +333,13 @@ impl Binder<'_> {
     }
 
     /// Defines the common table expressions of a query.
-    pub(super) fn with(&mut self, with: &ast::With, scope: &mut Scope<'_>, q: &ast::Query) -> Result<()> {
+    pub(super) fn with(
+        &mut self,
+        with: &ast::With,
+        scope: &mut Scope<'_>,
+        q: &ast::Query,
+        consumer: &mut Consumer<'_>,
+    ) -> Result<()> {
         let uses = count_relations(q);
         for cte in in_order_of_use(with)? {
             let name = name_of(&cte.alias.name);
@@ -327,9 +353,18 @@ impl Binder<'_> {
                 return Err(e.at(pos(cte.alias.name.span)));
             }
             let own = if with.recursive { count_relations(&cte.query).get(&name).copied() } else { None };
+            // Unlike in PostgreSQL, the column types of an INSERT go to the first select list, even one in WITH.
+            let has_select_list = matches!(
+                &*cte.query.body,
+                SetExpr::Select(_) | SetExpr::Query(_) | SetExpr::SetOperation { .. }
+            );
+            let cte_consumer = match consumer {
+                Consumer::Insert(_) if has_select_list => std::mem::take(consumer),
+                _ => Consumer::Plain,
+            };
             let bound = match own {
                 Some(_) => self.recursive_query(cte, &name, scope)?,
-                None => self.query(&cte.query, scope)?,
+                None => self.query_for(cte_consumer, &cte.query, scope)?,
             };
             let columns = cte_columns(&name, &bound, cte)?;
             let uses = uses.get(&name).copied().unwrap_or(0) - own.unwrap_or(0);
@@ -339,8 +374,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// PostgreSQL's rule: a query that is mentioned once and has no side effects is put in place of its mention, any
-    /// other is run once. What depends on an enclosing query's row can't be run once and is put in place always.
+    /// Decides whether to inline a common table expression. As in PostgreSQL, the default is to inline one that is
+    /// referenced once and has no side effects. A correlated read is always inlined, because its rows vary.
     fn cte_source(&mut self, bound: BoundQuery, cte: &ast::Cte, uses: usize) -> CteSource {
         let writes = bound.rel.has_modify();
         let mut volatile = false;
@@ -356,23 +391,23 @@ impl Binder<'_> {
             return CteSource::Inline { rel: Box::new(bound.rel), cols };
         }
         if writes && bound.columns.is_empty() {
-            self.ctes.push(bound.rel);
+            self.draft.ctes.push(bound.rel);
             return CteSource::NoRows;
         }
-        let index = self.ctes.len();
+        let index = self.draft.ctes.len();
         // The stored rows have exactly the output columns, in order.
         let exprs =
-            bound.columns.iter().map(|c| (self.new_col(), Expr::column(c.col, c.ty.clone()))).collect();
-        self.ctes.push(Rel::Project { input: Box::new(bound.rel), exprs });
+            bound.columns.iter().map(|c| (self.draft.new_col(), Expr::column(c.col, c.ty.clone()))).collect();
+        self.draft.ctes.push(Rel::Project { input: Box::new(bound.rel), exprs });
         CteSource::Materialized { index }
     }
 
-    /// A copy of a relation in which every column that it makes has a fresh identity.
-    pub(super) fn refresh(&mut self, rel: &Rel, cols: &[ColId]) -> (Rel, Vec<ColId>) {
+    /// Copies a relation with new ids for all columns that it produces, and maps `cols` to the new ids.
+    pub(super) fn copy_with_new_cols(&mut self, rel: &Rel, cols: &[ColId]) -> (Rel, Vec<ColId>) {
         let mut copy = rel.clone();
         let mut map: HashMap<ColId, ColId> = HashMap::new();
         for c in rel.deep_cols().iter() {
-            map.insert(c, self.new_col());
+            map.insert(c, self.draft.new_col());
         }
         copy.rename(&map);
         let cols = cols.iter().map(|c| map.get(c).copied().unwrap_or(*c)).collect();
@@ -380,7 +415,7 @@ impl Binder<'_> {
     }
 }
 
-/// The columns of a common table expression: its query's, under the names that it gives them.
+/// The output columns of a common table expression, renamed by its column list.
 pub(super) fn cte_columns(
     name: &str,
     bound: &BoundQuery,
@@ -403,7 +438,7 @@ pub(super) fn cte_columns(
     Ok(columns)
 }
 
-/// How often each unqualified relation name occurs in a query, whatever it means there.
+/// Counts the occurrences of each unqualified relation name, without resolving them.
 pub(super) fn count_relations<V: ast::Visit>(q: &V) -> HashMap<String, usize> {
     let mut counts = HashMap::new();
     let _ = walk(q, &mut |step| {
@@ -429,7 +464,7 @@ pub(super) fn set_expr_position(e: &SetExpr) -> u32 {
     }
 }
 
-/// The queries of a WITH, each behind those that it names. Under RECURSIVE one may name any other.
+/// Sorts the queries of a WITH so that each follows those it references. RECURSIVE allows forward references.
 fn in_order_of_use(with: &ast::With) -> Result<Vec<&ast::Cte>> {
     if !with.recursive || with.cte_tables.len() == 1 {
         return Ok(with.cte_tables.iter().collect());

@@ -6,7 +6,7 @@
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier};
 
-use super::query::{OutCol, count_relations, cte_columns, set_expr_position};
+use super::query::{Consumer, OutCol, count_relations, cte_columns, set_expr_position};
 use super::scope::{CteEntry, CteSource, Scope};
 use super::types::{common_type, needs_equality};
 use super::{At, Binder, BoundQuery, pos};
@@ -71,19 +71,14 @@ impl Binder<'_> {
         }
         let mut scope = Scope::child(scope);
         if let Some(with) = &q.with {
-            self.with(with, &mut scope, q)?;
+            self.with(with, &mut scope, q, &mut Consumer::Plain)?;
         }
-        self.target_types = None;
-        self.keeps_untyped = false;
-        let base = self.set_expr(left, &scope)?;
+        let base = self.set_expr(left, &scope, Consumer::Plain)?;
         let columns = cte_columns(name, &base, cte)?;
-        let index = self.recursions;
-        self.recursions += 1;
-        let source = CteSource::Work { index, depth: self.subquery_depth };
+        let index = self.draft.new_work_table();
+        let source = CteSource::Work { index, depth: self.nesting.subquery_depth() };
         scope.ctes.insert(name.to_owned(), CteEntry { columns: columns.clone(), source });
-        self.keeps_untyped = true;
-        let mut step = self.set_expr(right, &scope)?;
-        self.keeps_untyped = false;
+        let mut step = self.set_expr(right, &scope, Consumer::SetOperation)?;
         check_places(&step.rel, index, name).map_err(|e| e.or_position(at))?;
         let step_at = set_expr_position(right);
         if base.columns.len() != step.columns.len() {
@@ -109,7 +104,7 @@ impl Binder<'_> {
             types.iter().enumerate().try_for_each(|(i, t)| needs_equality(t, base_position(left, i)))?;
         }
         let step_cols = self.convert(&mut step, &types, step_at)?;
-        let cols = self.new_cols(types.len());
+        let cols = self.draft.new_cols(types.len());
         let out = base.columns.iter().zip(&cols).zip(&types);
         let out = out.map(|((c, id), ty)| OutCol::typed(c.name.clone(), *id, ty.clone(), (0, 0))).collect();
         let recursive = LogicalRecursive {

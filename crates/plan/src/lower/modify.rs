@@ -1,14 +1,14 @@
-//! Writes.
+//! Lowers INSERT, UPDATE, DELETE and MERGE.
 
 use meridian_catalog::TableRef;
 use meridian_datum::Result;
 
-use super::{Ask, Lowered, Lowerer, arrange, plan};
+use super::{Demand, Lowered, Lowerer, arrange, plan};
 use crate::expr::Expr;
 use crate::foreign_keys::concerned;
 use crate::logical::{
     ColId, ColSet, LogicalAction, LogicalConflict, LogicalConflictUpdate, LogicalMergeClause, LogicalModify,
-    MergeDeed, Rel,
+    MergeAction, Rel,
 };
 use crate::modify::{Check, ConflictAction, InsertSource, MergeClause, Modify, ModifyAction, OnConflict};
 use crate::partition::{Leaf, Routing};
@@ -23,7 +23,7 @@ impl Lowerer<'_> {
         for (name, c) in &m.view_checks {
             checks.push(Check { name: name.clone(), condition: self.expr(c, &m.new_cols)?, of_view: true });
         }
-        // RETURNING sees the new row and what the input has besides the old one.
+        // RETURNING sees the new row and the columns of other tables in the input.
         let mut visible = m.new_cols.clone();
         let mut rows = 1.0;
         let action = match &m.action {
@@ -32,7 +32,7 @@ impl Lowerer<'_> {
                 if let InsertSource::Query { input, .. } = &source {
                     rows = input.rows;
                 }
-                visible.extend(on_conflict.iter().filter_map(|c| c.update.as_ref()?.met));
+                visible.extend(on_conflict.iter().filter_map(|c| c.update.as_ref()?.existed));
                 let on_conflict = on_conflict.as_ref().map(|c| self.conflict(c)).transpose()?;
                 ModifyAction::Insert { source, on_conflict }
             }
@@ -114,18 +114,18 @@ impl Lowerer<'_> {
         let condition = clause.condition.as_ref().map(|e| self.expr(e, cols)).transpose()?;
         let allowed = clause.allowed.as_ref().map(|e| self.expr(e, cols)).transpose()?;
         let no_input = || plan(Operator::Values { rows: Vec::new() }, Vec::new(), 0.0);
-        let action = match &clause.deed {
-            MergeDeed::Nothing => None,
-            MergeDeed::Insert(row) => {
+        let action = match &clause.action {
+            MergeAction::Nothing => None,
+            MergeAction::Insert(row) => {
                 let source = InsertSource::Query { input: no_input(), row: self.exprs(row, cols)? };
                 Some(ModifyAction::Insert { source, on_conflict: None })
             }
-            MergeDeed::Update(assignments) => {
+            MergeAction::Update(assignments) => {
                 let value = |(o, e): &(usize, Expr)| Ok((*o, self.expr(e, cols)?));
                 let assignments = assignments.iter().map(value).collect::<Result<_>>()?;
                 Some(ModifyAction::Update { input: no_input(), assignments })
             }
-            MergeDeed::Delete => Some(ModifyAction::Delete { input: no_input() }),
+            MergeAction::Delete => Some(ModifyAction::Delete { input: no_input() }),
         };
         let mut own = checks.to_vec();
         for (name, c) in &clause.checks {
@@ -135,7 +135,7 @@ impl Lowerer<'_> {
         Ok(MergeClause { matched: clause.matched, condition, allowed, write })
     }
 
-    /// The partitions, with what a conflict does in each.
+    /// Completes the routing with the ON CONFLICT action of each partition.
     fn routing(&mut self, m: &LogicalModify) -> Result<Option<Box<Routing>>> {
         let Some(mut routing) = m.routing.clone() else { return Ok(None) };
         let LogicalAction::Insert { on_conflict: Some(conflict), .. } = &m.action else {
@@ -149,9 +149,9 @@ impl Lowerer<'_> {
         Ok(Some(routing))
     }
 
-    /// A conflict over rows of a partition, whose columns may stand in another order.
+    /// Lowers ON CONFLICT for a partition, whose columns may be in a different order.
     fn conflict_in(&mut self, c: &LogicalConflict, root: &TableRef, leaf: &Leaf) -> Result<OnConflict> {
-        // No expression speaks of a column that the partitioned table has not.
+        // Expressions never reference a column that exists only in the partition.
         let own = |cols: &[ColId]| -> Vec<ColId> {
             leaf.columns
                 .iter()
@@ -167,7 +167,7 @@ impl Lowerer<'_> {
                 .filter_map(|(o, e)| Some((leaf.columns.iter().position(|at| *at == Some(*o))?, e.clone())))
                 .collect(),
             filter: u.filter.clone(),
-            met: None,
+            existed: None,
         });
         let table = &leaf.write.table;
         let arbiters = c
@@ -208,7 +208,7 @@ impl Lowerer<'_> {
         }
         let mut needed = ColSet::new();
         row.iter().for_each(|e| e.collect_cols(&mut needed));
-        let lowered = self.rel(input, Ask::columns(needed))?;
+        let lowered = self.rel(input, Demand::columns(needed))?;
         let row = self.exprs(row, &lowered.cols)?;
         Ok(InsertSource::Query { input: lowered.plan, row })
     }
@@ -223,7 +223,7 @@ impl Lowerer<'_> {
                     assignments.push((*o, self.expr(e, &cols)?));
                 }
                 let filter = u.filter.as_ref().map(|f| self.expr(f, &cols)).transpose()?;
-                ConflictAction::Update { assignments, filter, tells_met: u.met.is_some() }
+                ConflictAction::Update { assignments, filter, tells_met: u.existed.is_some() }
             }
         };
         Ok(OnConflict { arbiters: c.arbiters.clone(), action })
@@ -238,10 +238,10 @@ impl Lowerer<'_> {
         extra
     }
 
-    /// The rows to change: all columns of the table, then the others.
+    /// Lowers the input of a write. It outputs all columns of the table, then `extra`.
     fn write_input(&mut self, input: &Rel, old_cols: &[ColId], extra: &[ColId]) -> Result<Plan> {
         let cols: Vec<ColId> = old_cols.iter().chain(extra).copied().collect();
-        let lowered = self.rel(input, Ask::columns(ColSet::from_cols(cols.iter().copied())))?;
+        let lowered = self.rel(input, Demand::columns(ColSet::from_cols(cols.iter().copied())))?;
         arrange(lowered, &cols)
     }
 }

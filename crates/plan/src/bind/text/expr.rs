@@ -14,6 +14,7 @@ use crate::bind::ops::operator_symbol;
 use crate::bind::types::common_type;
 use crate::bind::{name_of, names_of};
 use crate::parse::SYMMETRIC;
+use crate::parse::markers::is_whole_row;
 use crate::walk::any_expr;
 
 type Nodes<'q> = Vec<Node<'q>>;
@@ -60,7 +61,7 @@ impl<'q> Writer<'_, 'q> {
             let Node::Const { value, .. } = node else { return Ok(node) };
             let value = match &value {
                 Datum::Text(text) if ty.is_oid_like() && ty != DataType::Oid => {
-                    self.b.reg_literal(text, &ty)?
+                    self.b.resolver.reg_literal(text, &ty)?
                 }
                 Datum::Text(text) if matches!(to, DataType::Rounded(..)) => {
                     parse_text(self.b.ctx.eval, text, to)?
@@ -446,7 +447,7 @@ impl<'q> Writer<'_, 'q> {
     }
 
     fn explicit_cast(&mut self, e: &'q ast::Expr, ty: &ast::DataType) -> Result<Node<'q>> {
-        let to = self.b.data_type(ty)?;
+        let to = self.b.resolver.data_type(ty)?;
         if let Some(row) = self.typed_row(e, &to)? {
             return Ok(Node::Syntax(vec![
                 Piece::Node(row),
@@ -509,11 +510,7 @@ impl<'q> Writer<'_, 'q> {
         let mut node = array;
         for access in &chain[names..] {
             node = match access {
-                ast::AccessExpr::Dot(ast::Expr::Identifier(field))
-                    if field.value == crate::parse::WHOLE_ROW =>
-                {
-                    node
-                }
+                ast::AccessExpr::Dot(ast::Expr::Identifier(field)) if is_whole_row(&field.value) => node,
                 ast::AccessExpr::Dot(ast::Expr::Identifier(field)) => {
                     Node::Field { row: Box::new(node), name: name_of(field) }
                 }

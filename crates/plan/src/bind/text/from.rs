@@ -8,6 +8,7 @@ use super::Writer;
 use super::names::{alias_of, factors, fixed_name};
 use super::node::{JOIN, STEP};
 use crate::bind::{name_of, names_of};
+use crate::parse::markers::is_rows_from;
 
 impl<'q> Writer<'_, 'q> {
     /// An item of FROM with its joins.
@@ -179,7 +180,7 @@ impl<'q> Writer<'_, 'q> {
                     columns.push(format!(
                         "{} {}",
                         quote_ident(&name),
-                        self.type_name(&self.b.data_type(ty)?)
+                        self.type_name(&self.b.resolver.data_type(ty)?)
                     ));
                 }
                 self.texts(&["(", &columns.join(", "), ")"]);
@@ -217,10 +218,10 @@ impl<'q> Writer<'_, 'q> {
         self.text(if args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
         let mut parts = names_of(name)?;
         let mut function = crate::parse::dotted::join(&parts);
-        if self.b.routines_named(&function).is_empty() {
+        if self.b.resolver.routines_named(&function).is_empty() {
             function = parts.pop().unwrap_or_default();
         }
-        if function == crate::parse::ROWS_FROM {
+        if is_rows_from(&function) {
             let calls = args.iter().map(|call| self.expr(call)).collect::<Result<Vec<_>>>()?;
             self.text("ROWS FROM(");
             self.list(&calls)?;

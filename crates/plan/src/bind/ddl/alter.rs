@@ -1,0 +1,593 @@
+//! ALTER TABLE.
+
+use meridian_catalog::{CheckDesc, IndexId, TableDesc, TableRef, quote_ident};
+use meridian_datum::{Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::DdlBinder;
+use super::alter_rename::{generated_over, renamed_checks, renamed_generated, renamed_texts};
+use super::column::refuse_system_name;
+use super::parameters::check_parameter;
+use super::stored::{plain_ident, reads_column};
+use super::table::hidden_key;
+use crate::bind::definition::{Definition, definition_of};
+use crate::bind::expr::Clause;
+use crate::bind::resolver::undefined_schema;
+use crate::bind::target::no_column;
+use crate::bind::{At, name_of, undefined_table};
+use crate::ddl::{AlterAction, Ddl, RenamedText};
+use crate::expr::Expr;
+use crate::parse::ddl::{AlterTable, ColumnChange, ColumnDef, Constraint, ConstraintKind, TableAction};
+use crate::parse::{AlterSyntax, Category, TableName};
+
+impl DdlBinder<'_> {
+    pub(super) fn alter_table(&mut self, a: &AlterTable) -> Result<Ddl> {
+        let name = &a.table.name;
+        if let Some(other) = self.alter_other(name, &a.actions)? {
+            return Ok(other);
+        }
+        let Some(table) = self.altered(&name.parts, name.position, a.if_exists)? else {
+            return Ok(Ddl::Nothing);
+        };
+        if table.partition.is_some() || table.partitioning.is_some() {
+            return self.alter_partitioned(table, &a.actions, a.table.only);
+        }
+        let actions = self.alter_actions(&table, &a.actions)?;
+        Ok(if actions.is_empty() { Ddl::Nothing } else { Ddl::AlterTable { table, actions } })
+    }
+
+    /// Binds the actions for one table, without its partitions.
+    pub(super) fn alter_actions(
+        &mut self,
+        table: &TableRef,
+        operations: &[TableAction],
+    ) -> Result<Vec<AlterAction>> {
+        let mut d = definition_of(self.ctx.snapshot, table);
+        if table.materialized.is_some() {
+            operations.iter().try_for_each(|op| super::materialized::check_action(table, op))?;
+        }
+        let mut actions = Vec::with_capacity(operations.len());
+        let mut operations: Vec<&TableAction> = operations.iter().collect();
+        operations.sort_by_key(|op| rank(op, table));
+        for op in operations {
+            self.alter_action(table, op, &mut d, &mut actions)?;
+        }
+        self.read_again(table, &d, &mut actions)?;
+        Ok(actions)
+    }
+
+    pub(super) fn altered(&mut self, parts: &[String], at: u32, if_exists: bool) -> Result<Option<TableRef>> {
+        match self.resolver.find_relation(parts)? {
+            None if if_exists => {
+                self.effects
+                    .notices
+                    .push(format!("relation \"{}\" does not exist, skipping", parts.join(".")));
+                Ok(None)
+            }
+            None => Err(undefined_table(parts).at(at)),
+            Some(_) => self
+                .resolver
+                .stored_table(parts, at)
+                .and_then(|t| self.owner_of(t.id.into()).map(|()| Some(t))),
+        }
+    }
+
+    /// Binds an action that must be the only one of its statement.
+    pub(crate) fn alter_command(
+        &mut self,
+        name: &TableName,
+        if_exists: bool,
+        action: &AlterSyntax,
+    ) -> Result<Ddl> {
+        if let Some(other) = self.alter_other_by_command(name, action)? {
+            return Ok(other);
+        }
+        let Some(table) = self.altered(&name.parts, name.position, if_exists)? else {
+            return Ok(Ddl::Nothing);
+        };
+        let action = match action {
+            AlterSyntax::SetParameters(list) => {
+                for (n, v) in list {
+                    check_parameter(n, v.as_deref())?;
+                }
+                AlterAction::SetStorageParameters(list.clone())
+            }
+            AlterSyntax::SetSchema(name) => {
+                let snapshot = self.ctx.snapshot;
+                let schema = snapshot.database(self.ctx.database).and_then(|d| snapshot.schema(d.id, name));
+                let Some(schema) = schema else { return Err(undefined_schema(name)) };
+                if schema.id != table.schema && snapshot.relation_in(schema.id, &table.name).is_some() {
+                    let message = format!("relation \"{}\" already exists in schema \"{name}\"", table.name);
+                    return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+                }
+                AlterAction::SetSchema { schema: schema.id }
+            }
+            AlterSyntax::SetTiming(name, timing) => {
+                if !table.foreign_keys.iter().any(|k| k.name == *name) {
+                    let is_other = definition_of(self.ctx.snapshot, &table).constraints.contains(name);
+                    if !is_other {
+                        return Err(no_constraint(&table, name));
+                    }
+                    let message = format!(
+                        "constraint \"{name}\" of relation \"{}\" is not a foreign key constraint",
+                        table.name
+                    );
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+                }
+                AlterAction::SetTiming { name: name.clone(), timing: *timing }
+            }
+        };
+        // Partitions have the foreign keys of their parent under the same names.
+        let is_shared = |partition: &&TableRef| match &action {
+            AlterAction::SetTiming { name, .. } => partition.foreign_keys.iter().any(|key| key.name == *name),
+            _ => false,
+        };
+        let below = self.ctx.snapshot.partition_tree(table.id).into_iter().filter(is_shared).cloned();
+        let mut changes: Vec<Ddl> = below
+            .chain([table])
+            .map(|table| Ddl::AlterTable { table, actions: vec![action.clone()] })
+            .collect();
+        Ok(if changes.len() == 1 { changes.remove(0) } else { Ddl::Several(changes) })
+    }
+
+    fn alter_action(
+        &mut self,
+        table: &TableRef,
+        op: &TableAction,
+        d: &mut Definition,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        match op {
+            TableAction::AddColumn { column, if_not_exists } => {
+                self.add_column(table, column, *if_not_exists, d, out)
+            }
+            TableAction::DropColumn { column, if_exists, cascade } => {
+                self.drop_users(table, column, *cascade, out)?;
+                self.drop_generated(table, column, *cascade, d, out)?;
+                self.drop_column(table, column, *if_exists, *cascade, d, out)
+            }
+            TableAction::AddConstraint { constraint, not_valid } => {
+                self.add_constraint(table, constraint, *not_valid, d, out)
+            }
+            TableAction::DropConstraint { name, if_exists, cascade } => {
+                let dropped = self.drop_constraint(table, name, *if_exists, d)?;
+                self.drop_keys_on(table, dropped.as_ref(), *cascade, out)?;
+                out.extend(dropped);
+                Ok(())
+            }
+            TableAction::RenameTable { to } => {
+                let name = to.clone();
+                if d.taken.contains(&name) {
+                    let message = format!("relation \"{name}\" already exists");
+                    return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+                }
+                out.push(AlterAction::RenameTable { name });
+                Ok(())
+            }
+            TableAction::RenameColumn { from, to } => {
+                let column = column_of(table, from, d)?;
+                crate::bind::refuse_key_word(to, &[Category::Reserved, Category::TypeOrFunction])?;
+                let name = name_of(to);
+                refuse_system_name(&name)?;
+                if d.columns.iter().any(|c| c.name == name) {
+                    let message = format!("column \"{name}\" of relation \"{}\" already exists", table.name);
+                    return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+                }
+                let Some(from) = table.columns.get(column).map(|c| &c.name) else {
+                    return Err(SqlError::unsupported("renaming a column that the same statement adds"));
+                };
+                let (mut checks, mut indexes) =
+                    (renamed_checks(table, from, &name)?, renamed_texts(table, from, &name)?);
+                let mut generated = renamed_generated(table, from, &name)?;
+                let triggers = super::alter_rename::renamed_conditions(table, from, &name)?;
+                d.columns[column].name.clone_from(&name);
+                // Print the changed expressions in PostgreSQL's form again.
+                checks.iter_mut().for_each(|(_, text)| self.rewrite(text, d, Clause::Check));
+                generated.iter_mut().for_each(|(_, text)| self.rewrite(text, d, Clause::Generated));
+                for renamed in &mut indexes {
+                    match renamed {
+                        RenamedText::Predicate(_, text) => self.rewrite(text, d, Clause::IndexPredicate),
+                        RenamedText::Expression(_, text) => self.rewrite(text, d, Clause::IndexExpression),
+                    }
+                }
+                out.push(AlterAction::RenameColumn { column, name, generated, checks, indexes, triggers });
+                Ok(())
+            }
+            TableAction::RenameConstraint { from, to } => {
+                let (from, to) = (from.clone(), to.clone());
+                if !d.constraints.contains(&from) {
+                    let message =
+                        format!("constraint \"{from}\" for table \"{}\" does not exist", table.name);
+                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+                }
+                if d.constraints.contains(&to) || d.taken.contains(&to) {
+                    let message =
+                        format!("constraint \"{to}\" for relation \"{}\" already exists", table.name);
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                }
+                out.push(AlterAction::RenameConstraint { from, to });
+                Ok(())
+            }
+            TableAction::ValidateConstraint { name } => {
+                let name = name.clone();
+                if table.foreign_keys.iter().any(|k| k.name == name) {
+                    out.push(AlterAction::ValidateForeignKey { name });
+                    return Ok(());
+                }
+                let check = table
+                    .checks
+                    .iter()
+                    .find(|c| c.name == name)
+                    .ok_or_else(|| no_constraint(table, &name))?;
+                let ast = crate::parse::parse_expression(&check.expr)?;
+                let (condition, _) = self.with_binder(|b| b.row_condition(&ast, d))?;
+                out.push(AlterAction::ValidateCheck { name, condition });
+                Ok(())
+            }
+            TableAction::AlterColumn { column, change } => self.alter_column(table, column, change, d, out),
+            TableAction::Unsupported { what, position } => Err(SqlError::unsupported(what).at(*position)),
+        }
+    }
+
+    fn add_constraint(
+        &mut self,
+        table: &TableRef,
+        constraint: &Constraint,
+        not_valid: bool,
+        d: &mut Definition,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let ConstraintKind::UsingIndex { index, is_primary } = &constraint.kind else {
+            self.constraint(constraint, not_valid, d)?;
+            return flush_constraints(table, d, out);
+        };
+        let (index, name) = self.adopted_index(table, constraint, index, d, out)?;
+        if !is_primary {
+            let name = self.constraint_name(Some(name), &[], "key", d)?;
+            out.push(AlterAction::AdoptIndex { index: index.id, name });
+            return Ok(());
+        }
+        // Rows are stored in primary key order, so the table is rewritten and the index becomes redundant.
+        let key: Vec<_> = index.columns.iter().map(|c| (table.ordinal(c.column), c.direction)).collect();
+        let storing: Vec<usize> = index.storing.iter().map(|id| table.ordinal(*id)).collect();
+        self.primary_key(Some(name), &key, &storing, d)?;
+        out.push(AlterAction::DropUnique { index: index.id });
+        flush_constraints(table, d, out)
+    }
+
+    fn add_column(
+        &mut self,
+        table: &TableRef,
+        c: &ColumnDef,
+        if_not_exists: bool,
+        d: &mut Definition,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let name = name_of(&c.name);
+        if d.columns.iter().any(|k| k.name == name) {
+            let message = format!("column \"{name}\" of relation \"{}\" already exists", table.name);
+            if if_not_exists {
+                self.effects.notices.push(format!("{message}, skipping"));
+                return Ok(());
+            }
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        self.column_def(c, &c.options.iter().collect::<Vec<_>>(), d)?;
+        let column = d.columns.last().expect("column_def has added it").clone();
+        let default = match &column.default {
+            Some(text) if column.generated => {
+                let value = self
+                    .with_binder(|b| b.generated_value(&crate::parse::parse_expression(text)?, &column, d))?;
+                let is_new =
+                    |e: &Expr| matches!(e, Expr::Column { index, .. } if *index >= table.columns.len());
+                if value.any(&mut |e| is_new(e)) {
+                    return Err(SqlError::unsupported(
+                        "a generated column over one that the same statement adds",
+                    ));
+                }
+                Some(value)
+            }
+            Some(text) => {
+                let ast = crate::parse::parse_expression(text)?;
+                Some(self.with_binder(|b| b.default_value(&ast, &column))?)
+            }
+            None => self.with_binder(|b| b.value_of_domain(&column))?,
+        };
+        out.push(AlterAction::AddColumn { column, default });
+        flush_constraints(table, d, out)
+    }
+
+    /// Drops the generated columns that read a dropped column, or fails without CASCADE.
+    fn drop_generated(
+        &mut self,
+        table: &TableRef,
+        ident: &ast::Ident,
+        cascade: bool,
+        d: &mut Definition,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let name = name_of(ident);
+        let mut readers = generated_over(self.ctx.snapshot, table, &name)?;
+        // An earlier action of the statement may have dropped the generated column.
+        readers.retain(|(ordinal, reader)| d.columns[*ordinal].name == *reader);
+        if !readers.is_empty() && !cascade {
+            let whole = format!("table {}", quote_ident(&table.name));
+            let message = format!("cannot drop column {name} of {whole} because other objects depend on it");
+            let needs = |(_, reader): &(usize, String)| {
+                format!("column {reader} of {whole} depends on column {name} of {whole}")
+            };
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(readers.iter().map(needs).collect::<Vec<_>>().join("\n"))
+                .with_hint(super::drop::CASCADE_HINT));
+        }
+        for (_, reader) in readers {
+            self.drop_column(table, &plain_ident(&reader), false, true, d, out)?;
+        }
+        Ok(())
+    }
+
+    fn drop_column(
+        &mut self,
+        table: &TableRef,
+        ident: &ast::Ident,
+        if_exists: bool,
+        cascade: bool,
+        d: &mut Definition,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let ordinal = match column_of(table, ident, d) {
+            Ok(ordinal) => ordinal,
+            Err(missing) if if_exists => {
+                self.effects.notices.push(format!("{}, skipping", missing.message));
+                return Ok(());
+            }
+            Err(missing) => return Err(missing),
+        };
+        let column = &table.columns[ordinal];
+        // PostgreSQL drops columns before it changes types, so the type change would not find this column.
+        if out
+            .iter()
+            .any(|action| matches!(action, AlterAction::SetType { column, .. } if *column == ordinal))
+        {
+            let message = format!("column \"{}\" of relation \"{}\" does not exist", column.name, table.name);
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+        }
+        self.drop_keys_of_column(table, column, cascade, d, out)?;
+        // Dropping a column of the primary key drops the key.
+        let mut of_key = table.primary.columns.iter().map(|c| &c.column).chain(&table.primary.storing);
+        if of_key.any(|id| *id == column.id) && !drops_primary_key(out) {
+            out.extend(self.drop_constraint(table, &table.primary.name, false, d)?);
+        }
+        let (indexes, checks) = self.users_of_column(table, ordinal)?;
+        indexes.iter().filter_map(|id| table.index(*id)).for_each(|i| d.free_relation(&i.name));
+        let checks: Vec<String> = checks.into_iter().map(|k| k.name.clone()).collect();
+        d.constraints.retain(|c| !checks.contains(c));
+        d.columns[ordinal].name = DROPPED.to_owned();
+        d.columns[ordinal].hidden = true;
+        out.push(AlterAction::DropColumn { column: ordinal, indexes, checks });
+        Ok(())
+    }
+
+    /// The indexes and checks that depend on a column.
+    pub(super) fn users_of_column<'t>(
+        &mut self,
+        table: &'t TableDesc,
+        ordinal: usize,
+    ) -> Result<(Vec<IndexId>, Vec<&'t CheckDesc>)> {
+        let column = &table.columns[ordinal];
+        let mut indexes = Vec::new();
+        for i in &table.indexes {
+            if i.columns.iter().any(|c| c.column == column.id)
+                || i.storing.contains(&column.id)
+                || reads_column(self.ctx.snapshot, table, i, ordinal)?
+            {
+                indexes.push(i.id);
+            }
+        }
+        let mut checks = Vec::new();
+        let before = definition_of(self.ctx.snapshot, table);
+        for k in &table.checks {
+            let ast = crate::parse::parse_expression(&k.expr)?;
+            let (_, used) = self.with_binder(|b| b.row_condition(&ast, &before))?;
+            if used.contains(&ordinal) {
+                checks.push(k);
+            }
+        }
+        Ok((indexes, checks))
+    }
+
+    fn drop_constraint(
+        &mut self,
+        table: &TableRef,
+        name: &str,
+        if_exists: bool,
+        d: &mut Definition,
+    ) -> Result<Option<AlterAction>> {
+        if table.checks.iter().any(|c| c.name == name) {
+            d.constraints.retain(|taken| taken != name);
+            return Ok(Some(AlterAction::DropCheck { name: name.to_owned() }));
+        }
+        if let Some(key) = table.foreign_keys.iter().find(|k| k.name == name) {
+            d.constraints.retain(|taken| taken != name);
+            return Ok(Some(AlterAction::DropForeignKey { table: table.id, oid: key.oid }));
+        }
+        if let Some(i) = table.indexes.iter().find(|i| i.name == name && i.constraint_oid.is_some()) {
+            if table.is_key(i) {
+                return Err(SqlError::unsupported("dropping the primary key of a REGIONAL BY ROW table"));
+            }
+            d.free_relation(name);
+            return Ok(Some(AlterAction::DropUnique { index: i.id }));
+        }
+        if table.primary.name == name && table.primary.constraint_oid.is_some() {
+            d.free_relation(name);
+            let index = hidden_key(d);
+            let row_id = d.columns.last().expect("hidden_key has added it").clone();
+            let text = row_id.default.as_deref().expect("row ids are made by default");
+            let default =
+                self.with_binder(|b| b.default_value(&crate::parse::parse_expression(text)?, &row_id))?;
+            return Ok(Some(AlterAction::DropPrimaryKey { row_id, default, index }));
+        }
+        if if_exists {
+            let message =
+                format!("constraint \"{name}\" of relation \"{}\" does not exist, skipping", table.name);
+            self.effects.notices.push(message);
+            return Ok(None);
+        }
+        Err(no_constraint(table, name))
+    }
+
+    fn alter_column(
+        &mut self,
+        table: &TableRef,
+        ident: &ast::Ident,
+        op: &ColumnChange,
+        d: &mut Definition,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let column = column_of(table, ident, d)?;
+        match op {
+            ColumnChange::SetNotNull => {
+                d.columns[column].nullable = false;
+                out.push(AlterAction::SetNullable { column, nullable: false });
+            }
+            ColumnChange::DropNotNull => {
+                if d.columns[column].identity.is_some() {
+                    let name = &d.columns[column].name;
+                    let message =
+                        format!("column \"{name}\" of relation \"{}\" is an identity column", table.name);
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+                }
+                if is_in_primary_key(table, column, out) {
+                    let message = format!("column \"{}\" is in a primary key", d.columns[column].name);
+                    return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+                }
+                d.columns[column].nullable = true;
+                out.push(AlterAction::SetNullable { column, nullable: true });
+            }
+            ColumnChange::SetDefault(_) | ColumnChange::DropDefault | ColumnChange::Identity(_)
+                if out.iter().any(|action| action.gives_each_row_its_own(&d.columns[column].name)) =>
+            {
+                let what = "another default for a column that the same statement adds \
+                            with one that differs from row to row";
+                return Err(SqlError::unsupported(what));
+            }
+            ColumnChange::Identity(change) => self.change_identity(table, column, change, d, out)?,
+            ColumnChange::SetDefault(_) | ColumnChange::DropDefault
+                if d.columns[column].identity.is_some() =>
+            {
+                let name = &d.columns[column].name;
+                let message =
+                    format!("column \"{name}\" of relation \"{}\" is an identity column", table.name);
+                let e = SqlError::new(SqlState::SYNTAX_ERROR, message);
+                let is_drop = matches!(op, ColumnChange::DropDefault);
+                return Err(if is_drop {
+                    e.with_hint("Use ALTER TABLE ... ALTER COLUMN ... DROP IDENTITY instead.")
+                } else {
+                    e
+                });
+            }
+            ColumnChange::SetDefault(_) | ColumnChange::DropDefault if d.columns[column].generated => {
+                let name = &d.columns[column].name;
+                let message =
+                    format!("column \"{name}\" of relation \"{}\" is a generated column", table.name);
+                let e = SqlError::new(SqlState::SYNTAX_ERROR, message);
+                let is_drop = matches!(op, ColumnChange::DropDefault);
+                let hint = "Use ALTER TABLE ... ALTER COLUMN ... DROP EXPRESSION instead.";
+                return Err(if is_drop { e.with_hint(hint) } else { e });
+            }
+            ColumnChange::SetDefault(value) => {
+                let default = self.default_text(value, &d.columns[column])?;
+                out.push(AlterAction::SetDefault { column, default });
+            }
+            ColumnChange::DropDefault => {
+                d.columns[column].default = None;
+                out.push(AlterAction::SetDefault { column, default: None });
+            }
+            ColumnChange::SetType { data_type, collation, using } => {
+                out.push(self.set_type(table, column, data_type, using.as_deref(), d)?);
+                out.extend(self.retype_identity(table, column, &d.columns[column].ty)?);
+                if let Some(name) = collation {
+                    let collation = crate::bind::collation::of_column(name, &d.columns[column].ty)?;
+                    out.push(AlterAction::SetCollation { column, collation });
+                }
+            }
+            ColumnChange::AddIdentity(kind, options) => {
+                out.push(self.add_identity(table, column, *kind, options, d)?)
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The name given to a dropped column, which keeps its ordinal until the statement ends. No user's name equals it.
+const DROPPED: &str = "\0";
+
+/// Resolves a column name as the statement's earlier actions have left the table.
+fn column_of(table: &TableRef, ident: &ast::Ident, d: &Definition) -> Result<usize> {
+    let name = name_of(ident);
+    d.columns.iter().position(|c| c.name == name && !c.hidden).ok_or_else(|| no_column(table, ident))
+}
+
+/// Turns the constraints that were just added to the definition into actions.
+fn flush_constraints(table: &TableRef, d: &mut Definition, out: &mut Vec<AlterAction>) -> Result<()> {
+    if let Some(index) = d.primary.take() {
+        let has_one =
+            table.key_index().is_some_and(|key| key.constraint_oid.is_some()) && !drops_primary_key(out);
+        if has_one || out.iter().any(|action| matches!(action, AlterAction::AddPrimaryKey { .. })) {
+            let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        if table.hides_key() && !table.has_row_id() {
+            return Err(SqlError::unsupported("ADD PRIMARY KEY to a REGIONAL BY ROW table"));
+        }
+        out.push(AlterAction::AddPrimaryKey { index });
+    }
+    out.extend(d.indexes.drain(..).map(|index| AlterAction::AddUnique { index }));
+    out.extend(d.checks.drain(..).map(AlterAction::AddCheck));
+    out.extend(d.foreign_keys.drain(..).map(AlterAction::AddForeignKey));
+    Ok(())
+}
+
+/// The order in which actions are bound. As in PostgreSQL, type changes and drops come first, so that other actions see
+/// the new types and may reuse the freed names.
+fn rank(op: &TableAction, table: &TableRef) -> u8 {
+    match op {
+        // The old default is dropped before a type change would try to cast it.
+        TableAction::AlterColumn { change: ColumnChange::DropDefault, column }
+            if table.column_by_name(&name_of(column)).is_some() =>
+        {
+            0
+        }
+        TableAction::AlterColumn { change: ColumnChange::SetType { .. }, .. } => 1,
+        TableAction::DropConstraint { .. } => 2,
+        TableAction::DropColumn { .. } => 3,
+        TableAction::AddConstraint { constraint, .. }
+            if matches!(constraint.kind, ConstraintKind::ForeignKey(_)) =>
+        {
+            5
+        }
+        _ => 4,
+    }
+}
+
+/// `true` if the column is in the primary key after these actions.
+fn is_in_primary_key(table: &TableRef, column: usize, actions: &[AlterAction]) -> bool {
+    let added = actions.iter().find_map(|action| match action {
+        AlterAction::AddPrimaryKey { index } => Some(index),
+        _ => None,
+    });
+    match added {
+        Some(index) => index.columns.iter().any(|(ordinal, _)| *ordinal == column),
+        None if drops_primary_key(actions) => false,
+        None => table.primary.columns.iter().any(|c| table.ordinal(c.column) == column),
+    }
+}
+
+fn drops_primary_key(actions: &[AlterAction]) -> bool {
+    actions.iter().any(|action| action.drops_index(IndexId::PRIMARY))
+}
+
+fn no_constraint(table: &TableRef, name: &str) -> SqlError {
+    let message = format!("constraint \"{name}\" of relation \"{}\" does not exist", table.name);
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+}

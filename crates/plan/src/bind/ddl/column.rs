@@ -1,0 +1,257 @@
+//! Column definitions of CREATE TABLE and ADD COLUMN.
+
+use meridian_catalog::Bond;
+use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, SqlState, TimeZone, to_text};
+use sqlparser::ast;
+
+use super::DdlBinder;
+use super::sequence::NEXT_OF_NEW;
+use crate::bind::definition::{Definition, ROW_ID};
+use crate::bind::row::is_record;
+use crate::bind::{At, name_of, names_of, pos};
+use crate::ddl::NewColumn;
+use crate::expr::Expr;
+use crate::parse::ddl::{ColumnDef, ColumnOption};
+use crate::parse::{Category, SequenceOptions};
+use crate::same::same_form;
+
+/// PostgreSQL's limit.
+const TABLE_COLUMNS_MAX: usize = 1_600;
+
+/// Fails if a table with `present` columns cannot have another.
+pub(super) fn room_for_column(present: usize) -> Result<()> {
+    if present < TABLE_COLUMNS_MAX {
+        return Ok(());
+    }
+    let message = format!("tables can have at most {TABLE_COLUMNS_MAX} columns");
+    Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message))
+}
+
+impl DdlBinder<'_> {
+    /// Adds a column to the definition and binds `options`. The caller binds the column's other options later.
+    pub(super) fn column_def(
+        &mut self,
+        c: &ColumnDef,
+        options: &[&ColumnOption],
+        d: &mut Definition,
+    ) -> Result<()> {
+        crate::bind::refuse_key_word(&c.name, &[Category::Reserved, Category::TypeOrFunction])?;
+        let name = name_of(&c.name);
+        let at = pos(c.name.span);
+        refuse_system_name(&name).at(at)?;
+        if d.columns.iter().any(|k| k.name == name) {
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(at));
+        }
+        let (ty, serial) = self.column_type(&c.data_type)?;
+        self.check_storable(&name, &ty)?;
+        let mut column = NewColumn::plain(name, ty);
+        if serial {
+            column.nullable = false;
+            self.auto_increment(&mut column, Bond::Auto, &Vec::new(), d)?;
+        }
+        let ordinal = d.columns.len();
+        room_for_column(ordinal)?;
+        let mut said_null = false;
+        d.columns.push(column);
+        for o in options {
+            self.column_option(o, ordinal, &mut said_null, d)?;
+        }
+        let has_default = serial || options.iter().any(|o| matches!(o, ColumnOption::Default(_)));
+        if has_default && options.iter().any(|o| matches!(o, ColumnOption::Identity(..))) {
+            let message = format!(
+                "both default and identity specified for column \"{}\" of table \"{}\"",
+                d.columns[ordinal].name, d.table
+            );
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
+        }
+        if said_null && !d.columns[ordinal].nullable {
+            let message = format!(
+                "conflicting NULL/NOT NULL declarations for column \"{}\" of table \"{}\"",
+                d.columns[ordinal].name, d.table
+            );
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        Ok(())
+    }
+
+    pub(super) fn column_option(
+        &mut self,
+        option: &ColumnOption,
+        ordinal: usize,
+        said_null: &mut bool,
+        d: &mut Definition,
+    ) -> Result<()> {
+        match option {
+            ColumnOption::Null => *said_null = true,
+            ColumnOption::NotNull => d.columns[ordinal].nullable = false,
+            ColumnOption::Default(e) => {
+                if d.columns[ordinal].default.is_some() {
+                    let message = format!(
+                        "multiple default values specified for column \"{}\" of table \"{}\"",
+                        d.columns[ordinal].name, d.table
+                    );
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+                }
+                d.columns[ordinal].default = self.default_text(e, &d.columns[ordinal])?;
+            }
+            ColumnOption::Constraint(constraint) => self.constraint(constraint, false, d)?,
+            ColumnOption::Generated(e) => self.generate(ordinal, e, d)?,
+            ColumnOption::Identity(kind, options) => {
+                if d.columns[ordinal].identity.is_some() {
+                    let message = format!(
+                        "multiple identity specifications for column \"{}\" of table \"{}\"",
+                        d.columns[ordinal].name, d.table
+                    );
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+                }
+                let mut column = d.columns[ordinal].clone();
+                if !column.ty.is_integer() {
+                    let message = "identity column type must be smallint, integer, or bigint";
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+                }
+                column.identity = Some(*kind);
+                column.nullable = false;
+                self.auto_increment(&mut column, Bond::Internal, options, d)?;
+                d.columns[ordinal] = column;
+            }
+            ColumnOption::Collation(c) => {
+                d.columns[ordinal].collation = crate::bind::collation::of_column(c, &d.columns[ordinal].ty)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Binds `GENERATED ALWAYS AS (e) STORED` over the columns defined so far.
+    pub(super) fn generate(&mut self, ordinal: usize, e: &ast::Expr, d: &mut Definition) -> Result<()> {
+        let column = &d.columns[ordinal];
+        let (name, table) = (&column.name, &d.table);
+        let twice = match (column.identity, column.default.is_some()) {
+            (Some(_), _) => Some("both identity and generation expression"),
+            (None, true) => Some("both default and generation expression"),
+            (None, false) => None,
+        };
+        if let Some(what) = twice {
+            let message = format!("{what} specified for column \"{name}\" of table \"{table}\"");
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        let (text, used) = self.generation_text(e, column, d)?;
+        if let Some(other) = used.iter().find(|&&used| used == ordinal || d.columns[used].generated) {
+            let other = &d.columns[*other].name;
+            let message = format!("cannot use generated column \"{other}\" in column generation expression");
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+                .with_detail("A generated column cannot reference another generated column.")
+                .at(crate::bind::expr::position(e)));
+        }
+        (d.columns[ordinal].generated, d.columns[ordinal].default) = (true, Some(text));
+        Ok(())
+    }
+
+    /// Gives a serial or identity column its default: a new sequence, or random values if the session asks for them.
+    /// Random values need 64 bits to be unique, so the column becomes a bigint.
+    fn auto_increment(
+        &mut self,
+        column: &mut NewColumn,
+        bond: Bond,
+        options: &SequenceOptions,
+        d: &mut Definition,
+    ) -> Result<()> {
+        if self.ctx.random_serials {
+            (column.ty, column.default) = (DataType::Int8, Some(ROW_ID.to_owned()));
+            return Ok(());
+        }
+        column.sequence = Some(self.column_sequence(&column.name, &column.ty, bond, options, d)?);
+        column.default = Some(NEXT_OF_NEW.to_owned());
+        Ok(())
+    }
+
+    /// A column's type, and `true` if it was written as a serial type.
+    fn column_type(&mut self, ty: &ast::DataType) -> Result<(DataType, bool)> {
+        if let ast::DataType::Custom(name, modifiers) = ty
+            && modifiers.is_empty()
+            && let [single] = names_of(name)?.as_slice()
+            && let Some(ty) = serial_type(single)
+        {
+            return Ok((ty, true));
+        }
+        Ok((self.resolver.data_type(ty)?, false))
+    }
+
+    /// Checks a column default and returns the text to store, or `None` for NULL.
+    ///
+    /// As in PostgreSQL, a literal that depends on session settings is evaluated now: `'2020-01-01'` is midnight in the
+    /// time zone of this session.
+    pub(super) fn default_text(&mut self, e: &ast::Expr, column: &NewColumn) -> Result<Option<String>> {
+        let value = self.with_binder(|b| b.default_value(e, column))?;
+        let e = &self.resolver.with_oids(e)?;
+        match &value {
+            // An explicit NULL overrides the domain's default, so it is stored.
+            Expr::Const(Datum::Null, _) if column.ty.is_domain() => return Ok(Some("NULL".to_owned())),
+            Expr::Const(Datum::Null, _) => return Ok(None),
+            Expr::Const(value, ty) if ty.user_type().is_some() => {
+                return Ok(Some(crate::bind::deparse::constant(value, ty)));
+            }
+            _ => {}
+        }
+        if let Some(text) = self.printed_default(e, column) {
+            return Ok(Some(text));
+        }
+        Ok(match &value {
+            Expr::Const(value, ty) if matches!(crate::bind::expr::strip_nested(e), ast::Expr::Value(_)) => {
+                match ty.without_modifier() {
+                    ty @ (DataType::Date
+                    | DataType::Timestamp
+                    | DataType::TimestampTz
+                    | DataType::Interval) => {
+                        let eval = EvalContext::new(TimeZone::Utc, 0, 0);
+                        Some(format!("'{}'::{ty}", to_text(&eval, value, &ty)))
+                    }
+                    _ => Some(e.to_string()),
+                }
+            }
+            _ => Some(self.with_binder(|b| b.pinned_text(e))?),
+        })
+    }
+
+    /// The default as PostgreSQL prints it, if that text binds to the same expression.
+    fn printed_default(&mut self, e: &ast::Expr, column: &NewColumn) -> Option<String> {
+        // Binding with findings omits the checks of fields, so both expressions are bound that way.
+        let (bound, findings) = self.with_findings(|b| b.default_bound(e, column)).ok()?;
+        let text = self.with_binder(|b| b.default_sql(e, &findings, &column.ty)).ok()?;
+        let reparsed = crate::parse::parse_expression(&text).ok()?;
+        let (again, _) = self.with_findings(|b| b.default_bound(&reparsed, column)).ok()?;
+        same_form(&bound, &again).then_some(text)
+    }
+
+    /// Refuses a type that a column or field cannot store.
+    pub(super) fn check_storable(&self, name: &str, ty: &DataType) -> Result<()> {
+        if matches!(ty, DataType::Unknown | DataType::Void) || is_record(ty) {
+            let message = format!("column \"{name}\" has pseudo-type {ty}");
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        if self.ctx.snapshot.relation_of_type(ty).is_some() {
+            return Err(SqlError::unsupported(format!("storing rows of relation {ty} in \"{name}\""))
+                .with_hint("Use a composite type of CREATE TYPE, or to_jsonb()."));
+        }
+        Ok(())
+    }
+}
+
+/// The integer type of a serial type.
+fn serial_type(name: &str) -> Option<DataType> {
+    Some(match name {
+        "serial" | "serial4" => DataType::Int4,
+        "bigserial" | "serial8" => DataType::Int8,
+        "smallserial" | "serial2" => DataType::Int2,
+        _ => return None,
+    })
+}
+
+/// Refuses the names of system columns.
+pub(super) fn refuse_system_name(name: &str) -> Result<()> {
+    if !matches!(name, "tableoid" | "ctid" | "xmin" | "cmin" | "xmax" | "cmax") {
+        return Ok(());
+    }
+    let message = format!("column name \"{name}\" conflicts with a system column name");
+    Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message))
+}

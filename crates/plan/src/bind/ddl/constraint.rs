@@ -1,0 +1,227 @@
+//! Primary keys, unique constraints and checks of CREATE TABLE and ALTER TABLE.
+
+use meridian_catalog::{AccessMethod, Direction, Excluded, Timing};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::DdlBinder;
+use super::name::choose_name;
+use crate::bind::definition::Definition;
+use crate::bind::expr::Clause;
+use crate::bind::{At, name_of, pos};
+use crate::ddl::{NewCheck, NewIndex};
+use crate::parse::ddl::{Constraint, ConstraintKind, UniqueKey};
+
+impl DdlBinder<'_> {
+    /// Adds a table constraint or a column constraint to the definition.
+    pub(super) fn constraint(&mut self, c: &Constraint, not_valid: bool, d: &mut Definition) -> Result<()> {
+        let name = c.name.clone();
+        match &c.kind {
+            ConstraintKind::PrimaryKey(key) => {
+                refuse_deferrable(c.timing)?;
+                let columns = key_columns(key, "primary key", d)?;
+                self.primary_key(name, &columns, &plain_columns(&key.include, d)?, d)?;
+                d.primary.as_mut().expect("it was just defined").buckets = key.buckets;
+                Ok(())
+            }
+            ConstraintKind::Unique(key) => {
+                let columns = key_columns(key, "unique", d)?;
+                self.unique(name, &columns, &plain_columns(&key.include, d)?, d)?;
+                let index = d.indexes.last_mut().expect("it was just defined");
+                (index.buckets, index.nulls_equal) = (key.buckets, key.nulls_equal);
+                if c.timing != Timing::Immediate {
+                    if key.nulls_equal {
+                        return Err(SqlError::unsupported("DEFERRABLE with NULLS NOT DISTINCT"));
+                    }
+                    // The index must hold duplicates until the check runs, so it works like an exclusion constraint.
+                    (index.unique, index.excluded) = (false, Some(Excluded::Duplicate(c.timing)));
+                }
+                Ok(())
+            }
+            ConstraintKind::Check { condition, .. } => self.check(name, condition, not_valid, d),
+            ConstraintKind::ForeignKey(key) => self.foreign_key(key, name, c.timing, not_valid, d),
+            ConstraintKind::Exclude(exclude) => self.exclusion(exclude, name, c.timing, d),
+            // ALTER TABLE binds this kind itself.
+            ConstraintKind::UsingIndex { index, .. } => {
+                let message = "cannot use an existing index in CREATE TABLE";
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(pos(index.span)))
+            }
+        }
+    }
+
+    pub(super) fn primary_key(
+        &mut self,
+        name: Option<String>,
+        columns: &[(usize, Direction)],
+        storing: &[usize],
+        d: &mut Definition,
+    ) -> Result<()> {
+        if d.primary.is_some() {
+            let message = format!("multiple primary keys for table \"{}\" are not allowed", d.table);
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        for (o, _) in columns {
+            d.columns[*o].nullable = false;
+            key_type(&d.columns[*o].ty)?;
+        }
+        let name = self.constraint_name(name, &[], "pkey", d)?;
+        d.keys.insert(0, columns.iter().map(|(o, _)| *o).collect());
+        d.has_primary = true;
+        d.primary = Some(NewIndex {
+            name,
+            method: AccessMethod::Btree,
+            unique: true,
+            nulls_equal: false,
+            is_constraint: true,
+            columns: columns.to_vec(),
+            // The primary index holds all columns, so INCLUDE only appears in the catalog.
+            storing: storing.to_vec(),
+            predicate: None,
+            parts: Vec::new(),
+            expressions: Vec::new(),
+            buckets: 0,
+            excluded: None,
+            near: None,
+            parameters: Vec::new(),
+        });
+        Ok(())
+    }
+
+    pub(super) fn unique(
+        &mut self,
+        name: Option<String>,
+        columns: &[(usize, Direction)],
+        storing: &[usize],
+        d: &mut Definition,
+    ) -> Result<()> {
+        for (o, _) in columns {
+            key_type(&d.columns[*o].ty)?;
+        }
+        let named = columns.iter().map(|(o, _)| o).chain(storing);
+        let names: Vec<String> = named.map(|o| d.columns[*o].name.clone()).collect();
+        let name = self.constraint_name(name, &names, "key", d)?;
+        d.keys.push(columns.iter().map(|(o, _)| *o).collect());
+        d.indexes.push(NewIndex {
+            name,
+            method: AccessMethod::Btree,
+            unique: true,
+            nulls_equal: false,
+            is_constraint: true,
+            columns: columns.to_vec(),
+            storing: storing.to_vec(),
+            predicate: None,
+            parts: Vec::new(),
+            expressions: Vec::new(),
+            buckets: 0,
+            excluded: None,
+            near: None,
+            parameters: Vec::new(),
+        });
+        Ok(())
+    }
+
+    /// Reserves the name of a constraint that has an index. Without a given name, it generates PostgreSQL's.
+    pub(super) fn constraint_name(
+        &self,
+        given: Option<String>,
+        columns: &[String],
+        label: &str,
+        d: &mut Definition,
+    ) -> Result<String> {
+        let name = match given {
+            Some(n) => {
+                if d.constraints.contains(&n) {
+                    let message = format!("constraint \"{n}\" for relation \"{}\" already exists", d.table);
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                }
+                if d.taken.contains(&n) {
+                    let message = format!("relation \"{n}\" already exists");
+                    return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+                }
+                n
+            }
+            None => choose_name(&d.table, columns, label, &|n| d.taken.contains(n)),
+        };
+        d.taken.push(name.clone());
+        d.constraints.push(name.clone());
+        Ok(name)
+    }
+
+    /// Binds a CHECK constraint over the columns defined so far.
+    pub(super) fn check(
+        &mut self,
+        name: Option<String>,
+        e: &ast::Expr,
+        not_valid: bool,
+        d: &mut Definition,
+    ) -> Result<()> {
+        let (condition, used) = self.with_binder(|b| b.row_condition(e, d))?;
+        let name = match name {
+            Some(n) => {
+                if d.constraints.contains(&n) {
+                    let message = format!("constraint \"{n}\" for relation \"{}\" already exists", d.table);
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                }
+                n
+            }
+            None => {
+                let columns: Vec<String> = match used.as_slice() {
+                    [one] => vec![d.columns[*one].name.clone()],
+                    _ => Vec::new(),
+                };
+                choose_name(&d.table, &columns, "check", &|n| d.constraints.iter().any(|t| t == n))
+            }
+        };
+        d.constraints.push(name.clone());
+        let expr = match self.verbatim_text(e, d, Clause::Check) {
+            Some(text) => text,
+            None => self.with_binder(|b| b.pinned_text(&super::stored::unqualified(e)))?,
+        };
+        d.checks.push(NewCheck { name, expr, condition, not_valid });
+        Ok(())
+    }
+}
+
+/// Resolves a key's columns to ordinals. `kind` names the constraint in errors.
+fn key_columns(key: &UniqueKey, kind: &str, d: &Definition) -> Result<Vec<(usize, Direction)>> {
+    let mut out: Vec<(usize, Direction)> = Vec::with_capacity(key.columns.len());
+    for (i, direction) in &key.columns {
+        let ordinal = ordinal_of(i, d)?;
+        if out.iter().any(|(o, _)| *o == ordinal) {
+            let message = format!("column \"{}\" appears twice in {kind} constraint", name_of(i));
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(pos(i.span)));
+        }
+        out.push((ordinal, *direction));
+    }
+    Ok(out)
+}
+
+pub(super) fn plain_columns(names: &[ast::Ident], d: &Definition) -> Result<Vec<usize>> {
+    names.iter().map(|i| ordinal_of(i, d)).collect()
+}
+
+pub(super) fn ordinal_of(i: &ast::Ident, d: &Definition) -> Result<usize> {
+    let name = name_of(i);
+    d.columns.iter().position(|c| c.name == name && !c.hidden).ok_or_else(|| {
+        let message = format!("column \"{name}\" named in key does not exist");
+        SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos(i.span))
+    })
+}
+
+/// Refuses a type that has no ordering and so cannot be in a key.
+pub(super) fn key_type(ty: &DataType) -> Result<()> {
+    if !ty.is_comparable() {
+        let message = format!("data type {ty} has no default operator class for access method \"btree\"");
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
+            "You must specify an operator class for the index or define a default operator class for the data type.",
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn refuse_deferrable(timing: Timing) -> Result<()> {
+    if timing == Timing::Immediate {
+        return Ok(());
+    }
+    Err(SqlError::unsupported("DEFERRABLE of a primary key or with USING INDEX"))
+}

@@ -1,0 +1,96 @@
+//! Chooses the schema of a new object, and names for unnamed indexes and constraints.
+
+use meridian_catalog::SchemaId;
+use meridian_datum::{Result, SqlError, SqlState};
+
+use super::DdlBinder;
+use crate::bind::At;
+use crate::bind::resolver::undefined_schema;
+use crate::ddl::Ddl;
+
+impl DdlBinder<'_> {
+    /// The schema and the unqualified name of a new object.
+    pub(super) fn place_of(&self, parts: &[String]) -> Result<(SchemaId, String)> {
+        let ctx = self.ctx;
+        let (schema, relation) = match parts {
+            [r] => (None, r),
+            [s, r] => (Some(s), r),
+            [d, s, r] if d == ctx.database => (Some(s), r),
+            _ => {
+                let full = parts.join(".");
+                return Err(SqlError::unsupported(format!("cross-database reference to \"{full}\"")));
+            }
+        };
+        let found = match schema {
+            Some(s) if s == "pg_temp" => return Ok((SchemaId::TEMPORARY, relation.clone())),
+            None if ctx.search_path.first().is_some_and(|s| s == "pg_temp") => {
+                return Ok((SchemaId::TEMPORARY, relation.clone()));
+            }
+            None => ctx.snapshot.creation_schema(ctx.database, ctx.search_path, ctx.user),
+            Some(s) => ctx.snapshot.database(ctx.database).and_then(|d| ctx.snapshot.schema(d.id, s)),
+        };
+        match (found, schema) {
+            (Some(s), _) => Ok((s.id, relation.clone())),
+            (None, None) => {
+                let message = "no schema has been selected to create in";
+                Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message))
+            }
+            (None, Some(s)) if ctx.snapshot.has_schema(ctx.database, s) => {
+                let message = format!("permission denied for schema {s}");
+                Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+            }
+            (None, Some(s)) => Err(undefined_schema(s)),
+        }
+    }
+
+    /// Like [`Self::place_of`], for a relation declared TEMPORARY.
+    pub(super) fn temporary_relation(&self, parts: &[String], at: u32) -> Result<(SchemaId, String)> {
+        let mut parts = parts.to_vec();
+        let relation = parts.pop().unwrap_or_default();
+        let is_ours = |schema: &String| {
+            let own = self.ctx.snapshot.schema_by_id(SchemaId::TEMPORARY);
+            schema == "pg_temp" || own.is_some_and(|own| own.name == *schema)
+        };
+        if !parts.iter().all(is_ours) {
+            let message = "cannot create temporary relation in non-temporary schema";
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).at(at));
+        }
+        Ok((SchemaId::TEMPORARY, relation))
+    }
+
+    pub(super) fn already_exists(&mut self, name: &str, if_not_exists: bool) -> Result<Ddl> {
+        let message = format!("relation \"{name}\" already exists");
+        if if_not_exists {
+            self.effects.notices.push(format!("{message}, skipping"));
+            return Ok(Ddl::Nothing);
+        }
+        Err(SqlError::new(SqlState::DUPLICATE_TABLE, message))
+    }
+}
+
+/// Generates a name like `t_a_b_key`, cut to the maximum length, with a number added if it is taken.
+pub(super) fn choose_name(
+    table: &str,
+    columns: &[String],
+    label: &str,
+    taken: &dyn Fn(&str) -> bool,
+) -> String {
+    let columns = columns.join("_");
+    let numbered = (1u32..).map(|n| cut_name(table, &columns, &format!("{label}{n}")));
+    std::iter::once(cut_name(table, &columns, label))
+        .chain(numbered)
+        .find(|n| !taken(n))
+        .expect("there are more numbers than names")
+}
+
+/// Builds `table_columns_label`, shortening the longer of the first two parts until the name fits.
+fn cut_name<'a>(mut table: &'a str, mut columns: &'a str, label: &str) -> String {
+    let separators = if columns.is_empty() { 1 } else { 2 };
+    while table.len() + columns.len() + label.len() + separators > crate::bind::NAME_BYTES_MAX {
+        let longer = if table.len() > columns.len() { &mut table } else { &mut columns };
+        let mut chars = longer.chars();
+        chars.next_back();
+        *longer = chars.as_str();
+    }
+    if separators == 1 { format!("{table}_{label}") } else { format!("{table}_{columns}_{label}") }
+}

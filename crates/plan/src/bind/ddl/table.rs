@@ -1,0 +1,274 @@
+//! CREATE TABLE.
+
+use meridian_catalog::{AccessMethod, Direction, Locality, OnCommit, SchemaId};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::column::room_for_column;
+use super::name::choose_name;
+use super::parameters::storage_parameters;
+use super::region::lie_by_region;
+use super::{BoundDdl, DdlBinder, partition};
+use crate::bind::definition::{Definition, ROW_ID, Taken};
+use crate::bind::scope::Scope;
+use crate::bind::{At, name_of};
+use crate::ddl::{CreateTable, Ddl, NewColumn, NewIndex, NewInterleave};
+use crate::logical::Rel;
+use crate::lower::Lowerer;
+use crate::parse::ddl::{
+    ColumnOption, Constraint, ConstraintKind, CreateTableSyntax, InterleaveClause, TableBody, TableElement,
+};
+
+/// The order in which a new table's constraints are bound. It decides the numbers in generated names. The primary key
+/// makes its columns NOT NULL, and foreign keys may refer to any unique key of the same table.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Pass {
+    ColumnCheck,
+    PrimaryKey,
+    Other,
+    ColumnForeignKey,
+    ForeignKey,
+}
+
+impl Pass {
+    fn of_table_constraint(constraint: &Constraint) -> Pass {
+        match constraint.kind {
+            ConstraintKind::PrimaryKey(_) => Pass::PrimaryKey,
+            ConstraintKind::ForeignKey(_) => Pass::ForeignKey,
+            _ => Pass::Other,
+        }
+    }
+}
+
+impl DdlBinder<'_> {
+    pub(super) fn create_table(&mut self, c: &CreateTableSyntax) -> Result<BoundDdl> {
+        let options = &c.options;
+        if options.on_commit.is_some() && !c.temporary {
+            let message = "ON COMMIT can only be used on temporary tables";
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        let tag = if matches!(c.body, TableBody::Query { .. }) { "CREATE TABLE AS" } else { "CREATE TABLE" };
+        let (schema, name) = if c.temporary {
+            self.temporary_relation(&c.name.parts, c.name.position)?
+        } else {
+            self.place_of(&c.name.parts).at(c.name.position)?
+        };
+        if self.ctx.snapshot.relation_in(schema, &name).is_some() {
+            return Ok((self.already_exists(&name, c.if_not_exists)?, tag));
+        }
+        let mut d = Definition {
+            schema: self.ctx.snapshot.schema_by_id(schema).map_or_else(String::new, |s| s.name.clone()),
+            table: name.clone(),
+            taken: Taken::of(self.ctx.snapshot, schema),
+            is_temporary: schema == SchemaId::TEMPORARY,
+            ..Definition::default()
+        };
+        d.taken.push(name.clone());
+        let (mut parent, mut query) = (None, None);
+        match &c.body {
+            TableBody::Elements(elements) => self.define(elements, &mut d)?,
+            TableBody::Partition(of) => {
+                let table = self.partition_parent(&of.parent, &d)?;
+                self.define_partition(of, &table, &mut d)?;
+                parent = Some((table, &of.bound));
+            }
+            TableBody::Query { columns, query: q, with_data } => {
+                query = Some((Box::new(self.table_as(q, columns, &mut d)?), *with_data));
+            }
+        }
+        if options.partition_by.is_some() {
+            partition::refuse_no_inherit(&d.table, c.body.constraints().into_iter())?;
+        }
+        let partitioning = options.partition_by.as_ref().map(|key| self.partitioning(key, &d)).transpose()?;
+        let bound = match &parent {
+            Some((parent, written)) => Some((parent, self.bound(parent, &name, written)?)),
+            None => None,
+        };
+        let rest = bound.as_ref().map(|(parent, bound)| self.rest_of_default(parent, bound)).transpose()?;
+        let primary = match d.primary.take() {
+            Some(p) => p,
+            None => {
+                // Index expressions are numbered after the columns, so the new row id column shifts them by one.
+                let behind = d.columns.len();
+                let places = d.indexes.iter_mut().flat_map(|i| &mut i.columns);
+                places.filter(|(place, _)| *place >= behind).for_each(|(place, _)| *place += 1);
+                hidden_key(&mut d)
+            }
+        };
+        let interleave = match &options.interleave {
+            Some(i) => Some(self.interleave(i, &d, &primary)?),
+            None => None,
+        };
+        let locality = match &options.locality {
+            Some(clause) => Some(self.new_locality(clause, schema, interleave.is_some())?),
+            None => None,
+        };
+        let is_by_row = locality == Some(Locality::ByRow);
+        if is_by_row && (partitioning.is_some() || bound.is_some() || query.is_some()) {
+            let what = if query.is_some() { "CREATE TABLE AS" } else { "a partitioned table" };
+            return Err(SqlError::unsupported(format!("REGIONAL BY ROW for {what}")));
+        }
+        let primary = if is_by_row { lie_by_region(primary, &mut d) } else { primary };
+        let table = Box::new(CreateTable {
+            schema,
+            name,
+            columns: d.columns,
+            primary,
+            indexes: d.indexes,
+            checks: d.checks,
+            foreign_keys: d.foreign_keys,
+            comments: d.comments,
+            interleave,
+            storage_parameters: storage_parameters(&options.parameters)?,
+            materialized: None,
+            if_not_exists: c.if_not_exists,
+            unlogged: c.unlogged,
+            on_commit: options.on_commit.unwrap_or(OnCommit::PreserveRows),
+            partition: bound.and_then(|(parent, bound)| {
+                Some((parent.id, parent.partitioning.as_ref()?.kept(parent, &bound)))
+            }),
+            partitioning,
+            locality,
+        });
+        if let Some(mut changes) = rest.filter(|rest| !rest.is_empty()) {
+            changes.push(Ddl::CreateTable(table));
+            return Ok((Ddl::Several(changes), tag));
+        }
+        let ddl = match query {
+            None => Ddl::CreateTable(table),
+            Some((query, with_data)) => Ddl::CreateTableAs { table, query, with_data },
+        };
+        Ok((ddl, tag))
+    }
+
+    /// Binds all columns first, because checks, foreign keys and generation expressions may name later ones.
+    fn define(&mut self, elements: &[TableElement], d: &mut Definition) -> Result<()> {
+        let (mut constraints, mut generated, mut sources) = (Vec::new(), Vec::new(), Vec::new());
+        for element in elements {
+            match element {
+                TableElement::Like(clause) => sources.push(self.like_columns(clause, d)?),
+                TableElement::Constraint(k) => constraints.push((Pass::of_table_constraint(k), k)),
+                TableElement::Column(column) => {
+                    let mut now = Vec::new();
+                    for option in &column.options {
+                        match option {
+                            ColumnOption::Constraint(k) => match k.kind {
+                                ConstraintKind::Check { .. } => constraints.push((Pass::ColumnCheck, k)),
+                                ConstraintKind::ForeignKey(_) => {
+                                    constraints.push((Pass::ColumnForeignKey, k))
+                                }
+                                _ => now.push(option),
+                            },
+                            ColumnOption::Generated(e) => generated.push((d.columns.len(), e)),
+                            _ => now.push(option),
+                        }
+                    }
+                    self.column_def(column, &now, d)?;
+                }
+            }
+        }
+        // All generated columns are flagged first, because none may read another, not even a later one.
+        generated.iter().for_each(|(column, _)| d.columns[*column].generated = true);
+        for (column, e) in generated {
+            self.generate(column, e, d)?;
+        }
+        for like_source in &sources {
+            self.like_rest(like_source, d)?;
+        }
+        constraints.sort_by_key(|(pass, _)| *pass);
+        constraints.into_iter().try_for_each(|(_, k)| self.constraint(k, false, d))
+    }
+
+    fn table_as(
+        &mut self,
+        q: &ast::Query,
+        names: &[ast::Ident],
+        d: &mut Definition,
+    ) -> Result<crate::physical::Plan> {
+        let scope = Scope::default();
+        let bound = self.with_binder(|b| b.query(q, &scope))?;
+        if names.len() > bound.columns.len() {
+            let message = "too many column names were specified";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        for (i, col) in bound.columns.iter().enumerate() {
+            let name = names.get(i).map_or_else(|| col.name.clone(), name_of);
+            if d.columns.iter().any(|k| k.name == name) {
+                let message = format!("column \"{name}\" specified more than once");
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+            }
+            room_for_column(i)?;
+            self.check_storable(&name, &col.ty)?;
+            d.columns.push(NewColumn::plain(name, col.ty.clone()));
+        }
+        let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
+        if self.draft.ctes.iter().any(Rel::has_modify) {
+            return Err(SqlError::unsupported("CREATE TABLE AS with a query that writes"));
+        }
+        Lowerer::new(self.ctx.snapshot).query(bound.rel, &cols)
+    }
+
+    fn interleave(
+        &mut self,
+        i: &InterleaveClause,
+        d: &Definition,
+        primary: &NewIndex,
+    ) -> Result<NewInterleave> {
+        let parent = self.resolver.stored_table(&i.parent, i.position)?;
+        let invalid =
+            |message: String| SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).at(i.position);
+        let shared = parent.key_ordinals();
+        if primary.buckets > 0 || parent.primary.buckets > 0 {
+            return Err(
+                SqlError::unsupported("INTERLEAVE IN PARENT with a primary key USING HASH").at(i.position)
+            );
+        }
+        if shared.len() >= primary.columns.len() || parent.hides_key() {
+            return Err(invalid(format!(
+                "the primary key of \"{}\" must begin with the whole primary key of its parent \"{}\" and go on",
+                d.table, parent.name
+            )));
+        }
+        for ((o, direction), k) in primary.columns.iter().zip(&parent.primary.columns) {
+            let (mine, theirs) = (&d.columns[*o], &parent.columns[parent.ordinal(k.column)]);
+            if !mine.ty.same_type(&theirs.ty) || *direction != k.direction || mine.name != theirs.name {
+                return Err(invalid(format!(
+                    "column \"{}\" of the primary key must be column \"{}\" of the parent \"{}\", of the same type",
+                    mine.name, theirs.name, parent.name
+                )));
+            }
+        }
+        Ok(NewInterleave { parent: parent.id, shared_columns: shared.len(), cascade: i.cascade })
+    }
+}
+
+/// Adds the hidden row id column to a table without a primary key, and returns the index on it.
+pub(super) fn hidden_key(d: &mut Definition) -> NewIndex {
+    let mut name = "rowid".to_owned();
+    while d.columns.iter().any(|c| c.name == name) {
+        name.push('_');
+    }
+    d.columns.push(NewColumn {
+        nullable: false,
+        default: Some(ROW_ID.to_owned()),
+        hidden: true,
+        ..NewColumn::plain(name, DataType::Int8)
+    });
+    let taken = |n: &str| d.taken.contains(n);
+    NewIndex {
+        name: choose_name(&d.table, &[], "rowid", &taken),
+        method: AccessMethod::Btree,
+        unique: true,
+        is_constraint: false,
+        columns: vec![(d.columns.len() - 1, Direction::Ascending)],
+        storing: Vec::new(),
+        predicate: None,
+        parts: Vec::new(),
+        expressions: Vec::new(),
+        buckets: 0,
+        excluded: None,
+        near: None,
+        parameters: Vec::new(),
+        nulls_equal: false,
+    }
+}

@@ -1,0 +1,77 @@
+//! `t.*` as a value: `OLD.* IS DISTINCT FROM NEW.*`. In a list it stands for columns, and is left alone.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
+
+use super::markers::WHOLE_ROW;
+use crate::parse::cursor::is_word;
+
+/// Replaces the star by a marker where `t.*` is an operand.
+pub(super) fn mark(tokens: &mut [TokenWithSpan]) {
+    for at in 2..tokens.len() {
+        let is_star = tokens[at].token == Token::Mul
+            && tokens[at - 1].token == Token::Period
+            && matches!(tokens[at - 2].token, Token::Word(_));
+        // `(value).*` and `array[1].*`, which a select list takes apart.
+        let is_of_value = tokens[at].token == Token::Mul
+            && tokens[at - 1].token == Token::Period
+            && matches!(tokens[at - 2].token, Token::RParen | Token::RBracket);
+        if is_of_value
+            || is_star
+                && (compares(tokens, at + 1) || is_compared(tokens, at - 2) || stands_alone(tokens, at))
+        {
+            let word =
+                Word { value: WHOLE_ROW.to_owned(), quote_style: Some('"'), keyword: Keyword::NoKeyword };
+            tokens[at].token = Token::Word(word);
+        }
+    }
+}
+
+fn is_operator(token: &Token) -> bool {
+    matches!(
+        token,
+        Token::Eq | Token::Neq | Token::Lt | Token::Gt | Token::LtEq | Token::GtEq | Token::DoubleColon
+    )
+}
+
+/// Whether an operator follows.
+fn compares(tokens: &[TokenWithSpan], at: usize) -> bool {
+    let Some(next) = tokens.get(at).map(|t| &t.token) else { return false };
+    is_operator(next)
+        || ["THEN", "ELSE", "END"].iter().any(|word| is_word(next, word))
+        || next == &Token::RBracket
+        || is_word(next, "IS")
+        || is_word(next, "IN")
+}
+
+/// `true` for `(t.*)` before an operator or a field name, unless the parentheses belong to a call or to ROW.
+fn stands_alone(tokens: &[TokenWithSpan], star: usize) -> bool {
+    let is = |at: usize, token: &Token| tokens.get(at).is_some_and(|t| t.token == *token);
+    let is_function = |at: usize| match &tokens[at].token {
+        Token::Word(word) => matches!(word.keyword, Keyword::NoKeyword | Keyword::ROW),
+        _ => false,
+    };
+    let Some(open) = name_start(tokens, star).checked_sub(1) else { return false };
+    is(open, &Token::LParen)
+        && is(star + 1, &Token::RParen)
+        && !open.checked_sub(1).is_some_and(is_function)
+        && tokens.get(star + 2).is_some_and(|t| is_operator(&t.token) || t.token == Token::Period)
+}
+
+/// The index of the first part of the qualified name that has a part at `at`.
+fn name_start(tokens: &[TokenWithSpan], mut at: usize) -> usize {
+    while at >= 2 && tokens[at - 1].token == Token::Period {
+        at -= 2;
+    }
+    at
+}
+
+/// `true` if an operator precedes the qualified name whose last part is at `at`.
+fn is_compared(tokens: &[TokenWithSpan], at: usize) -> bool {
+    let at = name_start(tokens, at);
+    let before = |n: usize| at.checked_sub(n).map(|at| &tokens[at].token);
+    before(1).is_some_and(|t| is_operator(t) || *t == Token::LBracket)
+        || before(1).is_some_and(|t| is_word(t, "FROM"))
+            && before(2).is_some_and(|t| is_word(t, "DISTINCT"))
+            && before(3).is_some_and(|t| is_word(t, "IS") || is_word(t, "NOT"))
+}
