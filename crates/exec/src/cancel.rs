@@ -10,8 +10,8 @@ use meridian_kv_api::{KvError, KvTxn};
 use meridian_types::Timestamp;
 use tokio::sync::Notify;
 
-use crate::ddl::outdated_plan;
 use crate::kv_error::sql_error;
+use crate::table::outdated_plan;
 
 const RUNNING: u8 = 0;
 const BY_USER: u8 = 1;

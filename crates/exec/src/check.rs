@@ -37,7 +37,7 @@ impl Fingerprint {
 
 /// What is wrong with an index.
 #[derive(Debug)]
-pub(crate) enum Disagreement {
+pub enum Disagreement {
     /// A row (all columns) whose entry is not there, or is another row's.
     NoEntry(Vec<Datum>),
     /// An entry (the columns of its index and of the primary key, by ordinal) whose row is not there, or has other
@@ -46,7 +46,7 @@ pub(crate) enum Disagreement {
 }
 
 /// Compares a table with some of its indexes in a transaction.
-pub(crate) struct Check<'a> {
+pub struct Check<'a> {
     statement: &'a Statement,
     txn: &'a dyn KvTxn,
     table: &'a TableDesc,
@@ -67,7 +67,7 @@ fn span_of(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> R
 
 impl<'a> Check<'a> {
     /// Of these indexes, the table's own or its successor's.
-    pub(crate) fn new(
+    pub fn new(
         statement: &'a Statement,
         txn: &'a dyn KvTxn,
         table: &'a TableDesc,
@@ -90,7 +90,7 @@ impl<'a> Check<'a> {
     }
 
     /// The first disagreement that is found, with the index. `heed` hears of every page, and may stop the check.
-    pub(crate) async fn run(
+    pub async fn run(
         mut self,
         mut heed: impl FnMut(u64) -> Result<()>,
     ) -> Result<Option<(Entries<'a>, Disagreement)>> {
@@ -130,7 +130,7 @@ impl<'a> Check<'a> {
 
     /// The same where entries were just made of the rows, so that nothing can be wrong but that two rows share one. Where each row
     /// should have one entry, counting tells that.
-    pub(crate) async fn run_for_twins(
+    pub async fn run_for_twins(
         self,
         mut heed: impl FnMut(u64) -> Result<()>,
     ) -> Result<Option<(Entries<'a>, Disagreement)>> {

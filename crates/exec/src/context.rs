@@ -148,7 +148,7 @@ impl Statement {
 
     /// The rest of the statement as another role: a cascade as the owner of its table, a refresh as the owner of its view.
     /// What its writes leave to be done is this statement's, and runs as this statement's role.
-    pub(crate) fn as_role(&self, role: &str) -> Statement {
+    pub fn as_role(&self, role: &str) -> Statement {
         let session =
             Arc::new(crate::routine::AsOwner { session: self.session.clone(), owner: role.to_owned() });
         let env = Environment { session, ..self.within(self.params.clone()) };
@@ -176,7 +176,7 @@ impl Statement {
     }
 
     /// The same as a part of the transaction of `outer`, which commits its change log and runs its deferred checks.
-    pub(crate) fn deferring_to(mut self, outer: &Statement) -> Self {
+    pub fn deferring_to(mut self, outer: &Statement) -> Self {
         self.env.deferred = outer.deferred.clone();
         self
     }
@@ -198,7 +198,7 @@ impl Statement {
     }
 
     /// Makes sequences known that are not in the catalog yet.
-    pub(crate) fn add_sequences(&self, sequences: &[Arc<SequenceDesc>]) {
+    pub fn add_sequences(&self, sequences: &[Arc<SequenceDesc>]) {
         self.new_sequences.lock().extend(sequences.iter().cloned());
     }
 
@@ -224,7 +224,7 @@ impl Statement {
 
     /// Called once per batch by whatever loops over rows: stops a cancelled statement, and lets other tasks of the
     /// thread run.
-    pub(crate) async fn checkpoint(&self) -> Result<()> {
+    pub async fn checkpoint(&self) -> Result<()> {
         self.cancel.check()?;
         crate::supervisor::check_memory()?;
         // Tokio's own budget counts steps, and a step over a page of rows takes a hundred times as long as it thinks.
@@ -245,7 +245,7 @@ impl Statement {
     }
 
     /// Waits for the store, unless the statement is cancelled first.
-    pub(crate) async fn wait<T>(&self, call: impl Future<Output = Result<T, KvError>>) -> Result<T> {
+    pub async fn wait<T>(&self, call: impl Future<Output = Result<T, KvError>>) -> Result<T> {
         self.cancel.guard(call).await?.map_err(sql_error)
     }
 }

@@ -136,7 +136,7 @@ impl Statement {
     ///
     /// # Errors
     /// 23503 and the like: the statement as a whole is refused.
-    pub(crate) async fn settle(&self) -> Result<()> {
+    pub async fn settle(&self) -> Result<()> {
         while let Some(event) = self.events.next() {
             self.checkpoint().await?;
             self.meddling.release_rows();

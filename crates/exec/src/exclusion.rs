@@ -21,7 +21,7 @@ use crate::table::{Entries, IndexReader, IndexWriter};
 
 /// The exclusion constraint of an index.
 #[derive(Clone, Debug)]
-pub(crate) struct Exclusion {
+pub struct Exclusion {
     excluded: Excluded,
     /// The oid of its constraint.
     oid: u32,
@@ -32,7 +32,7 @@ pub(crate) struct Exclusion {
 
 impl Exclusion {
     /// Those of some indexes.
-    pub(crate) fn of<'a>(
+    pub fn of<'a>(
         catalog: &CatalogSnapshot,
         indexes: impl IntoIterator<Item = &'a Entries<'a>>,
     ) -> Result<Vec<Exclusion>> {
@@ -64,7 +64,7 @@ impl Exclusion {
     }
 
     /// The constraint's index.
-    pub(crate) fn index(&self) -> &IndexWriter {
+    pub fn index(&self) -> &IndexWriter {
         &self.writer
     }
 
@@ -169,7 +169,7 @@ impl Exclusion {
     ///
     /// # Errors
     /// 23P01 for the first two that may not be together.
-    pub(crate) async fn check_all(
+    pub async fn check_all(
         &self,
         stmt: &Statement,
         txn: &dyn KvTxn,

@@ -19,7 +19,7 @@
 //!   operators;
 //! - `ops`: the operators; `eval`: expressions; `dml`: writes, constraints, RETURNING; `table`: rows as keys and values;
 //! - [`ChangeStream`]: the changes of published tables, for subscribers;
-//! - `check`: whether tables and indexes agree; `ddl`: schema changes and backfills; `copy`: COPY in and out;
+//! - `check`: whether tables and indexes agree; `copy`: COPY in and out;
 //! - `spill`: rows that do not fit into memory, in temporary files;
 //! - [`sql_error`]: the one table from errors of the store to SQLSTATEs; [`CancelHandle`], [`MemoryAccount`].
 //!
@@ -37,12 +37,12 @@ mod changes;
 mod check;
 mod context;
 pub mod copy;
-pub mod ddl;
 mod disclosure;
 mod dml;
 mod eval;
 mod events;
 mod exclusion;
+pub mod for_schema;
 mod foreign_keys;
 mod fragment;
 mod kv_error;
@@ -61,7 +61,7 @@ mod slots;
 mod spill;
 mod subscriptions;
 mod supervisor;
-mod table;
+pub mod table;
 mod usage;
 
 pub use cancel::CancelHandle;
@@ -83,3 +83,4 @@ pub use slots::{Slots, lsn_text};
 pub use spill::TemporaryFiles;
 pub use subscriptions::Subscriptions;
 pub use supervisor::Supervisor;
+pub use table::outdated_plan;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use meridian_datum::{Batch, DataType, Datum, SqlError, SqlState};
-use meridian_exec::ddl::{DdlServices, Names};
 use meridian_exec::sql_error;
 use meridian_plan::backup::{BackupAction, BackupStatement};
 use meridian_plan::planned::AsOf;
+use meridian_schema::{DdlServices, Names};
 use meridian_types::{Duration, Timestamp};
 
 use crate::api::{ResultSink, RowDescription, Severity};

@@ -19,10 +19,10 @@ use std::time::Duration;
 
 use meridian_catalog::{CatalogSnapshot, TableDesc, Temporary};
 use meridian_datum::{SqlError, SqlState};
-use meridian_exec::ddl::BlockChange;
 use meridian_exec::{Deferred, DeferredMark};
 use meridian_kv_api::{KvTxn, Reads, Savepoint};
 use meridian_plan::session::TransactionModes;
+use meridian_schema::BlockChange;
 use meridian_types::{Timestamp, TxnId};
 
 use crate::api::TransactionStatus;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use meridian_catalog::Outdated;
 use meridian_catalog::{CatalogGuard, CatalogSnapshot, ObjectId};
 use meridian_datum::{SqlError, SqlState};
-use meridian_exec::ddl::outdated_plan;
+use meridian_exec::outdated_plan;
 use meridian_exec::{is_ambiguous, sql_error};
 use meridian_kv_api::{KvTxn, ReadBound};
 use meridian_plan::ParsedStatement;

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use meridian_datum::{SqlError, SqlState};
-use meridian_exec::ddl::Pace;
 use meridian_exec::sql_error;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, TXN_BYTES_MAX};
 use meridian_plan::session::Isolation;
+use meridian_schema::Pace;
 use meridian_types::{ClusterVersion, Duration, Gate, Timestamp, Version};
 use parking_lot::RwLock;
 use tokio::runtime::Handle;

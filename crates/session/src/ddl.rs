@@ -6,11 +6,11 @@ use std::sync::Arc;
 use meridian_catalog::{JobSession, TableDesc};
 use meridian_datum::{Batch, DataType, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::SessionView;
-use meridian_exec::ddl::{BlockChange, DdlOutcome, DdlServices};
 use meridian_plan::ddl::{Ddl, needs_transaction};
 use meridian_plan::planned::{CommandTag as Tag, OutputColumn};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
+use meridian_schema::{BlockChange, DdlOutcome, DdlServices};
 
 use crate::api::{CommandTag, ResultSink, RowDescription, Severity};
 use crate::block::Transaction;

@@ -7,9 +7,9 @@ use async_trait::async_trait;
 use meridian_catalog::{Job, JobSession, JobWish, JobWork};
 use meridian_datum::{Batch, DateStyle, EvalContext, SqlError, TimeZone};
 use meridian_exec::CancelHandle;
-use meridian_exec::ddl::{DdlServices, Directive, Running, is_outage};
 use meridian_keys::JobId;
 use meridian_plan::session::JobAction;
+use meridian_schema::{DdlServices, Directive, Running, is_outage};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 

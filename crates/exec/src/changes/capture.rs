@@ -107,7 +107,7 @@ impl Statement {
     }
 
     /// Logs rows of a truncated partition as deletes, for the publications of [`TableLog::truncates_in_part`].
-    pub(crate) async fn log_truncated_rows(
+    pub async fn log_truncated_rows(
         &self,
         table: &TableLog,
         emptied: &[TableRef],
@@ -118,7 +118,7 @@ impl Statement {
     }
 
     /// Logs a TRUNCATE of these tables.
-    pub(crate) fn log_truncate(&self, emptied: &[TableRef], restarts_identity: bool) -> Result<()> {
+    pub fn log_truncate(&self, emptied: &[TableRef], restarts_identity: bool) -> Result<()> {
         let logs = emptied.iter().filter_map(|table| TableLog::of(&self.catalog, table).transpose());
         let logs = logs.collect::<Result<Vec<_>>>()?;
         let Some(first) = logs.first() else { return Ok(()) };
@@ -180,7 +180,7 @@ fn loses_a_part(route: &Route, emptied: &[TableRef]) -> bool {
 
 impl TableLog {
     /// `true` if some subscribers can learn of this table's truncation only row by row.
-    pub(crate) fn truncates_in_part(&self, emptied: &[TableRef]) -> bool {
+    pub fn truncates_in_part(&self, emptied: &[TableRef]) -> bool {
         self.has_route(|route| loses_a_part(route, emptied))
     }
 }

@@ -33,7 +33,7 @@ pub(crate) use capture::Written;
 use log_reader::LogReader;
 pub(crate) use pending::LogState;
 pub use pending::PendingLog;
-pub(crate) use table_log::TableLog;
+pub use table_log::TableLog;
 pub use trim::trim_change_log;
 use versions::VersionReader;
 pub(crate) use versions::{WrittenTables, rows_span};

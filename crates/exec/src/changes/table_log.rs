@@ -17,7 +17,7 @@ use crate::eval::{Row, Scope};
 
 /// The encoder of one table's changes.
 #[derive(Debug)]
-pub(crate) struct TableLog {
+pub struct TableLog {
     pub(super) id: TableId,
     /// An encoded [`record::Table`], whose columns and routes are in the order of those below.
     pub(super) description: Bytes,
@@ -69,7 +69,7 @@ fn names_an_object(ty: &DataType) -> bool {
 
 impl TableLog {
     /// `None` for a table whose changes are not logged.
-    pub(crate) fn of(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<Option<Arc<TableLog>>> {
+    pub fn of(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<Option<Arc<TableLog>>> {
         let publications = catalog.logged_for(table);
         let Some((first, _)) = publications.first() else { return Ok(None) };
         let regions = catalog.regions_of(table);

@@ -144,7 +144,7 @@ fn view_violation(stmt: &Statement, table: &TableDesc, view: &str, row: &[Datum]
 }
 
 /// `Key (a, b)=(1, 2)`, or just `Key` for a role that may not read it.
-pub(crate) fn key_text(stmt: &Statement, table: &TableDesc, index: &IndexWriter, row: &[Datum]) -> String {
+pub fn key_text(stmt: &Statement, table: &TableDesc, index: &IndexWriter, row: &[Datum]) -> String {
     if !stmt.may_show(table, index.own_columns()) {
         return "Key".to_owned();
     }

@@ -8,6 +8,7 @@ mod along;
 mod apart;
 mod constraints;
 mod delete;
+mod fill;
 mod insert;
 mod instead;
 mod load;
@@ -35,13 +36,16 @@ use crate::ops::{Next, Operator, Pieces, project};
 use crate::table::TableWriter;
 
 pub(crate) use apart::WritesApart;
-pub(crate) use constraints::{Constraints, duplicate_key, key_text};
+pub use constraints::key_text;
+pub(crate) use constraints::{Constraints, duplicate_key};
 pub(crate) use delete::remove;
+pub use fill::fill_table;
 pub(crate) use insert::{FailedRow, Inserter};
 pub(crate) use load::{Loader, Lot};
 pub(crate) use meddling::Meddling;
 use partitioned::Parts;
-pub(crate) use triggers::{Fired, Trigger, Triggers};
+pub use triggers::Triggers;
+pub(crate) use triggers::{Fired, Trigger};
 pub(crate) use update::{assign, write};
 
 /// Rows written by one call of the store.

@@ -22,7 +22,7 @@ use crate::routine::{TriggerCall, fire, plan_context};
 
 /// The triggers of a table that are not disabled, in the order of their names.
 #[derive(Debug)]
-pub(crate) struct Triggers {
+pub struct Triggers {
     table: TableRef,
     all: Vec<Arc<Trigger>>,
 }
@@ -54,7 +54,7 @@ pub(crate) struct Fired {
 
 impl Triggers {
     /// Those of a table; `None` where there are none.
-    pub(crate) fn of(stmt: &Statement, table: &TableRef) -> Option<Triggers> {
+    pub fn of(stmt: &Statement, table: &TableRef) -> Option<Triggers> {
         // Those of a partitioned table's rows are called by its partitions.
         Self::among(stmt, table, |t| table.partitioning.is_none() || !t.is_of_rows)
     }
@@ -226,7 +226,7 @@ impl Triggers {
     }
 
     /// Calls what comes before the statement writes anything.
-    pub(crate) async fn before_statement(
+    pub async fn before_statement(
         &self,
         stmt: &Statement,
         event: TriggerEvent,
@@ -246,7 +246,7 @@ impl Triggers {
     }
 
     /// Notes what is to be called when it has written everything.
-    pub(crate) async fn after_statement(
+    pub async fn after_statement(
         &self,
         stmt: &Statement,
         event: TriggerEvent,

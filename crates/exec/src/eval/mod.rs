@@ -17,7 +17,7 @@ use meridian_datum::{Batch, Column, Datum, EvalContext, Result, TimeZone};
 use meridian_plan::Expr;
 
 pub(crate) use awaited::sequence;
-pub(crate) use scalar::Row;
+pub use scalar::Row;
 pub(crate) use subquery::Resolved;
 pub(crate) use subquery::SubqueryCache;
 
@@ -53,13 +53,13 @@ impl<'a> Ctx<'a> {
     }
 
     /// The value of an expression for a row, with what its subqueries and functions answer.
-    pub(crate) async fn value(&self, e: &Expr, row: Row<'_>) -> Result<Datum> {
+    pub async fn value(&self, e: &Expr, row: Row<'_>) -> Result<Datum> {
         let resolved = self.resolve_row([e], row).await?;
         self.scope_with(&resolved).datum(e, row)
     }
 
     /// The values of an expression over a batch, with what its subqueries and functions answer.
-    pub(crate) async fn column(&self, e: &Expr, batch: &Batch) -> Result<Column> {
+    pub async fn column(&self, e: &Expr, batch: &Batch) -> Result<Column> {
         let resolved = self.resolve([e], batch).await?;
         self.scope_with(&resolved).column(e, batch)
     }

@@ -225,7 +225,7 @@ impl Deferred {
     }
 
     /// Notes that rows of a table are written, for [`Deferred::check_published`].
-    pub(crate) fn note_written(&self, catalog: &CatalogSnapshot, table: &TableDesc) {
+    pub fn note_written(&self, catalog: &CatalogSnapshot, table: &TableDesc) {
         if catalog.has_publications() && !catalog.logs_changes() && !self.0.state.lock().written.has(table) {
             Arc::make_mut(&mut self.0.state.lock()).written.note(table);
         }

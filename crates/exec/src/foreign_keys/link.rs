@@ -24,7 +24,7 @@ pub(crate) enum Side {
 
 /// A foreign key with its tables.
 #[derive(Debug)]
-pub(crate) struct Link {
+pub struct Link {
     child: TableRef,
     parent: TableRef,
     key: ForeignKeyDesc,
@@ -37,7 +37,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(catalog: &CatalogSnapshot, child: &TableRef, key: &ForeignKeyDesc) -> Result<Link> {
+    pub fn new(catalog: &CatalogSnapshot, child: &TableRef, key: &ForeignKeyDesc) -> Result<Link> {
         let parent = catalog.table(key.parent).ok_or_else(|| broken(key, "its parent"))?;
         Self::to_rows_of(catalog, child, key, parent)
     }
@@ -159,7 +159,7 @@ impl Link {
         let is_unfilled =
             |o: &usize| self.child.columns[*o].hidden && self.child.columns[*o].missing.is_some();
         if self.from.iter().any(is_unfilled) {
-            return Err(crate::ddl::outdated_plan());
+            return Err(crate::table::outdated_plan());
         }
         Finder::new(stmt, self, index)
     }

@@ -26,7 +26,8 @@ use meridian_types::Key;
 
 pub use deferred::{Deferred, DeferredMark};
 pub(crate) use follow::{Cause, KeyChange, KeyEvent};
-pub(crate) use link::{Link, Side};
+pub use link::Link;
+pub(crate) use link::Side;
 
 use crate::context::Statement;
 use crate::dml::TableRow;
@@ -185,7 +186,7 @@ impl Link {
     ///
     /// # Errors
     /// 23503 for one that has none.
-    pub(crate) async fn check(&self, stmt: &Statement, rows: impl Iterator<Item = TableRow>) -> Result<()> {
+    pub async fn check(&self, stmt: &Statement, rows: impl Iterator<Item = TableRow>) -> Result<()> {
         let mut keys = Vec::new();
         for row in rows {
             keys.extend(self.reference(stmt, &row)?);

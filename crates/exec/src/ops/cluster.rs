@@ -48,7 +48,7 @@ fn nanos(t: Timestamp) -> Datum {
 }
 
 /// A timestamp as SQL sees it.
-pub(crate) fn timestamptz(t: Timestamp) -> Datum {
+pub fn timestamptz(t: Timestamp) -> Datum {
     const EPOCH_MICROS: i64 = 946_684_800_000_000;
     Datum::TimestampTz((t.as_nanos() / 1000) as i64 - EPOCH_MICROS)
 }

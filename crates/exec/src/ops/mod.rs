@@ -53,7 +53,8 @@ use crate::context::Ctx;
 use crate::dml;
 use crate::spill::Spent;
 
-pub(crate) use cluster::{timestamptz, virtual_rows};
+pub use cluster::timestamptz;
+pub(crate) use cluster::virtual_rows;
 pub(crate) use filter::{keep, project};
 pub(crate) use join_filter::{JoinFilter, Keys as JoinKeys};
 pub(crate) use source::cte_rows;

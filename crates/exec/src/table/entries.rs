@@ -7,23 +7,23 @@ use super::successor::{Heir, Occasion};
 use super::writer::IndexWriter;
 
 /// What rows of a table have in an index, be it the table's own or its successor's.
-pub(crate) struct Entries<'a> {
+pub struct Entries<'a> {
     /// Whose index it is.
-    pub(crate) table: &'a TableDesc,
-    pub(crate) index: &'a IndexDesc,
+    pub table: &'a TableDesc,
+    pub index: &'a IndexDesc,
     /// Takes rows of the table that is written to.
-    pub(crate) writer: IndexWriter,
+    pub writer: IndexWriter,
 }
 
 impl<'a> Entries<'a> {
     /// In an index of the table.
-    pub(crate) fn new(catalog: &CatalogSnapshot, table: &'a TableDesc, index: &'a IndexDesc) -> Result<Self> {
+    pub fn new(catalog: &CatalogSnapshot, table: &'a TableDesc, index: &'a IndexDesc) -> Result<Self> {
         Ok(Entries { table, index, writer: IndexWriter::new(catalog, table, index)? })
     }
 }
 
 /// What rows have in the successor of their table, in all of its indexes.
-pub(crate) fn all_entries<'a>(
+pub fn all_entries<'a>(
     catalog: &CatalogSnapshot,
     table: &'a TableDesc,
     occasion: Occasion,

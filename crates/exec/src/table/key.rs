@@ -64,7 +64,7 @@ pub(crate) fn is_exact_in_key(ty: &DataType) -> bool {
 }
 
 /// Appends a value.
-pub(crate) fn push_datum(key: &mut KeyBuilder, value: &Datum, direction: Direction) {
+pub fn push_datum(key: &mut KeyBuilder, value: &Datum, direction: Direction) {
     let (direction, nulls) = key_direction(direction);
     meridian_datum::push_key(value, direction, nulls, key);
 }
@@ -151,7 +151,7 @@ pub(crate) fn read_into(
 
 /// The ids along the path to an index: the table's own, or for an interleaved table those of its ancestors too.
 #[derive(Clone, Debug)]
-pub(crate) struct Prefix {
+pub struct Prefix {
     levels: SmallVec<[Level; 1]>,
     index: keys::IndexId,
     /// Keys go on with a bucket, of so many, if there are any.
@@ -173,7 +173,7 @@ fn storage_id(table: &TableDesc) -> keys::TableId {
 
 impl Prefix {
     /// The path to an index of a table. Secondary indexes are never interleaved.
-    pub(crate) fn of(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Result<Prefix> {
+    pub fn of(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Result<Prefix> {
         let index_id = keys::IndexId::new(index.id.0);
         let mut levels: SmallVec<[Level; 1]> =
             smallvec![Level { table: storage_id(table), columns_before: 0 }];
@@ -210,17 +210,17 @@ impl Prefix {
     }
 
     /// A key without columns.
-    pub(crate) fn start(&self) -> KeyBuilder {
+    pub fn start(&self) -> KeyBuilder {
         KeyBuilder::index(self.levels[0].table, self.index)
     }
 
     /// Over how many buckets the keys are spread; 0 for none.
-    pub(crate) fn buckets(&self) -> u32 {
+    pub fn buckets(&self) -> u32 {
         self.buckets
     }
 
     /// Appends a bucket to a key without columns.
-    pub(crate) fn push_bucket(&self, key: &mut KeyBuilder, bucket: u32) {
+    pub fn push_bucket(&self, key: &mut KeyBuilder, bucket: u32) {
         key.push_int(i64::from(bucket), keys::Direction::Ascending);
     }
 

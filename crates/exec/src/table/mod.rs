@@ -27,6 +27,7 @@
 //! intervals. Such columns are in the value too, and read from there.
 
 mod columns;
+mod conflict;
 mod entries;
 mod generated;
 mod key;
@@ -37,19 +38,23 @@ mod stored;
 mod successor;
 mod writer;
 
-pub(crate) use entries::{Entries, all_entries};
-pub(crate) use key::{Prefix, after_token, push_datum, push_token, push_token_start};
+pub use conflict::{REWRITE_LOCK, check_writable, outdated_plan};
+pub use entries::{Entries, all_entries};
+pub use key::{Prefix, push_datum};
+pub use reader::{Decoded, IndexReader};
+pub use successor::Occasion;
+pub use writer::{EntryBuffer, IndexWriter, TableWriter};
 
-pub(crate) use reader::{Decoded, IndexReader, Layout};
+pub(crate) use key::{after_token, push_token, push_token_start};
+pub(crate) use reader::Layout;
 pub(crate) use sketch::{list_token, sketch_of};
 pub(crate) use spans::{KeySpans, evaluate as evaluate_spans};
-pub(crate) use successor::Occasion;
-pub(crate) use writer::{EntryBuffer, IndexWriter, TableWriter};
 
 use meridian_datum::SqlError;
 use meridian_keys::KeyError;
 
+/// XX001 for a stored key that cannot be decoded.
 #[cold]
-pub(crate) fn corrupted(e: KeyError) -> SqlError {
+pub fn corrupted(e: KeyError) -> SqlError {
     SqlError::new(meridian_datum::SqlState::DATA_CORRUPTED, format!("malformed key: {e}"))
 }

@@ -32,7 +32,7 @@ struct Suffix {
 
 /// Reads chosen columns of the rows of one index.
 #[derive(Clone, Debug)]
-pub(crate) struct IndexReader {
+pub struct IndexReader {
     layout: Layout,
     parts: SmallVec<[KeyPart; 4]>,
     /// Key columns up to the last one that is wanted; the rest is not decoded.
@@ -49,7 +49,7 @@ pub(crate) struct IndexReader {
 
 /// What a key turned out to be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Decoded {
+pub enum Decoded {
     /// A row of the index.
     Row,
     /// A row of another table that is interleaved with it.
@@ -91,7 +91,7 @@ pub(crate) struct Layout {
 
 impl IndexReader {
     /// A reader of `columns` (ordinals; those of expressions are the index's own).
-    pub(crate) fn new(
+    pub fn new(
         catalog: &CatalogSnapshot,
         table: &TableDesc,
         index: &IndexDesc,
@@ -169,7 +169,7 @@ impl IndexReader {
     }
 
     /// An empty batch of the columns read.
-    pub(crate) fn batch(&self, rows: usize) -> Batch {
+    pub fn batch(&self, rows: usize) -> Batch {
         Batch::with_capacity(&self.types, rows)
     }
 
@@ -191,7 +191,7 @@ impl IndexReader {
     }
 
     /// Whether the key is a row of this index.
-    pub(crate) fn is_row(&self, key: &[u8]) -> Result<bool> {
+    pub fn is_row(&self, key: &[u8]) -> Result<bool> {
         Ok(!self.layout.has_children || self.classify(key)? == Decoded::Row)
     }
 
@@ -200,7 +200,7 @@ impl IndexReader {
     }
 
     /// Appends a row to a batch made by [`IndexReader::batch`].
-    pub(crate) fn read(&self, key: &[u8], value: &[u8], out: &mut Batch) -> Result<Decoded> {
+    pub fn read(&self, key: &[u8], value: &[u8], out: &mut Batch) -> Result<Decoded> {
         let value = if self.layout.has_sketch && self.needs_values { sketch_of(value)?.1 } else { value };
         if self.layout.has_children && self.classify(key)? == Decoded::Foreign {
             return Ok(Decoded::Foreign);
@@ -266,14 +266,14 @@ impl IndexReader {
     }
 
     /// The columns of one row of this index.
-    pub(crate) fn read_row(&self, key: &[u8], value: &[u8]) -> Result<Vec<Datum>> {
+    pub fn read_row(&self, key: &[u8], value: &[u8]) -> Result<Vec<Datum>> {
         let mut row = vec![Datum::Null; self.types.len()];
         self.decode(key, value, &mut row)?;
         Ok(row)
     }
 
     /// Puts the columns of one row in their places, which have NULLs.
-    pub(crate) fn read_datums(&self, key: &[u8], value: &[u8], row: &mut [Datum]) -> Result<Decoded> {
+    pub fn read_datums(&self, key: &[u8], value: &[u8], row: &mut [Datum]) -> Result<Decoded> {
         if self.layout.has_children && self.classify(key)? == Decoded::Foreign {
             return Ok(Decoded::Foreign);
         }

@@ -35,7 +35,7 @@ struct Making {
 
 /// Whether a row is being written or was found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Occasion {
+pub enum Occasion {
     Written,
     Found,
 }

@@ -35,7 +35,7 @@ struct ValuePart {
 
 /// Makes the keys and values of one index from whole rows (one datum per column of the table, by ordinal).
 #[derive(Clone, Debug)]
-pub(crate) struct IndexWriter {
+pub struct IndexWriter {
     prefix: Prefix,
     /// The key: ordinals in order; for a secondary index the primary key's rest follows the first `own` ones.
     key: Vec<(usize, Direction)>,
@@ -60,11 +60,7 @@ pub(crate) struct IndexWriter {
 
 impl IndexWriter {
     /// A writer of an index.
-    pub(crate) fn new(
-        catalog: &CatalogSnapshot,
-        table: &TableDesc,
-        index: &IndexDesc,
-    ) -> Result<IndexWriter> {
+    pub fn new(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Result<IndexWriter> {
         let prefix = Prefix::of(catalog, table, index)?;
         let key = key_columns(table, index);
         let own = if index.is_inverted() { 0 } else { index.columns.len() };
@@ -119,7 +115,7 @@ impl IndexWriter {
     }
 
     /// Whether it is an index of the table's successor.
-    pub(crate) fn is_of_successor(&self) -> bool {
+    pub fn is_of_successor(&self) -> bool {
         self.heir.is_some()
     }
 
@@ -132,7 +128,7 @@ impl IndexWriter {
     ///
     /// # Errors
     /// Those of making it: such a row cannot be written.
-    pub(crate) fn seen<'r>(&self, row: &'r [Datum]) -> Result<Cow<'r, [Datum]>> {
+    pub fn seen<'r>(&self, row: &'r [Datum]) -> Result<Cow<'r, [Datum]>> {
         match &self.heir {
             None => Ok(Cow::Borrowed(row)),
             Some((heir, occasion)) => heir.make(row, *occasion).map(Cow::Owned),
@@ -220,7 +216,7 @@ impl IndexWriter {
     ///
     /// # Errors
     /// Those of the index's condition and expressions.
-    pub(crate) fn constrained_key(&self, row: &[Datum]) -> Result<Option<Key>> {
+    pub fn constrained_key(&self, row: &[Datum]) -> Result<Option<Key>> {
         if !self.unique {
             return Ok(None);
         }
@@ -238,7 +234,7 @@ impl IndexWriter {
     }
 
     /// The key of a row's entry, which is its only one.
-    pub(crate) fn key(&self, row: &[Datum]) -> Result<Key> {
+    pub fn key(&self, row: &[Datum]) -> Result<Key> {
         self.key_of_full(&self.full(&self.seen(row)?)?, None)
     }
 
@@ -310,7 +306,7 @@ impl IndexWriter {
     ///
     /// # Errors
     /// Those of the index's condition and expressions.
-    pub(crate) fn entries(&self, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
+    pub fn entries(&self, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
         let row = self.seen(row)?;
         if !self.covers(&row)? {
             return Ok(());
@@ -349,7 +345,7 @@ impl IndexWriter {
     ///
     /// # Errors
     /// Those of the index's condition and expressions.
-    pub(crate) fn push_entries(&self, row: &[Datum], out: &mut EntryBuffer) -> Result<()> {
+    pub fn push_entries(&self, row: &[Datum], out: &mut EntryBuffer) -> Result<()> {
         if !self.covers(row)? {
             return Ok(());
         }
@@ -364,7 +360,7 @@ impl IndexWriter {
     }
 
     /// Whether an update of these ordinals leaves the entries as they are.
-    pub(crate) fn is_untouched_by(&self, changed: &[usize]) -> bool {
+    pub fn is_untouched_by(&self, changed: &[usize]) -> bool {
         let changed = self.changed(changed);
         let mut key = self.key.iter().map(|(o, _)| o).chain(self.classes.iter().map(|(o, _)| o));
         let in_key = key.any(|o| changed.contains(o))
@@ -376,7 +372,7 @@ impl IndexWriter {
 
 /// Entries of many rows.
 #[derive(Default)]
-pub(crate) struct EntryBuffer {
+pub struct EntryBuffer {
     keys: KeyBuilder,
     values: Vec<u8>,
     /// Where each entry's key and value end.
@@ -384,16 +380,16 @@ pub(crate) struct EntryBuffer {
 }
 
 impl EntryBuffer {
-    pub(crate) fn finish(self) -> KeyValues {
+    pub fn finish(self) -> KeyValues {
         KeyValues::new(self.keys.finish().into_bytes(), self.values, self.ends)
     }
 }
 
 /// Makes all writes of a row.
 #[derive(Clone, Debug)]
-pub(crate) struct TableWriter {
+pub struct TableWriter {
     /// The primary index.
-    pub(crate) primary: IndexWriter,
+    pub primary: IndexWriter,
     /// The secondary indexes, and all of the successor's.
     pub(crate) secondary: Vec<IndexWriter>,
     /// What rows may not be together.
@@ -408,13 +404,13 @@ impl TableWriter {
     ///
     /// # Errors
     /// 40001 while a schema change rewrites the table.
-    pub(crate) fn new(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
-        crate::ddl::check_writable(table)?;
+    pub fn new(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
+        super::conflict::check_writable(table)?;
         Ok(TableWriter { log: TableLog::of(catalog, table)?, ..Self::of_any(catalog, table)? })
     }
 
     /// A writer for the schema change that has locked the table. Subscribers are not sent its writes.
-    pub(crate) fn of_any(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
+    pub fn of_any(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
         let mut secondary: Vec<IndexWriter> =
             table.indexes.iter().map(|i| IndexWriter::new(catalog, table, i)).collect::<Result<_>>()?;
         let others = all_entries(catalog, table, Occasion::Written)?;
@@ -439,13 +435,13 @@ impl TableWriter {
     }
 
     /// The unique indexes in order of creation, the primary one first.
-    pub(crate) fn unique_indexes(&self) -> impl Iterator<Item = &IndexWriter> {
+    pub fn unique_indexes(&self) -> impl Iterator<Item = &IndexWriter> {
         std::iter::once(&self.primary)
             .chain(self.secondary.iter().filter(|i| i.unique && i.state != IndexState::DeleteOnly))
     }
 
     /// The writes of a row that did not exist. `primary_key` is the key of its primary row.
-    pub(crate) fn insert(&self, primary_key: Key, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
+    pub fn insert(&self, primary_key: Key, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
         out.push(KvWrite { key: primary_key, value: Some(self.primary.value(row)) });
         for index in self.secondary.iter().filter(|i| i.state != IndexState::DeleteOnly) {
             index.entries(row, out)?;
@@ -454,7 +450,7 @@ impl TableWriter {
     }
 
     /// The writes that remove a row.
-    pub(crate) fn delete(&self, primary_key: Key, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
+    pub fn delete(&self, primary_key: Key, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
         out.push(KvWrite { key: primary_key, value: None });
         for index in &self.secondary {
             out.extend(index.existing_keys(row)?.into_iter().map(|key| KvWrite { key, value: None }));

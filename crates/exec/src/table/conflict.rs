@@ -1,0 +1,29 @@
+//! Conflicts between a statement and a concurrent schema change. The session retries both kinds.
+
+use meridian_catalog::TableDesc;
+use meridian_datum::{Result, SqlError, SqlState};
+
+/// The storage parameter that marks a table while a schema change copies its rows with writers locked out.
+pub const REWRITE_LOCK: &str = "meridian_rewriting";
+
+/// Fails with 40001 if this version of the descriptor carries [`REWRITE_LOCK`].
+pub fn check_writable(table: &TableDesc) -> Result<()> {
+    if table.storage_parameters.iter().any(|(n, _)| n == REWRITE_LOCK) {
+        return Err(SqlError::new(
+            SqlState::SERIALIZATION_FAILURE,
+            format!("relation \"{}\" is being rewritten by a schema change", table.name),
+        )
+        .with_hint("The statement might succeed if retried."));
+    }
+    Ok(())
+}
+
+/// The error of a transaction that was planned on a catalog version that is no longer in force.
+#[cold]
+pub fn outdated_plan() -> SqlError {
+    SqlError::new(
+        SqlState::SERIALIZATION_FAILURE,
+        "could not serialize access due to a concurrent schema change",
+    )
+    .with_hint("The transaction might succeed if retried.")
+}

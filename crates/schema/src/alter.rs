@@ -1,0 +1,654 @@
+//! ALTER TABLE: what the table becomes, and what must happen to its rows.
+
+use std::sync::Arc;
+
+use meridian_catalog::{
+    CatalogChange, CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ForeignKeyDesc, IndexDesc, IndexId,
+    IndexState, PartitionOf, SequenceDesc, Source, Successor, TableDesc, TableId, TableRef,
+};
+use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError, SqlState};
+use meridian_exec::{Ctx, Statement};
+use meridian_plan::ddl::{
+    AlterAction, Dropped, NewColumn, RenamedText, needs_transaction, only_unique, writers_wait,
+};
+use meridian_plan::partition::{DEFAULT_PARTITION_CHECK, PARTITION_CHECK, UNREFERENCED_CHECK};
+use meridian_plan::{Expr, PlannedStatement};
+
+use crate::{DdlServices, constrain, create, foreign_key, index, replace, rewrite, sequence};
+
+/// What becomes of a table.
+#[derive(Clone, Debug)]
+pub(crate) struct Alteration {
+    /// The table as it will be, one version further.
+    pub(crate) table: TableDesc,
+    /// Every column that the table had or that the statement adds: the row that expressions see.
+    slots: Vec<Slot>,
+    /// Rows move to another storage.
+    pub(crate) rewrites: bool,
+    /// Conditions that every row must meet.
+    checks: Vec<(String, Expr)>,
+    /// Slots that must not be NULL in any row.
+    not_null: Vec<usize>,
+    /// Indexes whose entries are to be written, where rows do not move.
+    pub(crate) new_indexes: Vec<IndexId>,
+    /// Indexes that go.
+    pub(crate) dropped_indexes: Vec<IndexId>,
+    /// Foreign keys, by oid, whose parents every row must have.
+    pub(crate) keys: Vec<u32>,
+    /// Foreign keys of other tables that go with what they refer to.
+    foreign: Vec<(TableId, u32)>,
+    /// What becomes of other tables: of those, and of new parents.
+    pub(crate) related: Vec<CatalogChange>,
+    /// Views and the like that go with a column.
+    dropped: Dropped,
+    /// Publications as they are without the table, of which they named the column.
+    publications: Vec<CatalogChange>,
+    /// Sequences that are made with columns.
+    new_sequences: Vec<Arc<SequenceDesc>>,
+    /// Other changes of sequences: those of columns that go, and of identities.
+    sequences: Vec<CatalogChange>,
+    /// Partitioned tables that get or lose the table.
+    wholes: Vec<TableRef>,
+}
+
+#[derive(Clone, Debug)]
+struct Slot {
+    /// `None` once it is dropped.
+    column: Option<ColumnDesc>,
+    /// The value of an added column.
+    default: Option<Expr>,
+    is_added: bool,
+    /// The value after ALTER TYPE, and its text.
+    using: Option<(Expr, String)>,
+}
+
+impl Slot {
+    /// Where the column's values come from when rows move.
+    fn source(&self) -> Source {
+        let column = self.column.as_ref();
+        match (&self.using, &self.default, column.and_then(|c| c.missing.as_ref())) {
+            (Some((_, text)), ..) => Source::Using(text.clone()),
+            _ if !self.is_added => Source::Same,
+            (_, Some(_), None) if column.is_some_and(|c| c.generated) => {
+                Source::Using(column.and_then(|c| c.default.clone()).unwrap_or_default())
+            }
+            (.., Some(value)) => Source::Value(value.clone()),
+            (_, Some(e), _) if e.is_volatile() || e.is_refused_null() => Source::Default,
+            _ => Source::Value(Datum::Null),
+        }
+    }
+}
+
+impl Alteration {
+    /// No row has to be looked at.
+    pub(crate) fn is_metadata_only(&self) -> bool {
+        !self.rewrites
+            && self.checks.is_empty()
+            && self.not_null.is_empty()
+            && self.new_indexes.is_empty()
+            && self.keys.is_empty()
+    }
+
+    /// The new descriptor, and the removal of what belonged to the old one alone: its storage where the rows move.
+    pub(crate) async fn changes(
+        &self,
+        services: &DdlServices,
+        old: &TableDesc,
+    ) -> Result<Vec<CatalogChange>> {
+        let mut changes = vec![CatalogChange::ReplaceTable(Box::new(self.table.clone()))];
+        changes.extend(self.related.iter().cloned());
+        changes.extend(services.drop_tables(&self.dropped.tables).await?);
+        changes.extend(self.dropped.objects.iter().map(|object| CatalogChange::DropObject(object.id())));
+        changes.extend(self.publications.iter().cloned());
+        changes.extend(self.sequences());
+        if self.rewrites {
+            changes.push(services.clean_storage_later(old).await?);
+            return Ok(changes);
+        }
+        for id in &self.dropped_indexes {
+            changes.push(services.clean_table_later(old, Some(*id)).await?);
+        }
+        Ok(changes)
+    }
+
+    /// What becomes of sequences, together with the table.
+    pub(crate) fn sequences(&self) -> impl Iterator<Item = CatalogChange> + '_ {
+        self.new_sequences.iter().cloned().map(sequence::create).chain(self.sequences.iter().cloned())
+    }
+
+    /// Makes the sequences of new columns known to a statement that gives rows their values.
+    pub(crate) fn introduce(&self, statement: &Statement) {
+        statement.add_sequences(&self.new_sequences);
+    }
+
+    /// Rows are looked at, or moved. In a transaction block that needs their locks.
+    pub(crate) fn needs_lock(&self) -> bool {
+        self.rewrites || !self.checks.is_empty() || !self.not_null.is_empty()
+    }
+
+    /// Rows of the old table as rows of the new one, checked.
+    pub(crate) async fn map(&self, ctx: Ctx<'_>, old: Batch) -> Result<Batch> {
+        let len = old.len();
+        let mut columns: Vec<Column> = old.into_columns();
+        for slot in self.slots.iter().filter(|s| s.is_added) {
+            let Some(column) = slot.column.as_ref() else {
+                // A row id that a primary key of the same statement has made superfluous.
+                columns.push(Column::constant(&DataType::Int8, &Datum::Null, len));
+                continue;
+            };
+            columns.push(match (&column.missing, &slot.default) {
+                (Some(value), _) => Column::constant(&column.ty, value, len),
+                (None, None) => Column::constant(&column.ty, &Datum::Null, len),
+                (None, Some(_)) if column.generated => Column::constant(&column.ty, &Datum::Null, len),
+                (None, Some(e)) => {
+                    // A volatile default (a number of a sequence) differs from row to row.
+                    let rows = Batch::new(columns.clone(), len);
+                    let resolved = ctx.resolve([e], &rows).await?;
+                    ctx.scope_with(&resolved).column(e, &rows)?
+                }
+            });
+        }
+        let mut slots = Batch::new(columns, len);
+        if self.slots.iter().any(|s| s.using.is_some()) {
+            // Each sees the values from before.
+            let mut changed = slots.columns().to_vec();
+            for (at, (e, _)) in
+                self.slots.iter().enumerate().filter_map(|(at, s)| Some((at, s.using.as_ref()?)))
+            {
+                changed[at] = ctx.column(e, &slots).await?;
+            }
+            slots = Batch::new(changed, len);
+        }
+        // New generated columns read the others in their new types.
+        for (at, slot) in self.slots.iter().enumerate().filter(|(_, s)| s.is_added) {
+            let is_generated = slot.column.as_ref().is_some_and(|c| c.generated && c.missing.is_none());
+            if let Some(e) = slot.default.as_ref().filter(|_| is_generated) {
+                let value = ctx.column(e, &slots).await?;
+                let mut columns = slots.into_columns();
+                columns[at] = value;
+                slots = Batch::new(columns, len);
+            }
+        }
+        self.check(ctx, &slots).await?;
+        let columns = slots.into_columns().into_iter().zip(&self.slots);
+        Ok(Batch::new(columns.filter(|(_, s)| s.column.is_some()).map(|(c, _)| c).collect(), len))
+    }
+
+    /// What rows become, for everybody who writes them. Whoever knows the seed knows all that is random in them.
+    pub(crate) fn successor(&self, services: &DdlServices) -> Successor {
+        Successor {
+            table: self.table.clone(),
+            sources: self.slots.iter().filter(|s| s.column.is_some()).map(Slot::source).collect(),
+            checks: self.checks.iter().map(|(name, _)| name.clone()).collect(),
+            time_zone: services.job_session.time_zone.clone(),
+            date_style: services.job_session.date_style.clone(),
+            now: services.now,
+            seed: services.random,
+            memo: Default::default(),
+        }
+    }
+
+    async fn check(&self, ctx: Ctx<'_>, slots: &Batch) -> Result<()> {
+        for &slot in &self.not_null {
+            let column = slots.column(slot);
+            if (0..slots.len()).any(|r| column.is_null(r)) {
+                let name = self.slots[slot].column.as_ref().map_or("", |c| c.name.as_str());
+                return Err(has_nulls(ctx.stmt, &self.table, name));
+            }
+        }
+        for (name, condition) in &self.checks {
+            let result = ctx.column(condition, slots).await?;
+            if (0..slots.len()).any(|r| result.get(r).as_bool() == Some(false)) {
+                return Err(is_violated(ctx.stmt, &self.table, name));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// 23502 for rows that are there.
+#[cold]
+pub(crate) fn has_nulls(stmt: &Statement, table: &TableDesc, column: &str) -> SqlError {
+    let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
+    SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
+        .with_table(stmt.catalog.schema_name(table), table.name.clone())
+        .with_column(column)
+}
+
+/// 23514 for rows that are there.
+#[cold]
+pub(crate) fn is_violated(stmt: &Statement, table: &TableDesc, check: &str) -> SqlError {
+    if let Some((partition, key)) = check.strip_prefix(UNREFERENCED_CHECK).and_then(|c| c.split_once('\0')) {
+        let message = format!("removing partition \"{partition}\" violates foreign key constraint \"{key}\"");
+        return SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
+            .with_detail(format!("A key in it is still referenced from table \"{}\".", table.name))
+            .with_table(stmt.catalog.schema_name(table), table.name.clone())
+            .with_constraint(key);
+    }
+    let own = match check {
+        PARTITION_CHECK => {
+            Some(format!("partition constraint of relation \"{}\" is violated by some row", table.name))
+        }
+        DEFAULT_PARTITION_CHECK => Some(format!(
+            "updated partition constraint for default partition \"{}\" would be violated by some row",
+            table.name
+        )),
+        _ => None,
+    };
+    if let Some(message) = own {
+        return SqlError::new(SqlState::CHECK_VIOLATION, message)
+            .with_table(stmt.catalog.schema_name(table), table.name.clone());
+    }
+    let message =
+        format!("check constraint \"{check}\" of relation \"{}\" is violated by some row", table.name);
+    SqlError::new(SqlState::CHECK_VIOLATION, message)
+        .with_table(stmt.catalog.schema_name(table), table.name.clone())
+        .with_constraint(check)
+}
+
+/// Works out what the actions amount to. Defaults of new columns are evaluated by the statement, once, where they do not
+/// differ from row to row.
+pub(crate) async fn plan(
+    services: &DdlServices,
+    statement: &Statement,
+    table: &TableRef,
+    actions: &[AlterAction],
+) -> Result<Alteration> {
+    let slot = |c: &ColumnDesc| Slot { column: Some(c.clone()), default: None, is_added: false, using: None };
+    let mut a = Alteration {
+        table: table.next(),
+        slots: table.columns.iter().map(slot).collect(),
+        rewrites: false,
+        checks: Vec::new(),
+        not_null: Vec::new(),
+        new_indexes: Vec::new(),
+        dropped_indexes: Vec::new(),
+        keys: Vec::new(),
+        foreign: Vec::new(),
+        related: Vec::new(),
+        dropped: Dropped::default(),
+        publications: Vec::new(),
+        new_sequences: Vec::new(),
+        sequences: Vec::new(),
+        wholes: Vec::new(),
+    };
+    for action in actions {
+        a.apply(services, statement, action).await?;
+    }
+    a.table.columns = a.slots.iter().filter_map(|s| s.column.clone()).collect();
+    a.settle_keys(services, &statement.catalog, table).await?;
+    if a.rewrites {
+        a.table.storage = services.allocate_table(table.schema).await?;
+        a.table.columns.iter_mut().for_each(|c| c.missing = None);
+        // Everything is written anew, so that nothing is left to backfill.
+        a.new_indexes.clear();
+    }
+    crate::check_sound(&a.table)?;
+    Ok(a)
+}
+
+impl Alteration {
+    fn column_mut(&mut self, slot: usize) -> Result<&mut ColumnDesc> {
+        self.slots[slot].column.as_mut().ok_or_else(|| SqlError::internal("a dropped column is altered"))
+    }
+
+    /// Column ids by slot, for indexes; a dropped column's place is filled with an id that no index names.
+    fn ids(&self) -> Vec<ColumnId> {
+        self.slots.iter().map(|s| s.column.as_ref().map_or(ColumnId(0), |c| c.id)).collect()
+    }
+
+    async fn apply(
+        &mut self,
+        services: &DdlServices,
+        statement: &Statement,
+        action: &AlterAction,
+    ) -> Result<()> {
+        self.rewrites |= action.rewrites();
+        match action {
+            AlterAction::DropUsers(dropped) => {
+                self.dropped.tables.extend(dropped.tables.iter().cloned());
+                self.dropped.objects.extend(dropped.objects.iter().cloned());
+                self.publications.extend(crate::without_members(&statement.catalog, &dropped.parts));
+            }
+            AlterAction::AddColumn { column, default } => {
+                let missing = match default {
+                    Some(e) if !action.rewrites() => {
+                        let row = Batch::new(Vec::new(), 1);
+                        Some(statement.ctx().column(e, &row).await?.get(0)).filter(|value| !value.is_null())
+                    }
+                    _ => None,
+                };
+                self.add_column(column, default.as_ref(), missing);
+                let (schema, table) = (self.table.schema, self.table.id);
+                let slot = self.slots.last_mut().expect("a column has just been added");
+                let desc = slot.column.as_mut().expect("it is not dropped yet");
+                let sequence = services.sequence_of(column.sequence.as_deref(), schema, table, desc).await?;
+                if let Some(sequence) = sequence {
+                    let planned = slot.default.take();
+                    slot.default = planned.map(|e| sequence::with_sequence(e, sequence.head.id));
+                    self.new_sequences.push(sequence);
+                }
+            }
+            AlterAction::SetIdentity { column, identity, sequence } => {
+                let (schema, table) = (self.table.schema, self.table.id);
+                let desc = self.column_mut(*column)?;
+                desc.identity = *identity;
+                let new = services.sequence_of(sequence.as_deref(), schema, table, desc).await?;
+                if identity.is_none() {
+                    desc.default = None;
+                    let id = [desc.id];
+                    self.sequences.extend(sequence::dropped_with(&statement.catalog, table, &id));
+                }
+                self.new_sequences.extend(new);
+            }
+            AlterAction::SetSchema { schema } => {
+                self.table.schema = *schema;
+                self.sequences.extend(sequence::moved_with(&statement.catalog, self.table.id, *schema));
+            }
+            AlterAction::AlterSequence { sequence, restart } => {
+                self.sequences.push(services.alter_sequence(sequence, *restart).await?);
+            }
+            AlterAction::DropColumn { column, indexes, checks } => {
+                let id = self.slots[*column].column.as_ref().map(|c| c.id);
+                let dropped = sequence::dropped_with(&statement.catalog, self.table.id, id.as_slice());
+                self.sequences.extend(dropped);
+                self.slots[*column].column = None;
+                self.table.indexes.retain(|i| !indexes.contains(&i.id));
+                self.table.checks.retain(|c| !checks.contains(&c.name));
+                self.dropped_indexes.extend(indexes);
+            }
+            AlterAction::AddPrimaryKey { index } => {
+                for (slot, _) in &index.columns {
+                    if self.column_mut(*slot)?.nullable {
+                        self.column_mut(*slot)?.nullable = false;
+                        self.not_null.push(*slot);
+                    }
+                }
+                let ids = self.ids();
+                self.table.primary =
+                    create::index(services, index, IndexId::PRIMARY, &ids, IndexState::Public).await?;
+                for (at, slot) in self.slots.iter_mut().enumerate() {
+                    if slot.column.as_ref().is_some_and(|c| c.hidden) {
+                        slot.column = None;
+                        self.not_null.retain(|slot| *slot != at);
+                    }
+                }
+            }
+            AlterAction::DropPrimaryKey { row_id, default, index } => {
+                self.add_column(row_id, Some(default), None);
+                let ids = self.ids();
+                self.table.primary =
+                    create::index(services, index, IndexId::PRIMARY, &ids, IndexState::Public).await?;
+            }
+            AlterAction::AddUnique { index } => {
+                let mut ids = self.ids();
+                ids.extend(index::expression_columns(&mut self.table, index));
+                let id = IndexId(self.table.next_index);
+                self.table.set_index_parameters(id, &index.parameters);
+                self.table.next_index += 1;
+                self.table.indexes.push(create::index(services, index, id, &ids, IndexState::Public).await?);
+                self.new_indexes.push(id);
+            }
+            AlterAction::AdoptIndex { index, name } => {
+                let oid = services.allocate().await?;
+                let adopted = self.table.indexes.iter_mut().filter(|i| i.id == *index);
+                adopted.for_each(|i| (i.constraint_oid, i.name) = (Some(oid), name.clone()));
+            }
+            AlterAction::AddCheck(new) => {
+                let oid = services.allocate().await?;
+                let (name, expr) = (new.name.clone(), new.expr.clone());
+                self.table.checks.push(CheckDesc {
+                    oid,
+                    name: name.clone(),
+                    expr,
+                    validated: !new.not_valid,
+                });
+                if !new.not_valid {
+                    self.checks.push((name, new.condition.clone()));
+                }
+            }
+            AlterAction::ValidateCheck { name, condition } => {
+                self.table.checks.iter_mut().filter(|c| c.name == *name).for_each(|c| c.validated = true);
+                self.checks.push((name.clone(), condition.clone()));
+            }
+            AlterAction::LookAtRows { name, condition, .. } => {
+                self.checks.push((name.clone(), condition.clone()));
+            }
+            AlterAction::Attach { parent, bound } => {
+                let of = PartitionOf { parent: parent.id, bound: bound.clone() };
+                self.table.partition = Some(Box::new(of));
+                self.wholes.push(parent.clone());
+            }
+            AlterAction::Detach { parent } => {
+                self.table.partition = None;
+                self.table.notes.switched.clear();
+                self.wholes.push(parent.clone());
+            }
+            AlterAction::DropCheck { name } => self.table.checks.retain(|c| c.name != *name),
+            AlterAction::AddForeignKey(new) => {
+                let key = foreign_key::desc(services, new, self.table.id, &self.ids()).await?;
+                self.keys.extend(key.validated.then_some(key.oid));
+                self.table.foreign_keys.push(key);
+            }
+            AlterAction::ValidateForeignKey { name } => {
+                let mut keys = self.table.foreign_keys.iter_mut();
+                if let Some(key) = keys.find(|k| k.name == *name && !k.validated) {
+                    key.validated = true;
+                    self.keys.push(key.oid);
+                }
+            }
+            AlterAction::SetTiming { name, timing } => {
+                let keys = self.table.foreign_keys.iter_mut().filter(|k| k.name == *name);
+                keys.for_each(|k| k.timing = *timing);
+            }
+            AlterAction::DropForeignKey { table, oid } if *table == self.table.id => {
+                self.table.foreign_keys.retain(|k| k.oid != *oid);
+            }
+            AlterAction::DropForeignKey { table, oid } => self.foreign.push((*table, *oid)),
+            AlterAction::DropUnique { index } => {
+                self.table.indexes.retain(|i| i.id != *index);
+                self.dropped_indexes.push(*index);
+            }
+            AlterAction::SetType { column, ty, using, text } => {
+                let desc = self.column_mut(*column)?;
+                (desc.ty, desc.missing) = (ty.clone(), None);
+                let id = desc.id;
+                self.table.set_collation(id, None);
+                self.slots[*column].using = Some((using.clone(), text.clone()));
+            }
+            AlterAction::SetCollation { column, collation } => {
+                let id = self.column_mut(*column)?.id;
+                self.table.set_collation(id, collation.clone());
+            }
+            AlterAction::SetExpressionType { expression, ty } => {
+                let expressions = self.table.indexes.iter_mut().flat_map(|i| &mut i.expressions);
+                expressions.filter(|e| e.id == *expression).for_each(|e| e.ty = ty.clone());
+            }
+            AlterAction::SetNullable { column, nullable } => {
+                let was = std::mem::replace(&mut self.column_mut(*column)?.nullable, *nullable);
+                if was && !nullable {
+                    self.not_null.push(*column);
+                }
+            }
+            _ => self.rename(action)?,
+        }
+        Ok(())
+    }
+
+    /// Makes and removes the indexes that foreign keys need, and works out what becomes of other tables.
+    async fn settle_keys(
+        &mut self,
+        services: &DdlServices,
+        catalog: &CatalogSnapshot,
+        old: &TableDesc,
+    ) -> Result<()> {
+        foreign_key::check_own(&self.table)?;
+        let idle = self.table.idle_finders();
+        self.table.indexes.retain(|i| !idle.contains(&i.id));
+        self.dropped_indexes.extend(idle);
+        self.new_indexes.extend(foreign_key::add_finders(services, &mut self.table).await?);
+        let is_new = |k: &&ForeignKeyDesc| old.foreign_keys.iter().all(|o| o.oid != k.oid);
+        let new = self.table.foreign_keys.iter().filter(is_new);
+        self.related = foreign_key::related(services, catalog, new, &self.foreign, old.id).await?;
+        for whole in &self.wholes {
+            let is_there =
+                |c: &CatalogChange| matches!(c, CatalogChange::ReplaceTable(t) if t.id == whole.id);
+            if !self.related.iter().any(is_there) {
+                self.related.push(CatalogChange::ReplaceTable(Box::new(whole.next())));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_column(&mut self, new: &NewColumn, default: Option<&Expr>, missing: Option<Datum>) {
+        let id = self.table.next_column;
+        self.table.next_column += 1;
+        self.table.set_collation(ColumnId(id), new.collation.clone());
+        // What is missing is not NULL.
+        let may_be_null = missing.is_none();
+        self.slots.push(Slot {
+            column: Some(ColumnDesc { missing, ..create::column(new, id) }),
+            default: default.cloned(),
+            is_added: true,
+            using: None,
+        });
+        if !new.nullable && may_be_null {
+            self.not_null.push(self.slots.len() - 1);
+        }
+    }
+
+    fn rename_in_index(&mut self, renamed: &RenamedText) {
+        for index in &mut self.table.indexes {
+            match renamed {
+                RenamedText::Predicate(id, text) if index.id == *id => index.predicate = Some(text.clone()),
+                RenamedText::Predicate(..) => {}
+                RenamedText::Expression(id, text) => {
+                    let named = index.expressions.iter_mut().filter(|e| e.id == *id);
+                    named.for_each(|e| e.text.clone_from(text));
+                }
+            }
+        }
+    }
+
+    /// Actions that change names and texts only.
+    fn rename(&mut self, action: &AlterAction) -> Result<()> {
+        match action {
+            AlterAction::RenameTable { name } => self.table.name = name.clone(),
+            AlterAction::DropParts(parts) => {
+                parts.iter().for_each(|part| self.table.remove(*part));
+                // Plans have what these did.
+                self.table.notes.revocations += 1;
+            }
+            AlterAction::RenameColumn { column, name, generated, checks, indexes, triggers } => {
+                for trigger in &mut self.table.notes.triggers {
+                    if let Some((_, text)) = triggers.iter().find(|(oid, _)| *oid == trigger.oid) {
+                        trigger.condition = Some(text.clone());
+                    }
+                }
+                self.column_mut(*column)?.name = name.clone();
+                for (column, text) in generated {
+                    self.column_mut(*column)?.default = Some(text.clone());
+                }
+                for (check, text) in checks {
+                    self.table
+                        .checks
+                        .iter_mut()
+                        .filter(|c| c.name == *check)
+                        .for_each(|c| c.expr = text.clone());
+                }
+                for renamed in indexes {
+                    self.rename_in_index(renamed);
+                }
+            }
+            AlterAction::RenameConstraint { from, to } => {
+                let indexes = std::iter::once(&mut self.table.primary).chain(&mut self.table.indexes);
+                let is_of_constraint = |i: &IndexDesc| i.constraint_oid.is_some() || i.is_internal;
+                let indexes = indexes.filter(|i| i.name == *from && is_of_constraint(i));
+                indexes.for_each(|i| i.name = to.clone());
+                let mut keys = self.table.foreign_keys.iter_mut();
+                if let Some(key) = keys.find(|k| k.name == *from) {
+                    key.name = to.clone();
+                }
+                self.table.checks.iter_mut().filter(|c| c.name == *from).for_each(|c| c.name = to.clone());
+            }
+            AlterAction::DropExpression { column } => {
+                let column = self.column_mut(*column)?;
+                (column.generated, column.default) = (false, None);
+            }
+            AlterAction::SetDefault { column, default } => {
+                self.column_mut(*column)?.default = default.clone()
+            }
+            AlterAction::SetStorageParameters(parameters) => {
+                for (name, value) in parameters {
+                    self.table.storage_parameters.retain(|(n, _)| n != name);
+                    self.table.storage_parameters.extend(value.iter().map(|v| (name.clone(), v.clone())));
+                }
+            }
+            other => return Err(SqlError::internal(format!("{other:?} is not a change of names"))),
+        }
+        Ok(())
+    }
+}
+
+/// ALTER TABLE while the table is in use.
+pub(crate) async fn online(
+    services: &DdlServices,
+    table: &TableRef,
+    actions: &[AlterAction],
+    planned: &Arc<PlannedStatement>,
+) -> Result<()> {
+    meridian_exec::table::check_writable(table)?;
+    // Sessions run these in their transaction. Jobs and the steps of ATTACH PARTITION have none.
+    if needs_transaction(table, actions) {
+        let what =
+            "a foreign key in a change that also rewrites the table's rows or makes the key it refers to";
+        return Err(SqlError::unsupported(what).with_hint("Make the changes one by one."));
+    }
+    // Unique constraints alone are indexes, which need no lock.
+    if let Some(indexes) = only_unique(actions) {
+        return index::create(services, table, &indexes).await;
+    }
+    let alteration = plan(services, &services.reading(planned).await?, table, actions).await?;
+    if alteration.is_metadata_only() {
+        let changes = alteration.changes(services, table).await?;
+        return services.change(changes).await.map(drop);
+    }
+    if !alteration.related.is_empty() && (alteration.rewrites || writers_wait(table, actions)) {
+        // What refers to the table goes first, since its rows move for long.
+        services.change(alteration.related).await?;
+        let is_done =
+            |a: &AlterAction| matches!(a, AlterAction::DropForeignKey { table: t, .. } if *t != table.id);
+        let rest: Vec<AlterAction> = actions.iter().filter(|a| !is_done(a)).cloned().collect();
+        return Box::pin(online(services, table, &rest, planned)).await;
+    }
+    if let Some(table) = foreign_key::make_finders(services, table, &alteration).await? {
+        return Box::pin(online(services, &table, actions, planned)).await;
+    }
+    let dropped = &alteration.dropped;
+    if !dropped.tables.is_empty() || !dropped.objects.is_empty() || !alteration.publications.is_empty() {
+        let what = "DROP COLUMN ... CASCADE together with an action that looks at rows";
+        return Err(SqlError::unsupported(what).with_hint("Make the changes one by one."));
+    }
+    if writers_wait(table, actions) {
+        return rewrite::online(services, table, alteration, planned).await;
+    }
+    if alteration.rewrites {
+        return replace::online(services, table, &alteration, planned).await;
+    }
+    constrain::online(services, table, alteration, planned).await
+}
+
+/// What ALTER TABLE does to rows, within the statement's transaction.
+pub(crate) async fn rows_in_transaction(
+    statement: &Statement,
+    catalog: Arc<CatalogSnapshot>,
+    old: &TableRef,
+    alteration: &Alteration,
+) -> Result<()> {
+    if alteration.needs_lock() {
+        alteration.introduce(statement);
+        rewrite::in_transaction(statement, &catalog, old, alteration).await?;
+    }
+    index::backfill_in_transaction(statement, &catalog, &alteration.table, &alteration.new_indexes).await?;
+    foreign_key::check_in_transaction(statement, &catalog, &alteration.table, &alteration.keys).await
+}

@@ -1,0 +1,233 @@
+//! ANALYZE: what tables have, for the planner and for whoever asks `pg_stats` (docs/decisions/0044).
+//!
+//! Every row is counted, each table at one timestamp, without locks and at the pace of schema changes. A sample of the rows
+//! says what the columns are like. What is found is a version of the catalog; no plan is wrong for being older, so that
+//! nothing is announced and nobody waits.
+
+mod sample;
+mod summary;
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use meridian_catalog::{
+    CatalogChange, CatalogStore, ColumnId, GroupStatistics, Hint, IndexState, Part, TableDesc, TableId,
+    TableRef, TableStatistics,
+};
+use meridian_datum::{Datum, Result, SqlError};
+use meridian_exec::table::{Decoded, IndexReader};
+use meridian_exec::{Statement, sql_error};
+use meridian_kv_api::{Locking, ReadWriteOptions, ScanRequest};
+use meridian_types::limits;
+
+use self::sample::{Row, Sample};
+use crate::{DdlServices, backfill, catalog_error, placeholder};
+
+/// How much is found out about a column that says nothing else: so many common values and parts of a histogram.
+const TARGET: usize = 100;
+/// Rows of a sample for each of these.
+const ROWS_PER_TARGET: usize = 300;
+/// Columns of an index whose distinct values are counted together.
+const GROUP_COLUMNS_MAX: usize = 4;
+
+impl DdlServices {
+    /// Finds out about tables: about all in `database` where none is named, and about all columns of those that `columns` does
+    /// not name. A table that is dropped meanwhile is left out.
+    ///
+    /// # Errors
+    /// A named table is not committed yet, or cannot be read; then nothing is noted.
+    pub fn analyze<'a>(
+        &'a self,
+        database: &'a str,
+        named: &'a [TableRef],
+        columns: &'a [(TableId, Vec<ColumnId>)],
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let mut found = Vec::new();
+            for id in self.tables_to_count(database, named).await? {
+                let wanted =
+                    columns.iter().find(|(table, _)| *table == id).map(|(_, columns)| columns.as_slice());
+                found.extend(self.explored(id, wanted).await?);
+            }
+            if !found.is_empty() {
+                self.change(found).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Finds out about a table in which so many rows were written on this node, if those of all nodes are enough. Returns
+    /// whether they were.
+    ///
+    /// # Errors
+    /// It cannot be read, or not written down.
+    pub fn analyze_after(&self, id: TableId, written: u64) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move {
+            let known = {
+                let guard = self.catalog.acquire().await.map_err(sql_error)?;
+                let snapshot = guard.snapshot();
+                if snapshot.table(id).is_none() {
+                    return Ok(false);
+                }
+                snapshot.statistics(id).map_or(0.0, |s| s.rows)
+            };
+            // PostgreSQL's measure: a tenth of the rows, and fifty.
+            let enough = 50 + (known / 10.0) as u64;
+            let txn = self.kv.begin(ReadWriteOptions::default());
+            let is_enough = match CatalogStore::count_changes(&*txn, id, written, enough).await {
+                Ok(is_enough) => is_enough,
+                Err(e) => {
+                    txn.rollback().await;
+                    return Err(catalog_error(e));
+                }
+            };
+            txn.commit().await.map_err(sql_error)?;
+            if is_enough && let Some(found) = self.explored(id, None).await? {
+                self.change(vec![found]).await?;
+            }
+            Ok(is_enough)
+        })
+    }
+
+    async fn tables_to_count(&self, database: &str, named: &[TableRef]) -> Result<Vec<TableId>> {
+        let guard = self.catalog.acquire().await.map_err(sql_error)?;
+        let snapshot = guard.snapshot();
+        if let Some(new) = named.iter().find(|t| snapshot.table(t.id).is_none()) {
+            let what = format!("ANALYZE of table \"{}\", which this transaction has made", new.name);
+            return Err(SqlError::unsupported(what));
+        }
+        if !named.is_empty() {
+            return Ok(named.iter().map(|t| t.id).collect());
+        }
+        let database = snapshot.database(database).map(|d| d.id);
+        let is_here = |t: &&TableRef| snapshot.schema_by_id(t.schema).map(|s| s.database) == database;
+        Ok(snapshot.tables().filter(is_here).map(|t| t.id).collect())
+    }
+
+    /// What is new about a table, as far as it is about these columns.
+    async fn explored(&self, id: TableId, wanted: Option<&[ColumnId]>) -> Result<Option<CatalogChange>> {
+        let statement = self.reading(&Arc::new(placeholder())).await?;
+        let Some(table) = statement.catalog.table(id).cloned() else { return Ok(None) };
+        let targets = targets(&table, wanted);
+        let most = targets.iter().map(|(_, target)| *target).max().unwrap_or_default();
+        let sample = self.sample(&statement, &table, most * ROWS_PER_TARGET).await?;
+        let (rows, sampled) = sample.finish();
+        let total = rows as f64;
+        let mut found = TableStatistics::of_rows(total);
+        // The columns of a row are decoded one after the other, so that a wide sample takes the memory of one column.
+        for (ordinal, target) in targets {
+            if sampled.is_empty() {
+                break;
+            }
+            statement.checkpoint().await?;
+            let column = &table.columns[ordinal];
+            let values = read(&statement, &table, &[ordinal], &sampled)?;
+            let values = values.into_iter().map(|mut row| row.remove(0)).collect();
+            found = found.with_column(column, &summary::of_column(&column.ty, values, total, target));
+        }
+        for columns in groups(&statement.catalog, &table) {
+            if sampled.is_empty() {
+                break;
+            }
+            statement.checkpoint().await?;
+            let values = read(&statement, &table, &columns, &sampled)?;
+            let distinct = summary::distinct(values, total);
+            let columns = columns.iter().map(|ordinal| table.columns[*ordinal].id).collect();
+            found.groups.push(GroupStatistics { columns, distinct });
+        }
+        let is_known = statement.catalog.statistics(id).is_some_and(|known| *known == found);
+        Ok((!is_known).then_some(CatalogChange::SetStatistics(id, found)))
+    }
+
+    /// How many rows a table has, and the values of a column in so many of them.
+    pub(crate) async fn column_sample(
+        &self,
+        statement: &Statement,
+        table: &TableDesc,
+        column: usize,
+        size: usize,
+    ) -> Result<(u64, Vec<Datum>)> {
+        let (rows, sampled) = self.sample(statement, table, size).await?.finish();
+        let values = read(statement, table, &[column], &sampled)?;
+        Ok((rows, values.into_iter().map(|mut row| row.remove(0)).collect()))
+    }
+
+    /// Counts the rows of a table and draws some.
+    async fn sample(&self, statement: &Statement, table: &TableDesc, size: usize) -> Result<Sample> {
+        let keys = IndexReader::new(&statement.catalog, table, &table.primary, &[])?;
+        let mut sample = Sample::new(size, u64::from(table.id.0));
+        for span in backfill::spans(self, &statement.catalog, table).await? {
+            let mut rest = Some(span);
+            while let Some(span) = rest {
+                statement.checkpoint().await?;
+                let limit = limits::SCAN_PAGE_ROWS;
+                let request = ScanRequest { span, reverse: false, limit, locking: Locking::SHARED };
+                let page = statement.wait(statement.txn.scan(request)).await?;
+                for (key, value) in page.rows.iter() {
+                    if keys.is_row(key)? {
+                        sample.meet(key, value);
+                    }
+                }
+                rest = page.resume;
+                self.pace.rest().await;
+            }
+        }
+        Ok(sample)
+    }
+}
+
+/// The ordinals of the columns to look at, each with how much is to be found out.
+fn targets(table: &TableDesc, wanted: Option<&[ColumnId]>) -> Vec<(usize, usize)> {
+    let is_wanted = |id: ColumnId| wanted.is_none_or(|wanted| wanted.contains(&id));
+    let target = |id: ColumnId| match table.notes.hints.get(&(Part::Column(id), Hint::Statistics)) {
+        Some(hint) => hint.parse::<i64>().ok().and_then(|n| usize::try_from(n).ok()).unwrap_or(TARGET),
+        None => TARGET,
+    };
+    let columns = table.columns.iter().enumerate().filter(|(_, c)| is_wanted(c.id));
+    columns.map(|(at, c)| (at, target(c.id))).filter(|(_, target)| *target > 0).collect()
+}
+
+/// The columns that indexes begin with, two and more of them, as far as they are columns of the table.
+fn groups(catalog: &meridian_catalog::CatalogSnapshot, table: &TableDesc) -> Vec<Vec<usize>> {
+    let mut groups: Vec<Vec<usize>> = Vec::new();
+    for index in table.all_indexes().filter(|i| i.state == IndexState::Public && !i.is_inverted()) {
+        let ordinals = table.index_ordinals(index);
+        let known = ordinals.iter().take_while(|o| **o < table.columns.len()).count();
+        // The whole of a unique key has as many values as there are rows.
+        let most = if index.unique { known.min(ordinals.len() - 1) } else { known };
+        for length in 2..=most.min(GROUP_COLUMNS_MAX) {
+            let group = ordinals[..length].to_vec();
+            if !groups.contains(&group) {
+                groups.push(group);
+            }
+        }
+    }
+    // And the columns that CREATE STATISTICS has named.
+    for user in catalog.users(table.id.into()) {
+        let Some(meridian_catalog::Object::Statistics(asked)) = catalog.object(user.from.0) else { continue };
+        for group in asked.groups() {
+            let ordinals = group.into_iter().map(|id| table.columns.iter().position(|c| c.id == id));
+            let group = ordinals.collect::<Option<Vec<usize>>>().filter(|group| !groups.contains(group));
+            groups.extend(group);
+        }
+    }
+    groups
+}
+
+/// Some columns of the sampled rows.
+fn read(
+    statement: &Statement,
+    table: &TableDesc,
+    columns: &[usize],
+    rows: &[Row],
+) -> Result<Vec<Vec<Datum>>> {
+    let reader = IndexReader::new(&statement.catalog, table, &table.primary, columns)?;
+    let mut out = Vec::with_capacity(rows.len());
+    for row in rows {
+        let mut values = vec![Datum::Null; columns.len()];
+        if reader.read_datums(&row.key, &row.value, &mut values)? == Decoded::Row {
+            out.push(values);
+        }
+    }
+    Ok(out)
+}

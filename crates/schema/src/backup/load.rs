@@ -1,0 +1,202 @@
+//! The job that restores a backup.
+//!
+//! A node that takes it over begins again, with other numbers for everything. What the one before it has loaded is in no table,
+//! and is removed first: the job's record names its storages before anything is written to them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use meridian_backup::{Folder, Layers, Manifest, RestorePlan, Scope, backups, chain_of, open};
+use meridian_catalog::{Carried, DatabaseId, JobPhase, Landing, TableId, Wanted};
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_exec::sql_error;
+use meridian_keys as keys;
+use meridian_kv_api::KvWrite;
+use meridian_types::Timestamp;
+
+use super::file_error;
+use super::history::described;
+use super::patience::Patience;
+use super::rows::{Loading, Pages};
+use super::source::Rows;
+use super::write::{counter_key, manifest, past, storage_of};
+use crate::jobs::{Directive, Running, is_outage};
+use crate::rows::{commit_writes, table_span};
+use crate::{DdlServices, foreign_key};
+
+/// Counters of sequences that are written at a time.
+const COUNTERS: usize = 1_000;
+
+/// 57014 for what an operator or the client has cancelled.
+#[cold]
+pub(crate) fn cancelled(what: &str) -> SqlError {
+    SqlError::new(SqlState::QUERY_CANCELED, format!("the {what} was cancelled"))
+}
+
+/// The catalog of a backup.
+pub(super) fn carried(manifest: &Manifest) -> Result<Carried> {
+    let roles = manifest.roles.iter().map(|role| (role.name.as_str(), &role.bytes));
+    Carried::read(manifest.descriptors.iter().map(|record| &record.bytes), roles).map_err(|what| {
+        let message = format!("the catalog of backup {} can't be read", manifest.name);
+        SqlError::new(SqlState::DATA_CORRUPTED, message).with_detail(what)
+    })
+}
+
+/// What a plan asks for.
+pub(super) fn wanted(plan: &RestorePlan) -> Wanted {
+    let name = || plan.name.clone().unwrap_or_default();
+    match plan.kind {
+        Scope::CLUSTER => Wanted::Cluster,
+        Scope::DATABASES => {
+            let database = plan.objects.first().copied().unwrap_or_default();
+            Wanted::Database { database: DatabaseId(database), name: name() }
+        }
+        _ => Wanted::Tables {
+            tables: plan.objects.iter().copied().map(TableId).collect(),
+            database: DatabaseId(plan.into),
+            rename: plan.name.clone().map(|name| (plan.schema.clone(), name)),
+        },
+    }
+}
+
+/// Restores a backup to the end. Nothing is left of one that fails.
+pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Directive> {
+    let mut patience = Patience::default();
+    let loaded = loop {
+        let plan = RestorePlan::from_bytes(&running.job().plan);
+        let plan =
+            plan.map_err(|e| SqlError::internal(format!("the plan of a restore can't be read: {e}")))?;
+        abandon(services, &plan).await?;
+        let loaded = match running.directive() {
+            Directive::Go => restore(services, running, plan).await,
+            stopped => Ok(stopped),
+        };
+        match loaded {
+            Err(e) if patience.outlasts(running, &e).await => {}
+            ended => break ended,
+        }
+    };
+    let error = match loaded {
+        Ok(Directive::Go) => return Ok(Directive::Go),
+        Ok(Directive::Cancel | Directive::Pause) => cancelled("restore"),
+        Err(e) if is_outage(&e) => return Err(e),
+        Err(e) => e,
+    };
+    if let Ok(plan) = RestorePlan::from_bytes(&running.job().plan) {
+        abandon(services, &plan).await?;
+    }
+    running.end(Some(&error)).await?;
+    Err(error)
+}
+
+/// Removes rows that are in no table.
+async fn abandon(services: &DdlServices, plan: &RestorePlan) -> Result<()> {
+    for storage in &plan.storages {
+        services.kv.abandon(table_span(TableId(*storage)), true).await.map_err(sql_error)?;
+    }
+    Ok(())
+}
+
+/// What is restored from.
+enum Origin {
+    /// A backup with those that it rests on, and the catalog of the moment that is restored.
+    Backup(Arc<dyn Folder>, Vec<Manifest>, Manifest),
+    /// The cluster's own past.
+    Past(Manifest),
+}
+
+impl Origin {
+    async fn open(services: &DdlServices, plan: &RestorePlan) -> Result<Origin> {
+        if plan.place.is_empty() {
+            return Ok(Origin::Past(past(services, Timestamp::from_nanos(plan.moment)).await?));
+        }
+        let folder = open(&plan.place).await.map_err(file_error)?;
+        let last = manifest(&*folder, &plan.backup).await?;
+        let found = backups(&*folder).await.map_err(file_error)?;
+        let chain = chain_of(&*folder, &found, &last).map_err(file_error)?;
+        let then = described(&folder, &chain, Timestamp::from_nanos(plan.moment)).await?;
+        Ok(Origin::Backup(folder, chain, then))
+    }
+
+    fn manifest(&self) -> &Manifest {
+        match self {
+            Origin::Backup(_, _, manifest) | Origin::Past(manifest) => manifest,
+        }
+    }
+
+    /// The rows that are filed under a storage.
+    fn pages(&self, services: &DdlServices, storage: u32) -> Result<Pages> {
+        match self {
+            Origin::Backup(folder, chain, then) => {
+                Ok(Pages::Backup(Layers::new(folder, chain, storage, then.moment()).map_err(file_error)?))
+            }
+            Origin::Past(manifest) => {
+                let table = keys::TableId::new(u64::from(storage));
+                let span = keys::index_span(table, keys::IndexId::PRIMARY);
+                Ok(Pages::Past(Rows::new(&*services.kv, manifest.moment(), span)))
+            }
+        }
+    }
+}
+
+async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -> Result<Directive> {
+    let origin = Origin::open(services, &plan).await?;
+    let last = origin.manifest();
+    let carried = carried(last)?;
+    let now = services.committed().await?;
+    let landing = Landing::new(&carried, &wanted(&plan), &now, &plan.owner)?;
+    let mut numbers = Vec::with_capacity(landing.numbers());
+    for _ in 0..landing.numbers() {
+        numbers.push(services.allocate().await?);
+    }
+    let landed = landing.land(&now, &numbers);
+    let storages = landed.tables.values().map(|table| table.storage.0).collect();
+    running.set_plan(RestorePlan { storages, ..plan }.to_bytes()).await?;
+
+    // The new tables by the storages that the backup files their rows under.
+    let mut families: BTreeMap<u32, Vec<_>> = BTreeMap::new();
+    for (old, table) in &landed.tables {
+        let storage = storage_of(last, *old).ok_or_else(|| {
+            SqlError::new(
+                SqlState::UNDEFINED_TABLE,
+                format!("the backup has no rows of table \"{}\"", table.name),
+            )
+        })?;
+        families.entry(storage).or_default().push((*old, table.clone()));
+    }
+    let is_all = landed.tables.len() == last.tables.len() && last.rows > 0;
+    running.begin_phase(JobPhase::Restore, is_all.then_some(last.rows), Vec::new());
+    for (storage, tables) in families {
+        let old_storage = |id: TableId| carried.snapshot().table(id).map(|t| u64::from(t.storage.0));
+        let storages =
+            tables.iter().filter_map(|(old, new)| Some((old_storage(*old)?, u64::from(new.storage.0))));
+        let storages = storages.collect();
+        let tables = tables.into_iter().map(|(_, new)| new).collect();
+        let pages = origin.pages(services, storage)?;
+        let loading = Loading::new(&landed.snapshot, tables, storages)?;
+        match loading.run(services, running, &landed.snapshot, pages).await? {
+            Directive::Go => {}
+            stopped => return Ok(stopped),
+        }
+    }
+    let counters = last.counters.iter().filter_map(|counter| {
+        let key = counter_key(landed.number(counter.sequence)?);
+        Some(KvWrite { key, value: Some(Bytes::clone(&counter.bytes)) })
+    });
+    let counters: Vec<KvWrite> = counters.collect();
+    for some in counters.chunks(COUNTERS) {
+        commit_writes(&*services.kv, some.to_vec()).await.map_err(sql_error)?;
+    }
+    // A table that is referred to gets another version, so that its writers know.
+    let outside = landed.foreign_keys().filter(|key| now.table(key.parent).is_some());
+    let mut changes = foreign_key::parents(&now, outside, TableId(0))?;
+    let latest = services.committed().await?;
+    let of_roles = landed.role_changes(&latest);
+    // A role that another session changes at this very moment is not overwritten: the job begins again.
+    let planned_on = (!of_roles.is_empty()).then(|| latest.version());
+    changes.extend(landed.changes.into_iter().chain(of_roles));
+    changes.push(running.over(None)?);
+    DdlServices { planned_on, ..services.clone() }.change(changes).await?;
+    Ok(Directive::Go)
+}

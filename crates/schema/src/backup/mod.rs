@@ -1,0 +1,352 @@
+//! Backups: the statements, and what their jobs do.
+//!
+//! A backup is a read of the past: all its rows are those of one moment, whatever is written meanwhile, and nothing is locked.
+//! The first one of a chain has all rows. The next one compares the rows of its own moment with those of the one before, as
+//! long as these can be read, and has what differs. It also has every version in between, so that any moment of a chain can
+//! be restored.
+//!
+//! A restore writes rows and index entries to storages that no table has yet, beneath any reader, as the backfill of an index
+//! does. Then one change of the catalog makes all tables, which have their rows from that moment on.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `mod.rs` | `BACKUP`, `RESTORE`, `UNDROP TABLE`: choosing, and waiting for the job |
+//! | `names.rs` | what names mean, here and in a backup |
+//! | `pick.rs` | which backup of a folder a statement means |
+//! | `omissions.rs` | what is in no backup, so that a restore can say so |
+//! | `patience.rs` | how jobs wait for a store that is away |
+//! | `source.rs` | the rows of a moment, and how two moments differ |
+//! | `write.rs` | the job that writes a backup |
+//! | `history.rs` | what a backup has of the time since the one before it |
+//! | `versions.rs` | the versions of that time in the order of their keys |
+//! | `load.rs` | the job that restores one |
+//! | `rows.rs` | rows of a backup on their way into storages |
+//! | `schedule.rs` | `CREATE SCHEDULE`: backups that are made again and again |
+//! | `look.rs` | `SHOW BACKUPS`, `SHOW BACKUP`, `CHECK BACKUP` |
+
+mod history;
+mod load;
+mod look;
+mod names;
+mod omissions;
+mod patience;
+mod pick;
+mod rows;
+mod schedule;
+mod source;
+mod versions;
+mod write;
+
+pub(crate) use load::{cancelled, run as load};
+pub use names::Names;
+pub(crate) use write::run as write;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use meridian_backup::{
+    BackupError, BackupPlan, Manifest, Scope, Step, backup_name, backups, chain_of, check_sizes, next_step,
+    open,
+};
+use meridian_catalog::{CatalogSnapshot, Job, JobPhase, JobState, JobWork, Landing, TableId};
+use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_exec::for_schema::timestamptz;
+use meridian_exec::{is_retry, sql_error};
+use meridian_keys::{JobId, SystemKey};
+use meridian_kv_api::{KvWrite, Locking, ReadWriteOptions};
+use meridian_plan::backup::Things;
+use meridian_types::{Duration, Timestamp};
+
+use crate::jobs::{LEASE, Running};
+use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
+
+/// The row that tells backups of this cluster from those of others. It is no setting by itself.
+const ORIGIN: &str = "backup.origin";
+
+/// The error for clients.
+fn file_error(e: BackupError) -> SqlError {
+    let message = e.to_string();
+    match e {
+        BackupError::Address { why, .. } => SqlError::invalid_parameter(message).with_hint(why),
+        BackupError::Scheme { .. } => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_hint("Folders are written as file:///path, s3://bucket/path, gs://bucket/path or azure://container/path."),
+        BackupError::Secret => SqlError::invalid_parameter(message)
+            .with_hint("They would end up in logs and views. The nodes take them from their environment."),
+        BackupError::NoCredentials { missing, .. } => {
+            SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
+                .with_detail(format!("The environment of the node lacks {missing}."))
+                .with_hint("Start the nodes with these variables: nothing else is asked for servers and credentials.")
+        }
+        BackupError::Denied { .. } => SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
+            .with_hint("The credentials are those of the nodes' environment."),
+        BackupError::Missing { name } => {
+            let hint = match name.contains("://") {
+                true => "Buckets and containers are not made by themselves.",
+                false => "Folders are not made by themselves, and must be the same on all nodes.",
+            };
+            SqlError::new(SqlState::UNDEFINED_FILE, message).with_hint(hint)
+        }
+        BackupError::Write { is_full: true, .. } => SqlError::new(SqlState::DISK_FULL, message),
+        BackupError::Write { .. } | BackupError::Read { .. } => SqlError::new(SqlState::IO_ERROR, message),
+        BackupError::Away { .. } => patience::away(message),
+        BackupError::Damaged { what, .. } => {
+            SqlError::new(SqlState::DATA_CORRUPTED, message).with_detail(what)
+        }
+        BackupError::Format { .. } => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_hint("A later release has written it, and can read it."),
+    }
+}
+
+/// What `UNDROP TABLE` says when it comes too late.
+#[cold]
+fn forgotten(table: &[String]) -> SqlError {
+    let message = format!("the rows of table \"{}\" can't be read any more", table.join("."));
+    SqlError::new(SqlState::SNAPSHOT_TOO_OLD, message).with_hint(
+        "The settings \"gc.ttl\" and \"gc.dropped_ttl\" say for how long dropped tables are kept. RESTORE TABLE takes them \
+         out of a backup.",
+    )
+}
+
+fn count(n: u64) -> Datum {
+    Datum::Int(i64::try_from(n).unwrap_or(i64::MAX))
+}
+
+impl DdlServices {
+    /// `BACKUP`: the row for the client.
+    pub fn back_up<'a>(
+        &'a self,
+        things: &'a Things,
+        place: &'a str,
+        at: Option<Timestamp>,
+        names: &'a Names<'_>,
+    ) -> BoxFuture<'a, Result<Vec<Datum>>> {
+        Box::pin(async move {
+            let folder = open(place).await.map_err(file_error)?;
+            let until = match at {
+                Some(at) => at,
+                None => {
+                    // A whole microsecond, so that clients can name it.
+                    let now = self.timestamp()?.as_nanos() / 1_000 + 1;
+                    let now = Timestamp::from_nanos(now * 1_000);
+                    self.wait_until(now).await?;
+                    now
+                }
+            };
+            let catalog = self.catalog.at(until).await.map_err(catalog_error)?;
+            let (scope, databases, tables) = names.of_cluster(things, &catalog)?;
+            let origin = self.origin().await?;
+            let found = backups(&*folder).await.map_err(file_error)?;
+            let next = next_step(&found, &origin, &scope, until);
+            let queued = self.queued(JobWork::Backup, None, "", &self.statement_text).await?;
+            let name = backup_name(until, queued.id.get());
+            let mut plan = BackupPlan {
+                place: place.to_owned(),
+                chain: name.clone(),
+                name,
+                previous: String::new(),
+                until: until.as_nanos(),
+                since: 0,
+                base: until.as_nanos(),
+                origin,
+                scope: Some(scope),
+                databases,
+                tables,
+            };
+            if let Step::After(last) = next {
+                let whole = async { check_sizes(&*folder, &chain_of(&*folder, &found, &last)?).await };
+                match whole.await {
+                    Ok(()) => {
+                        (plan.chain, plan.previous) = (last.chain.clone(), last.name.clone());
+                        (plan.since, plan.base) = (last.until, last.base);
+                    }
+                    Err(e @ (BackupError::Away { .. } | BackupError::Read { .. })) => {
+                        return Err(file_error(e));
+                    }
+                    Err(e) => self.note(format!("{e}: the backup begins a new chain, with all rows")),
+                }
+            }
+            write::mark(&*folder, &plan, queued.id, false).await?;
+            let id = self.run_apart(queued, JobPhase::Backup, plan.to_bytes()).await?;
+            let ended = self.job(id).await?;
+            let recorded =
+                ended.and_then(|job| BackupPlan::from_bytes(&job.plan).ok()).unwrap_or(plan.clone());
+            if recorded.previous.is_empty() && !plan.previous.is_empty() {
+                self.note(
+                    "the rows of the last backup's moment can't be read any more: all rows were written"
+                        .to_owned(),
+                );
+            }
+            let path = format!("{}/{}", recorded.chain, recorded.name);
+            let manifest = write::manifest(&*folder, &path).await?;
+            if !manifest.previous.is_empty() && manifest.history.is_none() {
+                self.note(
+                    "old versions can't be read any more: moments since the last backup can't be restored"
+                        .to_owned(),
+                );
+            }
+            let kind = if recorded.previous.is_empty() { "full" } else { "incremental" };
+            let written = manifest.files.iter().map(|f| f.entries).sum();
+            Ok(vec![
+                count(id.get()),
+                Datum::from(recorded.name.as_str()),
+                timestamptz(until),
+                Datum::from(kind),
+                count(written),
+                count(manifest.bytes()),
+            ])
+        })
+    }
+
+    /// `RESTORE`: the row for the client. Without a place it is from the cluster's own past.
+    pub fn restore<'a>(
+        &'a self,
+        things: &'a Things,
+        place: Option<&'a str>,
+        at: Option<Timestamp>,
+        name: Option<&'a [String]>,
+        names: &'a Names<'_>,
+    ) -> BoxFuture<'a, Result<Vec<Datum>>> {
+        Box::pin(async move {
+            let now = self.committed().await?;
+            let (manifest, mut plan) = match (place, at) {
+                (Some(place), _) => {
+                    let folder = open(place).await.map_err(file_error)?;
+                    let found = backups(&*folder).await.map_err(file_error)?;
+                    let database = pick::source_database(&found, names.database)?;
+                    let is_of = |scope: &Scope| names::may_have(scope, things, &database);
+                    let plan = |m: &Manifest| names.of_backup(things, name, m, &database, &now);
+                    let picked = self.pick(&folder, &found, at, is_of, plan).await?;
+                    let is_unsaid = matches!(things, Things::Tables(all) if all.iter().any(|t| t.len() < 3));
+                    if is_unsaid && database != names.database {
+                        self.note(format!(
+                            "the tables are those of database \"{database}\": the folder has backups of no other"
+                        ));
+                    }
+                    (picked.then, picked.taken)
+                }
+                (None, Some(at)) => {
+                    let manifest = write::past(self, at).await?;
+                    let plan = names.of_backup(things, name, &manifest, names.database, &now)?;
+                    (manifest, plan)
+                }
+                (None, None) => {
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, "RESTORE FROM SYSTEM takes a moment")
+                        .with_hint("Add AS OF SYSTEM TIME '...'."));
+                }
+            };
+            let carried = load::carried(&manifest)?;
+            (plan.place, plan.backup) = (place.unwrap_or_default().to_owned(), manifest.folder());
+            (plan.owner, plan.moment) = (self.owner.to_string(), manifest.until);
+            // What is wrong with names is said before there is a job.
+            let landing = Landing::new(&carried, &load::wanted(&plan), &now, &self.owner)?;
+            landing.notices().iter().for_each(|notice| self.note(notice.clone()));
+            omissions::notices(&manifest, &plan).into_iter().for_each(|notice| self.note(notice));
+            let queued = self.queued(JobWork::Restore, None, "", &self.statement_text).await?;
+            let id = self.run_apart(queued, JobPhase::Restore, plan.to_bytes()).await?;
+            let rows = self.job(id).await?.map_or(0, |job| job.rows_done);
+            let moment = timestamptz(manifest.moment());
+            Ok(vec![count(id.get()), Datum::from(manifest.name.as_str()), moment, count(rows)])
+        })
+    }
+
+    /// `UNDROP TABLE`: makes the table as it was when it was dropped.
+    pub fn undrop<'a>(
+        &'a self,
+        table: &'a [String],
+        name: Option<&'a [String]>,
+        names: &'a Names<'_>,
+    ) -> BoxFuture<'a, Result<Vec<Datum>>> {
+        Box::pin(async move {
+            let things = Things::Tables(vec![table.to_vec()]);
+            // The removal of a dropped table is a job, whose record is from just before the table was gone.
+            let is_drop = |job: &&Job| {
+                let is_last = matches!(job.work, JobWork::Clean { forget: true, .. });
+                is_last && table.last() == Some(&job.table_name)
+            };
+            let jobs = self.jobs().await?;
+            let mut drops: Vec<&Job> = jobs.iter().filter(is_drop).collect();
+            drops.sort_by_key(|job| std::cmp::Reverse(job.created));
+            for job in drops {
+                let Some(id) = job.table else { continue };
+                let then = self.catalog.at(job.created).await.map_err(catalog_error)?;
+                // It may have lain in another schema.
+                let found =
+                    names.of_cluster(&things, &then).is_ok_and(|(_, _, tables)| tables.contains(&id.0));
+                if found {
+                    let last = self.last_of(id, job.created).await?;
+                    let restored = self.restore(&things, None, Some(last), name, names).await;
+                    return restored.map_err(|e| {
+                        if e.state == SqlState::SNAPSHOT_TOO_OLD { forgotten(table) } else { e }
+                    });
+                }
+            }
+            let message = format!("no table \"{}\" was dropped in the last 24 hours", table.join("."));
+            Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).with_hint(
+            "RESTORE TABLE ... FROM SYSTEM AS OF SYSTEM TIME '...' takes tables out of any moment that can be read.",
+        ))
+        })
+    }
+
+    /// The last moment at which a table was there, which it was at `there`.
+    async fn last_of(&self, table: TableId, mut there: Timestamp) -> Result<Timestamp> {
+        let mut gone = self.kv.now().map_err(sql_error)?.earliest();
+        while there.next() < gone {
+            let middle = there + Duration::from_nanos(gone.since(there).as_nanos() / 2);
+            let then = self.catalog.at(middle).await.map_err(catalog_error)?;
+            if then.table(table).is_some() {
+                there = middle;
+            } else {
+                gone = middle;
+            }
+        }
+        Ok(there)
+    }
+
+    /// The catalog as it is, without what only the session has.
+    async fn committed(&self) -> Result<Arc<CatalogSnapshot>> {
+        Ok(self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone())
+    }
+
+    /// Runs a new job in a task of its own, and waits for its end, wherever that is.
+    async fn run_apart(&self, queued: Job, phase: JobPhase, plan: Bytes) -> Result<JobId> {
+        let now = self.timestamp()?;
+        let (state, started, lease_end) = (JobState::Running, Some(now), now + LEASE);
+        let job = Job { state, started, claim: 1, lease_end, phase, plan, ..queued };
+        let id = self.put_job(&job).await?;
+        let runner = self.detached();
+        let work = async move { runner.go_on(&Running::new(&runner, job)).await };
+        self.follow(id, self.pace.threads().spawn(work)).await?;
+        Ok(id)
+    }
+
+    /// The random number of the cluster, which its first backup draws.
+    async fn origin(&self) -> Result<String> {
+        let key = SystemKey::Setting(ORIGIN.to_owned()).encode();
+        for attempt in 1.. {
+            let txn = self.kv.begin(ReadWriteOptions::default());
+            let step = async {
+                if let Some(known) = txn.get(key.clone(), Locking::EXCLUSIVE).await? {
+                    return Ok(String::from_utf8_lossy(&known).into_owned());
+                }
+                let drawn = format!("{:016x}{:016x}", self.random, self.kv.now()?.latest().as_nanos());
+                let value = Some(Bytes::from(drawn.clone()));
+                txn.write(vec![KvWrite { key: key.clone(), value }]).await?;
+                txn.commit().await?;
+                Ok(drawn)
+            };
+            let stepped = step.await.map_err(sql_error);
+            txn.rollback().await;
+            match stepped {
+                Err(e) if is_retry(&e) && attempt < ATTEMPTS_MAX => {}
+                other => return other,
+            }
+        }
+        unreachable!("the loop returns")
+    }
+}
+
+/// What a backup is of, for people.
+fn contents(manifest: &Manifest) -> String {
+    manifest.scope.as_ref().map_or_else(String::new, Scope::text)
+}

@@ -1,0 +1,183 @@
+//! Rows of a backup on their way into storages that no table has yet.
+//!
+//! Pages are read in the order of their keys. What indexes have of them is made by whichever thread is free, and written together,
+//! so that the store can make sorted files of it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::future::{BoxFuture, FutureExt};
+use futures::stream::{self, StreamExt};
+use meridian_backup::Layers;
+use meridian_catalog::{CatalogSnapshot, TableRef};
+use meridian_datum::{Result, SqlError};
+use meridian_exec::sql_error;
+use meridian_exec::table::corrupted;
+use meridian_keys::{self as keys, KeyBuilder};
+use meridian_kv_api::ScanPage;
+use meridian_types::{KeyValues, Timestamp};
+
+use super::file_error;
+use super::source::Rows;
+use crate::backfill::{self, Encoder};
+use crate::jobs::{Directive, Running};
+use crate::{DdlServices, rows};
+
+/// Rows that are made into entries at a time.
+const PAGE_ROWS: usize = 4_096;
+const PAGE_BYTES: usize = 4 << 20;
+/// Pages that are read, or made into entries, while others are written.
+const PAGES_AHEAD: usize = 6;
+/// Entries that are written together: files of one time do not overlap, those of different times do.
+const GATHERED_ENTRIES: usize = 1 << 18;
+const GATHERED_BYTES: usize = 32 << 20;
+/// What was written is put in place whenever it is so much, since replicas keep it twice until then.
+const SETTLED_BYTES: usize = 128 << 20;
+
+/// Where rows come from.
+pub(super) enum Pages {
+    /// A backup.
+    Backup(Layers),
+    /// The cluster's own past.
+    Past(Rows),
+}
+
+impl Pages {
+    async fn next(&mut self) -> Result<Option<KeyValues>> {
+        match self {
+            Pages::Backup(layers) => layers.next_page(PAGE_ROWS, PAGE_BYTES).await.map_err(file_error),
+            Pages::Past(rows) => rows.next_page().await,
+        }
+    }
+}
+
+/// The new tables whose rows a backup files under one storage.
+pub(super) struct Loading {
+    tables: Vec<TableRef>,
+    encoders: Arc<Vec<Encoder>>,
+    /// Storages of the backup with those of the new tables.
+    storages: Arc<BTreeMap<u64, u64>>,
+}
+
+struct Encoded {
+    rows: u64,
+    entries: Vec<KeyValues>,
+}
+
+impl Loading {
+    pub(super) fn new(
+        catalog: &CatalogSnapshot,
+        tables: Vec<TableRef>,
+        storages: BTreeMap<u64, u64>,
+    ) -> Result<Loading> {
+        let mut encoders = Vec::with_capacity(tables.len());
+        for table in tables.iter().filter(|table| !table.indexes.is_empty()) {
+            let ids: Vec<_> = table.indexes.iter().map(|index| index.id).collect();
+            encoders.push(Encoder::new(catalog, table, &backfill::entries(catalog, table, &ids)?)?);
+        }
+        Ok(Loading { tables, encoders: Arc::new(encoders), storages: Arc::new(storages) })
+    }
+
+    /// Writes all rows. Stops early where operators want that.
+    pub(super) async fn run(
+        &self,
+        services: &DdlServices,
+        running: &Running,
+        catalog: &CatalogSnapshot,
+        pages: Pages,
+    ) -> Result<Directive> {
+        let pages = stream::unfold(Some(pages), |pages| async {
+            let mut pages = pages?;
+            match pages.next().await {
+                Ok(None) => None,
+                Ok(Some(page)) => Some((self.encoded(page), Some(pages))),
+                Err(e) => Some((async move { Err(e) }.boxed(), None)),
+            }
+        });
+        let mut pages = pages.buffered(PAGES_AHEAD).boxed();
+        let (mut gathered, mut entries, mut bytes, mut rows, mut unsettled) = (Vec::new(), 0, 0, 0, 0);
+        let mut has_rows = false;
+        loop {
+            match running.directive() {
+                Directive::Go => {}
+                stopped => return Ok(stopped),
+            }
+            let page = pages.next().await.transpose()?;
+            let is_over = page.is_none();
+            if let Some(page) = page {
+                rows += page.rows;
+                entries += page.entries.iter().map(KeyValues::len).sum::<usize>();
+                bytes += page.entries.iter().map(KeyValues::bytes).sum::<usize>();
+                gathered.extend(page.entries);
+            }
+            if !gathered.is_empty() && (is_over || entries >= GATHERED_ENTRIES || bytes >= GATHERED_BYTES) {
+                let at = services.kv.now().map_err(sql_error)?.earliest();
+                let written = std::mem::take(&mut gathered);
+                services.kv.fill(at, running.lease_end(), written).await.map_err(sql_error)?;
+                has_rows = true;
+                running.count(rows);
+                unsettled += bytes;
+                (entries, bytes, rows) = (0, 0, 0);
+                if unsettled >= SETTLED_BYTES {
+                    self.settle(services).await?;
+                    unsettled = 0;
+                }
+                services.pace.rest().await;
+            }
+            if is_over {
+                break;
+            }
+        }
+        if has_rows {
+            services.wait_until(self.settle(services).await?).await?;
+            for table in &self.tables {
+                for index in table.all_indexes() {
+                    backfill::show(services, catalog, table, index).await?;
+                }
+            }
+        }
+        Ok(Directive::Go)
+    }
+
+    /// Puts in place what was written. Returns above what it can be read.
+    async fn settle(&self, services: &DdlServices) -> Result<Timestamp> {
+        let mut closed = Timestamp::ZERO;
+        for table in &self.tables {
+            let settled = services.kv.settle_fills(rows::table_span(table.storage)).await;
+            closed = closed.max(settled.map_err(sql_error)?);
+        }
+        Ok(closed)
+    }
+
+    /// The rows of a page as the new tables have them, and what their indexes have of them.
+    fn encoded(&self, page: KeyValues) -> BoxFuture<'static, Result<Encoded>> {
+        let (encoders, storages) = (self.encoders.clone(), self.storages.clone());
+        let made = tokio::spawn(async move {
+            let moved = moved(page, &storages)?;
+            let mut entries = Vec::with_capacity(1 + encoders.len());
+            for encoder in &*encoders {
+                let rows = ScanPage { rows: moved.clone(), resume: None };
+                entries.extend(encoder.encode(Timestamp::ZERO, rows)?.entries);
+            }
+            let rows = moved.len() as u64;
+            entries.push(moved);
+            entries.retain(|entries| !entries.is_empty());
+            Ok(Encoded { rows, entries })
+        });
+        async move { made.await.map_err(|e| SqlError::internal(format!("rows were not made: {e}")))? }.boxed()
+    }
+}
+
+/// Rows under the numbers of other storages. Those of tables that are not restored are left out.
+fn moved(page: KeyValues, storages: &BTreeMap<u64, u64>) -> Result<KeyValues> {
+    let number = |table: keys::TableId| storages.get(&table.get()).map(|new| keys::TableId::new(*new));
+    let mut keys = KeyBuilder::with_capacity(page.bytes() / 2);
+    let (mut values, mut ends) = (Vec::with_capacity(page.bytes()), Vec::with_capacity(page.len()));
+    for (key, value) in page.iter() {
+        if keys.push_row_of(key, &number).map_err(corrupted)? {
+            values.extend_from_slice(value);
+            ends.push((keys.as_bytes().len(), values.len()));
+        }
+    }
+    Ok(KeyValues::new(keys.finish().into_bytes(), values, ends))
+}

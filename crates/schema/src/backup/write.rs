@@ -1,0 +1,409 @@
+//! The job that writes a backup.
+//!
+//! Files are written one after the other, each from where the one before it ends. So a node that takes the job over reads how far
+//! the last file that is whole goes, and goes on from there. The history follows, and the manifest comes last.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use meridian_backup::{
+    BackupError, BackupPlan, Counter, File, Folder, Manifest, Position, Record, RowsWriter, Scope, Table,
+    open,
+};
+use meridian_catalog::{CatalogSnapshot, DatabaseId, JobPhase, Object, TableId, TableRef};
+use meridian_datum::{Result, SqlError};
+use meridian_exec::sql_error;
+use meridian_exec::table::{IndexReader, Prefix};
+use meridian_keys::{DescriptorId, JobId, SystemKey};
+use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions};
+use meridian_types::{Key, Span, Timestamp};
+use tokio::task::JoinHandle;
+
+use super::history::{Historian, Written};
+use super::patience::Patience;
+use super::source::{Changes, Step};
+use super::{file_error, omissions};
+use crate::jobs::{Directive, Running, is_outage};
+use crate::{DdlServices, catalog_error};
+
+/// A file is written once it has so many bytes. It is made in memory.
+pub(super) const FILE_BYTES: usize = 32 << 20;
+/// Counters of sequences that are read at a time.
+const COUNTERS: usize = 1_000;
+
+/// Writes the file that says what the backup's folder is. The first time that makes the folder.
+pub(super) async fn mark(
+    folder: &dyn Folder,
+    plan: &BackupPlan,
+    job: JobId,
+    is_completed: bool,
+) -> Result<()> {
+    let scope = plan.scope.as_ref().map_or_else(String::new, Scope::text);
+    let text = format!(
+        "A backup of Meridian ({scope}), written by job {job}.\n\
+         It is complete once there is a file \"manifest\" beside this one. docs/backup-format.md describes the files.\n"
+    );
+    let path = format!("{}/{}", plan.chain, plan.name);
+    meridian_backup::mark(folder, &path, &text, is_completed).await.map_err(file_error)
+}
+
+/// Reads the manifest of a backup.
+pub(super) async fn manifest(folder: &dyn Folder, path: &str) -> Result<Manifest> {
+    let name = format!("{path}/manifest");
+    let bytes = folder.get(&name).await.map_err(file_error)?;
+    Manifest::from_bytes(&folder.full_name(&name), &bytes).map_err(file_error)
+}
+
+/// Writes a backup to its end. A backup that fails is removed.
+pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Directive> {
+    let mut patience = Patience::default();
+    let written = loop {
+        let written = match running.directive() {
+            Directive::Go => write(services, running).await,
+            stopped => Ok(stopped),
+        };
+        match written {
+            Err(e) if patience.outlasts(running, &e).await => {}
+            ended => break ended,
+        }
+    };
+    let error = match written {
+        Ok(Directive::Go) => None,
+        Ok(Directive::Cancel) => Some(super::load::cancelled("backup")),
+        Ok(Directive::Pause) => return Ok(Directive::Pause),
+        // The lease runs out, and another node goes on.
+        Err(e) if is_outage(&e) => return Err(e),
+        Err(e) => Some(e),
+    };
+    if error.is_some()
+        && let Ok(plan) = read_plan(running)
+    {
+        remove(&plan).await;
+    }
+    running.end(error.as_ref()).await?;
+    error.map_or(Ok(Directive::Go), Err)
+}
+
+fn read_plan(running: &Running) -> Result<BackupPlan> {
+    let plan = BackupPlan::from_bytes(&running.job().plan);
+    plan.map_err(|e| SqlError::internal(format!("the plan of a backup can't be read: {e}")))
+}
+
+/// Removes what there is of a backup, as far as that works: without a manifest it is none.
+async fn remove(plan: &BackupPlan) {
+    let Ok(folder) = open(&plan.place).await else { return };
+    let files = folder.list(&format!("{}/{}", plan.chain, plan.name)).await.unwrap_or_default();
+    for (name, _) in files {
+        if let Err(error) = folder.delete(&name).await {
+            tracing::warn!(%error, "a file of a backup that has failed is left");
+        }
+    }
+}
+
+/// Tables whose rows lie in one range of keys: a root with what is interleaved in it.
+pub(super) struct Family {
+    pub(super) root: TableRef,
+    pub(super) tables: Vec<TableRef>,
+    /// Rows of tables that are not in the backup lie there, too.
+    pub(super) has_others: bool,
+}
+
+fn root_of(catalog: &CatalogSnapshot, table: &TableRef) -> TableRef {
+    let mut root = table;
+    while let Some(parent) = root.interleave.and_then(|i| catalog.table(i.parent)) {
+        root = parent;
+    }
+    root.clone()
+}
+
+/// The tables of a backup by the storages that their rows are filed under.
+pub(super) fn families(catalog: &CatalogSnapshot, plan: &BackupPlan) -> BTreeMap<u32, Family> {
+    let is_in = |t: &TableRef| {
+        let schema = catalog.schema_by_id(t.schema);
+        let is_there = schema.is_some_and(|s| plan.databases.contains(&s.database.0));
+        is_there && (plan.tables.is_empty() || plan.tables.contains(&t.id.0))
+    };
+    let mut families = BTreeMap::new();
+    for table in catalog.tables() {
+        let root = root_of(catalog, table);
+        let storage = root.storage.0;
+        let family =
+            families.entry(storage).or_insert_with(|| Family { root, tables: Vec::new(), has_others: false });
+        match is_in(table) {
+            true => family.tables.push(table.clone()),
+            false => family.has_others = true,
+        }
+    }
+    families.retain(|_, family| !family.tables.is_empty());
+    families
+}
+
+/// A file that is on its way.
+#[derive(Default)]
+struct Writing(Option<JoinHandle<std::result::Result<(), BackupError>>>);
+
+impl Writing {
+    /// Waits for the file before, and writes the next one beside what is read.
+    async fn put(&mut self, folder: &std::sync::Arc<dyn Folder>, name: String, bytes: Bytes) -> Result<()> {
+        self.settle().await?;
+        let folder = folder.clone();
+        self.0 = Some(tokio::spawn(async move { folder.put(&name, bytes).await }));
+        Ok(())
+    }
+
+    async fn settle(&mut self) -> Result<()> {
+        let Some(writing) = self.0.take() else { return Ok(()) };
+        let written =
+            writing.await.map_err(|e| SqlError::internal(format!("a file was not written: {e}")))?;
+        written.map_err(file_error)
+    }
+}
+
+async fn write(services: &DdlServices, running: &Running) -> Result<Directive> {
+    loop {
+        let plan = read_plan(running)?;
+        match write_once(services, running, &plan).await? {
+            Some(directive) => return Ok(directive),
+            None => {
+                // The moment before can't be read any more. So all rows are written, and a chain begins.
+                let (chain, previous) = (plan.name.clone(), String::new());
+                let next = BackupPlan { chain, previous, since: 0, base: plan.until, ..plan.clone() };
+                let folder = open(&next.place).await.map_err(file_error)?;
+                mark(&*folder, &next, running.job().id, false).await?;
+                running.set_plan(next.to_bytes()).await?;
+                remove(&plan).await;
+            }
+        }
+    }
+}
+
+/// Writes what is left of a backup; `None` where the moment that it is compared with is forgotten.
+async fn write_once(
+    services: &DdlServices,
+    running: &Running,
+    plan: &BackupPlan,
+) -> Result<Option<Directive>> {
+    let folder = open(&plan.place).await.map_err(file_error)?;
+    let path = format!("{}/{}", plan.chain, plan.name);
+    let there = folder.list(&path).await.map_err(file_error)?;
+    if there.is_empty() {
+        let lost = BackupError::Missing { name: folder.full_name(&path) };
+        return Err(file_error(lost)
+            .with_detail("The node that began the backup wrote to another disk than this one."));
+    }
+    if there.iter().any(|(name, _)| name.ends_with("/manifest")) {
+        return Ok(Some(complete(&*folder, plan, running).await));
+    }
+    let until = Timestamp::from_nanos(plan.until);
+    let catalog = services.catalog.at(until).await.map_err(catalog_error)?;
+    let previous = match plan.previous.is_empty() {
+        true => None,
+        false => Some(manifest(&*folder, &format!("{}/{}", plan.chain, plan.previous)).await?),
+    };
+    // A table that has got another storage since then is read whole.
+    let is_known = |storage: u32, table: &TableRef| {
+        let mut tables = previous.iter().flat_map(|m| &m.tables);
+        tables.any(|t| t.storage == storage && t.id == table.id.0)
+    };
+    let families = families(&catalog, plan);
+    let done = meridian_backup::finished_files(&*folder, &path).await.map_err(file_error)?;
+    let mut next = done.last().map(|(_, index)| index.next.clone());
+    let mut files: Vec<File> = Vec::with_capacity(done.len());
+    let mut seen: BTreeMap<u32, u64> = BTreeMap::new();
+    for (file, index) in done {
+        files.push(file);
+        index.seen.iter().for_each(|s| *seen.entry(s.storage).or_default() += s.rows);
+    }
+    let statistics =
+        families.values().flat_map(|f| &f.tables).map(|t| Some(catalog.statistics(t.id)?.rows as u64));
+    running.begin_phase(JobPhase::Backup, statistics.sum::<Option<u64>>(), Vec::new());
+    running.count(seen.values().sum());
+    let mut file = RowsWriter::default();
+    let mut writing = Writing::default();
+    let (mut pages, mut throttle) = (0, services.pace.of_backup());
+    // Where the last file was the last one, nothing but the manifest is missing.
+    let is_read = next == Some(None);
+    for (&storage, family) in families.iter().filter(|_| !is_read) {
+        let from = match next.as_ref().and_then(Option::as_ref) {
+            Some(from) if from.storage > storage => continue,
+            Some(from) if from.storage == storage => Some(Key::new(from.key.clone())),
+            _ => None,
+        };
+        next = None;
+        let mut span =
+            Span::prefix(&Prefix::of(&catalog, &family.root, &family.root.primary)?.start().finish());
+        if let Some(from) = from {
+            span.start = from;
+        }
+        let is_whole = !family.tables.iter().all(|table| is_known(storage, table));
+        let since = (!is_whole).then(|| Timestamp::from_nanos(plan.since));
+        let reader = |table: &TableRef| IndexReader::new(&catalog, table, &table.primary, &[]);
+        let wanted = family.has_others.then(|| family.tables.iter().map(reader).collect::<Result<Vec<_>>>());
+        let mut changes = Changes::new(&*services.kv, until, since, &span, wanted.transpose()?);
+        loop {
+            match running.directive() {
+                Directive::Go => {}
+                stopped => return Ok(Some(stopped)),
+            }
+            match changes.next(storage, &mut file).await? {
+                Step::Rows { rows, bytes } => {
+                    *seen.entry(storage).or_default() += rows;
+                    running.count(rows);
+                    throttle.spend(bytes).await;
+                }
+                Step::End => break,
+                Step::Forgotten => {
+                    // What is on its way would be left behind.
+                    writing.settle().await?;
+                    return Ok(None);
+                }
+            }
+            services.pace.before_page(pages).await;
+            pages += 1;
+            if file.bytes() >= FILE_BYTES {
+                let key = Key::copy_from(&changes.last).next().into_bytes();
+                let whole = std::mem::take(&mut file).finish(Some(Position { storage, key }));
+                let name = File::name_of(files.len() + 1);
+                files.push(File::made(&name, &whole.0, &whole.1));
+                writing.put(&folder, format!("{path}/{name}"), whole.0).await?;
+            }
+        }
+    }
+    if !is_read {
+        let whole = file.finish(None);
+        let name = File::name_of(files.len() + 1);
+        files.push(File::made(&name, &whole.0, &whole.1));
+        writing.put(&folder, format!("{path}/{name}"), whole.0).await?;
+    }
+    writing.settle().await?;
+    let mut manifest = describe(services, &catalog, plan, &families).await?;
+    for table in &mut manifest.tables {
+        let family = &families[&table.storage];
+        table.is_whole = !family.tables.iter().all(|own| is_known(table.storage, own));
+        let is_alone = family.tables.len() == 1 && !family.has_others;
+        table.rows = is_alone.then(|| seen.get(&table.storage).copied().unwrap_or_default());
+    }
+    (manifest.rows, manifest.files) = (seen.values().sum(), files);
+    if let Some(previous) = &previous {
+        match (Historian { services, running, folder: &*folder, path: &path, plan, previous }).write().await?
+        {
+            Written::Whole(history) => manifest.history = Some(history),
+            Written::Forgotten => {}
+            Written::Stopped(directive) => return Ok(Some(directive)),
+        }
+    }
+    manifest.omissions = Some(omissions::find(services, plan).await?);
+    folder.put(&format!("{path}/manifest"), manifest.to_bytes()).await.map_err(file_error)?;
+    Ok(Some(complete(&*folder, plan, running).await))
+}
+
+/// Notes that a backup has its manifest. It is good without that, and some stores let no file be written twice.
+async fn complete(folder: &dyn Folder, plan: &BackupPlan, running: &Running) -> Directive {
+    if let Err(error) = mark(folder, plan, running.job().id, true).await {
+        tracing::warn!(error = %error.message, "a backup is not marked as completed");
+    }
+    Directive::Go
+}
+
+/// The catalog of a moment as a manifest has it. Which rows there are is not known here.
+pub(super) async fn describe(
+    services: &DdlServices,
+    catalog: &CatalogSnapshot,
+    plan: &BackupPlan,
+    families: &BTreeMap<u32, Family>,
+) -> Result<Manifest> {
+    let until = Timestamp::from_nanos(plan.until);
+    let counters = counters(services, catalog, plan, until).await?;
+    let table = |storage, t: &TableRef| Table {
+        id: t.id.0,
+        storage,
+        name: super::names::full_name(catalog, t.schema, &t.name),
+        is_whole: true,
+        rows: None,
+    };
+    let tables = families.iter().flat_map(|(storage, f)| f.tables.iter().map(|t| table(*storage, t)));
+    let scope = plan.scope.clone().unwrap_or_default();
+    let databases = plan.databases.iter().copied().map(DatabaseId).collect();
+    let record = |bytes| Record { name: String::new(), bytes };
+    let roles = catalog.role_records(&databases, scope.kind == Scope::CLUSTER).into_iter();
+    Ok(Manifest {
+        name: plan.name.clone(),
+        chain: plan.chain.clone(),
+        previous: plan.previous.clone(),
+        until: plan.until,
+        base: plan.base,
+        origin: plan.origin.clone(),
+        scope: Some(scope),
+        release: env!("CARGO_PKG_VERSION").to_owned(),
+        descriptors: catalog.records_of(&databases).into_iter().map(record).collect(),
+        roles: roles.map(|(name, bytes)| Record { name, bytes }).collect(),
+        counters,
+        tables: tables.collect(),
+        rows: 0,
+        files: Vec::new(),
+        history: None,
+        omissions: None,
+    })
+}
+
+/// The cluster's own past as if it were a backup; its rows are read from the cluster.
+pub(super) async fn past(services: &DdlServices, at: Timestamp) -> Result<Manifest> {
+    let catalog = services.catalog.at(at).await.map_err(catalog_error)?;
+    let plan = BackupPlan {
+        name: "system".to_owned(),
+        until: at.as_nanos(),
+        scope: Some(Scope { kind: Scope::CLUSTER, names: Vec::new() }),
+        databases: catalog.databases().map(|d| d.id.0).collect(),
+        ..BackupPlan::default()
+    };
+    let manifest = describe(services, &catalog, &plan, &families(&catalog, &plan)).await?;
+    Ok(Manifest { omissions: Some(omissions::find(services, &plan).await?), ..manifest })
+}
+
+/// The numbers of the counters of the databases' sequences.
+pub(super) fn sequences(catalog: &CatalogSnapshot, plan: &BackupPlan) -> Vec<u32> {
+    let sequences = catalog.objects().filter_map(|object| match object {
+        Object::Sequence(sequence) => Some(sequence),
+        _ => None,
+    });
+    let is_in = |schema| catalog.schema_by_id(schema).is_some_and(|s| plan.databases.contains(&s.database.0));
+    sequences.filter(|s| is_in(s.head.schema)).map(|s| s.counter_id().0).collect()
+}
+
+/// Where the sequences of the databases stood.
+async fn counters(
+    services: &DdlServices,
+    catalog: &CatalogSnapshot,
+    plan: &BackupPlan,
+    until: Timestamp,
+) -> Result<Vec<Counter>> {
+    let ids = sequences(catalog, plan);
+    let options = ReadOnlyOptions { bound: ReadBound::At(until), single_operation: false };
+    let txn = services.kv.begin_read_only(options);
+    let mut counters = Vec::new();
+    for some in ids.chunks(COUNTERS) {
+        let keys = some.iter().map(|id| counter_key(*id)).collect();
+        let found = txn.multi_get(keys, Locking::PLAIN).await.map_err(sql_error)?;
+        let found = some.iter().zip(found).filter_map(|(id, bytes)| Some((*id, bytes?)));
+        counters.extend(found.map(|(sequence, bytes)| Counter { sequence, bytes }));
+    }
+    Ok(counters)
+}
+
+/// The key of a sequence's counter.
+pub(super) fn counter_key(id: u32) -> Key {
+    SystemKey::Sequence(DescriptorId::new(u64::from(id))).encode()
+}
+
+/// The number in the key of a sequence's counter.
+pub(super) fn sequence_of(key: &Key) -> Option<u32> {
+    match SystemKey::decode(key.as_bytes()) {
+        Ok(SystemKey::Sequence(id)) => u32::try_from(id.get()).ok(),
+        _ => None,
+    }
+}
+
+/// The storage of a table's rows among those of a backup.
+pub(super) fn storage_of(manifest: &Manifest, table: TableId) -> Option<u32> {
+    manifest.tables.iter().find(|t| t.id == table.0).map(|t| t.storage)
+}

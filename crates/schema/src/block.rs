@@ -1,0 +1,277 @@
+//! Schema changes as a part of a transaction, and its commit (docs/decisions/0022).
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use meridian_catalog::{
+    CatalogChange, CatalogGuard, CatalogSnapshot, CatalogStore, ObjectId, TableId, TriggerEvent,
+};
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_exec::for_schema::{Triggers, fill_table};
+use meridian_exec::{Statement, is_ambiguous, outdated_plan, sql_error};
+use meridian_kv_api::KvTxn;
+use meridian_plan::ddl::{CreateTable, Ddl, NewIndex};
+use meridian_types::Timestamp;
+
+use crate::{
+    BlockChange, DdlOutcome, DdlServices, activate, alter, apart, catalog_error, check_changes,
+    check_writable, create, domain, index, roles, rows,
+};
+
+impl DdlServices {
+    /// Commits a transaction block that has changed the catalog, and returns once the change is in force. The block was
+    /// planned on `guard` and has used the objects `used`; nobody else changes the catalog since its first change, whose
+    /// lock it holds. It gets more time where it has lost `attempts` attempts.
+    ///
+    /// Where plans of others rely on what was changed, the block commits just below the activation and holds its locks
+    /// until then (docs/decisions/0022): a writer on the old version that met the locks finds no timestamp left, so that
+    /// nobody undoes what the block did to rows, or has done since it looked at them.
+    pub fn commit_block<'a>(
+        &'a self,
+        txn: &'a dyn KvTxn,
+        change: BlockChange,
+        guard: &'a CatalogGuard,
+        used: &'a [ObjectId],
+        attempts: u32,
+    ) -> BoxFuture<'a, Result<Option<Timestamp>>> {
+        Box::pin(async move {
+            let needs = self.block_needs(attempts);
+            // Where the version before it is yet to take effect, it does so together with that.
+            let since = CatalogStore::version(txn).await.map_err(catalog_error)?.valid_from;
+            let mut at = None;
+            if change.concerns_plans {
+                at = Some(self.fence_block(needs, txn.written_bytes()).await?);
+            }
+            if let Some(at) = at {
+                self.stamp(txn, at).await.map_err(catalog_error)?;
+            }
+            // What takes long comes before the permit, which lasts no longer than the schema lease.
+            self.cancel.guard(txn.send_ahead()).await?.map_err(sql_error)?;
+            if let Some(at) = at {
+                self.cancel.guard(self.wait_until(at.saturating_sub(needs))).await??;
+            }
+            let permit = self.catalog.commit_permit(guard, used).await.map_err(sql_error)?;
+            let permit = permit.ok_or_else(outdated_plan)?;
+            txn.limit_commit_timestamp(permit.limit());
+            if let Some(at) = at {
+                txn.raise_commit_timestamp(at.prev());
+            }
+            let committed = self.cancel.commit(txn).await;
+            if !is_ambiguous(&committed) {
+                permit.end();
+            }
+            let committed = committed?;
+            self.in_force(change.version, at.unwrap_or(since)).await.map_err(activate::never_again)?;
+            Ok(committed)
+        })
+    }
+
+    /// Runs a change as a part of an open transaction. `committed` is the catalog without the transaction's changes.
+    pub fn run_in_transaction<'a>(
+        &'a self,
+        ddl: &'a Ddl,
+        statement: &'a Statement,
+        committed: &'a CatalogSnapshot,
+    ) -> BoxFuture<'a, Result<DdlOutcome>> {
+        Box::pin(async move {
+            let mut outcome = DdlOutcome::default();
+            self.check_turn(&self.tables_of(ddl).await?).await?;
+            match ddl {
+                Ddl::Nothing => return Ok(outcome),
+                Ddl::Several(changes) => return self.run_several(changes, statement, committed).await,
+                Ddl::Truncate { tables, restart } => {
+                    let triggers: Vec<Triggers> =
+                        tables.iter().filter_map(|table| Triggers::of(statement, table)).collect();
+                    for triggers in &triggers {
+                        triggers.before_statement(statement, TriggerEvent::Truncate, &[]).await?;
+                    }
+                    rows::publish_truncate(statement, tables, !restart.is_empty()).await?;
+                    for table in tables {
+                        check_writable(table)?;
+                        rows::truncate(statement, table).await?;
+                    }
+                    for triggers in &triggers {
+                        triggers.after_statement(statement, TriggerEvent::Truncate, &[]).await?;
+                    }
+                    statement.settle().await?;
+                    if !restart.is_empty() {
+                        let changes = self.restart(restart).await?;
+                        self.apply(statement, committed, changes, &mut outcome).await?;
+                    }
+                    return Ok(outcome);
+                }
+                Ddl::CreateTable(table) => {
+                    let (desc, sequences) = create::table(self, table).await?;
+                    let mut changes = create::changes(&statement.catalog, desc.clone())?;
+                    changes.extend(sequences);
+                    self.apply(statement, committed, changes, &mut outcome).await?;
+                    self.note_on_commit(table, desc.id);
+                    outcome.made = (!desc.id.is_temporary()).then(|| Box::new(desc));
+                }
+                Ddl::CreateTableAs { table, query, with_data } => {
+                    let (desc, _) = create::table(self, table).await?;
+                    self.apply(
+                        statement,
+                        committed,
+                        vec![CatalogChange::CreateTable(Box::new(desc.clone()))],
+                        &mut outcome,
+                    )
+                    .await?;
+                    self.note_on_commit(table, desc.id);
+                    if *with_data {
+                        let snapshot = outcome.catalog();
+                        outcome.rows = fill_table(statement, snapshot, desc.id, query).await?;
+                    }
+                }
+                Ddl::Refresh { table, query, with_data } => {
+                    check_writable(table)?;
+                    // The rows go to a storage that is read from the activation on. Until then readers have the old ones.
+                    let mut desc = table.next();
+                    desc.storage = TableId(self.allocate().await?);
+                    if let Some(view) = desc.materialized.as_deref_mut() {
+                        view.is_populated = *with_data;
+                    }
+                    let clean = self.clean_storage_later(table).await?;
+                    let changes = vec![CatalogChange::ReplaceTable(Box::new(desc)), clean];
+                    self.apply(statement, committed, changes, &mut outcome).await?;
+                    if *with_data {
+                        let snapshot = outcome.changed.as_ref().expect("the catalog was changed").1.clone();
+                        let owner = statement.as_role(&table.owner);
+                        outcome.rows = fill_table(&owner, snapshot, table.id, query).await?;
+                    }
+                }
+                Ddl::CreateIndex { table, index, more, .. } => {
+                    check_writable(table)?;
+                    let indexes: Vec<&NewIndex> = std::iter::once(index).chain(more).collect();
+                    let (desc, ids) = index::add_public(self, table, &indexes).await?;
+                    self.apply(
+                        statement,
+                        committed,
+                        vec![CatalogChange::ReplaceTable(Box::new(desc.clone()))],
+                        &mut outcome,
+                    )
+                    .await?;
+                    let snapshot = outcome.catalog();
+                    let filled = index::backfill_in_transaction(statement, &snapshot, &desc, &ids).await;
+                    filled.map_err(hint_at_limit)?;
+                }
+                Ddl::DropIndex { indexes } => {
+                    if let Some((table, _)) = apart(indexes).0.first() {
+                        let message = format!("a foreign key of table \"{}\" needs the index", table.name);
+                        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                        .with_hint("Make another index of the same columns first, or drop this one outside of the block."));
+                    }
+                    let changes = index::remove(self, indexes).await?;
+                    self.apply(statement, committed, changes, &mut outcome).await?;
+                }
+                Ddl::AlterDomain(altered) => {
+                    let changes = vec![CatalogChange::ReplaceObject(altered.after.clone())];
+                    self.apply(statement, committed, changes, &mut outcome).await?;
+                    domain::check(statement, altered).await?;
+                }
+                Ddl::AlterTable { table, actions } => {
+                    check_writable(table)?;
+                    let alteration = alter::plan(self, statement, table, actions).await?;
+                    let changes = alteration.changes(self, table).await?;
+                    self.apply(statement, committed, changes, &mut outcome).await?;
+                    let snapshot = outcome.catalog();
+                    let rows = alter::rows_in_transaction(statement, snapshot, table, &alteration).await;
+                    rows.map_err(hint_at_limit)?;
+                    if table.id.is_temporary() && alteration.rewrites {
+                        rows::truncate(statement, table).await?;
+                    }
+                }
+                _ => {
+                    if let Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } = ddl {
+                        // Rows of others are removed by a job.
+                        for table in dropped.tables.iter().filter(|table| table.id.is_temporary()) {
+                            rows::truncate(statement, table).await?;
+                        }
+                    }
+                    let changes = self.simple_changes(ddl, &statement.catalog).await?;
+                    self.apply(statement, committed, changes, &mut outcome).await?;
+                }
+            }
+            Ok(outcome)
+        })
+    }
+
+    /// Runs changes one after the other, each on the catalog that those before it have left.
+    async fn run_several(
+        &self,
+        changes: &[Ddl],
+        statement: &Statement,
+        committed: &CatalogSnapshot,
+    ) -> Result<DdlOutcome> {
+        let mut all = DdlOutcome::default();
+        let mut catalog = statement.catalog.clone();
+        for change in changes {
+            let step = self
+                .statement(statement.txn.clone(), catalog.clone(), &statement.planned)
+                .deferring_to(statement);
+            let outcome = Box::pin(self.run_in_transaction(&change.on(&catalog), &step, committed)).await?;
+            all.notices.extend(outcome.notices);
+            all.made = outcome.made.or(all.made);
+            if let Some((change, next)) = outcome.changed {
+                let concerned = all.changed.as_ref().is_some_and(|(earlier, _)| earlier.concerns_plans);
+                let concerns_plans = change.concerns_plans || concerned;
+                catalog = next.clone();
+                all.changed = Some((BlockChange { concerns_plans, ..change }, next));
+            }
+        }
+        Ok(all)
+    }
+
+    fn note_on_commit(&self, table: &CreateTable, id: TableId) {
+        if let Some(objects) = self.temporary.as_ref().filter(|_| id.is_temporary()) {
+            objects.lock().set_on_commit(id, table.on_commit);
+        }
+    }
+
+    /// Buffers changes of descriptors in a transaction and reads the catalog back as the transaction sees it.
+    async fn apply(
+        &self,
+        statement: &Statement,
+        committed: &CatalogSnapshot,
+        changes: Vec<CatalogChange>,
+        outcome: &mut DdlOutcome,
+    ) -> Result<()> {
+        check_changes(&changes)?;
+        let changes = roles::with_default_privileges(changes, &statement.catalog);
+        let (temporary, changes): (Vec<_>, Vec<_>) =
+            changes.into_iter().partition(CatalogChange::is_temporary);
+        let mut catalog = statement.catalog.clone();
+        let mut stored = None;
+        if !changes.is_empty() {
+            let txn = &*statement.txn;
+            let concerns_plans = changes.iter().any(|c| activate::concerns_plans(c, committed));
+            let version =
+                CatalogStore::apply_planned(txn, self.planned_on, changes).await.map_err(catalog_error)?;
+            catalog =
+                Arc::new(CatalogStore::load_after(txn, &statement.catalog).await.map_err(catalog_error)?);
+            stored = Some(BlockChange { version: version.version, concerns_plans });
+        }
+        if let Some(objects) = &self.temporary {
+            let mut objects = objects.lock();
+            objects.apply(temporary).map_err(catalog_error)?;
+            catalog = objects.over(&catalog);
+        }
+        match stored {
+            Some(change) => outcome.changed = Some((change, catalog)),
+            None => outcome.temporary = Some(catalog),
+        }
+        Ok(())
+    }
+}
+
+/// What a transaction writes has a limit, which the jobs of changes outside of blocks do not know.
+fn hint_at_limit(e: SqlError) -> SqlError {
+    if e.state == SqlState::PROGRAM_LIMIT_EXCEEDED {
+        e.with_hint(
+            "Run the schema change outside of a transaction block, where it writes in many transactions; several \
+             statements that are sent as one are a block, too.",
+        )
+    } else {
+        e
+    }
+}

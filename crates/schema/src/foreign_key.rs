@@ -1,0 +1,245 @@
+//! Foreign keys in schema changes.
+//!
+//! The parent's duties change with a child's key: it gets another version in the same change, so that nobody deletes a parent
+//! past its children on an older plan.
+
+use std::collections::BTreeSet;
+
+use meridian_catalog::{
+    AccessMethod, CatalogChange, CatalogSnapshot, ColumnId, Direction, ForeignKeyDesc, IndexColumn,
+    IndexDesc, IndexId, IndexState, Part, TableDesc, TableId, TableRef,
+};
+use meridian_datum::{Batch, Result, SqlError, SqlState};
+use meridian_exec::for_schema::Link;
+use meridian_exec::{Statement, outdated_plan};
+use meridian_kv_api::Locking;
+use meridian_plan::ddl::{NewForeignKey, NewIndex};
+
+use crate::DdlServices;
+use crate::alter::Alteration;
+use crate::rows::RowPages;
+
+/// The descriptor of a foreign key to be made, of a table whose columns have these ids by ordinal.
+pub(crate) async fn desc(
+    services: &DdlServices,
+    new: &NewForeignKey,
+    table: TableId,
+    ids: &[ColumnId],
+) -> Result<ForeignKeyDesc> {
+    let of_parent = |o: &usize| new.parent.as_ref().map_or_else(|| ids[*o], |parent| parent.columns[*o].id);
+    Ok(ForeignKeyDesc {
+        oid: services.allocate().await?,
+        name: new.name.clone(),
+        columns: new.columns.iter().map(|o| ids[*o]).collect(),
+        parent: new.parent.as_ref().map_or(table, |parent| parent.id),
+        referenced: new.referenced.iter().map(of_parent).collect(),
+        matching: new.matching,
+        on_update: new.on_update,
+        on_delete: new.on_delete,
+        set_columns: new.set_columns.iter().map(|o| ids[*o]).collect(),
+        timing: new.timing,
+        validated: !new.not_valid,
+    })
+}
+
+/// Gives each foreign key an index that finds its rows, where the table has none; those that were made.
+pub(crate) async fn add_finders(services: &DdlServices, table: &mut TableDesc) -> Result<Vec<IndexId>> {
+    let mut made = Vec::new();
+    for at in 0..table.foreign_keys.len() {
+        let key = &table.foreign_keys[at];
+        if table.finder(&key.columns).is_some() {
+            continue;
+        }
+        let column = |id: &ColumnId| IndexColumn {
+            column: *id,
+            direction: Direction::Ascending,
+            class: None,
+            nulls_apart: false,
+        };
+        let index = IndexDesc {
+            id: IndexId(table.next_index),
+            oid: services.allocate().await?,
+            name: key.name.clone(),
+            method: AccessMethod::Btree,
+            unique: false,
+            constraint_oid: None,
+            columns: key.columns.iter().map(column).collect(),
+            expressions: Vec::new(),
+            storing: Vec::new(),
+            predicate: None,
+            buckets: 0,
+            excluded: None,
+            near: None,
+            nulls_equal: false,
+            is_internal: true,
+            state: IndexState::Public,
+            memo: Default::default(),
+        };
+        made.push(index.id);
+        table.next_index += 1;
+        table.indexes.push(index);
+    }
+    Ok(made)
+}
+
+/// Gives an index that was made for a foreign key the name of one that is to be made and would be the same.
+pub(crate) fn name_finder(table: &mut TableDesc, new: &NewIndex) -> bool {
+    let is_plain = new.method == AccessMethod::Btree
+        && !new.unique
+        && new.expressions.is_empty()
+        && new.storing.is_empty()
+        && new.predicate.is_none()
+        && new.parameters.is_empty()
+        && new.buckets == 0;
+    if !is_plain {
+        return false;
+    }
+    let column = |(o, direction): &(usize, Direction)| (table.columns[*o].id, *direction);
+    let key: Vec<(ColumnId, Direction)> = new.columns.iter().map(column).collect();
+    let is_same = |i: &&mut IndexDesc| {
+        let own = i.columns.iter().map(|c| (c.column, c.direction));
+        i.is_internal && i.state == IndexState::Public && own.eq(key.iter().copied())
+    };
+    let Some(index) = table.indexes.iter_mut().find(is_same) else { return false };
+    (index.is_internal, index.name) = (false, new.name.clone());
+    true
+}
+
+/// Removes an index that the user drops. One that a foreign key needs stays, and is in no listing any more.
+pub(crate) fn remove_index(table: &mut TableDesc, id: IndexId) -> bool {
+    let Some(at) = table.indexes.iter().position(|i| i.id == id) else { return false };
+    let mut index = table.indexes.remove(at);
+    let needing = table.foreign_keys.iter().find(|k| table.finder(&k.columns).is_none());
+    let Some(key) = needing else { return true };
+    (index.is_internal, index.name) = (true, key.name.clone());
+    table.indexes.insert(at, index);
+    false
+}
+
+/// Whether a foreign key finds its rows by an index alone that can't stay for it, since it is unique.
+pub(crate) fn needs_another(table: &TableDesc, id: IndexId) -> bool {
+    let mut rest = table.clone();
+    rest.indexes.retain(|i| i.id != id);
+    let is_unique = table.index(id).is_some_and(|i| i.unique);
+    is_unique && table.foreign_keys.iter().any(|k| rest.finder(&k.columns).is_none())
+}
+
+/// Refuses a table whose foreign keys refer to what is not unique, or not any more.
+pub(crate) fn check_own(table: &TableDesc) -> Result<()> {
+    let is_sound = |k: &&ForeignKeyDesc| k.parent != table.id || table.unique_on(&k.referenced).is_some();
+    if table.foreign_keys.iter().all(|k| is_sound(&k)) {
+        return Ok(());
+    }
+    let message =
+        format!("there is no unique constraint matching given keys for referenced table \"{}\"", table.name);
+    Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message))
+}
+
+/// The next versions of the parents of some foreign keys, but for a table that has its own already.
+pub(crate) fn parents<'a>(
+    catalog: &CatalogSnapshot,
+    keys: impl IntoIterator<Item = &'a ForeignKeyDesc>,
+    but: TableId,
+) -> Result<Vec<CatalogChange>> {
+    let ids: BTreeSet<TableId> = keys.into_iter().map(|k| k.parent).filter(|id| *id != but).collect();
+    let next = |id| {
+        let parent = catalog.table(id).ok_or_else(outdated_plan)?;
+        Ok(CatalogChange::ReplaceTable(Box::new(parent.next())))
+    };
+    ids.into_iter().map(next).collect()
+}
+
+/// The same, together with tables that lose foreign keys to the one that changes.
+pub(crate) async fn related<'a>(
+    services: &DdlServices,
+    catalog: &CatalogSnapshot,
+    keys: impl IntoIterator<Item = &'a ForeignKeyDesc>,
+    dropped: &[(TableId, u32)],
+    changed: TableId,
+) -> Result<Vec<CatalogChange>> {
+    let mut changes = parents(catalog, keys, changed)?;
+    let tables: BTreeSet<TableId> = dropped.iter().map(|(table, _)| *table).collect();
+    for id in tables {
+        let table = catalog.table(id).ok_or_else(outdated_plan)?;
+        changes.retain(|change| !matches!(change, CatalogChange::ReplaceTable(t) if t.id == id));
+        let mut next = table.next();
+        let own = dropped.iter().filter(|(table, _)| *table == id);
+        own.for_each(|(_, oid)| next.remove(Part::Constraint(*oid)));
+        for index in table.indexes.iter().filter(|i| next.index(i.id).is_none()) {
+            changes.push(services.clean_table_later(table, Some(index.id)).await?);
+        }
+        changes.push(CatalogChange::ReplaceTable(Box::new(next)));
+    }
+    Ok(changes)
+}
+
+/// Makes the indexes that a change needs for its foreign keys before the change itself: whoever deletes a parent from then on
+/// must find its children. The table as it is then; `None` where there is nothing to make. An index of columns that come with
+/// the change is made with it.
+pub(crate) async fn make_finders(
+    services: &DdlServices,
+    table: &TableRef,
+    alteration: &Alteration,
+) -> Result<Option<TableRef>> {
+    let is_old = |i: &&IndexDesc| i.columns.iter().all(|c| table.columns.iter().any(|k| k.id == c.column));
+    let new = alteration.table.indexes.iter().filter(|i| alteration.new_indexes.contains(&i.id));
+    let needed: Vec<&IndexDesc> = new.filter(|i| i.is_internal).filter(is_old).collect();
+    if needed.is_empty() || alteration.rewrites {
+        return Ok(None);
+    }
+    let mut desc = table.next();
+    let first = IndexId(desc.next_index);
+    for index in needed {
+        let id = IndexId(desc.next_index);
+        desc.next_index += 1;
+        desc.indexes.push(IndexDesc { id, state: IndexState::WriteOnly, ..index.clone() });
+    }
+    crate::index::make(services, table, desc, first).await?;
+    services.current(Some(table.id)).await?.map(Some).ok_or_else(outdated_plan)
+}
+
+/// Looks for the parents of all rows of a table that the statement's transaction changes. The rows are locked, and the gaps
+/// between them.
+///
+/// # Errors
+/// 23503 for one that has none.
+pub(crate) async fn check_in_transaction(
+    statement: &Statement,
+    catalog: &CatalogSnapshot,
+    table: &TableDesc,
+    keys: &[u32],
+) -> Result<()> {
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let parents = Parents::new(catalog, table.id, keys)?;
+    let mut pages = RowPages::new(statement, table, Locking::SHARED)?;
+    while let Some((_, batch)) = pages.next().await? {
+        parents.check(statement, &batch).await?;
+    }
+    Ok(())
+}
+
+/// The parents that rows from before must have.
+pub(crate) struct Parents(Vec<Link>);
+
+impl Parents {
+    pub(crate) fn new(catalog: &CatalogSnapshot, table: TableId, keys: &[u32]) -> Result<Parents> {
+        let table = catalog.table(table).ok_or_else(outdated_plan)?;
+        let own = table.foreign_keys.iter().filter(|k| keys.contains(&k.oid));
+        Ok(Parents(own.map(|key| Link::new(catalog, table, key)).collect::<Result<_>>()?))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// # Errors
+    /// 23503 for a row without parent.
+    pub(crate) async fn check(&self, statement: &Statement, rows: &Batch) -> Result<()> {
+        for link in &self.0 {
+            link.check(statement, (0..rows.len()).map(|r| rows.row(r))).await?;
+        }
+        Ok(())
+    }
+}

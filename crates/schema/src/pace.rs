@@ -1,0 +1,248 @@
+//! How fast schema changes go: they give way where the node is busy, and to an operator's throttle, which takes effect on
+//! jobs that run already; and they are announced no further ahead than the cluster needs.
+//!
+//! Their jobs have threads of their own, where the node has such: a page of rows is computed for longer than a whole
+//! statement, and one that came behind it on its thread would wait for that. These threads give way by themselves. In a
+//! node without them a job rests now and then, and longer where the node turns out to be busy.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use meridian_types::Timestamp;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+/// The least rest, which tells how busy the node is: a timer on an idle machine is late by less than [`LATE`].
+const REST_MIN: Duration = Duration::from_millis(1);
+/// Tokio's timers have a resolution of a millisecond; more is time that a statement would have waited for a thread, too.
+const LATE: Duration = Duration::from_millis(3);
+/// So much longer than it was late a job rests, so that it leaves most of a busy machine to others,
+const REST_FACTOR: u32 = 4;
+/// and no longer than this, so that it ends all the same.
+const REST_MAX: Duration = Duration::from_millis(200);
+
+/// Pages between two looks at how busy the node is: some ten milliseconds of work.
+const PAGES_PER_REST: usize = 8;
+
+/// What an activation is expected to need until one has been seen: two commits and two rounds of messages.
+const NEEDED_AT_FIRST: Duration = Duration::from_millis(20);
+/// An activation is announced half as far again as the slowest of the last ones needed, and at least this far: what comes too
+/// late has to be announced again.
+const AHEAD_MIN: meridian_types::Duration = meridian_types::Duration::from_millis(3);
+
+/// The default of `schema_changes.small_table_rows`: so many rows are read and written in about a millisecond.
+const SMALL_TABLE_ROWS: usize = 100;
+
+/// The default of `backups.bytes_per_second`.
+const BACKUP_RATE: u64 = 32 << 20;
+
+/// The pace of a node's schema changes. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Pace(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    /// Nanoseconds that jobs rest after each page of rows.
+    rest: AtomicU64,
+    /// Bytes that a backup reads in a second.
+    backup_rate: AtomicU64,
+    /// Nanoseconds that the slowest of the last activations needed from its announcement to its commit. Fades, so that
+    /// one bad moment is not paid for forever.
+    needed: AtomicU64,
+    /// A table with fewer rows is changed in one step.
+    small_table_rows: AtomicUsize,
+    /// Where jobs run; `None` beside the statements.
+    threads: Option<Handle>,
+}
+
+/// An activation that was announced.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Activation {
+    /// When it takes effect.
+    pub(crate) at: Timestamp,
+    /// How long before that it was announced.
+    pub(crate) ahead: meridian_types::Duration,
+    /// It lies no further ahead than such changes were expected to need. Otherwise it waits for a time of the user's choice, or
+    /// for a silent node's lease.
+    pub(crate) tells_need: bool,
+}
+
+/// Keeps a backup at its rate.
+#[derive(Debug)]
+pub(crate) struct Throttle {
+    pace: Pace,
+    /// When all that was read is paid for.
+    due: Instant,
+}
+
+impl Throttle {
+    /// So many bytes were read: waits until that is as the rate allows.
+    pub(crate) async fn spend(&mut self, bytes: usize) {
+        let rate = self.pace.0.backup_rate.load(Ordering::Relaxed);
+        // A slow stretch is not made up for: that would be the burst that the rate is to prevent.
+        let now = Instant::now();
+        self.due = now.max(self.due + Duration::from_secs_f64(bytes as f64 / rate as f64));
+        if self.due > now {
+            tokio::time::sleep_until(self.due).await;
+        }
+    }
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self::on(None)
+    }
+}
+
+impl Pace {
+    /// The pace of jobs that run on these threads, or beside the statements.
+    pub fn on(threads: Option<Handle>) -> Self {
+        let needed = AtomicU64::new(NEEDED_AT_FIRST.as_nanos() as u64);
+        Pace(Arc::new(Shared {
+            rest: AtomicU64::new(0),
+            backup_rate: AtomicU64::new(BACKUP_RATE),
+            needed,
+            small_table_rows: AtomicUsize::new(SMALL_TABLE_ROWS),
+            threads,
+        }))
+    }
+
+    /// The threads for what nobody is held up by.
+    ///
+    /// # Panics
+    /// Outside of a runtime, where jobs have no threads of their own.
+    pub fn threads(&self) -> Handle {
+        self.0.threads.clone().unwrap_or_else(Handle::current)
+    }
+
+    /// Sets the rest.
+    pub fn set(&self, rest: meridian_types::Duration) {
+        self.0.rest.store(rest.as_nanos(), Ordering::Relaxed);
+    }
+
+    /// Sets how many bytes a backup reads in a second.
+    pub fn set_backup_rate(&self, bytes: u64) {
+        self.0.backup_rate.store(bytes.max(1), Ordering::Relaxed);
+    }
+
+    /// For a backup that begins now.
+    pub(crate) fn of_backup(&self) -> Throttle {
+        Throttle { pace: self.clone(), due: Instant::now() }
+    }
+
+    /// Sets how many rows a table must have for its changes to become jobs.
+    pub fn set_small_table_rows(&self, rows: usize) {
+        self.0.small_table_rows.store(rows, Ordering::Relaxed);
+    }
+
+    pub(crate) fn small_table_rows(&self) -> usize {
+        self.0.small_table_rows.load(Ordering::Relaxed)
+    }
+
+    /// How far ahead the next activation is announced.
+    pub(crate) fn ahead(&self) -> meridian_types::Duration {
+        let needed = self.0.needed.load(Ordering::Relaxed);
+        meridian_types::Duration::from_nanos(needed.saturating_add(needed / 2)).max(AHEAD_MIN)
+    }
+
+    /// The commit of a change has happened, which has to come before its activation.
+    pub(crate) fn note(&self, activation: Activation, committed: Timestamp) {
+        if activation.tells_need {
+            self.note_needed(activation.ahead.saturating_sub(activation.at.since(committed)));
+        }
+    }
+
+    /// An activation was committed so long after its announcement was begun.
+    fn note_needed(&self, needed: meridian_types::Duration) {
+        let faded = |before: u64| Some(needed.as_nanos().max(before / 4 * 3));
+        // Always stores: the closure always answers.
+        self.0.needed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, faded).ok();
+    }
+
+    /// Rests before the page after so many: each time where an operator wants it, else now and then, which tells how busy the
+    /// node is.
+    pub(crate) async fn before_page(&self, pages: usize) {
+        if self.0.rest.load(Ordering::Relaxed) > 0 || pages.is_multiple_of(PAGES_PER_REST) {
+            self.rest().await;
+        }
+    }
+
+    /// Rests for as long as an operator wants, and in front of others.
+    pub(crate) async fn rest(&self) {
+        let wanted = Duration::from_nanos(self.0.rest.load(Ordering::Relaxed));
+        if self.0.threads.is_some() {
+            return if wanted.is_zero() {
+                tokio::task::yield_now().await;
+            } else {
+                tokio::time::sleep(wanted).await;
+            };
+        }
+        let wanted = wanted.max(REST_MIN);
+        let begun = Instant::now();
+        tokio::time::sleep(wanted).await;
+        let late = begun.elapsed().saturating_sub(wanted);
+        if late > LATE {
+            tokio::time::sleep((late * REST_FACTOR).min(REST_MAX)).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(n: u64) -> meridian_types::Duration {
+        meridian_types::Duration::from_millis(n)
+    }
+
+    #[test]
+    fn the_next_activation_has_more_time_than_the_slowest_of_the_last_ones() {
+        let pace = Pace::default();
+        assert_eq!(pace.ahead(), ms(30));
+        pace.clone().note_needed(ms(300));
+        assert_eq!(pace.ahead(), ms(450), "a slow one counts at once, and for all clones");
+        let mut before = pace.ahead();
+        for _ in 0..60 {
+            pace.note_needed(ms(1));
+            assert!(pace.ahead() <= before, "a quick one never asks for more");
+            before = pace.ahead();
+        }
+        assert_eq!(pace.ahead(), AHEAD_MIN, "quick ones bring it down, to the least");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backup_keeps_its_rate_and_does_not_make_up_for_a_pause() {
+        let pace = Pace::default();
+        pace.set_backup_rate(1_000);
+        let (mut throttle, begun) = (pace.of_backup(), Instant::now());
+        throttle.spend(500).await;
+        throttle.spend(1_500).await;
+        assert_eq!(begun.elapsed().as_secs(), 2);
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        pace.set_backup_rate(100);
+        throttle.spend(100).await;
+        throttle.spend(300).await;
+        assert_eq!(begun.elapsed().as_secs(), 65);
+    }
+
+    #[test]
+    fn no_moment_is_so_slow_that_it_is_paid_for_for_ever() {
+        let pace = Pace::default();
+        pace.note_needed(ms(8_000));
+        let mut changes = 0;
+        while pace.ahead() > ms(100) {
+            let ahead = pace.ahead();
+            let at = Timestamp::ZERO + ms(60_000);
+            let committed = Timestamp::ZERO + (ms(60_005).saturating_sub(ahead));
+            pace.note(Activation { at, ahead, tells_need: true }, committed);
+            changes += 1;
+            assert!(changes < 20);
+        }
+        pace.note(
+            Activation { at: Timestamp::ZERO + ms(9_000), ahead: ms(9_000), tells_need: false },
+            Timestamp::ZERO + ms(5_000),
+        );
+        assert!(pace.ahead() <= ms(100), "what waited for a lease says nothing");
+    }
+}

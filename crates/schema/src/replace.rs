@@ -1,0 +1,110 @@
+//! ALTER TABLE that moves rows to another storage, while they are read and written.
+//!
+//! ```text
+//!              T1                                                       T2
+//!   before ────┼── each row that is written has its successor, too ─────┼── the successors are the table
+//!              │   those of rows from before are filled in beneath      └── or before
+//! ```
+//! A successor is a function of its row (`table::successor`), so that to whoever writes, the indexes of the new storage, the primary
+//! one among them, are indexes of the table. They are filled like those (`backfill`), and where the change may bring rows
+//! into conflict they are compared with the table like those: of two rows with one new key one has no successor.
+//! Nobody reads the new storage before `T2`, and the old one is there for those who read below.
+
+use std::sync::Arc;
+
+use meridian_catalog::{
+    CatalogChange, IndexDesc, Job, JobPhase, JobWork, Source, TableDesc, TableRef, Transition,
+};
+use meridian_datum::Result;
+use meridian_exec::Statement;
+use meridian_exec::table::{Entries, Occasion, all_entries};
+use meridian_kv_api::Locking;
+use meridian_plan::PlannedStatement;
+
+use crate::alter::Alteration;
+use crate::jobs::{Directive, Running};
+use crate::rows::RowPages;
+use crate::{DdlServices, backfill, rewrite};
+
+/// Begins the change, and waits for its job.
+pub(crate) async fn online(
+    services: &DdlServices,
+    old: &TableRef,
+    alteration: &Alteration,
+    planned: &Arc<PlannedStatement>,
+) -> Result<()> {
+    let statement = services.reading(planned).await?;
+    rewrite::check_apart(&statement.catalog, old, alteration)?;
+    let transition = Transition { before: old.as_ref().clone(), after: alteration.table.clone() };
+    let replaced = transition.replaced(alteration.successor(services));
+    look_at_first(&statement, &replaced).await?;
+    let job = services.new_job(JobWork::Alter, JobPhase::Waiting, old).await?;
+    let job = Job { transition: Some(Box::new(transition)), ..job };
+    let set = CatalogChange::SetJob(Box::new(job.clone()));
+    let at = services.change(vec![CatalogChange::ReplaceTable(Box::new(replaced)), set]).await?;
+    let (id, runner) = (job.id, services.detached());
+    // Ends with the job, or with its lease.
+    let job = async move { runner.go_on(&Running::begun(&runner, job, at)).await };
+    services.follow(id, services.pace.threads().spawn(job)).await
+}
+
+/// A mistake that shows in the first page of rows disturbs no writer.
+async fn look_at_first(statement: &Statement, replaced: &TableDesc) -> Result<()> {
+    let indexes = all_entries(&statement.catalog, replaced, Occasion::Found)?;
+    if let Some((_, batch)) = RowPages::new(statement, replaced, Locking::SHARED)?.next().await? {
+        let mut entries = Vec::new();
+        for row in 0..batch.len() {
+            let row = batch.row(row);
+            for index in &indexes {
+                entries.clear();
+                index.writer.entries(&row, &mut entries)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Gives rows from before their successors, from where the job stands, and finds out whether each has its own.
+pub(crate) async fn prove(services: &DdlServices, running: &Running) -> Result<Directive> {
+    let planned = Arc::new(crate::placeholder());
+    if running.job().phase != JobPhase::Validation {
+        let statement = services.reading(&planned).await?;
+        let Some(table) = services.current(running.table()).await? else { return running.abandon().await };
+        if running.job().phase == JobPhase::Waiting {
+            let spans = backfill::spans(services, &statement.catalog, &table).await?;
+            let total = backfill::count(services, &statement, &table, &spans).await?;
+            running.begin_phase(JobPhase::Rewrite, Some(total), spans);
+        }
+        let (left, indexes) = (running.job().rest, all_entries(&statement.catalog, &table, Occasion::Found)?);
+        let filled = backfill::fill(services, &statement.catalog, running, &table, &indexes, left).await?;
+        if filled != Directive::Go || !indexes.iter().any(|index| may_conflict(&table, index)) {
+            return Ok(filled);
+        }
+        backfill::settle_writers(services, running, &[]).await?;
+    }
+    let statement = services.reading(&planned).await?;
+    let Some(table) = services.current(running.table()).await? else { return running.abandon().await };
+    let mut indexes = all_entries(&statement.catalog, &table, Occasion::Found)?;
+    indexes.retain(|index| may_conflict(&table, index));
+    backfill::validate(running, &statement, &table, indexes).await
+}
+
+/// Whether two rows may have one key in an index of the successor. Where the table has the same unique index on the same
+/// values, they do not.
+fn may_conflict(table: &TableDesc, entries: &Entries<'_>) -> bool {
+    let Some(successor) = table.successor.as_deref() else { return false };
+    let is_kept = |old: &IndexDesc| {
+        let new = entries.index;
+        old.id == new.id
+            && old.columns == new.columns
+            && old.predicate == new.predicate
+            && old.unique == new.unique
+    };
+    let keeps_values = successor.sources.iter().zip(&successor.table.columns).all(|(source, column)| {
+        *source == Source::Same || !entries.index.columns.iter().any(|c| c.column == column.id)
+    });
+    // What an expression or a condition reads may have changed.
+    let is_plain = entries.index.predicate.is_none() && entries.index.expressions.is_empty();
+    (entries.index.unique || entries.index.excluded.is_some())
+        && !(is_plain && keeps_values && table.all_indexes().any(is_kept))
+}

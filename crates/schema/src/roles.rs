@@ -1,0 +1,263 @@
+//! Changes of roles, and of what names them: owners and access lists.
+
+use std::collections::BTreeSet;
+
+use meridian_catalog::{
+    AccessList, CatalogChange, CatalogSnapshot, HasDependents, Notes, ObjectId, Part, RoleDesc, RoleId,
+    Securable,
+};
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_exec::outdated_plan;
+use meridian_plan::ddl::{GrantList, Granted};
+use meridian_plan::role::RoleChange;
+use meridian_plan::session::Password;
+
+use crate::DdlServices;
+
+/// What is kept of a password. Clients such as psql's `\password` send the verifier itself. An empty password is none.
+fn verifier_of(password: &Password) -> Result<Option<String>> {
+    let text = password.0.as_str();
+    if text.is_empty() {
+        return Ok(None);
+    }
+    if text.starts_with("SCRAM-SHA-256$") {
+        return Ok(Some(text.to_owned()));
+    }
+    if text.len() == 35 && text.starts_with("md5") && text[3..].bytes().all(|b| b.is_ascii_hexdigit()) {
+        return Err(SqlError::unsupported("passwords encrypted with MD5"));
+    }
+    Ok(Some(postgres_protocol::password::scram_sha_256(text.as_bytes())))
+}
+
+impl DdlServices {
+    /// The changes of the catalog that a statement about roles amounts to.
+    pub(crate) async fn role_changes(
+        &self,
+        changes: &[RoleChange],
+        catalog: &CatalogSnapshot,
+    ) -> Result<Vec<CatalogChange>> {
+        let mut made = RoleId(0);
+        let mut out = Vec::with_capacity(changes.len());
+        for change in changes {
+            match change {
+                RoleChange::Create { role, password } => {
+                    made = self.new_role_id(&role.name, catalog).await?;
+                    let verifier = password.as_ref().map(verifier_of).transpose()?.flatten();
+                    let role = RoleDesc { id: made, verifier, ..RoleDesc::clone(role) };
+                    out.push(CatalogChange::CreateRole(Box::new(role)));
+                }
+                RoleChange::Replace { role, password } => {
+                    let mut role = RoleDesc::clone(role);
+                    role.memberships.iter_mut().filter(|m| m.of == RoleId(0)).for_each(|m| m.of = made);
+                    if let Some(password) = password {
+                        role.verifier = password.as_ref().map(verifier_of).transpose()?.flatten();
+                    }
+                    out.push(CatalogChange::ReplaceRole(Box::new(role)));
+                }
+                RoleChange::Rename { role, name } => {
+                    out.push(CatalogChange::DropRole(role.name.clone()));
+                    let renamed = RoleDesc { name: name.clone(), ..RoleDesc::clone(role) };
+                    out.push(CatalogChange::CreateRole(Box::new(renamed)));
+                    // Objects know their owner by name.
+                    for id in owned_by(catalog, &role.name) {
+                        let notes = catalog.notes(id).cloned().unwrap_or_default();
+                        out.extend(catalog.reowned(id, name.clone(), notes));
+                    }
+                }
+                RoleChange::Drop { name } => out.push(CatalogChange::DropRole(name.clone())),
+            }
+        }
+        Ok(out)
+    }
+
+    /// A role's oid follows from its name, as it did before roles had any of their own, unless another role has it.
+    async fn new_role_id(&self, name: &str, catalog: &CatalogSnapshot) -> Result<RoleId> {
+        let id = RoleId::of_name(name);
+        if catalog.roles().get(id).is_none() { Ok(id) } else { Ok(RoleId(self.allocate().await?)) }
+    }
+}
+
+/// Whatever a role owns, in all databases.
+fn owned_by(catalog: &CatalogSnapshot, owner: &str) -> Vec<ObjectId> {
+    let databases = catalog.databases().filter(|d| d.owner == owner).map(|d| d.id.into());
+    let schemas = catalog.schemas().filter(|s| s.owner == owner).map(|s| s.id.into());
+    let tables = catalog.tables().filter(|t| t.owner == owner).map(|t| t.id.into());
+    let objects = catalog.objects().filter(|o| o.head().owner == owner).map(|o| o.id());
+    databases.chain(schemas).chain(tables).chain(objects).collect()
+}
+
+/// Gives objects another owner, who takes the old one's place in their access lists.
+pub(crate) fn change_owner(
+    catalog: &CatalogSnapshot,
+    objects: &[ObjectId],
+    owner: &str,
+) -> Result<Vec<CatalogChange>> {
+    let roles = catalog.roles();
+    let mut changes = Vec::with_capacity(objects.len());
+    for &id in objects {
+        let (.., old) = catalog.owned(id).ok_or_else(outdated_plan)?;
+        if old == owner {
+            continue;
+        }
+        let mut notes = catalog.notes(id).cloned().unwrap_or_default();
+        let (from, to) = (roles.id_of(old), roles.id_of(owner));
+        notes.grants.values_mut().for_each(|list| *list = list.of_new_owner(from, to));
+        // What a superuser may do does not depend on what is theirs.
+        if !roles.named(old).is_none_or(|role| role.attributes.superuser) {
+            notes.revocations += 1;
+        }
+        changes.extend(catalog.reowned(id, owner.to_owned(), notes));
+    }
+    Ok(changes)
+}
+
+/// Applies GRANT and REVOKE to the lists as they are now.
+pub(crate) fn grant(catalog: &CatalogSnapshot, granted: &[Granted]) -> Result<Vec<CatalogChange>> {
+    let mut objects: Vec<ObjectId> = granted.iter().map(|g| g.object).collect();
+    objects.sort_unstable();
+    objects.dedup();
+    let mut changes = Vec::with_capacity(objects.len());
+    for id in objects {
+        let before = catalog.notes(id).ok_or_else(outdated_plan)?;
+        let mut notes = before.clone();
+        for g in granted.iter().filter(|g| g.object == id) {
+            apply(catalog, &mut notes, g)?;
+        }
+        if notes == *before {
+            continue;
+        }
+        if granted.iter().any(|g| g.object == id && g.change.revoke) {
+            notes.revocations += 1;
+        }
+        changes.extend(catalog.annotated(id, notes));
+    }
+    Ok(changes)
+}
+
+fn apply(catalog: &CatalogSnapshot, notes: &mut Notes, g: &Granted) -> Result<()> {
+    let dependents = |_: HasDependents| {
+        SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
+            .with_hint("Use CASCADE to revoke them too.")
+    };
+    match g.list {
+        GrantList::Of(part) => {
+            let (.., owner) = catalog.owned(g.object).ok_or_else(outdated_plan)?;
+            let owner = catalog.roles().id_of(owner);
+            let default = || catalog.access_list(g.object, part).unwrap_or_default();
+            let mut list = notes.grants.get(&part).cloned().unwrap_or_else(default);
+            list.change(&g.change, owner).map_err(dependents)?;
+            // A column without grants is like one that never had any.
+            match part {
+                Part::Column(_) if list.0.is_empty() => drop(notes.grants.remove(&part)),
+                _ => drop(notes.grants.insert(part, list)),
+            }
+        }
+        GrantList::ToCome(role, kind) => {
+            let is_database = catalog.securable(g.object) == Some(Securable::Database);
+            let default = if is_database { kind.default_list(role) } else { AccessList::default() };
+            let mut list = notes.defaults.remove(&(role, kind)).unwrap_or_else(|| default.clone());
+            list.change(&g.change, role).map_err(dependents)?;
+            if list != default {
+                notes.defaults.insert((role, kind), list);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Takes roles out of all access lists of a database and its objects, but for those that go.
+pub(crate) fn forget_roles(
+    catalog: &CatalogSnapshot,
+    database: &str,
+    roles: &[RoleId],
+    gone: &BTreeSet<ObjectId>,
+) -> Vec<CatalogChange> {
+    let here = catalog.database(database).map(|d| d.id);
+    let is_here = |id| catalog.schema_by_id(id).map(|s| s.database) == here;
+    let databases = catalog.databases().map(|d| ObjectId::from(d.id));
+    let schemas = catalog.schemas().filter(|s| Some(s.database) == here).map(|s| s.id.into());
+    let tables = catalog.tables().filter(|t| is_here(t.schema)).map(|t| t.id.into());
+    let objects = catalog.objects().filter(|o| is_here(o.head().schema)).map(|o| o.id());
+    let all = databases.chain(schemas).chain(tables).chain(objects).filter(|id| !gone.contains(id));
+    let changed = all.filter_map(|id| {
+        let mut notes = catalog.notes(id)?.clone();
+        if !roles.iter().any(|role| notes.mention(*role)) {
+            return None;
+        }
+        roles.iter().for_each(|role| notes.forget(*role));
+        notes.revocations += 1;
+        catalog.annotated(id, notes)
+    });
+    changed.collect()
+}
+
+/// What a role makes begins with what is granted on such things to come.
+pub(crate) fn with_default_privileges(
+    mut changes: Vec<CatalogChange>,
+    catalog: &CatalogSnapshot,
+) -> Vec<CatalogChange> {
+    // What is restored has the grants that it had.
+    if changes
+        .iter()
+        .any(|c| matches!(c, CatalogChange::SetJob(job) if job.work == meridian_catalog::JobWork::Restore))
+    {
+        return changes;
+    }
+    for change in &mut changes {
+        match change {
+            CatalogChange::CreateTable(t) => {
+                let list = default_list(catalog, Securable::Table, &t.owner, Some(t.schema));
+                t.notes.grants.extend(list.map(|list| (Part::Whole, list)));
+            }
+            CatalogChange::CreateObject(o) => {
+                let kind = o.securable();
+                let head = o.head_mut();
+                let list = default_list(catalog, kind, &head.owner, Some(head.schema));
+                head.notes.grants.extend(list.map(|list| (Part::Whole, list)));
+            }
+            CatalogChange::CreateSchema(s) => {
+                let list = default_list_in(catalog, Securable::Schema, &s.owner, s.database.into(), None);
+                s.notes.grants.extend(list.map(|list| (Part::Whole, list)));
+            }
+            _ => {}
+        }
+    }
+    changes
+}
+
+fn default_list(
+    catalog: &CatalogSnapshot,
+    kind: Securable,
+    owner: &str,
+    schema: Option<meridian_catalog::SchemaId>,
+) -> Option<AccessList> {
+    let schema = catalog.schema_by_id(schema?)?;
+    default_list_in(catalog, kind, owner, schema.database.into(), Some(&schema.notes))
+}
+
+/// The list of the database, or PostgreSQL's, with what the schema adds; `None` where nobody has said anything.
+fn default_list_in(
+    catalog: &CatalogSnapshot,
+    kind: Securable,
+    owner: &str,
+    database: ObjectId,
+    schema: Option<&Notes>,
+) -> Option<AccessList> {
+    let owner = catalog.roles().id_of(owner);
+    let everywhere = catalog.notes(database).and_then(|notes| notes.defaults.get(&(owner, kind)));
+    let added = schema.and_then(|notes| notes.defaults.get(&(owner, kind)));
+    if everywhere.is_none() && added.is_none() {
+        return None;
+    }
+    let mut list = everywhere.cloned().unwrap_or_else(|| kind.default_list(owner));
+    for entry in added.into_iter().flat_map(|added| &added.0) {
+        match list.0.iter_mut().find(|known| known.to == entry.to && known.by == entry.by) {
+            Some(known) => {
+                known.privileges = known.privileges.and(entry.privileges);
+                known.options = known.options.and(entry.options);
+            }
+            None => list.0.push(*entry),
+        }
+    }
+    Some(list)
+}

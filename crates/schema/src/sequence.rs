@@ -1,0 +1,133 @@
+//! Sequences that come with columns, and ALTER SEQUENCE.
+//!
+//! A sequence that begins anew gets a new counter, which is in force together with its descriptor: at one timestamp, on all
+//! nodes, or never. Nobody has to wait for values that were taken before.
+
+use std::sync::Arc;
+
+use meridian_catalog::{
+    CatalogChange, ColumnDesc, ColumnId, Object, ObjectId, SchemaId, SequenceDesc, TableId,
+};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_plan::Expr;
+use meridian_plan::ddl::NewColumn;
+
+use crate::DdlServices;
+
+/// The default that draws from a sequence.
+pub(crate) fn default_of(sequence: ObjectId) -> String {
+    format!("nextval('{sequence}'::regclass)")
+}
+
+/// Puts the sequence into a default that was planned before it had an oid.
+pub(crate) fn with_sequence(mut default: Expr, sequence: ObjectId) -> Expr {
+    if let Expr::Const(Datum::Int(oid @ 0), DataType::RegClass) = &mut default {
+        *oid = i64::from(sequence.0);
+    }
+    default.for_each_child_mut(&mut |child| {
+        let planned = std::mem::replace(child, Expr::bool(false));
+        *child = with_sequence(planned, sequence);
+    });
+    default
+}
+
+impl DdlServices {
+    /// The sequence of a column that is being made; the column's default draws from it.
+    pub(crate) async fn sequence_of(
+        &self,
+        new: Option<&SequenceDesc>,
+        schema: SchemaId,
+        table: TableId,
+        column: &mut ColumnDesc,
+    ) -> Result<Option<Arc<SequenceDesc>>> {
+        let Some(new) = new else { return Ok(None) };
+        let mut sequence = new.clone();
+        sequence.head.id = self.allocate_table(schema).await?.into();
+        sequence.head.schema = schema;
+        sequence.head.owner = self.owner.to_string();
+        sequence.owned_by = sequence.owned_by.map(|(.., bond)| (table, column.id, bond));
+        column.default = Some(default_of(sequence.head.id));
+        Ok(Some(Arc::new(sequence)))
+    }
+
+    /// The same for all columns of a new table, whose numbers are those of their places.
+    pub(crate) async fn sequences_of(
+        &self,
+        new: &[NewColumn],
+        schema: SchemaId,
+        table: TableId,
+        columns: &mut [ColumnDesc],
+    ) -> Result<Vec<CatalogChange>> {
+        let mut changes = Vec::new();
+        for (new, column) in new.iter().zip(columns) {
+            let sequence = self.sequence_of(new.sequence.as_deref(), schema, table, column).await?;
+            changes.extend(sequence.map(create));
+        }
+        Ok(changes)
+    }
+
+    /// A sequence with other options. What is not begun anew goes on from where it is, which must be within its bounds.
+    pub(crate) async fn alter_sequence(
+        &self,
+        sequence: &SequenceDesc,
+        restart: Option<i64>,
+    ) -> Result<CatalogChange> {
+        let mut next = sequence.clone();
+        match restart {
+            Some(first) => {
+                let counter = self.allocate_table(sequence.head.schema).await?;
+                (next.counter, next.first) = (Some(counter.into()), first);
+            }
+            None => {
+                let last = self.session.counter(sequence, &self.cancel).await?.last;
+                let refused = if last < next.min {
+                    format!("RESTART value ({last}) cannot be less than MINVALUE ({})", next.min)
+                } else if last > next.max {
+                    format!("RESTART value ({last}) cannot be greater than MAXVALUE ({})", next.max)
+                } else {
+                    return Ok(CatalogChange::ReplaceObject(Object::Sequence(Arc::new(next))));
+                };
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, refused));
+            }
+        }
+        Ok(CatalogChange::ReplaceObject(Object::Sequence(Arc::new(next))))
+    }
+
+    /// Sequences that begin with their first values again.
+    pub(crate) async fn restart(&self, sequences: &[Arc<SequenceDesc>]) -> Result<Vec<CatalogChange>> {
+        let mut changes = Vec::with_capacity(sequences.len());
+        for sequence in sequences {
+            changes.push(self.alter_sequence(sequence, Some(sequence.start)).await?);
+        }
+        Ok(changes)
+    }
+}
+
+/// Makes a sequence.
+pub(crate) fn create(sequence: Arc<SequenceDesc>) -> CatalogChange {
+    CatalogChange::CreateObject(Object::Sequence(sequence))
+}
+
+/// Moves the sequences that a table owns into its new schema.
+pub(crate) fn moved_with(
+    catalog: &meridian_catalog::CatalogSnapshot,
+    table: TableId,
+    schema: SchemaId,
+) -> impl Iterator<Item = CatalogChange> {
+    let owned = catalog.users(table.into()).iter().filter_map(|user| catalog.sequence(user.from.0));
+    owned.map(move |sequence| {
+        let mut moved = Object::Sequence(sequence.clone());
+        moved.head_mut().schema = schema;
+        CatalogChange::ReplaceObject(moved)
+    })
+}
+
+/// The sequences that go with columns of a table.
+pub(crate) fn dropped_with<'c>(
+    catalog: &'c meridian_catalog::CatalogSnapshot,
+    table: TableId,
+    columns: &'c [ColumnId],
+) -> impl Iterator<Item = CatalogChange> + 'c {
+    let sequences = columns.iter().flat_map(move |column| catalog.sequences_of(table, *column));
+    sequences.map(|sequence| CatalogChange::DropObject(sequence.head.id))
+}

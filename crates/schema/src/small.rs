@@ -1,0 +1,128 @@
+//! Changes of small tables in one step (docs/decisions/0022).
+//!
+//! A job takes two to four activations so that writers need not wait while it reads the rows. A few rows are read sooner than
+//! one activation takes, so a small table is changed as a block would change it: under shared locks, with one commit just
+//! below one activation. An attempt that meets any obstacle leaves no trace, and the change takes the steps of a job.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_catalog::{CatalogGuard, TableDesc};
+use meridian_datum::Result;
+use meridian_exec::{is_ambiguous, outdated_plan, sql_error};
+use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest};
+use meridian_plan::PlannedStatement;
+use meridian_plan::ddl::Ddl;
+use meridian_types::Timestamp;
+
+use crate::activate::never_again;
+use crate::{BlockChange, DdlServices, catalog_error, rows};
+
+/// How long an attempt may work and wait for locks. Writers of the table and other schema changes queue behind it.
+const PATIENCE: Duration = Duration::from_millis(50);
+
+impl DdlServices {
+    /// `true` if the change concerns one small table and is in force now. Otherwise nothing has happened.
+    pub(crate) async fn change_small_table(
+        &self,
+        ddl: &Ddl,
+        planned: &Arc<PlannedStatement>,
+    ) -> Result<bool> {
+        let table = match ddl {
+            Ddl::CreateIndex { table, .. } => table,
+            Ddl::AlterTable { table, actions } if actions.iter().any(|action| action.reads_rows()) => table,
+            _ => return Ok(false),
+        };
+        // A statement that was put off has a job already, and its client watches that.
+        if self.statement_job.is_some() || self.activate_at.is_some() || !self.is_small(table).await? {
+            return Ok(false);
+        }
+        let guard = self.catalog.acquire().await.map_err(sql_error)?;
+        let txn: Arc<dyn KvTxn> = Arc::from(self.kv.begin(ReadWriteOptions::default()));
+        let statement = self.statement(txn.clone(), guard.snapshot().clone(), planned);
+        let made = async {
+            let outcome = self.run_in_transaction(ddl, &statement, guard.snapshot()).await?;
+            // The function of a default may have written to a published table.
+            if let Some(log) = statement.deferred.log() {
+                log.seal(&*self.kv, &*txn, self.session.retention()).await?;
+            }
+            Result::<_>::Ok(outcome)
+        };
+        let made = tokio::time::timeout(PATIENCE, made).await.ok().and_then(|outcome| outcome.ok()?.changed);
+        let at = match &made {
+            Some((change, _)) => self.announce_small(&*txn, *change, &guard, planned).await.ok(),
+            None => None,
+        };
+        let (Some((change, _)), Some((at, permit))) = (made, at) else {
+            txn.rollback().await;
+            self.cancel.check()?;
+            return Ok(false);
+        };
+        let committed = self.cancel.commit(&*txn).await;
+        let is_committed = if is_ambiguous(&committed) {
+            drop((permit, guard));
+            self.find_change(at).await?.is_some()
+        } else {
+            permit.end();
+            committed.is_ok()
+        };
+        if is_committed {
+            self.in_force(change.version, at).await.map_err(never_again)?;
+        } else {
+            txn.rollback().await;
+            self.cancel.check()?;
+        }
+        Ok(is_committed)
+    }
+
+    /// `true` if the table has fewer rows than the setting says. The look locks nothing.
+    async fn is_small(&self, table: &TableDesc) -> Result<bool> {
+        let limit = self.pace.small_table_rows();
+        // The rows of an interleaved table lie among its parent's, and those of a partitioned one in its partitions.
+        if limit == 0 || table.interleave.is_some() || table.partitioning.is_some() {
+            return Ok(false);
+        }
+        let span = rows::row_span(self.catalog.acquire().await.map_err(sql_error)?.snapshot(), table)?;
+        let txn =
+            self.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
+        let mut request = Some(ScanRequest { span, reverse: false, limit, locking: Locking::SHARED });
+        // A page ends with its shard, too.
+        while let Some(asked) = request.take() {
+            let left = asked.limit;
+            let page = self.cancel.guard(txn.scan(asked)).await?.map_err(sql_error)?;
+            let Some(limit) = left.checked_sub(page.rows.len()).filter(|left| *left > 0) else {
+                return Ok(false);
+            };
+            request =
+                page.resume.map(|span| ScanRequest { span, reverse: false, limit, locking: Locking::SHARED });
+        }
+        Ok(true)
+    }
+
+    /// Announces the activation, and binds the transaction to the timestamp just below it.
+    async fn announce_small(
+        &self,
+        txn: &dyn KvTxn,
+        change: BlockChange,
+        guard: &CatalogGuard,
+        planned: &PlannedStatement,
+    ) -> Result<(Timestamp, meridian_catalog::CommitPermit)> {
+        // Locks must not be held while the lease of a silent node runs out.
+        let nodes = self.cluster.nodes().await.map_err(sql_error)?;
+        if !change.concerns_plans || nodes.iter().any(|node| !node.is_live) {
+            return Err(outdated_plan());
+        }
+        let activation = self.fence(&mut self.pace.ahead()).await?;
+        let at = activation.at;
+        // The commit ends at the activation however early it begins. It takes about half as long to begin as the announcement took.
+        let now = self.timestamp()?;
+        let taken = activation.ahead.saturating_sub(at.since(now));
+        self.pace.note(activation, now + meridian_types::Duration::from_nanos(taken.as_nanos() / 2));
+        self.stamp(txn, at).await.map_err(catalog_error)?;
+        let permit = self.catalog.commit_permit(guard, &planned.uses).await.map_err(sql_error)?;
+        let permit = permit.ok_or_else(outdated_plan)?;
+        txn.limit_commit_timestamp(permit.limit());
+        txn.raise_commit_timestamp(at.prev());
+        Ok((at, permit))
+    }
+}
