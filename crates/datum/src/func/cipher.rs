@@ -11,7 +11,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::access::{bytes, int, text};
-use crate::func::md5::md5;
+use crate::func::digest::md5;
 use crate::func::registry::Ty::{Bytea, Int4, Text};
 use crate::func::registry::{FunctionDef, ScalarFn, Ty, def};
 use crate::state::SqlState;

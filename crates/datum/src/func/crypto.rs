@@ -1,13 +1,16 @@
 //! Functions of PostgreSQL's extensions `pgcrypto` and `uuid-ossp`, and the digests beside them.
 
+use md5::Md5;
+use sha1::Sha1;
+use sha2::{Sha224, Sha256, Sha384, Sha512};
+
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::access::{bytes, int, text};
-use crate::func::md5::md5;
+use crate::func::digest::{Algorithm, digest_with};
 use crate::func::registry::Ty::{Bytea, Int4, Text, Uuid};
 use crate::func::registry::{FunctionDef, def};
-use crate::func::sha;
 use crate::state::SqlState;
 
 /// Most bytes of `gen_random_bytes`.
@@ -25,20 +28,17 @@ fn name_space(number: u8) -> Datum {
     Datum::Uuid(id)
 }
 
-fn digest(message: &[u8], name: &str) -> Result<Vec<u8>> {
+fn algorithm(name: &str) -> Result<Algorithm> {
     let unknown = || SqlError::invalid_parameter(format!("Cannot use \"{name}\": No such hash algorithm"));
-    sha::digest(name, message).ok_or_else(unknown)
+    Algorithm::named(name).ok_or_else(unknown)
 }
 
-/// RFC 2104.
+fn digest(message: &[u8], name: &str) -> Result<Datum> {
+    Ok(Datum::bytea((algorithm(name)?.digest)(message)))
+}
+
 fn hmac(message: &[u8], key: &[u8], name: &str) -> Result<Datum> {
-    let block = sha::block_size(name);
-    let mut padded = if key.len() > block { digest(key, name)? } else { key.to_vec() };
-    padded.resize(block, 0);
-    let with = |pad: u8| padded.iter().map(move |b| b ^ pad);
-    let inner: Vec<u8> = with(0x36).chain(message.iter().copied()).collect();
-    let outer: Vec<u8> = with(0x5c).chain(digest(&inner, name)?).collect();
-    digest(&outer, name).map(Datum::bytea)
+    Ok(Datum::bytea((algorithm(name)?.hmac)(message, key)))
 }
 
 fn random_bytes(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
@@ -86,12 +86,12 @@ fn random_uuid(ctx: &EvalContext, _: &[Datum]) -> Result<Datum> {
 }
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
-    def("sha224", &[Bytea], Bytea, |_, a| Ok(Datum::bytea(sha::sha224(bytes(&a[0]))))),
-    def("sha256", &[Bytea], Bytea, |_, a| Ok(Datum::bytea(sha::sha256(bytes(&a[0]))))),
-    def("sha384", &[Bytea], Bytea, |_, a| Ok(Datum::bytea(sha::sha384(bytes(&a[0]))))),
-    def("sha512", &[Bytea], Bytea, |_, a| Ok(Datum::bytea(sha::sha512(bytes(&a[0]))))),
-    def("digest", &[Text, Text], Bytea, |_, a| digest(text(&a[0]).as_bytes(), text(&a[1])).map(Datum::bytea)),
-    def("digest", &[Bytea, Text], Bytea, |_, a| digest(bytes(&a[0]), text(&a[1])).map(Datum::bytea)),
+    def("sha224", &[Bytea], Bytea, |_, a| Ok(Datum::bytea(digest_with::<Sha224>(bytes(&a[0]))))),
+    def("sha256", &[Bytea], Bytea, |_, a| Ok(Datum::bytea(digest_with::<Sha256>(bytes(&a[0]))))),
+    def("sha384", &[Bytea], Bytea, |_, a| Ok(Datum::bytea(digest_with::<Sha384>(bytes(&a[0]))))),
+    def("sha512", &[Bytea], Bytea, |_, a| Ok(Datum::bytea(digest_with::<Sha512>(bytes(&a[0]))))),
+    def("digest", &[Text, Text], Bytea, |_, a| digest(text(&a[0]).as_bytes(), text(&a[1]))),
+    def("digest", &[Bytea, Text], Bytea, |_, a| digest(bytes(&a[0]), text(&a[1]))),
     def("hmac", &[Text, Text, Text], Bytea, |_, a| {
         hmac(text(&a[0]).as_bytes(), text(&a[1]).as_bytes(), text(&a[2]))
     }),
@@ -99,9 +99,9 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("gen_random_bytes", &[Int4], Bytea, random_bytes).volatile(),
     def("uuid_generate_v1", &[], Uuid, of_time).volatile(),
     def("uuid_generate_v1mc", &[], Uuid, of_time).volatile(),
-    def("uuid_generate_v3", &[Uuid, Text], Uuid, |_, a| of_name(a, 3, |m| md5(m).to_vec())),
+    def("uuid_generate_v3", &[Uuid, Text], Uuid, |_, a| of_name(a, 3, digest_with::<Md5>)),
     def("uuid_generate_v4", &[], Uuid, random_uuid).volatile(),
-    def("uuid_generate_v5", &[Uuid, Text], Uuid, |_, a| of_name(a, 5, sha::sha1)),
+    def("uuid_generate_v5", &[Uuid, Text], Uuid, |_, a| of_name(a, 5, digest_with::<Sha1>)),
     def("uuid_nil", &[], Uuid, |_, _| Ok(Datum::Uuid([0; 16]))),
     def("uuid_ns_dns", &[], Uuid, |_, _| Ok(name_space(0))),
     def("uuid_ns_url", &[], Uuid, |_, _| Ok(name_space(1))),

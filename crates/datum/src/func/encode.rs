@@ -5,7 +5,7 @@ use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::format::{decode_escape, decode_hex};
 use crate::func::access::{bytes, text};
-use crate::func::md5::md5;
+use crate::func::digest::md5;
 use crate::func::registry::Ty::{Bytea, Text, Uuid};
 use crate::func::registry::{FunctionDef, def};
 

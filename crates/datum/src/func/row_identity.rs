@@ -3,7 +3,7 @@
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::Result;
-use crate::func::md5::md5;
+use crate::func::digest::md5;
 use crate::func::registry::Ty::{Any, Oid, Text};
 use crate::func::registry::{FunctionDef, def};
 use crate::row::encode_values;
