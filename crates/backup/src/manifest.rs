@@ -1,6 +1,7 @@
 //! The manifest of a backup: a line of text that says what it is, a protobuf message whose tags are frozen, and its CRC-32C.
 
 use bytes::Bytes;
+use chrono::DateTime;
 use meridian_types::Timestamp;
 use prost::Message;
 
@@ -288,21 +289,10 @@ pub(crate) fn is_backup_name(name: &str) -> bool {
     name.split_once('T').is_some_and(|(day, _)| day.len() == 8 && day.bytes().all(|b| b.is_ascii_digit()))
 }
 
-/// The name of a backup: its moment as people write it, and a number that no other one of this cluster has.
+/// The name of a backup: its timestamp in ISO 8601, so names sort by time, and a number unique in the cluster.
 pub fn backup_name(until: Timestamp, number: u64) -> String {
-    let nanos = until.as_nanos();
-    let (seconds, nanos) = (nanos / 1_000_000_000, nanos % 1_000_000_000);
-    let (days, second) = (seconds / 86_400, seconds % 86_400);
-    // The Gregorian calendar repeats every 400 years; years begin in March, so that the leap day is their last one.
-    let days = days + 719_468;
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (year, month) = if month < 10 { (year, month + 3) } else { (year + 1, month - 9) };
-    let (year, hour, minute, second) = (era * 400 + year, second / 3_600, second / 60 % 60, second % 60);
-    format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}.{nanos:09}Z-{number}")
+    let time = DateTime::UNIX_EPOCH + std::time::Duration::from_nanos(until.as_nanos());
+    format!("{}-{number}", time.format("%Y%m%dT%H%M%S%.9fZ"))
 }
 
 #[cfg(test)]

@@ -2,13 +2,25 @@
 
 use std::io::IsTerminal;
 
+use chrono::{SecondsFormat, Utc};
 use meridian_server::AUDIT;
 use tracing_subscriber::filter::{LevelFilter, filter_fn};
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 use crate::args::Cli;
+
+/// Writes the time of a log line as `2026-06-29T23:59:59.000005Z`.
+struct UtcTime;
+
+impl FormatTime for UtcTime {
+    fn format_time(&self, out: &mut Writer<'_>) -> std::fmt::Result {
+        out.write_str(&Utc::now().to_rfc3339_opts(SecondsFormat::Micros, true))
+    }
+}
 
 /// Starts logging. A filter that can't be parsed is reported and replaced by `warn`. The audit log has a setting of its own,
 /// and is in JSON whatever the rest is in.
@@ -19,10 +31,15 @@ pub(crate) fn start(cli: &Cli) {
     });
     let filter = filter.add_directive(format!("{AUDIT}=off").parse().expect("it is a directive"));
     let is_audit = filter_fn(|event| event.target() == AUDIT).with_max_level_hint(LevelFilter::INFO);
-    let audit = fmt::layer().json().flatten_event(true).with_level(false).with_writer(std::io::stderr);
+    let audit = fmt::layer()
+        .with_timer(UtcTime)
+        .json()
+        .flatten_event(true)
+        .with_level(false)
+        .with_writer(std::io::stderr);
     // Colour codes in a file would hide `ERROR node=1` from a search for it.
     let is_terminal = std::io::stderr().is_terminal();
-    let log = fmt::layer().with_writer(std::io::stderr).with_ansi(is_terminal);
+    let log = fmt::layer().with_timer(UtcTime).with_writer(std::io::stderr).with_ansi(is_terminal);
     let log = match cli.log_format.as_str() {
         "json" => log.json().with_filter(filter).boxed(),
         _ => log.with_filter(filter).boxed(),

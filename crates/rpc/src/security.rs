@@ -6,8 +6,8 @@
 //! business here.
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
+use chrono::{DateTime, Utc};
 use parking_lot::RwLock;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::ring;
@@ -76,7 +76,7 @@ impl Security {
     }
 
     /// When our certificate ends.
-    pub fn valid_until(&self) -> Option<SystemTime> {
+    pub fn valid_until(&self) -> Option<DateTime<Utc>> {
         let chain = self.0.as_ref()?.read().chain.clone();
         valid_until(first_certificate(&chain)?)
     }
@@ -166,6 +166,6 @@ pub fn common_name(der: impl AsRef<[u8]>) -> Option<String> {
 }
 
 /// When a certificate in DER ends.
-pub fn valid_until(der: impl AsRef<[u8]>) -> Option<SystemTime> {
-    Some(X509Certificate::from_der(der).ok()?.validity_not_after().into())
+pub fn valid_until(der: impl AsRef<[u8]>) -> Option<DateTime<Utc>> {
+    Some(X509Certificate::from_der(der).ok()?.validity_not_after())
 }

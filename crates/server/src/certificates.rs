@@ -12,8 +12,8 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
 
+use chrono::{DateTime, Utc};
 use meridian_pgwire_server::PgSecurity;
 use meridian_rpc::security::{NODE, OPERATOR, common_name};
 use meridian_rpc::{Credentials, Security};
@@ -105,7 +105,7 @@ fn read_node(dir: &Path) -> Result<(Credentials, PgSecurity), ServerError> {
         return Err(unusable(&path, detail));
     }
     if let Some(end) = expiry(&credentials.chain)
-        && end < SystemTime::now()
+        && end < Utc::now()
     {
         tracing::error!(path = %path.display(), "the certificate has expired: other nodes refuse it");
     }
@@ -126,7 +126,7 @@ pub(crate) fn of_operator(dir: Option<&Path>) -> Result<Security, ServerError> {
 }
 
 /// When the first certificate of a PEM file ends.
-fn expiry(chain: &[u8]) -> Option<SystemTime> {
+fn expiry(chain: &[u8]) -> Option<DateTime<Utc>> {
     let certificate = meridian_rpc::security::first_certificate(chain)?;
     meridian_rpc::security::valid_until(certificate)
 }

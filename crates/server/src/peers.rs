@@ -3,8 +3,9 @@
 use meridian_kv_api::{FragmentPage, FragmentRequest};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use meridian_rpc::admin::{AdminError, AdminHandler, NodeAddress, NodeStatus, SessionStatus, Signal, Usage};
 use meridian_rpc::{AdminClient, Security};
 use meridian_types::{NodeId, Span};
@@ -41,7 +42,7 @@ impl Peers {
     }
 
     /// When this node's certificate ends, if it has one.
-    pub(crate) fn certificate_ends(&self) -> Option<SystemTime> {
+    pub(crate) fn certificate_ends(&self) -> Option<DateTime<Utc>> {
         self.security.valid_until()
     }
 

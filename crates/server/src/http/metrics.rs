@@ -1,8 +1,8 @@
 //! Prometheus text from a node's status.
 
 use std::fmt::Write;
-use std::time::SystemTime;
 
+use chrono::{DateTime, Utc};
 use meridian_rpc::admin::NodeStatus;
 use meridian_session::Distribution;
 use meridian_storage_rocksdb::EngineMetrics;
@@ -50,7 +50,7 @@ pub(crate) fn resources(engines: &[EngineMetrics], accounted: usize) -> String {
 }
 
 /// The metrics of this node, which is one of so many, and whose certificate ends then.
-pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option<SystemTime>) -> String {
+pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option<DateTime<Utc>>) -> String {
     let mut out = String::with_capacity(4096);
     let mut gauge = |name: &str, help: &str, value: f64| write_gauge(&mut out, name, help, value);
     let leads = status.replicas.iter().filter(|r| r.is_leader).count();
@@ -96,10 +96,7 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
     gauge(
         "certificate_seconds",
         "Seconds until this node's certificate ends, +Inf where it has none.",
-        certificate_ends.map_or(f64::INFINITY, |end| match end.duration_since(SystemTime::now()) {
-            Ok(left) => left.as_secs_f64(),
-            Err(over) => -over.duration().as_secs_f64(),
-        }),
+        certificate_ends.map_or(f64::INFINITY, |end| (end - Utc::now()).as_seconds_f64()),
     );
     gauge(
         "clock_sure",
