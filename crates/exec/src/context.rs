@@ -7,7 +7,7 @@ use std::time::Duration;
 use meridian_catalog::{Authority, CatalogSnapshot, IndexId, Locality, ObjectId, SequenceDesc, TableDesc};
 use meridian_datum::{Datum, EvalContext, Result};
 use meridian_kv_api::{Cluster, Kv, KvError, KvTxn};
-use meridian_plan::{MetPlans, PlannedStatement};
+use meridian_plan::{PlanStats, PlannedStatement};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
@@ -70,11 +70,11 @@ pub struct Statement {
     /// Writes that the statement itself does not see.
     pub(crate) apart: WritesApart,
     /// What its functions write behind its back.
-    pub(crate) meddling: crate::dml::Meddling,
+    pub(crate) nested_writes: crate::dml::NestedWrites,
     /// What its writes leave to be done.
     pub(crate) events: Events,
     /// What its operators have met, where that is counted.
-    pub(crate) met: Option<Mutex<MetPlans>>,
+    pub(crate) stats: Option<Mutex<PlanStats>>,
     /// The statement for threads of its own.
     shared: OnceLock<Weak<Statement>>,
     begun: Instant,
@@ -116,9 +116,9 @@ impl Statement {
             rows_to_come: AtomicU64::new(0),
             new_sequences: Mutex::default(),
             apart: WritesApart::default(),
-            meddling: Default::default(),
+            nested_writes: Default::default(),
             events: Events::default(),
-            met: None,
+            stats: None,
             shared: OnceLock::new(),
             begun: Instant::now(),
             turn: AtomicU64::new(0),
@@ -128,12 +128,12 @@ impl Statement {
     /// The same with its operators' rows and time counted.
     #[must_use]
     pub fn measured(self) -> Self {
-        Statement { met: Some(Mutex::default()), ..self }
+        Statement { stats: Some(Mutex::default()), ..self }
     }
 
     /// What its operators have met. Those that still run are not in it.
-    pub fn met(&self) -> MetPlans {
-        self.met.as_ref().map(|met| met.lock().clone()).unwrap_or_default()
+    pub fn stats(&self) -> PlanStats {
+        self.stats.as_ref().map(|stats| stats.lock().clone()).unwrap_or_default()
     }
 
     /// A statement of a function that this one calls.
@@ -141,7 +141,7 @@ impl Statement {
         Statement {
             depth,
             trigger_depth: self.trigger_depth,
-            meddling: self.meddling.within(),
+            nested_writes: self.nested_writes.within(),
             ..Statement::new(planned, env)
         }
     }

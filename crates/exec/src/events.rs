@@ -139,7 +139,7 @@ impl Statement {
     pub async fn settle(&self) -> Result<()> {
         while let Some(event) = self.events.next() {
             self.checkpoint().await?;
-            self.meddling.release_rows();
+            self.nested_writes.release_rows();
             match event {
                 Event::Key(event) if event.writes() => {
                     let owner = self.as_role(&event.link.child().owner);

@@ -148,7 +148,7 @@ impl CompiledPoint {
     /// The old row, locked, if it is there and passes the filter.
     async fn old_row(&self, ctx: Ctx<'_>, key: &Key, filter: Option<&Expr>) -> Result<Option<Vec<Datum>>> {
         let stmt = ctx.stmt;
-        stmt.meddling.hold_rows();
+        stmt.nested_writes.hold_rows();
         let Some(value) = stmt.wait(stmt.txn.get(key.clone(), Locking::ROW)).await? else {
             return Ok(None);
         };
@@ -176,7 +176,7 @@ impl CompiledPoint {
         let new = [new];
         Box::pin(Constraints::new(&p.table, &p.checks).check(ctx, &new)).await.map_err(|(_, e)| e)?;
         let stmt = ctx.stmt;
-        stmt.meddling.check("updated", [Ok(key)])?;
+        stmt.nested_writes.check("updated", [Ok(key)])?;
         if !self.keeps_unique_keys {
             Box::pin(self.check_unique(ctx, p, &old, &new[0])).await?;
         }
@@ -216,7 +216,7 @@ impl CompiledPoint {
         let old = self.old_row(ctx, &key, p.filter.as_ref()).await?;
         ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(old.is_some()));
         let Some(old) = old else { return Ok((None, 0)) };
-        ctx.stmt.meddling.check("deleted", [Ok(key.clone())])?;
+        ctx.stmt.nested_writes.check("deleted", [Ok(key.clone())])?;
         let stmt = ctx.stmt;
         let mut writes: Vec<KvWrite> = Vec::with_capacity(1 + self.writer.secondary.len());
         self.writer.delete(key, &old, &mut writes)?;

@@ -6,8 +6,8 @@ mod cost;
 mod ddl;
 mod json;
 mod lines;
-mod met;
 mod show;
+mod stats;
 
 use meridian_catalog::{CatalogSnapshot, IndexId};
 use meridian_datum::{EvalContext, to_text};
@@ -21,9 +21,9 @@ use crate::planned::{PlannedStatement, StatementPlan};
 use cost::Expected;
 use lines::Line;
 pub use lines::Outcome;
-use met::Size;
-pub use met::{Met, MetPlans};
 use show::{list, show, sought};
+use stats::Size;
+pub use stats::{OperatorStats, PlanStats};
 
 /// In which form a plan is shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,18 +38,18 @@ pub struct Form {
 
 /// The lines of a statement's plan. The snapshot is the one that it was planned on.
 pub(crate) fn explain(statement: &PlannedStatement, form: Form, snapshot: &CatalogSnapshot) -> Vec<String> {
-    explain_met(statement, form, snapshot, None)
+    explain_with_stats(statement, form, snapshot, None)
 }
 
 /// The same with what the operators have met, and what came of the statement.
-pub fn explain_met(
+pub fn explain_with_stats(
     statement: &PlannedStatement,
     form: Form,
     snapshot: &CatalogSnapshot,
-    met: Option<(&MetPlans, Outcome)>,
+    stats: Option<(&PlanStats, Outcome)>,
 ) -> Vec<String> {
     // Expressions of indexes name types and functions by marks.
-    let lines = marked_lines(statement, form, snapshot, met);
+    let lines = marked_lines(statement, form, snapshot, stats);
     lines.iter().map(|line| meridian_catalog::readable(line, snapshot)).collect()
 }
 
@@ -57,14 +57,14 @@ fn marked_lines(
     statement: &PlannedStatement,
     form: Form,
     snapshot: &CatalogSnapshot,
-    met: Option<(&MetPlans, Outcome)>,
+    stats: Option<(&PlanStats, Outcome)>,
 ) -> Vec<String> {
     if let StatementPlan::Explain(inner) = &statement.plan {
         return inner.lines.clone();
     }
-    let mut lines = plan_lines(statement, form.costs, snapshot, met.as_ref().map(|(met, _)| *met));
+    let mut lines = plan_lines(statement, form.costs, snapshot, stats.as_ref().map(|(stats, _)| *stats));
     lines.retain(|line| form.buffers || !matches!(line, Line::Buffers { .. }));
-    let outcome = met.as_ref().map(|(_, outcome)| outcome);
+    let outcome = stats.as_ref().map(|(_, outcome)| outcome);
     match form.json {
         true => vec![lines::json(&lines, form.costs, outcome)],
         false => lines::text(&lines, form.costs, outcome),
@@ -75,9 +75,9 @@ fn plan_lines(
     statement: &PlannedStatement,
     costs: bool,
     snapshot: &CatalogSnapshot,
-    met: Option<&MetPlans>,
+    stats: Option<&PlanStats>,
 ) -> Vec<Line> {
-    let mut e = Explainer { lines: Vec::new(), costs, eval: EvalContext::default(), snapshot, met };
+    let mut e = Explainer { lines: Vec::new(), costs, eval: EvalContext::default(), snapshot, stats };
     match &statement.plan {
         StatementPlan::Query(p) => {
             e.plan(p, 0);
@@ -114,15 +114,15 @@ pub(super) struct Explainer<'a> {
     costs: bool,
     pub(super) eval: EvalContext,
     snapshot: &'a CatalogSnapshot,
-    met: Option<&'a MetPlans>,
+    stats: Option<&'a PlanStats>,
 }
 
 impl Explainer<'_> {
     fn line<'p>(&mut self, depth: usize, text: &str, size: impl Into<Size<'p>>) {
         let size = size.into();
-        let met = self.met.and_then(|met| met.of(size.plan?)).copied();
+        let stats = self.stats.and_then(|stats| stats.of(size.plan?)).copied();
         let expected = size.plan.map_or_else(|| Expected::of_points(size.rows), Expected::of);
-        self.lines.push(Line::Operator { depth, title: text.to_owned(), expected, met });
+        self.lines.push(Line::Operator { depth, title: text.to_owned(), expected, stats });
     }
 
     fn detail(&mut self, depth: usize, text: &str) {
@@ -135,7 +135,7 @@ impl Explainer<'_> {
 
     /// What an operator has needed to hold its rows.
     fn spent(&mut self, depth: usize, p: &Plan) {
-        if let Some(spent) = self.met.and_then(|met| met.of(p)?.spent(&p.op)) {
+        if let Some(spent) = self.stats.and_then(|stats| stats.of(p)?.spent(&p.op)) {
             self.lines.push(Line::Spent { depth, spent });
         }
     }
@@ -183,11 +183,11 @@ impl Explainer<'_> {
                     let l = show(self, l, &[]);
                     self.detail(depth, &format!("Limit: {l}"));
                 }
-                if let Some(met) = self.met.and_then(|met| met.of(p)) {
+                if let Some(stats) = self.stats.and_then(|stats| stats.of(p)) {
                     self.lines.push(Line::Buffers {
                         depth,
-                        hit: met.kept.div_ceil(8192),
-                        read: met.read.div_ceil(8192),
+                        hit: stats.kept.div_ceil(8192),
+                        read: stats.read.div_ceil(8192),
                     });
                 }
                 names

@@ -49,7 +49,7 @@ pub use bind::{
     SuccessorExprs, generated_columns, index_expressions, index_predicate, plan_successor, published_rows,
 };
 pub use bind::{VariableType, plan_type, trigger_rows};
-pub use explain::{Form, Met, MetPlans, Outcome, explain_met};
+pub use explain::{Form, OperatorStats, Outcome, PlanStats, explain_with_stats};
 pub use expr::{DomainRules, Expr};
 pub use logical::Unplanned;
 pub use optimize::Probe;
@@ -58,7 +58,7 @@ pub use physical::{Operator, Plan};
 pub use planned::{CommandTag, OutputColumn, PlannedStatement, StatementPlan};
 pub use planner::{PlannedValue, plan_check, plan_default, plan_statement, plan_value};
 pub use same::{same_expr, same_value};
-pub use steering::{Steering, Way, Ways};
+pub use steering::{EnabledMethods, PlanMethod, Steering};
 pub use template::{Literal, Template};
 
 /// What planning depends on besides the statement.

@@ -1,13 +1,13 @@
-//! What steers the planner besides statistics: settings that switch ways off, and the values of parameters.
+//! Inputs of the planner besides statistics: the `enable_*` settings, and the values of parameters.
 //!
-//! None of it changes an answer. A way that is off is still taken where there is no other, and a plan that was made for some values
-//! runs with any.
+//! Neither changes a result. A disabled method is still used if there is no alternative, and a plan made for some
+//! parameter values runs with any.
 
 use meridian_datum::Datum;
 
-/// A way to do something, among which the planner chooses.
+/// A plan shape or rewrite that an `enable_*` setting can disable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Way {
+pub enum PlanMethod {
     /// Reading a whole table.
     SeqScan,
     /// Reading by a secondary index.
@@ -36,47 +36,49 @@ pub enum Way {
     SharedAggregate,
 }
 
-impl Way {
-    /// Each with the setting that switches it.
-    pub const SETTINGS: [(Way, &'static str); 13] = [
-        (Way::SeqScan, "enable_seqscan"),
-        (Way::IndexScan, "enable_indexscan"),
-        (Way::HashJoin, "enable_hashjoin"),
-        (Way::MergeJoin, "enable_mergejoin"),
-        (Way::NestLoop, "enable_nestloop"),
-        (Way::JoinOrder, "enable_join_order"),
-        (Way::SemiJoin, "enable_semi_join"),
-        (Way::ScalarJoin, "enable_scalar_join"),
-        (Way::JoinFilter, "enable_join_filter"),
-        (Way::EarlyRows, "enable_early_rows"),
-        (Way::Fragments, "enable_fragments"),
-        (Way::PartialAggregate, "enable_partial_aggregate"),
-        (Way::SharedAggregate, "enable_shared_aggregate"),
+impl PlanMethod {
+    /// Every method with the name of its setting.
+    pub const SETTINGS: [(PlanMethod, &'static str); 13] = [
+        (PlanMethod::SeqScan, "enable_seqscan"),
+        (PlanMethod::IndexScan, "enable_indexscan"),
+        (PlanMethod::HashJoin, "enable_hashjoin"),
+        (PlanMethod::MergeJoin, "enable_mergejoin"),
+        (PlanMethod::NestLoop, "enable_nestloop"),
+        (PlanMethod::JoinOrder, "enable_join_order"),
+        (PlanMethod::SemiJoin, "enable_semi_join"),
+        (PlanMethod::ScalarJoin, "enable_scalar_join"),
+        (PlanMethod::JoinFilter, "enable_join_filter"),
+        (PlanMethod::EarlyRows, "enable_early_rows"),
+        (PlanMethod::Fragments, "enable_fragments"),
+        (PlanMethod::PartialAggregate, "enable_partial_aggregate"),
+        (PlanMethod::SharedAggregate, "enable_shared_aggregate"),
     ];
 }
 
-/// Some ways.
+/// The methods that the planner may choose freely. By default all are enabled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Ways(u16);
+pub struct EnabledMethods {
+    /// One bit for each [`PlanMethod`].
+    disabled: u16,
+}
 
-impl Ways {
-    /// Whether one is among them.
-    pub fn has(self, way: Way) -> bool {
-        self.0 & 1 << way as u16 != 0
+impl EnabledMethods {
+    /// Enables every method but the given ones.
+    pub fn all_except(disabled: impl IntoIterator<Item = PlanMethod>) -> Self {
+        EnabledMethods { disabled: disabled.into_iter().fold(0, |bits, method| bits | 1 << method as u16) }
+    }
+
+    /// `true` unless a setting or a hint has disabled the method.
+    pub fn has(self, method: PlanMethod) -> bool {
+        self.disabled & 1 << method as u16 == 0
     }
 }
 
-impl FromIterator<Way> for Ways {
-    fn from_iter<I: IntoIterator<Item = Way>>(ways: I) -> Self {
-        Ways(ways.into_iter().fold(0, |bits, way| bits | 1 << way as u16))
-    }
-}
-
-/// See the module's documentation.
+/// A session's input to the choice of a plan.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Steering<'a> {
-    /// What the session has switched off.
-    pub off: Ways,
+    /// The session's `enable_*` settings.
+    pub enabled: EnabledMethods,
     /// The values that the parameters are expected to have; none for a generic plan.
     pub values: &'a [Datum],
 }

@@ -11,7 +11,7 @@ use meridian_plan::ddl::{Copy, CopyDirection, CopyKind};
 use meridian_plan::planned::CommandTag as Tag;
 use meridian_plan::planned::Explain;
 use meridian_plan::session::SessionStatement;
-use meridian_plan::{Outcome, PlannedStatement, StatementPlan, explain_met};
+use meridian_plan::{Outcome, PlannedStatement, StatementPlan, explain_with_stats};
 
 use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
 use crate::cache::CachedPlan;
@@ -409,7 +409,7 @@ impl Session {
             }
         }
         let outcome = Outcome { rows, written, took: started.elapsed(), traffic: traffic() };
-        Ok(explain_met(&planned, explain.form, &inner.catalog, Some((&inner.met(), outcome))))
+        Ok(explain_with_stats(&planned, explain.form, &inner.catalog, Some((&inner.stats(), outcome))))
     }
 
     async fn run_copy(&mut self, statement: Statement, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {

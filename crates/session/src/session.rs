@@ -414,7 +414,7 @@ impl Session {
             variables: &meridian_plan::NO_VARIABLES,
             random_serials: effective.random_serials,
             checks_bodies: effective.checks_bodies,
-            steering: meridian_plan::Steering { off: effective.off, values },
+            steering: meridian_plan::Steering { enabled: effective.plan_methods, values },
         };
         let planned = meridian_plan::plan_statement(&context, parsed);
         let mut planned = planned.map_err(|e| self.of_its_time(e))?;

@@ -227,8 +227,8 @@ impl Session {
             Box::pin(self.look_at_deferred(true)).await?;
         }
         let Some(t) = &self.transaction else { return Ok(()) };
-        let told = match t.deferred.news() {
-            Some(news) => Some(Box::pin(self.announce(news)).await?),
+        let told = match t.deferred.notifications() {
+            Some(pending) => Some(Box::pin(self.announce(pending)).await?),
             None => None,
         };
         let Some(t) = &self.transaction else { return Ok(()) };

@@ -43,7 +43,7 @@ impl Statement {
 
     /// Writes, now or when the statement has read everything.
     pub(crate) async fn write(&self, writes: Vec<KvWrite>) -> Result<()> {
-        self.meddling.note(&writes);
+        self.nested_writes.record(&writes);
         if !self.writes_apart() {
             return self.wait(self.txn.write(writes)).await;
         }

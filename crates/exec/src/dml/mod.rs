@@ -12,8 +12,8 @@ mod fill;
 mod insert;
 mod instead;
 mod load;
-mod meddling;
 mod merge;
+mod nested_writes;
 mod partition_triggers;
 mod partitioned;
 mod triggers;
@@ -42,7 +42,7 @@ pub(crate) use delete::remove;
 pub use fill::fill_table;
 pub(crate) use insert::{FailedRow, Inserter};
 pub(crate) use load::{Loader, Lot};
-pub(crate) use meddling::Meddling;
+pub(crate) use nested_writes::NestedWrites;
 use partitioned::Parts;
 pub use triggers::Triggers;
 pub(crate) use triggers::{Fired, Trigger};
@@ -158,8 +158,8 @@ impl<'a> Target<'a> {
     }
 
     /// Refuses rows that a function has changed since they were read.
-    fn check_unchanged(&self, deed: &str, rows: &[TableRow]) -> Result<()> {
-        self.ctx.stmt.meddling.check(deed, rows.iter().map(|row| self.writer.primary.key(row)))
+    fn check_unchanged(&self, verb: &str, rows: &[TableRow]) -> Result<()> {
+        self.ctx.stmt.nested_writes.check(verb, rows.iter().map(|row| self.writer.primary.key(row)))
     }
 
     /// Rows have moved to another partition and have other keys there; `new` are as they would be here.
@@ -360,7 +360,7 @@ impl<'a> ModifyOp<'a> {
         target.check_replica_identity()?;
         target.call_statement_triggers(false).await?;
         if !matches!(self.plan.action, ModifyAction::Insert { on_conflict: None, .. }) {
-            self.ctx.stmt.meddling.hold_rows();
+            self.ctx.stmt.nested_writes.hold_rows();
         }
         let affected = match &self.plan.action {
             ModifyAction::Insert { source, on_conflict } => {

@@ -18,7 +18,7 @@ use crate::changes::{LogState, PendingLog, WrittenTables};
 use crate::context::Statement;
 use crate::dml::Fired;
 use crate::memory::MemoryAccount;
-use crate::news::News;
+use crate::notifications::PendingNotifications;
 
 /// What a transaction has deferred. It begins with nothing.
 #[derive(Clone, Debug)]
@@ -66,7 +66,7 @@ struct State {
     /// Entries that may break deferrable unique and exclusion constraints, and the bytes that they take.
     suspects: Vec<(Exclusive, Suspects, usize)>,
     /// What it has to tell, and to what its session listens then.
-    news: News,
+    notifications: PendingNotifications,
     cursors: Cursors,
     written: WrittenTables,
 }
@@ -169,18 +169,18 @@ impl Deferred {
     /// # Errors
     /// 22023 for a channel or a payload that is none, 54000 for too much at once.
     pub fn notify(&self, channel: &str, payload: &str) -> Result<()> {
-        Arc::make_mut(&mut self.0.state.lock()).news.notify(channel, payload)
+        Arc::make_mut(&mut self.0.state.lock()).notifications.notify(channel, payload)
     }
 
     /// Changes to what the session listens, once the transaction has committed.
     pub fn listen(&self, change: Listening) {
-        Arc::make_mut(&mut self.0.state.lock()).news.listen(change);
+        Arc::make_mut(&mut self.0.state.lock()).notifications.listen(change);
     }
 
     /// What is told and listened to then; `None` for nothing.
-    pub fn news(&self) -> Option<News> {
+    pub fn notifications(&self) -> Option<PendingNotifications> {
         let state = self.0.state.lock();
-        (!state.news.is_empty()).then(|| state.news.clone())
+        (!state.notifications.is_empty()).then(|| state.notifications.clone())
     }
 
     /// Appends to the change log, which `new` begins if the transaction has none.

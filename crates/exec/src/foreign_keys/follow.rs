@@ -97,7 +97,7 @@ impl KeyEvent {
         if let Some(triggers) = &triggers {
             Box::pin(triggers.before_statement(stmt, event, &changed)).await?;
         }
-        stmt.meddling.hold_rows();
+        stmt.nested_writes.hold_rows();
         let mut memory = stmt.memory.reservation();
         let looks: Vec<_> = keys.iter().map(|k| finder.rows(stmt, &k.key)).collect();
         let found: Vec<Vec<TableRow>> = stream::iter(looks).buffered(LOOKS_AT_A_TIME).try_collect().await?;

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use meridian_datum::Batch;
-use meridian_plan::{Met, MetPlans, Plan};
+use meridian_plan::{OperatorStats, Plan, PlanStats};
 use parking_lot::Mutex;
 
 use super::partial::Partial;
@@ -15,23 +15,30 @@ use super::{BoxOperator, Next, Operator};
 pub(super) struct MeasuredOp<'a> {
     op: BoxOperator<'a>,
     plan: &'a Plan,
-    of: &'a Mutex<MetPlans>,
-    met: Met,
+    plan_stats: &'a Mutex<PlanStats>,
+    stats: OperatorStats,
     has_begun: bool,
     /// Its rows have gone into this, and groups have come out.
     partial: Option<Arc<Partial>>,
 }
 
 impl<'a> MeasuredOp<'a> {
-    pub(super) fn new(op: BoxOperator<'a>, plan: &'a Plan, of: &'a Mutex<MetPlans>) -> Self {
-        MeasuredOp { op, plan, of, met: Met { loops: 1, ..Met::default() }, has_begun: false, partial: None }
+    pub(super) fn new(op: BoxOperator<'a>, plan: &'a Plan, plan_stats: &'a Mutex<PlanStats>) -> Self {
+        MeasuredOp {
+            op,
+            plan,
+            plan_stats,
+            stats: OperatorStats { loops: 1, ..OperatorStats::default() },
+            has_begun: false,
+            partial: None,
+        }
     }
 
-    fn note(&mut self, took: Duration, rows: usize) {
-        self.met.total += took;
-        self.met.rows += rows as u64;
+    fn record(&mut self, took: Duration, rows: usize) {
+        self.stats.total += took;
+        self.stats.rows += rows as u64;
         if !std::mem::replace(&mut self.has_begun, true) {
-            self.met.first = took;
+            self.stats.first = took;
         }
     }
 }
@@ -42,7 +49,7 @@ impl Operator for MeasuredOp<'_> {
             let begun = Instant::now();
             let batch = self.op.next().await;
             let rows = batch.as_ref().map_or(0, |b| b.as_ref().map_or(0, Batch::len));
-            self.note(begun.elapsed(), rows);
+            self.record(begun.elapsed(), rows);
             batch
         })
     }
@@ -65,11 +72,11 @@ impl Drop for MeasuredOp<'_> {
     /// What is above may stop asking before the end.
     fn drop(&mut self) {
         let spent = self.op.spent();
-        (self.met.memory, self.met.disk, self.met.batches) = (spent.memory, spent.disk, spent.batches);
-        (self.met.kept, self.met.read) = self.op.bytes_read();
+        (self.stats.memory, self.stats.disk, self.stats.batches) = (spent.memory, spent.disk, spent.batches);
+        (self.stats.kept, self.stats.read) = self.op.bytes_read();
         if let Some(partial) = &self.partial {
-            self.met.rows = partial.rows.load(Ordering::Relaxed);
+            self.stats.rows = partial.rows.load(Ordering::Relaxed);
         }
-        self.of.lock().add(self.plan, self.met);
+        self.plan_stats.lock().add(self.plan, self.stats);
     }
 }

@@ -117,9 +117,9 @@ impl Operator for Nothing {
 /// Starts an operator.
 pub(crate) fn build<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
     let op = make(ctx, plan)?;
-    Ok(match &ctx.stmt.met {
+    Ok(match &ctx.stmt.stats {
         None => op,
-        Some(met) => Box::new(measured::MeasuredOp::new(op, plan, met)),
+        Some(stats) => Box::new(measured::MeasuredOp::new(op, plan, stats)),
     })
 }
 

@@ -91,7 +91,7 @@ impl<'a> ScanOp<'a> {
         let locking = scan.locking;
         let finds = scan.for_update && locking.lock != ReadLock::None;
         let (state, wanted) = (State::New, u64::MAX);
-        let (joins, bytes) = (Vec::new(), ctx.stmt.met.as_ref().map(|_| Arc::default()));
+        let (joins, bytes) = (Vec::new(), ctx.stmt.stats.as_ref().map(|_| Arc::default()));
         Ok(ScanOp {
             ctx,
             points: PointReader::new(),

@@ -6,13 +6,13 @@ use meridian_kv_api::Traffic;
 
 use super::cost::Expected;
 use super::json::{Json, Object};
-use super::met::{Met, Spent};
+use super::stats::{OperatorStats, Spent};
 
 /// A line of a plan.
 #[derive(Debug)]
 pub(super) enum Line {
     /// An operator, `depth` inputs below the outermost one.
-    Operator { depth: usize, title: String, expected: Expected, met: Option<Met> },
+    Operator { depth: usize, title: String, expected: Expected, stats: Option<OperatorStats> },
     /// `Name: value`, or a remark, on the operator above.
     Detail { depth: usize, text: String },
     /// `Name: value, value`
@@ -68,14 +68,14 @@ fn detail(depth: usize, text: &str) -> String {
 impl Line {
     fn text(&self, costs: bool) -> String {
         match self {
-            Line::Operator { depth, title, expected, met } => {
+            Line::Operator { depth, title, expected, stats } => {
                 let arrow = match depth {
                     0 => String::new(),
                     _ => format!("{}->  ", "      ".repeat(depth - 1) + "  "),
                 };
                 let cost = if costs { expected.to_string() } else { String::new() };
-                let met = met.as_ref().map_or_else(String::new, Met::to_string);
-                format!("{arrow}{title}{cost}{met}")
+                let stats = stats.as_ref().map_or_else(String::new, OperatorStats::to_string);
+                format!("{arrow}{title}{cost}{stats}")
             }
             Line::Detail { depth, text } => detail(*depth, text),
             Line::List { depth, name, values } => detail(*depth, &format!("{name}: {}", values.join(", "))),
@@ -134,12 +134,12 @@ fn operator(rest: &mut &[Line], costs: bool) -> Object {
     let Some((first, behind)) = rest.split_first() else { panic!("a plan has an operator") };
     *rest = behind;
     let (mut plan, own_depth) = match first {
-        Line::Operator { depth, title, expected, met } => {
+        Line::Operator { depth, title, expected, stats } => {
             let mut plan = node(title);
             if costs {
                 plan.extend(expected.fields());
             }
-            plan.extend(met.iter().flat_map(Met::fields));
+            plan.extend(stats.iter().flat_map(OperatorStats::fields));
             (plan, *depth)
         }
         Line::Title(title) => (vec![("Node Type".to_owned(), title.as_str().into())], 0),

@@ -234,7 +234,7 @@ impl Lowerer<'_> {
                 read: path.read,
                 locking: get.locking,
                 for_update: get.for_update,
-                ships: !self.est.guide.off.has(crate::Way::Fragments),
+                ships: self.est.guide.enabled.has(crate::PlanMethod::Fragments),
             };
             let plan = plan(Operator::Scan(Box::new(scan)), types_of(get, &wanted), rows);
             return Ok(Lowered { plan, cols, ordered });
@@ -275,7 +275,7 @@ impl Lowerer<'_> {
             read: path.read,
             locking: get.locking,
             for_update: get.for_update,
-            ships: !self.est.guide.off.has(crate::Way::Fragments),
+            ships: self.est.guide.enabled.has(crate::PlanMethod::Fragments),
         };
         let input = plan(Operator::Scan(Box::new(scan)), types_of(get, &entry), path.rows);
         self.fetched(get, ask, (input, ordered), &row_conds, rows)

@@ -3,7 +3,7 @@
 use meridian_kv_api::ReadLock;
 
 use super::Lowerer;
-use crate::Way;
+use crate::PlanMethod;
 use crate::expr::Expr;
 use crate::physical::{
     Aggregate, AggregateCall, Aggregation, Operator, Plan, Scan, SpanBound, SpanKey, Spans,
@@ -26,7 +26,9 @@ impl Lowerer<'_> {
             Operator::Project { input, .. } => self.pays_by_pages(input, groups),
             Operator::Scan(scan) => {
                 let is_long = scan.read >= ROWS_MIN && scan.limit.is_none() && !scan.for_update;
-                is_long && groups <= GROUPS_OF_A_PAGE_MAX && !self.est.guide.off.has(Way::PartialAggregate)
+                is_long
+                    && groups <= GROUPS_OF_A_PAGE_MAX
+                    && self.est.guide.enabled.has(PlanMethod::PartialAggregate)
             }
             _ => false,
         }
@@ -35,7 +37,10 @@ impl Lowerer<'_> {
     /// Ties an aggregate to an equal one that was lowered before. One over sorted rows is left alone, since it may be asked for
     /// its first groups only.
     pub(super) fn find_twin(&mut self, new: &mut Aggregate) {
-        if new.input_sorted || !is_costly(&new.input) || self.est.guide.off.has(Way::SharedAggregate) {
+        if new.input_sorted
+            || !is_costly(&new.input)
+            || !self.est.guide.enabled.has(PlanMethod::SharedAggregate)
+        {
             return;
         }
         if let Some(known) = self.aggregates.iter().find(|known| same_aggregate(known, new)) {

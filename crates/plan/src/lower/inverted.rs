@@ -146,7 +146,7 @@ impl Lowerer<'_> {
             limit: None,
             locking: get.locking,
             for_update: get.for_update,
-            ships: !self.est.guide.off.has(crate::Way::Fragments),
+            ships: self.est.guide.enabled.has(crate::PlanMethod::Fragments),
         };
         let scan = InvertedScan { index: index.id, sought: self.sought(search.sought)?, whole };
         Ok(plan(Operator::InvertedScan(Box::new(scan)), types, rows))

@@ -13,7 +13,7 @@ use crate::logical::{ColId, ColSet, Get, Rel};
 use crate::optimize::{cost, looked_up};
 use crate::physical::{Apply, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
 use crate::same::same_expr;
-use crate::steering::Way;
+use crate::steering::PlanMethod;
 
 /// An equality between the sides: left expression, right expression.
 pub(super) type Pair = (Expr, Expr);
@@ -57,16 +57,16 @@ impl Lowerer<'_> {
             ways.reverse();
         }
         let ways = &ways[..if kind == JoinKind::Inner { 2 } else { 1 }];
-        let off = self.est.guide.off_for(left, right);
+        let enabled = self.est.guide.enabled_for(left, right);
         // Rows that are looked up come in the order of those that look for them.
         let order_of = |outer: &Rel, inner: &Rel| {
             let cols = outer.col_set();
             let keeps = is_plain(outer) && is_plain(inner) && ask.order.iter().all(|o| cols.contains(o.col));
             keeps.then(|| ask.order.clone())
         };
-        if let Some(wanted) =
-            ask.wanted().filter(|_| !off.has(Way::NestLoop) && !self.est.guide.off.has(Way::EarlyRows))
-        {
+        if let Some(wanted) = ask.wanted().filter(|_| {
+            enabled.has(PlanMethod::NestLoop) && self.est.guide.enabled.has(PlanMethod::EarlyRows)
+        }) {
             for (outer, inner, pairs) in ways {
                 let Some(order) = order_of(outer, inner) else { continue };
                 // Twice of what is expected: rows that match may lie together, and late.
@@ -81,9 +81,11 @@ impl Lowerer<'_> {
                 }
             }
         }
-        let is_forced = off.has(Way::HashJoin) && off.has(Way::MergeJoin) && !off.has(Way::NestLoop);
+        let is_forced = !enabled.has(PlanMethod::HashJoin)
+            && !enabled.has(PlanMethod::MergeJoin)
+            && enabled.has(PlanMethod::NestLoop);
         // Rows that are locked as they are read are better few, whatever is off.
-        if !off.has(Way::NestLoop) || !is_plain(left) || !is_plain(right) {
+        if enabled.has(PlanMethod::NestLoop) || !is_plain(left) || !is_plain(right) {
             for (outer, inner, pairs) in ways {
                 let of_left = Ask { order: order_of(outer, inner).unwrap_or_default(), ..Ask::default() };
                 let asked = Lookups { needed: &needed, rows, of_left, is_forced };
@@ -110,7 +112,7 @@ impl Lowerer<'_> {
                 return self.apply(kind, right, &left, &rest, needed);
             }
         }
-        let merging = self.merging(kind, (left, right), &pairs, off);
+        let merging = self.merging(kind, (left, right), &pairs, enabled);
         let (left_order, right_order) = merging.as_ref().map(Merging::orders).unwrap_or_default();
         let must_sort = merging.as_ref().is_some_and(|merging| merging.is_forced);
         let l = self.rel(left, Ask { order: left_order, must_sort, ..Ask::columns(needed.clone()) })?;
@@ -151,7 +153,8 @@ impl Lowerer<'_> {
         let on = self.conjunction(rest, &both)?;
         let (types, cols) = output(kind, &l, &r);
         let drops = matches!(kind, JoinKind::Inner | JoinKind::Semi | JoinKind::Right);
-        let filters = drops && l.plan.rows > r.plan.rows && !self.est.guide.off.has(Way::JoinFilter);
+        let filters =
+            drops && l.plan.rows > r.plan.rows && self.est.guide.enabled.has(PlanMethod::JoinFilter);
         let node = HashJoin { kind, left: l.plan, right: r.plan, left_keys, right_keys, on, filters };
         Ok(Lowered { plan: plan(Operator::HashJoin(Box::new(node)), types, rows), cols, ordered: false })
     }

@@ -10,7 +10,7 @@ use crate::expr::Expr;
 use crate::logical::{ColId, Order, Rel};
 use crate::optimize::{Input, strip_relabel};
 use crate::physical::{JoinKind, MergeJoin, Operator};
-use crate::steering::{Way, Ways};
+use crate::steering::{EnabledMethods, PlanMethod};
 
 /// The rows of one key of the right side have to fit into memory, which a hash join does not ask for.
 const ROWS_OF_A_KEY: f64 = 1_000.0;
@@ -59,11 +59,11 @@ impl Lowerer<'_> {
         kind: JoinKind,
         (left, right): (&Rel, &Rel),
         pairs: &[Pair],
-        off: Ways,
+        enabled: EnabledMethods,
     ) -> Option<Merging> {
-        let is_forced = off.has(Way::HashJoin);
+        let is_forced = !enabled.has(PlanMethod::HashJoin);
         if pairs.is_empty()
-            || off.has(Way::MergeJoin)
+            || !enabled.has(PlanMethod::MergeJoin)
             || !matches!(kind, JoinKind::Inner | JoinKind::Left | JoinKind::Semi | JoinKind::Anti)
             || !(is_forced || (is_plain(left) && is_plain(right)))
         {

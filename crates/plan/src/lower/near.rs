@@ -116,7 +116,7 @@ impl Lowerer<'_> {
             limit: None,
             locking: get.locking,
             for_update: false,
-            ships: !self.est.guide.off.has(crate::Way::Fragments),
+            ships: self.est.guide.enabled.has(crate::PlanMethod::Fragments),
         };
         let wanted = self.expr(&near.limit, &[])?;
         let sought = Sought::Nearest { query: self.expr(&near.query, &[])?, wanted: wanted.clone() };

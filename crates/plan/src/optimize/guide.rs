@@ -8,12 +8,12 @@ use meridian_datum::Datum;
 use super::hints::Hints;
 use super::probe::Probe;
 use crate::logical::{Get, Rel};
-use crate::steering::{Steering, Way, Ways};
+use crate::steering::{EnabledMethods, PlanMethod, Steering};
 
 /// See the module's documentation.
 #[derive(Debug, Default)]
 pub(crate) struct Guide {
-    pub(crate) off: Ways,
+    pub(crate) enabled: EnabledMethods,
     pub(crate) hints: Hints,
     pub(super) values: Vec<Datum>,
     /// The estimates that depended on parameters, where somebody wants to know.
@@ -26,7 +26,12 @@ pub(crate) static UNGUIDED: LazyLock<Guide> = LazyLock::new(Guide::default);
 impl Guide {
     pub(crate) fn new(steering: Steering<'_>, hints: Option<&str>) -> Self {
         let hints = hints.map(Hints::parse).unwrap_or_default();
-        Guide { off: steering.off, hints, values: steering.values.to_vec(), probes: Some(Mutex::default()) }
+        Guide {
+            enabled: steering.enabled,
+            hints,
+            values: steering.values.to_vec(),
+            probes: Some(Mutex::default()),
+        }
     }
 
     pub(crate) fn into_probes(self) -> Vec<Probe> {
@@ -35,16 +40,17 @@ impl Guide {
 
     /// Whether a table had better not be read by an index, `is_whole` or in part.
     pub(crate) fn shuns(&self, get: &Get, index: &IndexDesc, is_whole: bool) -> bool {
-        let (off, named) = self.hints.of_scan(&get.alias).unwrap_or((self.off, &[]));
+        let (enabled, named) = self.hints.of_scan(&get.alias).unwrap_or((self.enabled, &[]));
         if !named.is_empty() {
             return !named.contains(&index.name);
         }
-        (is_whole && off.has(Way::SeqScan)) || (index.id != get.table.primary.id && off.has(Way::IndexScan))
+        (is_whole && !enabled.has(PlanMethod::SeqScan))
+            || (index.id != get.table.primary.id && !enabled.has(PlanMethod::IndexScan))
     }
 
-    /// What is off for a join.
-    pub(crate) fn off_for(&self, left: &Rel, right: &Rel) -> Ways {
-        self.hints.of_join(|| [aliases(left), aliases(right)].concat()).unwrap_or(self.off)
+    /// The methods enabled for a join.
+    pub(crate) fn enabled_for(&self, left: &Rel, right: &Rel) -> EnabledMethods {
+        self.hints.of_join(|| [aliases(left), aliases(right)].concat()).unwrap_or(self.enabled)
     }
 }
 

@@ -2,10 +2,10 @@
 //!
 //! Tables are named by their aliases. To PostgreSQL a hint is a comment, so one that is not understood is no error.
 
-use crate::steering::{Way, Ways};
+use crate::steering::{EnabledMethods, PlanMethod};
 
-const SCANS: [Way; 2] = [Way::SeqScan, Way::IndexScan];
-const JOINS: [Way; 3] = [Way::HashJoin, Way::MergeJoin, Way::NestLoop];
+const SCANS: [PlanMethod; 2] = [PlanMethod::SeqScan, PlanMethod::IndexScan];
+const JOINS: [PlanMethod; 3] = [PlanMethod::HashJoin, PlanMethod::MergeJoin, PlanMethod::NestLoop];
 
 /// Parentheses within each other.
 const DEPTH_MAX: usize = 64;
@@ -13,10 +13,10 @@ const DEPTH_MAX: usize = 64;
 /// The hints of a statement.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Hints {
-    /// A table, what is off for it, and the only indexes to be used, if any are named.
-    scans: Vec<(String, Ways, Vec<String>)>,
-    /// The tables of a join, sorted, and what is off for it.
-    joins: Vec<(Vec<String>, Ways)>,
+    /// A table, the methods enabled for it, and the only indexes to be used, if any are named.
+    scans: Vec<(String, EnabledMethods, Vec<String>)>,
+    /// The tables of a join, sorted, and the methods enabled for it.
+    joins: Vec<(Vec<String>, EnabledMethods)>,
     /// Tables that are joined before others, one group after the other.
     pub(super) leading: Vec<Vec<String>>,
     /// Hints that are not followed.
@@ -52,43 +52,45 @@ impl Hints {
         let mut steps = Vec::new();
         let mut names = names_of(args, &mut steps);
         let (is_off, name) = name.strip_prefix("no").map_or((false, name), |name| (true, name));
-        let way = match name {
+        let method = match name {
             "leading" if !is_off => {
                 self.leading = steps;
                 return Some(());
             }
-            "seqscan" => Way::SeqScan,
-            "indexscan" | "indexonlyscan" | "bitmapscan" => Way::IndexScan,
-            "hashjoin" => Way::HashJoin,
-            "mergejoin" => Way::MergeJoin,
-            "nestloop" => Way::NestLoop,
+            "seqscan" => PlanMethod::SeqScan,
+            "indexscan" | "indexonlyscan" | "bitmapscan" => PlanMethod::IndexScan,
+            "hashjoin" => PlanMethod::HashJoin,
+            "mergejoin" => PlanMethod::MergeJoin,
+            "nestloop" => PlanMethod::NestLoop,
             _ => return None,
         };
-        let off = |kin: &[Way]| kin.iter().copied().filter(|other| (*other == way) == is_off).collect();
-        if SCANS.contains(&way) {
+        let enabled = |group: &[PlanMethod]| {
+            EnabledMethods::all_except(group.iter().copied().filter(|other| (*other == method) == is_off))
+        };
+        if SCANS.contains(&method) {
             let (table, indexes) = names.split_first()?;
-            self.scans.push((table.clone(), off(&SCANS), indexes.to_vec()));
+            self.scans.push((table.clone(), enabled(&SCANS), indexes.to_vec()));
         } else {
             names.sort();
-            self.joins.push((names, off(&JOINS)));
+            self.joins.push((names, enabled(&JOINS)));
         }
         Some(())
     }
 
-    /// What is off for a table, and the indexes that are named for it.
-    pub(super) fn of_scan(&self, alias: &str) -> Option<(Ways, &[String])> {
-        let (_, off, indexes) = self.scans.iter().rfind(|(table, ..)| table == alias)?;
-        Some((*off, indexes))
+    /// The methods enabled for a table, and the indexes that are named for it.
+    pub(super) fn of_scan(&self, alias: &str) -> Option<(EnabledMethods, &[String])> {
+        let (_, enabled, indexes) = self.scans.iter().rfind(|(table, ..)| table == alias)?;
+        Some((*enabled, indexes))
     }
 
-    /// What is off for the join of just these tables.
-    pub(super) fn of_join<'t>(&self, tables: impl FnOnce() -> Vec<&'t str>) -> Option<Ways> {
+    /// The methods enabled for the join of just these tables.
+    pub(super) fn of_join<'t>(&self, tables: impl FnOnce() -> Vec<&'t str>) -> Option<EnabledMethods> {
         if self.joins.is_empty() {
             return None;
         }
         let mut tables = tables();
         tables.sort_unstable();
-        self.joins.iter().rfind(|(named, _)| *named == tables).map(|(_, off)| *off)
+        self.joins.iter().rfind(|(named, _)| *named == tables).map(|(_, enabled)| *enabled)
     }
 }
 
@@ -133,8 +135,14 @@ mod tests {
     fn hints_say_what_is_off_for_whom() {
         let hints =
             Hints::parse(r#" indexscan(a a_x) NoHashJoin(b "A b") Leading(((a b) (c d))) Rows(a #1) x"#);
-        assert_eq!(hints.of_scan("a"), Some((Ways::from_iter([Way::SeqScan]), &["a_x".to_owned()][..])));
-        assert_eq!(hints.of_join(|| vec!["b", "A b"]), Some(Ways::from_iter([Way::HashJoin])));
+        assert_eq!(
+            hints.of_scan("a"),
+            Some((EnabledMethods::all_except([PlanMethod::SeqScan]), &["a_x".to_owned()][..]))
+        );
+        assert_eq!(
+            hints.of_join(|| vec!["b", "A b"]),
+            Some(EnabledMethods::all_except([PlanMethod::HashJoin]))
+        );
         assert_eq!(hints.of_join(|| vec!["b", "A b", "c"]), None);
         assert_eq!(hints.leading.iter().map(|step| step.concat()).collect::<Vec<_>>(), ["ab", "cd", "abcd"]);
         assert_eq!(hints.unknown, ["Rows", "x"]);

@@ -46,7 +46,7 @@ pub(super) fn runs_by_row(e: &Expr) -> bool {
 
 /// The rows, joined with what replaces subqueries of the expressions over them.
 pub(super) fn join<'e>(rel: Rel, exprs: impl IntoIterator<Item = &'e mut Expr>, est: &Estimator<'_>) -> Rel {
-    if est.guide.off.has(crate::Way::ScalarJoin) {
+    if !est.guide.enabled.has(crate::PlanMethod::ScalarJoin) {
         return rel;
     }
     exprs.into_iter().filter(|e| runs_by_row(e)).fold(rel, |rel, e| join_within(rel, e, est))

@@ -167,7 +167,7 @@ pub(super) fn order(
         let named: Vec<Part> = parts.extract_if(.., |p| is_named(p)).collect();
         parts.extend(named.into_iter().reduce(|l, r| joined(l, r, &conditions, est)));
     }
-    if est.guide.off.has(crate::Way::JoinOrder) {
+    if !est.guide.enabled.has(crate::PlanMethod::JoinOrder) {
         parts = parts.into_iter().reduce(|l, r| joined(l, r, &conditions, est)).into_iter().collect();
     }
     let mut semis = semis;

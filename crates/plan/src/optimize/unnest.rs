@@ -23,7 +23,7 @@ pub(super) struct SemiJoin {
 
 /// Takes the conditions that can become joins.
 pub(super) fn take(conds: Vec<Expr>, est: &Estimator<'_>) -> (Vec<Expr>, Vec<SemiJoin>) {
-    if est.guide.off.has(crate::Way::SemiJoin) {
+    if !est.guide.enabled.has(crate::PlanMethod::SemiJoin) {
         return (conds, Vec::new());
     }
     let mut rest = Vec::with_capacity(conds.len());

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use meridian_catalog::advisory::Holder;
 use meridian_catalog::notify::{Notification, Queue};
 use meridian_datum::SqlError;
-use meridian_exec::{CancelHandle, Note, queue_is_full, sql_error};
+use meridian_exec::{CancelHandle, queue_is_full, sql_error};
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{
     Cluster, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, Signal,
@@ -104,7 +104,7 @@ impl NodeNotifications {
         txn: &dyn KvTxn,
         database: DescriptorId,
         pid: i32,
-        notes: &[Note],
+        notes: &[meridian_exec::Notification],
     ) -> Result<Vec<NodeId>, Unsent> {
         let key = SystemKey::NotificationQueue(database).encode();
         // Where nobody listens, those who notify need not wait for each other.
@@ -125,7 +125,7 @@ impl NodeNotifications {
             locking = Locking::EXCLUSIVE;
         };
         let numbers = queue.append(notes.len() as u64, now).ok_or(Unsent::Full)?;
-        let entry = |(number, (channel, payload)): (u64, &Note)| {
+        let entry = |(number, (channel, payload)): (u64, &meridian_exec::Notification)| {
             let notification =
                 Notification { pid, channel: channel.to_string(), payload: payload.to_string() };
             let key = SystemKey::Notification { database, number }.encode();
@@ -142,7 +142,7 @@ impl NodeNotifications {
         &self,
         database: DescriptorId,
         pid: i32,
-        notes: &[Note],
+        notes: &[meridian_exec::Notification],
     ) -> Result<Vec<NodeId>, Unsent> {
         let mut retry_of = None;
         for attempt in 1.. {

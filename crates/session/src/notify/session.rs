@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meridian_catalog::notify::Notification;
 use meridian_datum::SqlError;
-use meridian_exec::{News, sql_error};
+use meridian_exec::{PendingNotifications, sql_error};
 use meridian_keys::DescriptorId;
 use meridian_plan::session::Listening as Change;
 use meridian_types::NodeId;
@@ -33,7 +33,7 @@ pub(crate) struct Listening {
 /// What a transaction tells and listens to, while it commits.
 #[derive(Debug)]
 pub(crate) struct Told {
-    news: News,
+    pending: PendingNotifications,
     database: DescriptorId,
     /// The nodes that hear its notifications; `None` where these are yet to be written, since the transaction writes nothing.
     nodes: Option<Vec<NodeId>>,
@@ -49,44 +49,44 @@ impl Listening {
 impl Session {
     /// Before a commit: writes the notifications, and begins to listen. A commit that fails after all leaves nothing but a place in
     /// the queue, which ends with the transaction.
-    pub(crate) async fn announce(&mut self, news: News) -> Result<Box<Told>, SqlError> {
+    pub(crate) async fn announce(&mut self, pending: PendingNotifications) -> Result<Box<Told>, SqlError> {
         let snapshot = self.snapshot();
         let database =
             snapshot.database(&self.database).map(|d| DescriptorId::new(u64::from(d.id.0))).ok_or_else(
                 || SqlError::internal(format!("the database \"{}\" of the session is gone", self.database)),
             )?;
         let notifications = self.shared.notifications.clone();
-        let joins = news.listens().iter().any(|change| matches!(change, Change::To(_)));
+        let joins = pending.listens().iter().any(|change| matches!(change, Change::To(_)));
         if joins && self.listening.is_none() {
             let join = notifications.join(database, self.cancel.clone());
             self.listening = Some(self.cancel.guard(join).await?.map_err(sql_error)?);
         }
         let mut nodes = Some(Vec::new());
-        if !news.notes().is_empty() {
+        if !pending.notifications().is_empty() {
             let t = self.transaction.as_ref().expect("a transaction of the session is open");
             let pid = self.info.lock().pid;
             nodes = match t.kv.clone().filter(|_| !t.kv_read_only) {
                 Some(kv) => {
-                    let append = notifications.append(&*kv, database, pid, news.notes());
+                    let append = notifications.append(&*kv, database, pid, pending.notifications());
                     Some(self.cancel.guard(append).await??)
                 }
                 None => None,
             };
         }
-        Ok(Box::new(Told { news, database, nodes }))
+        Ok(Box::new(Told { pending, database, nodes }))
     }
 
     /// After a commit: tells who listens, and listens to what was asked for.
     pub(crate) async fn tell(&mut self, told: Box<Told>) -> Result<(), SqlError> {
-        let Told { news, database, nodes } = *told;
+        let Told { pending, database, nodes } = *told;
         let notifications = self.shared.notifications.clone();
         let pid = self.info.lock().pid;
         let nodes = match nodes {
             Some(nodes) => nodes,
-            None => notifications.append_alone(database, pid, news.notes()).await?,
+            None => notifications.append_alone(database, pid, pending.notifications()).await?,
         };
         let mut info = self.info.lock();
-        for change in news.listens() {
+        for change in pending.listens() {
             match change {
                 Change::To(channel) if info.channels.contains(channel) => {}
                 Change::To(channel) => info.channels.push(channel.clone()),

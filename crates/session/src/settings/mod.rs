@@ -121,8 +121,8 @@ pub(crate) struct Effective {
     pub(crate) defers_schema_changes: bool,
     /// `serial_values` is `random`.
     pub(crate) random_serials: bool,
-    /// What the settings `enable_*` have switched off.
-    pub(crate) off: meridian_plan::Ways,
+    /// The `enable_*` settings.
+    pub(crate) plan_methods: meridian_plan::EnabledMethods,
     /// `plan_cache_mode`
     pub(crate) plan_choice: crate::custom::Choice,
     /// `client_min_messages` lets NOTICE through.
@@ -489,11 +489,12 @@ impl Settings {
             shards_per_table: self.value("shards_per_table").parse().unwrap_or(0),
             defers_schema_changes: &*self.value("schema_change_mode") == "async",
             random_serials: &*self.value("serial_values") == "random",
-            off: meridian_plan::Way::SETTINGS
-                .iter()
-                .filter(|(_, name)| &*self.value(name) == "off")
-                .map(|(way, _)| *way)
-                .collect(),
+            plan_methods: meridian_plan::EnabledMethods::all_except(
+                meridian_plan::PlanMethod::SETTINGS
+                    .iter()
+                    .filter(|(_, name)| &*self.value(name) == "off")
+                    .map(|(method, _)| *method),
+            ),
             plan_choice: crate::custom::Choice::named(&self.value("plan_cache_mode")),
             sends_notices: !matches!(&*level, "warning" | "error" | "fatal" | "panic"),
             sends_warnings: !matches!(&*level, "error" | "fatal" | "panic"),
@@ -541,7 +542,7 @@ impl Effective {
             shards_per_table: 0,
             defers_schema_changes: false,
             random_serials: false,
-            off: Default::default(),
+            plan_methods: Default::default(),
             plan_choice: crate::custom::Choice::Auto,
             sends_notices: true,
             sends_warnings: true,

@@ -9,7 +9,7 @@ use crate::physical::{Operator, Plan};
 
 /// What an operator has met, in all its runs together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Met {
+pub struct OperatorStats {
     /// How often it ran.
     pub loops: u64,
     /// Rows that it gave.
@@ -30,7 +30,7 @@ pub struct Met {
     pub read: u64,
 }
 
-impl fmt::Display for Met {
+impl fmt::Display for OperatorStats {
     /// As PostgreSQL has it: time and rows of one run on average.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let loops = self.loops.max(1) as f64;
@@ -40,7 +40,7 @@ impl fmt::Display for Met {
     }
 }
 
-impl Met {
+impl OperatorStats {
     pub(super) fn fields(&self) -> Object {
         let loops = self.loops.max(1) as f64;
         let ms = |d: Duration| Json::milliseconds(d.as_secs_f64() * 1e3 / loops);
@@ -132,24 +132,24 @@ impl Spent {
 
 /// What the operators of a statement have met, by their places in its plan, which do not move.
 #[derive(Clone, Debug, Default)]
-pub struct MetPlans(HashMap<usize, Met>);
+pub struct PlanStats(HashMap<usize, OperatorStats>);
 
-impl MetPlans {
+impl PlanStats {
     /// An operator has met more.
-    pub fn add(&mut self, plan: &Plan, more: Met) {
-        let met = self.0.entry(std::ptr::from_ref(plan) as usize).or_default();
-        met.loops += more.loops;
-        met.rows += more.rows;
-        met.first += more.first;
-        met.total += more.total;
-        met.kept += more.kept;
-        met.read += more.read;
-        met.memory = met.memory.max(more.memory);
-        met.disk = met.disk.max(more.disk);
-        met.batches = met.batches.max(more.batches);
+    pub fn add(&mut self, plan: &Plan, more: OperatorStats) {
+        let stats = self.0.entry(std::ptr::from_ref(plan) as usize).or_default();
+        stats.loops += more.loops;
+        stats.rows += more.rows;
+        stats.first += more.first;
+        stats.total += more.total;
+        stats.kept += more.kept;
+        stats.read += more.read;
+        stats.memory = stats.memory.max(more.memory);
+        stats.disk = stats.disk.max(more.disk);
+        stats.batches = stats.batches.max(more.batches);
     }
 
-    pub(super) fn of(&self, plan: &Plan) -> Option<&Met> {
+    pub(super) fn of(&self, plan: &Plan) -> Option<&OperatorStats> {
         self.0.get(&(std::ptr::from_ref(plan) as usize))
     }
 }

@@ -13,29 +13,29 @@ const CHANNEL_BYTES: usize = 64;
 const PAYLOAD_BYTES: usize = 8_000;
 
 /// What the notifications of one transaction may hold.
-const NEWS_BYTES_MAX: usize = 64 << 20;
+const PENDING_BYTES_MAX: usize = 64 << 20;
 
 /// A channel and a payload.
-pub type Note = (Arc<str>, Arc<str>);
+pub type Notification = (Arc<str>, Arc<str>);
 
 /// What a transaction has gathered.
 #[derive(Clone, Debug, Default)]
-pub struct News {
-    notes: Vec<Note>,
-    known: HashSet<Note>,
+pub struct PendingNotifications {
+    notifications: Vec<Notification>,
+    known: HashSet<Notification>,
     bytes: usize,
     listens: Vec<Listening>,
 }
 
-impl News {
+impl PendingNotifications {
     /// Whether there is nothing.
     pub fn is_empty(&self) -> bool {
-        self.notes.is_empty() && self.listens.is_empty()
+        self.notifications.is_empty() && self.listens.is_empty()
     }
 
     /// The notifications, in the order in which they were first said.
-    pub fn notes(&self) -> &[Note] {
-        &self.notes
+    pub fn notifications(&self) -> &[Notification] {
+        &self.notifications
     }
 
     /// The changes of what the session listens to, in their order.
@@ -61,15 +61,15 @@ impl News {
         if payload.len() >= PAYLOAD_BYTES {
             return Err(SqlError::invalid_parameter("payload string too long"));
         }
-        let note: Note = (channel.into(), payload.into());
-        if !self.known.insert(note.clone()) {
+        let notification: Notification = (channel.into(), payload.into());
+        if !self.known.insert(notification.clone()) {
             return Ok(());
         }
-        self.bytes += channel.len() + payload.len() + size_of::<Note>() * 2;
-        if self.bytes > NEWS_BYTES_MAX {
+        self.bytes += channel.len() + payload.len() + size_of::<Notification>() * 2;
+        if self.bytes > PENDING_BYTES_MAX {
             return Err(queue_is_full());
         }
-        self.notes.push(note);
+        self.notifications.push(notification);
         Ok(())
     }
 }
@@ -84,16 +84,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_said_before_is_said_once() {
-        let mut news = News::default();
+    fn duplicates_are_sent_once() {
+        let mut pending = PendingNotifications::default();
         for (channel, payload) in [("a", ""), ("b", "1"), ("a", ""), ("a", "1"), ("b", "1")] {
-            news.notify(channel, payload).unwrap();
+            pending.notify(channel, payload).unwrap();
         }
-        let said: Vec<(&str, &str)> = news.notes().iter().map(|(c, p)| (&**c, &**p)).collect();
-        assert_eq!(said, [("a", ""), ("b", "1"), ("a", "1")]);
-        assert!(news.notify("", "").is_err());
-        assert!(news.notify(&"c".repeat(64), "").is_err());
-        assert!(news.notify(&"c".repeat(63), &"p".repeat(7_999)).is_ok());
-        assert!(news.notify("c", &"p".repeat(8_000)).is_err());
+        let sent: Vec<(&str, &str)> = pending.notifications().iter().map(|(c, p)| (&**c, &**p)).collect();
+        assert_eq!(sent, [("a", ""), ("b", "1"), ("a", "1")]);
+        assert!(pending.notify("", "").is_err());
+        assert!(pending.notify(&"c".repeat(64), "").is_err());
+        assert!(pending.notify(&"c".repeat(63), &"p".repeat(7_999)).is_ok());
+        assert!(pending.notify("c", &"p".repeat(8_000)).is_err());
     }
 }

@@ -16,7 +16,7 @@ type Keys = Arc<Mutex<HashSet<Key>>>;
 
 /// What functions write while statements around them hold rows.
 #[derive(Debug, Default)]
-pub(crate) struct Meddling {
+pub(crate) struct NestedWrites {
     /// The statement reads rows in order to change them.
     holds_rows: AtomicBool,
     /// What its functions have written since.
@@ -25,14 +25,14 @@ pub(crate) struct Meddling {
     outer: Vec<Keys>,
 }
 
-impl Meddling {
+impl NestedWrites {
     /// For a statement within this one.
-    pub(crate) fn within(&self) -> Meddling {
+    pub(crate) fn within(&self) -> NestedWrites {
         let mut outer = self.outer.clone();
         if self.holds_rows.load(Ordering::Relaxed) {
             outer.push(self.written.get_or_init(Keys::default).clone());
         }
-        Meddling { outer, ..Meddling::default() }
+        NestedWrites { outer, ..NestedWrites::default() }
     }
 
     /// The statement is about to read rows that it changes.
@@ -50,17 +50,17 @@ impl Meddling {
     }
 
     /// Tells the statements around this one of its writes.
-    pub(crate) fn note(&self, writes: &[KvWrite]) {
+    pub(crate) fn record(&self, writes: &[KvWrite]) {
         for keys in &self.outer {
             keys.lock().extend(writes.iter().map(|write| write.key.clone()));
         }
     }
 
-    /// Refuses rows that are no longer as they were read. `deed` is `updated` or `deleted`.
+    /// Refuses rows that are no longer as they were read. `verb` is `updated` or `deleted`.
     ///
     /// # Errors
     /// 27000.
-    pub(crate) fn check(&self, deed: &str, keys: impl IntoIterator<Item = Result<Key>>) -> Result<()> {
+    pub(crate) fn check(&self, verb: &str, keys: impl IntoIterator<Item = Result<Key>>) -> Result<()> {
         let Some(written) = self.written.get() else { return Ok(()) };
         let written = written.lock();
         if written.is_empty() {
@@ -69,7 +69,7 @@ impl Meddling {
         for key in keys {
             if written.contains(&key?) {
                 let message = format!(
-                    "tuple to be {deed} was already modified by an operation triggered by the current command"
+                    "tuple to be {verb} was already modified by an operation triggered by the current command"
                 );
                 return Err(SqlError::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message).with_hint(
                     "Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.",
