@@ -1,0 +1,206 @@
+use meridian_types::GroupId;
+
+use super::*;
+use crate::identity::Plan;
+
+/// Counts the shards that it was told to create.
+#[derive(Default)]
+struct Created(Mutex<Vec<GroupId>>);
+
+#[async_trait]
+impl Running for Created {
+    fn status(&self, _: &mut NodeStatus, _: &Span) {}
+
+    fn locks(&self, _: usize) -> Vec<LockStatus> {
+        Vec::new()
+    }
+
+    fn transactions(&self, _: usize) -> Vec<TransactionStatus> {
+        Vec::new()
+    }
+
+    async fn publish_catalog(&self, _: u64) -> Result<(), AdminError> {
+        Ok(())
+    }
+
+    async fn admit(&self, _: &NodeAddress) -> Result<NodeId, AdminError> {
+        Ok(NodeId::new(9))
+    }
+
+    async fn decommission(&self, node: NodeId) -> Result<Departure, AdminError> {
+        Ok(Departure { node, replicas_left: 0, is_out: true })
+    }
+
+    async fn recover(&self, _: &[NodeId], _: bool) -> Result<Vec<String>, AdminError> {
+        Ok(Vec::new())
+    }
+
+    async fn drain(&self) -> Result<u64, AdminError> {
+        Ok(0)
+    }
+
+    fn create(&self, request: &BootstrapRequest) -> Result<(), AdminError> {
+        self.0.lock().extend(request.shards.iter().map(|s| s.group));
+        Ok(())
+    }
+
+    fn peers_changed(&self) {}
+
+    fn cancel(&self, _pid: i32, _secret: i32) {}
+
+    fn sessions(&self) -> Vec<SessionStatus> {
+        Vec::new()
+    }
+
+    fn usage(&self) -> Vec<Usage> {
+        Vec::new()
+    }
+
+    async fn run_fragment(&self, _request: FragmentRequest) -> Result<FragmentPage, AdminError> {
+        Err(AdminError::NotInitialised)
+    }
+
+    fn signal_session(&self, _session: u64, _signal: Signal) -> bool {
+        false
+    }
+}
+
+fn address(i: u32) -> NodeAddress {
+    NodeAddress { address: format!("h{i}:1"), folder: FolderId::new(u128::from(i)), ..NodeAddress::default() }
+}
+
+/// A folder of its own that is removed at the end.
+struct Scratch(std::path::PathBuf);
+
+impl Scratch {
+    fn new(name: &str) -> Scratch {
+        let path = std::env::temp_dir().join(format!("meridian-admin-{}-{name}", std::process::id()));
+        let _gone = std::fs::remove_dir_all(&path);
+        Scratch(path)
+    }
+
+    /// A node that starts on the folder.
+    fn start(&self, me: NodeAddress, join: Vec<String>) -> (Arc<Folder>, Arc<Admin>) {
+        let folder = Arc::new(Folder::open(&self.0).expect("a folder"));
+        let me = NodeAddress { folder: folder.id, ..me };
+        let admin = Admin::new(me, join, folder.clone(), Peers::new(meridian_rpc::Security::none()));
+        if let Some(identity) = folder.identity().unwrap() {
+            admin.resume(identity, folder.peers().unwrap()).unwrap();
+        }
+        (folder, admin)
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let _gone = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+fn request_for(folder: &Folder) -> BootstrapRequest {
+    let mut nodes: Vec<NodeAddress> = (1..=3).map(address).collect();
+    nodes[2].folder = folder.id;
+    meridian_member::requests(ClusterId::new(7), &meridian_member::number(nodes))[&NodeId::new(3)].clone()
+}
+
+/// A node whose peer tells it who it is before `init` does, at any moment of its start, has its replicas all the same.
+#[tokio::test]
+async fn the_first_replicas_are_created_whoever_comes_first() {
+    for runs_before in [false, true] {
+        let scratch = Scratch::new(&format!("first-{runs_before}"));
+        let (folder, admin) = scratch.start(address(3), Vec::new());
+        let request = request_for(&folder);
+        let identity = Identity { cluster: request.cluster, node: request.node };
+        let created = Arc::new(Created::default());
+
+        admin.admitted(identity, request.nodes.clone());
+        if runs_before {
+            admin.set_running(created.clone());
+        }
+        admin.take_bootstrap(request.clone()).expect("the same identity");
+        if !runs_before {
+            admin.set_running(created.clone());
+        }
+        assert_eq!(*created.0.lock(), [meridian_member::SYSTEM_GROUP, meridian_member::USER_GROUP]);
+        admin.take_bootstrap(request).expect("told twice");
+        assert_eq!(created.0.lock().len(), 2, "first replicas are created once");
+    }
+}
+
+/// A node that answered, and crashed before it had its replicas, creates them at its next start, and only then.
+#[tokio::test]
+async fn a_crash_between_the_answer_and_the_first_replicas_does_not_lose_them() {
+    let scratch = Scratch::new("crash");
+    let (folder, admin) = scratch.start(address(3), Vec::new());
+    let request = request_for(&folder);
+    admin.take_bootstrap(request.clone()).unwrap();
+    drop((folder, admin));
+
+    let (folder, admin) = scratch.start(address(3), Vec::new());
+    assert_eq!(admin.member().await.request, Some(request));
+    folder.advance_plan(|plan| plan.created = true).unwrap();
+    drop((folder, admin));
+
+    let (_folder, admin) = scratch.start(address(3), Vec::new());
+    let member = admin.member().await;
+    assert_eq!((member.identity.node, member.request), (NodeId::new(3), None));
+}
+
+/// An `init` that failed in the middle goes on with the same cluster, after a restart too, and says the same once it
+/// is done.
+#[tokio::test]
+async fn init_is_repeated_with_the_same_cluster() {
+    let scratch = Scratch::new("init");
+    // Nobody listens on the discard port.
+    let peer = NodeAddress { address: "127.0.0.1:9".into(), ..address(2) };
+    let join = vec![peer.address.clone()];
+    let (folder, admin) = scratch.start(address(1), join.clone());
+    admin.join(JoinRequest { node: peer.clone(), cluster: None }).await.unwrap();
+    assert!(matches!(admin.init().await, Err(AdminError::Unreachable { .. })));
+    let plan = folder.plan().unwrap().unwrap();
+    assert!(plan.is_own && !plan.complete);
+    assert_eq!(folder.identity().unwrap(), None);
+    drop((folder, admin));
+
+    let (folder, admin) = scratch.start(address(1), join);
+    assert!(admin.init().await.is_err());
+    assert_eq!(folder.plan().unwrap(), Some(plan.clone()));
+    // As if the other one had been told in the end.
+    let alone =
+        Plan { nodes: plan.nodes.iter().filter(|n| n.folder == folder.id).cloned().collect(), ..plan };
+    folder.set_plan(&alone).unwrap();
+    for _ in 0..2 {
+        assert_eq!(admin.init().await.unwrap().cluster, alone.cluster);
+    }
+    assert!(folder.plan().unwrap().unwrap().complete);
+    assert_eq!(folder.identity().unwrap().unwrap().cluster, alone.cluster);
+}
+
+/// I-3: an id belongs to a folder, not to an address.
+#[tokio::test]
+async fn a_node_that_lost_its_folder_is_not_given_its_old_id() {
+    let scratch = Scratch::new("lost");
+    let (folder, admin) = scratch.start(address(3), Vec::new());
+    admin.take_bootstrap(request_for(&folder)).unwrap();
+    admin.set_running(Arc::new(Created::default()));
+    let cluster = Some(ClusterId::new(7));
+    let join = async |node: NodeAddress, cluster| admin.join(JoinRequest { node, cluster }).await;
+
+    let same = join(address(2), None).await.unwrap();
+    assert_eq!(same.node, Some(NodeId::new(2)), "it was told before and does not know it");
+    let lost = NodeAddress { folder: FolderId::new(77), ..address(2) };
+    let given = join(lost.clone(), None).await.unwrap();
+    assert_eq!(given.node, Some(NodeId::new(9)));
+    assert_eq!(join(lost, None).await.unwrap().node, Some(NodeId::new(9)), "asked again");
+    let back = NodeAddress { node: NodeId::new(2), ..address(2) };
+    let same = join(back.clone(), cluster).await.unwrap();
+    assert_eq!(same.node, Some(NodeId::new(2)), "its address says nothing about who it is");
+    let elsewhere = NodeAddress { address: "h5:1".into(), ..back };
+    assert_eq!(join(elsewhere, cluster).await.unwrap().node, Some(NodeId::new(2)));
+    // What is meant for the folder that was lost does not reach the new one.
+    let other = BootstrapRequest {
+        nodes: vec![NodeAddress { node: NodeId::new(3), ..address(3) }],
+        ..request_for(&folder)
+    };
+    assert_eq!(admin.take_bootstrap(other), Err(AdminError::OtherFolder));
+}
