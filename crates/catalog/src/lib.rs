@@ -1,23 +1,19 @@
-//! Descriptors of databases, schemas, tables and indexes; their storage; and the system tables and functions that show
-//! them to clients.
+//! Descriptors of databases, schemas, tables and other objects; their storage; and the system tables and functions that
+//! show them to clients.
 //!
-//! ```text
-//!   descriptor   what a table is              store   descriptors in the system keyspace
-//!   object       views, sequences, types ...  references   who needs whom
-//!   foreign_key  constraints between tables   partition   tables whose rows lie in others
-//!   role         who there is                 privilege    what roles may do
-//!   region       where rows are to be
-//!   snapshot     the catalog at one timestamp cache   the snapshot a node plans on, under a schema lease
-//!   virtual_table, pg_catalog, information_schema     tables without storage
-//!   slot         how far subscribers have read
-//!   subscription what is followed of other servers
-//!   job          what schema changes have still to do
-//!   notify       who listens in a database, and where its notifications stand
-//!   transfer     descriptors in backups, and out of them
-//!   functions    pg_get_indexdef(), current_schema(), regclass and their kin
-//! ```
-//! Everything but `store`, `job` and `cache` is a pure function of a snapshot and of what the session says of itself.
-//! The crate does not know of plans, of rows, or of who runs a schema change.
+//! - `descriptor`, `foreign_key`, `partition`, `region`: tables, their constraints and their placement.
+//! - `object`: views, sequences, types, routines and the other objects that are not tables.
+//! - `references`: dependencies between objects, which DROP follows.
+//! - `role`, `privilege`: roles and access control.
+//! - `store`: descriptors in the system keyspace.
+//! - `snapshot`: the whole catalog at one version. `cache`: the snapshot that a node plans on, under a schema lease.
+//! - `virtual_table`, `pg_catalog`, `information_schema`: system tables, computed from a snapshot.
+//! - `functions`: `pg_get_indexdef()`, `current_schema()`, casts to `regclass` and the like.
+//! - `job`, `slot`, `subscription`, `notify`: stored records of jobs, replication slots, subscriptions and LISTEN.
+//! - `transfer`: the selection of descriptors for a backup, and their new ids in a restore.
+//!
+//! System tables and functions are pure functions of a snapshot and a [`SessionInfo`]. This crate knows neither plans
+//! nor table rows, and `meridian-schema` runs the schema changes.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod access_method;
@@ -65,7 +61,7 @@ mod types;
 mod virtual_table;
 
 pub use access_method::{AccessMethod, NearDesc, near_class};
-pub use cache::{CatalogCache, CatalogGuard, CommitPermit, Licence, Look, SchemaLease};
+pub use cache::{CatalogCache, CatalogGuard, CommitPermit, Licence, Refresh, SchemaLease};
 pub use descriptor::{
     CheckDesc, ColumnDesc, DatabaseDesc, Direction, Excluded, ExpressionDesc, Identity, IndexColumn,
     IndexDesc, IndexState, Interleave, SchemaDesc, TableDesc, TableRef,

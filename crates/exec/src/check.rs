@@ -66,7 +66,7 @@ fn span_of(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> R
 }
 
 impl<'a> Check<'a> {
-    /// Of these indexes, the table's own or its successor's.
+    /// Prepares a check of these indexes, which belong to the table or to its successor.
     pub fn new(
         statement: &'a Statement,
         txn: &'a dyn KvTxn,
@@ -89,16 +89,16 @@ impl<'a> Check<'a> {
         })
     }
 
-    /// The first disagreement that is found, with the index. `heed` hears of every page, and may stop the check.
-    pub async fn run(
+    /// Returns the first disagreement and its index. `on_page` gets each page's row count; its error stops the check.
+    pub(crate) async fn run(
         mut self,
-        mut heed: impl FnMut(u64) -> Result<()>,
+        mut on_page: impl FnMut(u64) -> Result<()>,
     ) -> Result<Option<(Entries<'a>, Disagreement)>> {
         let mut rest = Some(self.row_span.clone());
         let mut entries = Vec::new();
         while let Some(span) = rest {
             let (page, next) = self.page(span).await?;
-            heed(page.len() as u64)?;
+            on_page(page.len() as u64)?;
             for row in self.rows_of(&page)? {
                 for index in &mut self.indexes {
                     entries.clear();
@@ -116,7 +116,7 @@ impl<'a> Check<'a> {
             let mut rest = Some(index.span.clone());
             while let Some(span) = rest {
                 let (page, next) = self.page(span).await?;
-                heed(0)?;
+                on_page(0)?;
                 page.iter().for_each(|(key, value)| found.add(key, value));
                 rest = next;
             }
@@ -128,22 +128,22 @@ impl<'a> Check<'a> {
         Ok(None)
     }
 
-    /// The same where entries were just made of the rows, so that nothing can be wrong but that two rows share one. Where each row
-    /// should have one entry, counting tells that.
-    pub async fn run_for_twins(
+    /// Like `run`, right after a backfill, when the only possible fault is that two rows share an entry. If every row
+    /// should have exactly one entry, comparing the counts is enough to detect that.
+    pub async fn find_duplicates(
         self,
-        mut heed: impl FnMut(u64) -> Result<()>,
+        mut on_page: impl FnMut(u64) -> Result<()>,
     ) -> Result<Option<(Entries<'a>, Disagreement)>> {
         let is_total = |index: &Index<'_>| {
             index.entries.index.predicate.is_none() && index.entries.table.interleave.is_none()
         };
         if !self.indexes.iter().all(is_total) {
-            return self.run(heed).await;
+            return self.run(on_page).await;
         }
-        let rows = self.count(&self.row_span, |key| self.rows.is_row(key), &mut heed).await?;
+        let rows = self.count(&self.row_span, |key| self.rows.is_row(key), &mut on_page).await?;
         for at in 0..self.indexes.len() {
-            if self.count(&self.indexes[at].span, |_| Ok(true), |_| heed(0)).await? != rows {
-                return self.run(|_| heed(0)).await;
+            if self.count(&self.indexes[at].span, |_| Ok(true), |_| on_page(0)).await? != rows {
+                return self.run(|_| on_page(0)).await;
             }
         }
         Ok(None)
@@ -153,12 +153,12 @@ impl<'a> Check<'a> {
         &self,
         span: &Span,
         counts: impl Fn(&[u8]) -> Result<bool>,
-        mut heed: impl FnMut(u64) -> Result<()>,
+        mut on_page: impl FnMut(u64) -> Result<()>,
     ) -> Result<u64> {
         let (mut rest, mut count) = (Some(span.clone()), 0);
         while let Some(span) = rest {
             let (page, next) = self.page(span).await?;
-            heed(page.len() as u64)?;
+            on_page(page.len() as u64)?;
             for (key, _) in page.iter() {
                 count += u64::from(counts(key)?);
             }

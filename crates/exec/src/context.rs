@@ -1,4 +1,4 @@
-//! What a running statement has at hand.
+//! The state of a running statement, shared by its operators and expressions.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -22,40 +22,40 @@ use crate::memory::MemoryAccount;
 use crate::session_view::SessionView;
 use crate::spill::StoredRows;
 
-/// What a statement runs in: its transaction, its parameters and the services of the node.
+/// A statement's transaction and parameters, and the services of its node. The session supplies them.
 pub struct Environment {
-    /// The transaction.
+    /// All reads and writes of rows go through this transaction.
     pub txn: Arc<dyn KvTxn>,
     /// The store, for TrueTime and for transactions of schema changes.
     pub kv: Arc<dyn Kv>,
-    /// What operators see and do.
+    /// Cluster status and administration, for system tables and functions.
     pub cluster: Arc<dyn Cluster>,
     /// The catalog that the statement was planned on.
     pub catalog: Arc<CatalogSnapshot>,
-    /// The session.
+    /// The session's role, settings and sequences.
     pub session: Arc<dyn SessionView>,
-    /// Cancellation.
+    /// Signals a cancel request or a timeout.
     pub cancel: CancelHandle,
-    /// Memory.
+    /// The account that the statement's memory is charged to.
     pub memory: MemoryAccount,
-    /// Time zone and times.
+    /// Inputs of built-in functions: time zone, date style, timestamps and random numbers.
     pub eval: EvalContext,
     /// Values of `$1`, `$2`, ...
     pub params: Vec<Datum>,
-    /// What the transaction looks at later.
+    /// Work postponed until commit: deferred constraints, notifications and the change log.
     pub deferred: Deferred,
 }
 
-/// How long a statement keeps its thread: whoever comes next on it waits so long, and for the batch under way.
-const TURN: Duration = Duration::from_millis(1);
+/// How long a statement computes before it yields its thread to other tasks. It finishes the current batch first.
+const TIME_SLICE: Duration = Duration::from_millis(1);
 
 /// One execution of a planned statement.
 pub struct Statement {
-    /// What is executed.
+    /// The plan, which may be shared with the plan cache.
     pub planned: Arc<PlannedStatement>,
-    /// How many functions it runs within.
+    /// The number of enclosing function calls; 0 for a client's statement.
     pub(crate) depth: u32,
-    /// How many of these triggers have called.
+    /// How many of the enclosing functions are triggers.
     pub(crate) trigger_depth: u32,
     env: Environment,
     pub(crate) subqueries: SubqueryCache,
@@ -63,23 +63,23 @@ pub struct Statement {
     pub(crate) twins: crate::ops::TwinRows,
     /// Rows written by the statement's own operator (not by those in its WITH list).
     affected: AtomicU64,
-    /// How many rows come after the one at hand, as far as it is known.
+    /// The number of rows known to follow the current one; see `expect_rows`.
     rows_to_come: AtomicU64,
-    /// Sequences that the statement is about to make.
+    /// Sequences that this statement creates. They are not in its catalog yet.
     new_sequences: Mutex<Vec<Arc<SequenceDesc>>>,
-    /// Writes that the statement itself does not see.
+    /// Writes held back until the statement has finished reading, so that it does not see them.
     pub(crate) apart: WritesApart,
-    /// What its functions write behind its back.
+    /// Detects rows that a called function changes before this statement writes them.
     pub(crate) nested_writes: crate::dml::NestedWrites,
-    /// What its writes leave to be done.
+    /// Foreign key work and AFTER triggers, queued until the end of the statement.
     pub(crate) events: Events,
-    /// What its operators have met, where that is counted.
+    /// Operator statistics; `Some` under EXPLAIN ANALYZE.
     pub(crate) stats: Option<Mutex<PlanStats>>,
-    /// The statement for threads of its own.
+    /// A pointer to this statement for the tasks that it spawns.
     shared: OnceLock<Weak<Statement>>,
     begun: Instant,
-    /// When its turn on the thread began, about, in nanoseconds after `begun`.
-    turn: AtomicU64,
+    /// When the current time slice began, in nanoseconds after `begun`.
+    slice_start: AtomicU64,
 }
 
 impl std::ops::Deref for Statement {
@@ -91,14 +91,14 @@ impl std::ops::Deref for Statement {
 }
 
 impl Statement {
-    /// What the current role may do. A name without a role may do everything only where the session was let in under it: the role
-    /// of an open session may have been dropped.
+    /// The privileges of the current role. A user that is not in the catalog has all privileges only if it was already
+    /// unlisted at login. Otherwise dropping a role would make its open sessions superusers.
     pub(crate) fn authority(&self) -> Authority {
         let is_unlisted = self.session.is_unlisted();
         Authority::of(&self.catalog, &self.session.user(), self.session.database(), is_unlisted)
     }
 
-    /// A statement that has not begun.
+    /// Prepares an execution of `planned`. Nothing is read yet.
     pub fn new(planned: Arc<PlannedStatement>, mut env: Environment) -> Self {
         env.eval.budget.get_or_insert_with(|| {
             Arc::new(crate::memory::Limits { memory: env.memory.clone(), cancel: env.cancel.clone() })
@@ -121,17 +121,17 @@ impl Statement {
             stats: None,
             shared: OnceLock::new(),
             begun: Instant::now(),
-            turn: AtomicU64::new(0),
+            slice_start: AtomicU64::new(0),
         }
     }
 
-    /// The same with its operators' rows and time counted.
+    /// Turns on operator statistics, for EXPLAIN ANALYZE.
     #[must_use]
     pub fn measured(self) -> Self {
         Statement { stats: Some(Mutex::default()), ..self }
     }
 
-    /// What its operators have met. Those that still run are not in it.
+    /// The statistics so far. An operator adds its figures when it is dropped.
     pub fn stats(&self) -> PlanStats {
         self.stats.as_ref().map(|stats| stats.lock().clone()).unwrap_or_default()
     }
@@ -146,8 +146,8 @@ impl Statement {
         }
     }
 
-    /// The rest of the statement as another role: a cascade as the owner of its table, a refresh as the owner of its view.
-    /// What its writes leave to be done is this statement's, and runs as this statement's role.
+    /// A copy of this statement that runs as another role: a cascade runs as the table's owner, and a refresh as the
+    /// view's. The events that it queues go to this statement, and run as this statement's role.
     pub fn as_role(&self, role: &str) -> Statement {
         let session =
             Arc::new(crate::routine::AsOwner { session: self.session.clone(), owner: role.to_owned() });
@@ -159,36 +159,36 @@ impl Statement {
         }
     }
 
-    /// Says under which pointer other threads can hold the statement.
+    /// Registers the `Arc` that owns this statement, so that operators can pass it to other threads.
     pub(crate) fn share(&self, shared: &Arc<Statement>) {
         self.shared.get_or_init(|| Arc::downgrade(shared));
     }
 
-    /// The statement for other threads, if it has said so.
+    /// The `Arc` registered by `share`, if any.
     pub(crate) fn shared(&self) -> Option<Arc<Statement>> {
         self.shared.get()?.upgrade()
     }
 
-    /// The same with random numbers that come from another statement around it.
+    /// Derives the evaluation context, and with it the random numbers, from the enclosing statement.
     pub fn drawing_from(mut self, outer: &Statement) -> Self {
         self.env.eval = outer.env.eval.within();
         self
     }
 
-    /// The same as a part of the transaction of `outer`, which commits its change log and runs its deferred checks.
+    /// Shares the deferred work of `outer`, whose transaction then commits the change log and runs the deferred checks.
     pub fn deferring_to(mut self, outer: &Statement) -> Self {
         self.env.deferred = outer.deferred.clone();
         self
     }
 
-    /// The same in a transaction that began at another time.
+    /// Overrides the transaction's start time, which `now()` returns.
     #[must_use]
     pub fn begun_at(mut self, time: i64) -> Self {
         self.env.eval.transaction_timestamp = time;
         self
     }
 
-    /// Says how many rows come after the next one: so many values more a sequence may be asked for.
+    /// Announces how many rows follow the next one, so that `nextval()` can reserve their values in one request.
     pub(crate) fn expect_rows(&self, rows: u64) {
         self.rows_to_come.store(rows, Ordering::Relaxed);
     }
@@ -197,12 +197,12 @@ impl Statement {
         self.rows_to_come.load(Ordering::Relaxed)
     }
 
-    /// Makes sequences known that are not in the catalog yet.
+    /// Registers sequences that are not in the catalog yet, so that defaults of new columns can use them.
     pub fn add_sequences(&self, sequences: &[Arc<SequenceDesc>]) {
         self.new_sequences.lock().extend(sequences.iter().cloned());
     }
 
-    /// A sequence by id.
+    /// Finds a sequence in the catalog or among those that this statement creates.
     pub(crate) fn sequence(&self, id: ObjectId) -> Option<Arc<SequenceDesc>> {
         let new = || self.new_sequences.lock().iter().find(|s| s.head.id == id).cloned();
         self.catalog.sequence(id).cloned().or_else(new)
@@ -213,7 +213,7 @@ impl Statement {
         Ctx { stmt: self, outer: &[], work: None }
     }
 
-    /// Rows written.
+    /// The number of rows written so far, for the command tag.
     pub fn affected(&self) -> u64 {
         self.affected.load(Ordering::Relaxed)
     }
@@ -222,22 +222,23 @@ impl Statement {
         self.affected.fetch_add(rows, Ordering::Relaxed);
     }
 
-    /// Called once per batch by whatever loops over rows: stops a cancelled statement, and lets other tasks of the
-    /// thread run.
+    /// Checks for cancellation and lack of memory, and yields the thread if the time slice is used up. Every loop over
+    /// rows calls this once per batch.
     pub async fn checkpoint(&self) -> Result<()> {
         self.cancel.check()?;
         crate::supervisor::check_memory()?;
-        // Tokio's own budget counts steps, and a step over a page of rows takes a hundred times as long as it thinks.
-        let turn = Duration::from_nanos(self.turn.load(Ordering::Relaxed));
-        if self.begun.elapsed().saturating_sub(turn) > TURN {
+        // Tokio's cooperative budget counts polls. A poll that processes a page of rows is too long for that to work.
+        let slice_start = Duration::from_nanos(self.slice_start.load(Ordering::Relaxed));
+        if self.begun.elapsed().saturating_sub(slice_start) > TIME_SLICE {
             tokio::task::yield_now().await;
-            self.turn.store(self.begun.elapsed().as_nanos() as u64, Ordering::Relaxed);
+            self.slice_start.store(self.begun.elapsed().as_nanos() as u64, Ordering::Relaxed);
         }
         Ok(())
     }
 
-    /// Says where an index of a table is read: rows that each have a region are there, and their indexes everywhere. It is a
-    /// hint, so that operators at work side by side may overtake each other.
+    /// Tells the store whether to read at the nearest replica. In a table that is regional by row, a row is in its own
+    /// region, but secondary indexes have replicas everywhere. It is only a hint, so concurrent operators may overwrite
+    /// it.
     pub(crate) fn read_nearby(&self, table: &TableDesc, index: IndexId) {
         if table.notes.locality == Some(Locality::ByRow) {
             self.txn.read_nearby(index != IndexId::PRIMARY);
@@ -250,18 +251,18 @@ impl Statement {
     }
 }
 
-/// A statement and the values that an enclosing row passes in.
+/// The context of an operator or an expression: the statement, and the current row of an enclosing query.
 #[derive(Clone, Copy)]
 pub struct Ctx<'a> {
-    /// The statement.
     pub stmt: &'a Statement,
     /// Values of [`Expr::Outer`](meridian_plan::Expr::Outer).
     pub outer: &'a [Datum],
-    /// Rows that the steps of recursive queries read.
+    /// The working table of the innermost running recursive query.
     pub(crate) work: Option<&'a Work<'a>>,
 }
 
-/// The rows that the last step of a recursive query added; those of the recursive query around it are its parent's.
+/// The working table of a recursive query: the rows of its last step. `parent` belongs to the enclosing recursive
+/// query.
 pub(crate) struct Work<'a> {
     pub(crate) index: usize,
     pub(crate) rows: &'a StoredRows,
@@ -269,10 +270,10 @@ pub(crate) struct Work<'a> {
 }
 
 impl<'a> Ctx<'a> {
-    /// The rows of a recursive query's last step.
+    /// The working table of recursive query `index`.
     ///
     /// # Panics
-    /// When no such query runs here: the binder lets only its step read them.
+    /// Outside of that query's recursive term. The binder allows no such reference.
     pub(crate) fn work_rows(&self, index: usize) -> &'a StoredRows {
         let mut work = self.work;
         while let Some(w) = work {

@@ -64,7 +64,7 @@ impl Exclusion {
     }
 
     /// The constraint's index.
-    pub fn index(&self) -> &IndexWriter {
+    pub(crate) fn index(&self) -> &IndexWriter {
         &self.writer
     }
 
@@ -116,7 +116,7 @@ impl Exclusion {
     /// The values of a row, and the key of its entry, if it has one and may conflict with others.
     fn entry(&self, row: &[Datum]) -> Result<Option<(Vec<Datum>, Key)>> {
         let Some(key) = self.writer.existing_keys(row)?.pop() else { return Ok(None) };
-        let seen = self.writer.seen(row)?;
+        let seen = self.writer.convert(row)?;
         let full = self.writer.full(&seen)?;
         let values: Vec<Datum> = self.writer.own_columns().map(|o| full[o].clone()).collect();
         Ok(self.takes_part(&values).then_some((values, key)))
@@ -174,7 +174,7 @@ impl Exclusion {
         stmt: &Statement,
         txn: &dyn KvTxn,
         table: &TableDesc,
-        heed: &mut (dyn FnMut(u64) -> Result<()> + Send),
+        on_page: &mut (dyn FnMut(u64) -> Result<()> + Send),
     ) -> Result<()> {
         let mut before: Option<Vec<Datum>> = None;
         let mut rest = Some(Span::prefix(&self.writer.key_of_values(&[])?));
@@ -182,7 +182,7 @@ impl Exclusion {
             stmt.checkpoint().await?;
             let (limit, locking) = (limits::SCAN_PAGE_ROWS, Locking::SHARED);
             let page = stmt.wait(txn.scan(ScanRequest { span, reverse: false, limit, locking })).await?;
-            heed(page.rows.len() as u64)?;
+            on_page(page.rows.len() as u64)?;
             for (key, value) in page.rows.iter() {
                 let values = self.reader.read_row(key, value)?;
                 if !self.takes_part(&values) {

@@ -1,8 +1,8 @@
 //! The vectorised executor: from physical plans to rows and writes.
 //!
-//! It is given a planned statement, its parameters and a transaction, and answers batches of rows. It knows tables,
-//! indexes and expressions; it does not know sessions, transaction blocks, retries or the wire. It reads and writes
-//! through `KvTxn` alone, so that it runs on the distributed store and on the one in memory alike.
+//! It takes a planned statement, its parameters and a transaction, and returns batches of rows. Transaction blocks and
+//! retries belong to `meridian-session`, and schema changes to `meridian-schema`. All reads and writes go through
+//! `KvTxn`, so the executor runs on both the distributed store and the in-memory one.
 //!
 //! ```text
 //!   session ── Statement { plan, params, txn, catalog, ... }
@@ -15,19 +15,23 @@
 //! ```
 //!
 //! # Where things are
-//! - [`Execution`]: an execution as a resumable future; [`CompiledPoint`]: statements on one row by primary key, without
-//!   operators;
-//! - `ops`: the operators; `eval`: expressions; `dml`: writes, constraints, RETURNING; `table`: rows as keys and values;
-//! - [`ChangeStream`]: the changes of published tables, for subscribers;
-//! - `check`: whether tables and indexes agree; `copy`: COPY in and out;
-//! - `spill`: rows that do not fit into memory, in temporary files;
-//! - [`sql_error`]: the one table from errors of the store to SQLSTATEs; [`CancelHandle`], [`MemoryAccount`].
+//! - [`Execution`] runs an operator tree. [`CompiledPoint`] runs a statement on one primary key without operators.
+//! - `ops`: operators. `eval`: expressions. `dml`: writes, constraints and RETURNING. [`copy`]: COPY.
+//! - [`table`]: the encoding of rows as keys and values. `check`: compares tables with their indexes.
+//! - [`routine`]: user-defined functions and procedures.
+//! - `fragment`: filters and aggregates that run on the node that has the rows.
+//! - [`ChangeStream`]: the changes of published tables, for subscribers.
+//! - `spill`: temporary files for rows that do not fit into memory.
+//! - [`sql_error`] maps the store's errors to SQLSTATEs.
+//!
+//! The items at the root, [`copy`] and [`routine`] are the interface for sessions. [`table`] and [`for_schema`] are
+//! public only for `meridian-schema`.
 //!
 //! # Invariants
 //! - A batch is never empty, and columns have the types that the plan states.
-//! - A statement sees the database as it was before the statement: writes never feed its own reads.
-//! - Every loop over rows passes a cancellation check at least once per batch.
-//! - Memory that grows with the input is reserved from the statement's account.
+//! - A statement sees the database as it was before the statement: it never reads its own writes.
+//! - Every loop over rows checks for cancellation at least once per batch.
+//! - Memory that grows with the input is reserved from the statement's [`MemoryAccount`].
 //! - Expressions run in a scope of `meridian_budget`, where the [`Supervisor`] can stop them.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]

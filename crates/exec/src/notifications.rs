@@ -1,4 +1,4 @@
-//! What a transaction tells listening sessions, and to what its own session listens, once it has committed.
+//! NOTIFY, LISTEN and UNLISTEN of an open transaction. They take effect when it commits.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -6,19 +6,19 @@ use std::sync::Arc;
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_plan::session::Listening;
 
-/// Channels have names like tables: shorter than this.
+/// Channel names are identifiers, so they are shorter than this.
 const CHANNEL_BYTES: usize = 64;
 
 /// Payloads are shorter than this.
 const PAYLOAD_BYTES: usize = 8_000;
 
-/// What the notifications of one transaction may hold.
+/// Memory limit for the notifications of one transaction.
 const PENDING_BYTES_MAX: usize = 64 << 20;
 
 /// A channel and a payload.
 pub type Notification = (Arc<str>, Arc<str>);
 
-/// What a transaction has gathered.
+/// The notifications and the LISTEN and UNLISTEN commands that wait for a transaction's commit.
 #[derive(Clone, Debug, Default)]
 pub struct PendingNotifications {
     notifications: Vec<Notification>,
@@ -28,17 +28,16 @@ pub struct PendingNotifications {
 }
 
 impl PendingNotifications {
-    /// Whether there is nothing.
     pub fn is_empty(&self) -> bool {
         self.notifications.is_empty() && self.listens.is_empty()
     }
 
-    /// The notifications, in the order in which they were first said.
+    /// The distinct notifications, in the order of their first NOTIFY.
     pub fn notifications(&self) -> &[Notification] {
         &self.notifications
     }
 
-    /// The changes of what the session listens to, in their order.
+    /// The LISTEN and UNLISTEN commands, in order.
     pub fn listens(&self) -> &[Listening] {
         &self.listens
     }
@@ -47,10 +46,10 @@ impl PendingNotifications {
         self.listens.push(change);
     }
 
-    /// Adds a notification. One that was said before is the same.
+    /// Adds a notification. A duplicate within the transaction is dropped, as in PostgreSQL.
     ///
     /// # Errors
-    /// 22023 for a name or a payload that is none, 54000 for too many.
+    /// 22023 for an invalid channel name or payload, 54000 beyond the memory limit.
     pub(crate) fn notify(&mut self, channel: &str, payload: &str) -> Result<()> {
         if channel.is_empty() {
             return Err(SqlError::invalid_parameter("channel name cannot be empty"));
@@ -74,7 +73,7 @@ impl PendingNotifications {
     }
 }
 
-/// 54000.
+/// The error 54000, for notifications that do not fit into the queue.
 pub fn queue_is_full() -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many notifications in the NOTIFY queue")
 }

@@ -1,7 +1,7 @@
-//! Statements on one row by its whole primary key: no operators, no optimiser's work, one or two calls of the store.
+//! The fast path for statements that address one row by its whole primary key, and for INSERT ... VALUES. It builds no
+//! operators, and usually makes one or two calls of the store.
 //!
-//! What such a statement needs besides its parameters (codecs, lists of columns) is made once per plan, as
-//! [`CompiledPoint`], and kept beside the plan.
+//! Everything that does not depend on the parameters is built once, as a [`CompiledPoint`], and cached with the plan.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::foreign_keys::Watch;
 use crate::ops;
 use crate::table::{IndexReader, TableWriter};
 
-/// The codecs of a point statement.
+/// The row reader and writer of a point statement, reused by all its executions.
 #[derive(Debug)]
 pub struct CompiledPoint {
     /// Reads the columns that the statement needs; absent for INSERT.
@@ -29,14 +29,14 @@ pub struct CompiledPoint {
     writer: Arc<TableWriter>,
     /// Ordinals that an UPDATE assigns to.
     changed: Vec<usize>,
-    /// No assigned column is in a unique secondary index or in the condition of one.
+    /// `true` if an UPDATE cannot change any unique key, and so needs no uniqueness check.
     keeps_unique_keys: bool,
-    /// What an INSERT has to look at for foreign keys.
+    /// The foreign keys that an INSERT must check.
     watch: Option<Arc<Watch>>,
 }
 
 impl CompiledPoint {
-    /// The codecs of a plan; `None` when it is no point statement.
+    /// Returns `None` if the plan is not a point statement.
     pub fn new(plan: &StatementPlan, catalog: &CatalogSnapshot) -> Result<Option<CompiledPoint>> {
         let (table, columns): (_, Option<Vec<usize>>) = match plan {
             StatementPlan::PointSelect(p) => (&p.table, Some(p.columns.clone())),
@@ -46,8 +46,8 @@ impl CompiledPoint {
             _ => return Ok(None),
         };
         let writer = match plan {
-            // Reads go on while a table is rewritten.
-            StatementPlan::PointSelect(_) => TableWriter::of_any(catalog, table)?,
+            // A SELECT uses the writer only to encode its key, and is allowed while the table is rewritten.
+            StatementPlan::PointSelect(_) => TableWriter::ignoring_lock(catalog, table)?,
             _ => TableWriter::new(catalog, table)?,
         };
         let changed: Vec<usize> = match plan {
@@ -70,11 +70,11 @@ impl CompiledPoint {
         self.reader.as_ref().expect("the statement reads a row")
     }
 
-    /// Runs the statement: its rows, if it has any, and how many rows it wrote.
+    /// Runs the statement. Returns its result rows, if any, and the number of rows written.
     pub async fn run(&self, stmt: &Statement) -> Result<(Option<Batch>, u64)> {
         match &stmt.planned.plan {
             StatementPlan::PointSelect(p) => Ok((self.select(stmt.ctx(), p).await?, 0)),
-            // Apart: a future is copied once for each of those around it.
+            // Boxed to keep the future of a SELECT small: each enclosing future copies it.
             _ => self.write_boxed(stmt).await,
         }
     }
@@ -104,7 +104,7 @@ impl CompiledPoint {
         Ok(outcome)
     }
 
-    /// The key; `None` when a value is NULL.
+    /// Evaluates and encodes the primary key. Returns `None` if a value is NULL, because no row can match.
     async fn key(&self, ctx: Ctx<'_>, exprs: &[Expr]) -> Result<Option<Key>> {
         let mut values: SmallVec<[Datum; 4]> = SmallVec::new();
         for e in exprs {
@@ -145,7 +145,7 @@ impl CompiledPoint {
         }
     }
 
-    /// The old row, locked, if it is there and passes the filter.
+    /// Locks and reads the row. Returns `None` if it does not exist or fails the filter.
     async fn old_row(&self, ctx: Ctx<'_>, key: &Key, filter: Option<&Expr>) -> Result<Option<Vec<Datum>>> {
         let stmt = ctx.stmt;
         stmt.nested_writes.hold_rows();

@@ -1,11 +1,11 @@
-//! Running a planned statement and handing out its rows.
+//! Runs an operator tree and returns its rows batch by batch.
 //!
-//! Operators borrow the statement's plan, so an operator tree cannot be kept beside what it borrows. The tree therefore
-//! lives inside a future that owns the statement; the future lays each batch in a slot and goes on when the slot is
-//! empty again. A portal that is suspended is such a future that is not polled.
+//! Operators borrow the statement, so one struct cannot hold both. Instead the tree lives inside a future that owns the
+//! statement. The future puts each batch into a slot, and continues when the slot is empty again. A suspended portal is
+//! such a future that is not being polled.
 //!
-//! Short statements run on the thread of their session, so that nothing has to be handed over. One that turns out to be long
-//! goes on, step by step, on threads that give way to those.
+//! A statement starts on its session's thread, which spares short statements a thread switch. One that turns out to be
+//! long moves to a pool of threads with lower priority.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -30,7 +30,7 @@ use crate::supervisor::inherit;
 
 pub(crate) type Slot = Arc<Mutex<Option<Batch>>>;
 
-/// A future that lays batches into a slot, as a source of batches.
+/// Turns a future that fills a slot into a source of batches.
 pub(crate) struct Producer<'a> {
     /// `None` once it has ended.
     future: Option<BoxFuture<'a, Result<()>>>,
@@ -57,22 +57,22 @@ impl<'a> Producer<'a> {
     }
 }
 
-/// A statement that has computed for so long leaves the thread of its session, where others are waiting.
+/// After this much computing, a statement moves to the pool so that it does not delay other sessions.
 const LONG: Duration = Duration::from_millis(2);
 
-/// The same while heavy statements fill the other threads, where each turn would wait for one of each of them.
-const LONG_IN_A_CROWD: Duration = Duration::from_millis(20);
+/// Replaces [`LONG`] while heavy statements occupy the whole pool, because every step there would queue behind them.
+const LONG_WHEN_BUSY: Duration = Duration::from_millis(20);
 
-/// A statement that has computed for so long, or holds much memory, waits for admission. Lighter ones never queue behind it.
+/// A statement that has computed this long, or holds much memory, waits for admission. Lighter ones never queue.
 const HEAVY: Duration = Duration::from_millis(250);
 
 /// A statement that is being executed.
 pub struct Execution {
     statement: Arc<Statement>,
-    /// `None` when the statement is done, and while a step is under way elsewhere.
+    /// `None` when the statement is done, and while a step runs in the pool.
     steps: Option<Steps>,
-    /// Its place among the long statements of the node, once it has asked for one. It may have begun without.
-    place: Option<Option<OwnedSemaphorePermit>>,
+    /// `None` until the statement has passed admission. `Some(None)` if it runs without a permit.
+    permit: Option<Option<OwnedSemaphorePermit>>,
 }
 
 /// The part of an execution that can be handed to another thread.
@@ -82,10 +82,10 @@ struct Steps {
     computed: Duration,
 }
 
-/// What came of a turn.
+/// The result of [`Steps::turn`].
 enum Turn {
     Rows(Result<Option<Batch>>),
-    /// The rest takes a thread of its own, or a place among the long statements.
+    /// The statement must move to the pool or, if it is there already, wait for admission.
     IsLong,
 }
 
@@ -100,11 +100,11 @@ impl Execution {
     pub fn start(statement: Arc<Statement>) -> Self {
         statement.share(&statement);
         let rows = Producer::new(|slot| Box::pin(crate::contained(drive(statement.clone(), slot))));
-        let computed = if statement.planned.is_costly { LONG_IN_A_CROWD } else { Duration::ZERO };
-        Execution { statement, steps: Some(Steps { rows, computed }), place: None }
+        let computed = if statement.planned.is_costly { LONG_WHEN_BUSY } else { Duration::ZERO };
+        Execution { statement, steps: Some(Steps { rows, computed }), permit: None }
     }
 
-    /// The next rows; `None` when the statement is done. An execution whose step was dropped on the way is done.
+    /// The next batch, or `None` at the end. Dropping this future while a step runs in the pool ends the execution.
     pub async fn next(&mut self) -> Result<Option<Batch>> {
         let Some(steps) = &mut self.steps else { return Ok(None) };
         let threads = self.statement.session.long_statements();
@@ -112,7 +112,7 @@ impl Execution {
         let leaves = |computed| {
             computed >= LONG
                 && threads.as_ref().is_some_and(|threads| {
-                    computed >= LONG_IN_A_CROWD || node.long_statements() < threads.metrics().num_workers()
+                    computed >= LONG_WHEN_BUSY || node.long_statements() < threads.metrics().num_workers()
                 })
         };
         let mut turn = steps.turn(leaves).await;
@@ -121,9 +121,10 @@ impl Execution {
                 break rows;
             }
             let threads = threads.as_ref().expect("a statement leaves only where there are threads for it");
-            // A statement within another one runs in that one's place. One with locks does not make others wait while it waits.
+            // A nested statement uses its caller's permit. A writer never queues, because others may be waiting for its
+            // locks.
             let may_queue =
-                self.place.is_none() && self.statement.depth == 0 && self.statement.planned.is_read_only;
+                self.permit.is_none() && self.statement.depth == 0 && self.statement.planned.is_read_only;
             let (mut steps, memory) =
                 (self.steps.take().expect("it has just run"), self.statement.memory.clone());
             let step = meridian_trace::scope(meridian_trace::current(), async move {
@@ -131,23 +132,23 @@ impl Execution {
                     steps.turn(|computed| may_queue && (computed >= HEAVY || memory.used() > SMALL)).await;
                 (steps, turn)
             });
-            (steps, turn) = Away(threads.spawn(inherit(step))).await;
+            (steps, turn) = AbortOnDrop(threads.spawn(inherit(step))).await;
             self.steps = Some(steps);
             if matches!(turn, Turn::IsLong) {
-                self.place = Some(self.statement.memory.node().admit(&self.statement.cancel).await?);
+                self.permit = Some(self.statement.memory.node().admit(&self.statement.cancel).await?);
             }
         };
         if !matches!(rows, Ok(Some(_))) {
             self.steps = None;
-            self.place = None;
+            self.permit = None;
         }
         rows
     }
 
-    /// Gives up its place among the long statements: the client of a cursor may never ask for the next rows.
+    /// Releases the admission permit, because the client of a cursor may never fetch the next rows.
     pub fn leave_place(&mut self) {
-        if let Some(place) = &mut self.place {
-            *place = None;
+        if let Some(permit) = &mut self.permit {
+            *permit = None;
         }
     }
 
@@ -158,7 +159,7 @@ impl Execution {
 }
 
 impl Steps {
-    /// Runs until there are rows. It stops between two polls when `is_long` holds for the time that it has computed.
+    /// Runs until the next batch is ready. Stops between two polls if `is_long` holds for the time computed so far.
     async fn turn(&mut self, is_long: impl Fn(Duration) -> bool) -> Turn {
         std::future::poll_fn(|cx| {
             if is_long(self.computed) {
@@ -177,32 +178,32 @@ impl Steps {
     }
 }
 
-/// Work on another thread, which ends with the wait for it.
-pub(crate) struct Away<T>(pub(crate) JoinHandle<T>);
+/// A spawned task that is aborted when this handle is dropped.
+pub(crate) struct AbortOnDrop<T>(pub(crate) JoinHandle<T>);
 
-impl<T> Future for Away<T> {
+impl<T> Future for AbortOnDrop<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         Pin::new(&mut self.0).poll(cx).map(|step| match step {
             Ok(done) => done,
             Err(error) => match error.try_into_panic() {
-                // As if it had happened here.
+                // Passes the panic on to the waiting task.
                 Ok(panic) => std::panic::resume_unwind(panic),
-                // The threads end before the session does, at the exit of the process.
+                // Happens only at process exit, if the pool stops before the session.
                 Err(_) => panic!("the threads of long statements have ended"),
             },
         })
     }
 }
 
-impl<T> Drop for Away<T> {
+impl<T> Drop for AbortOnDrop<T> {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-/// Lays a batch in the slot and waits until it was taken. Whoever takes it polls again, so nobody is woken.
+/// Puts a batch into the slot and waits until it is taken. No waker is needed, because the consumer polls again.
 pub(crate) async fn hand_out(slot: &Slot, batch: Batch) {
     *slot.lock() = Some(batch);
     std::future::poll_fn(|_| if slot.lock().is_none() { Poll::Ready(()) } else { Poll::Pending }).await;
@@ -240,8 +241,8 @@ async fn run_plan(statement: &Statement, plan: &Plan, slot: &Slot) -> Result<()>
     Ok(())
 }
 
-/// Runs a statement that reads beside its writes. Its rows are kept until it has written: a client that reads only some of
-/// them has run the statement all the same.
+/// Runs a statement whose writes are held back until it has finished reading. The result is buffered until the writes
+/// are done, so they happen even if the client fetches only some rows.
 async fn write_then_answer(statement: &Statement, slot: &Slot) -> Result<()> {
     let op = ops::build(statement.ctx(), plan_of(&statement.planned.plan))?;
     let mut rows = RowStore::new(statement).fill(statement.ctx(), op).await?;

@@ -41,7 +41,7 @@ pub(crate) fn explain(statement: &PlannedStatement, form: Form, snapshot: &Catal
     explain_with_stats(statement, form, snapshot, None)
 }
 
-/// The same with what the operators have met, and what came of the statement.
+/// The lines of EXPLAIN. Under ANALYZE, `stats` adds the operators' statistics and the statement's outcome.
 pub fn explain_with_stats(
     statement: &PlannedStatement,
     form: Form,

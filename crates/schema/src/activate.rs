@@ -1,12 +1,13 @@
-//! From a change of descriptors to a version of the catalog in force (docs/decisions/0014).
+//! Commits descriptor changes and brings the new catalog version into force (docs/decisions/0014).
 //!
 //! ```text
 //!   nothing conflicts (new tables):  commit -> published
 //!   otherwise:   announce T -> every node bounds its commits by T -> commit below T -> published -> T has passed
 //! ```
-//! `T` lies a little ahead, so that all of it is done when it comes and nobody waits. What comes too late has no effect:
-//! the commit is refused, the announcement lapses, and the next attempt takes more time. A change whose commit was lost
-//! from sight is looked for in the catalog's past: it is there at `T - 1`, or it will never be.
+//!
+//! `T` is far enough ahead for all these steps, so no statement has to wait at `T`. If the commit is too late, the
+//! store refuses it, the announcement lapses, and the next attempt doubles the lead time. If the outcome of the commit
+//! is unknown, a read of the catalog at `T - 1` settles it.
 
 use meridian_catalog::{CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, JobState};
 use meridian_datum::{Result, SqlError, SqlState};
@@ -17,14 +18,14 @@ use meridian_types::{Duration, Timestamp};
 use crate::pace::Activation;
 use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
 
-/// How far ahead an activation is announced at least for a transaction block, whose own commit has to happen before it.
+/// Least lead time for a transaction block, whose whole commit must fit in before the activation.
 const AHEAD_OF_BLOCK: Duration = Duration::from_millis(150);
-/// And at most: schema leases and those of shard leaders have this much left at any time.
+/// Greatest lead time for a block's commit. Schema leases and leader leases always have this much time left.
 const AHEAD_OF_BLOCK_MAX: Duration = Duration::from_millis(1_200);
-/// How fast at least a block's writes are replicated: a fifth of what a machine of two cores does for three nodes. A block for
-/// which it does not hold is run again, with more time.
+/// A cautious estimate of how fast a block's writes replicate: a fifth of what three nodes reach on two cores. A slower
+/// block is retried with more time.
 const BLOCK_BYTES_PER_MILLISECOND: u64 = 4_000;
-/// How far ahead where a node does not answer, and its schema lease (3 s) has to run out.
+/// Lead time if a node is unreachable, so that its schema lease (3 s) expires first.
 const AHEAD_OF_LEASE: Duration = Duration::from_millis(3_600);
 /// No activation is announced further ahead than this.
 const AHEAD_MAX: Duration = Duration::from_secs(10);
@@ -41,7 +42,7 @@ pub(crate) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -
         | CatalogChange::SetStatistics(..)
         | CatalogChange::SetJob(_)
         | CatalogChange::RemoveTable(_) => false,
-        // A parent's rows must not be deleted past the children.
+        // A DELETE on the parent that was planned earlier would ignore the new child table.
         CatalogChange::CreateTable(table) => table.interleave.is_some(),
         CatalogChange::ReplaceTable(table) => before.table(table.id).is_some_and(|old| {
             old.meaning() != table.meaning() || old.is_publishable() != table.is_publishable()
@@ -73,10 +74,10 @@ fn kv_cause(error: &CatalogError) -> Option<&KvError> {
 }
 
 impl DdlServices {
-    /// Makes all transactions from one timestamp on write the change log, unless they do so already.
+    /// Turns on the change log for all transactions from one timestamp on. Does nothing if it is on already.
     ///
     /// # Errors
-    /// Those of a schema change.
+    /// As for any schema change.
     pub fn begin_change_log(&self) -> futures::future::BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             if !self.catalog.acquire().await.map_err(sql_error)?.snapshot().logs_changes() {
@@ -86,8 +87,8 @@ impl DdlServices {
         })
     }
 
-    /// Changes descriptors in a transaction of their own. Returns when the change is in force on every node, with the
-    /// time since when.
+    /// Commits descriptor changes in a transaction of their own. Waits until they are in force on every node, and
+    /// returns the activation time.
     pub(crate) async fn change(&self, changes: Vec<CatalogChange>) -> Result<Timestamp> {
         crate::check_changes(&changes)?;
         let before = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
@@ -107,7 +108,7 @@ impl DdlServices {
         Ok(at)
     }
 
-    /// Where the change is a job's statement, the job ends with it, unless it has become a job with more to do.
+    /// For a deferred statement, ends its job in the same transaction, unless `changes` gives that job more work.
     fn with_statement_job(&self, mut changes: Vec<CatalogChange>) -> Result<Vec<CatalogChange>> {
         if let Some(job) = self.statement_job.as_ref().and_then(|job| job.lock().clone()) {
             let goes_on = |c: &CatalogChange| matches!(c, CatalogChange::SetJob(j) if j.id == job.id);
@@ -131,8 +132,8 @@ impl DdlServices {
             };
             let error = match outcome.await {
                 Ok((stored, at)) => {
-                    // Where the version before it is yet to take effect, it does so together with that.
-                    self.in_force(stored.version, stored.valid_from).await.map_err(never_again)?;
+                    // If the previous version is still pending, this one takes effect together with it.
+                    self.in_force(stored.version, stored.valid_from).await.map_err(not_retryable)?;
                     return Ok(at.max(stored.valid_from));
                 }
                 Err(error) => error,
@@ -146,10 +147,11 @@ impl DdlServices {
         unreachable!("the loop returns")
     }
 
-    /// The error of a change that was not made. One that has met a later change is planned again, on a catalog that has it.
+    /// The SQL error of a failed change. After a conflict with another change it first refreshes the catalog, so that
+    /// the retry is planned on the new version.
     async fn refused(&self, error: CatalogError) -> SqlError {
         if matches!(error, CatalogError::Outdated { .. } | CatalogError::Overtaken { .. })
-            && let Err(unseen) = self.see_changes().await
+            && let Err(unseen) = self.await_newest_catalog().await
         {
             return unseen;
         }
@@ -163,7 +165,7 @@ impl DdlServices {
             let at = activation.at;
             if let Some(version) = self.commit_below(at, &changes).await? {
                 self.pace.note(activation, self.kv.now().map_err(sql_error)?.latest());
-                self.in_force(version, at).await.map_err(never_again)?;
+                self.in_force(version, at).await.map_err(not_retryable)?;
                 return Ok(at);
             }
             ahead = (ahead + ahead).min(AHEAD_MAX);
@@ -171,22 +173,22 @@ impl DdlServices {
         Err(too_busy())
     }
 
-    /// How long before its activation a block's commit begins: schema leases and those of shard leaders reach that far, and
-    /// what the commit writes is not prepared for longer than it has to be. Twice as long each time that the block is run again.
-    pub(crate) fn block_needs(&self, attempts: u32) -> Duration {
+    /// How long before its activation a block's commit begins. It is short, because leases must reach the activation
+    /// and prepared writes block readers. It doubles with each retry of the block.
+    pub(crate) fn block_lead_time(&self, attempts: u32) -> Duration {
         let at_first = self.pace.ahead().max(AHEAD_OF_BLOCK);
         Duration::from_nanos(at_first.as_nanos() << attempts.min(8)).min(AHEAD_OF_BLOCK_MAX)
     }
 
-    /// Announces the activation of what a transaction block has changed, far enough ahead for what it has written to be sent
-    /// to the shards before its commit begins.
+    /// Announces the activation of a block's change. The lead time is `needs`, plus the time to send `bytes` to the
+    /// shards.
     pub(crate) async fn fence_block(&self, needs: Duration, bytes: usize) -> Result<Timestamp> {
         let sending = Duration::from_millis(bytes as u64 / BLOCK_BYTES_PER_MILLISECOND);
         Ok(self.fence(&mut (needs + sending)).await?.at)
     }
 
-    /// Announces an activation `ahead` of now, and more where that is too short. When it returns, every node has bounded
-    /// its commits by the activation, or has lost its lease before it, and the activation is still to come.
+    /// Announces an activation `ahead` of now, and doubles `ahead` until the announcement is in time. On return the
+    /// activation is still in the future, and every node either limits its commits by it or loses its lease before it.
     pub(crate) async fn fence(&self, ahead: &mut Duration) -> Result<Activation> {
         let nodes = self.cluster.nodes().await.map_err(sql_error)?;
         let silent: Vec<String> =
@@ -216,7 +218,7 @@ impl DdlServices {
                 }
                 Err(error) => return Err(catalog_error(error)),
             }
-            // Whatever version the change makes is above this one, so every node looks.
+            // No node has this version, so every node refreshes and finds the fence.
             self.publish(u64::MAX).await?;
             if self.kv.now().map_err(sql_error)?.latest() < at {
                 let tells_need = at == soonest && silent.is_empty();
@@ -241,7 +243,7 @@ impl DdlServices {
         outcome
     }
 
-    /// Commits the change below its activation. `None` when it came too late.
+    /// Commits the changes below their activation. Returns the new version, or `None` if it was too late.
     async fn commit_below(&self, at: Timestamp, changes: &[CatalogChange]) -> Result<Option<u64>> {
         let mut retry_of = None;
         loop {
@@ -278,7 +280,7 @@ impl DdlServices {
         }
     }
 
-    /// Makes what a transaction has changed in the catalog take effect at an announced time, which it must commit below.
+    /// Sets the activation time of the transaction's catalog version, and limits its commit to timestamps below that.
     pub(crate) async fn stamp(
         &self,
         txn: &dyn KvTxn,
@@ -290,7 +292,7 @@ impl DdlServices {
         Ok(())
     }
 
-    /// The version that takes effect at `at`, if its commit has happened.
+    /// Resolves an ambiguous commit: waits until `at`, and returns the version that took effect then, if any.
     pub(crate) async fn find_change(&self, at: Timestamp) -> Result<Option<u64>> {
         self.wait_until(at).await?;
         let options = ReadOnlyOptions { bound: ReadBound::At(at.prev()), single_operation: false };
@@ -301,7 +303,7 @@ impl DdlServices {
 
     /// Makes a version known to all nodes, and returns once it has taken effect.
     pub(crate) async fn in_force(&self, version: u64, at: Timestamp) -> Result<()> {
-        // The statement may be cancelled, the change can't be any more.
+        // The change is committed, so these waits ignore cancellation.
         self.cluster.publish_catalog(version).await.map_err(sql_error)?;
         self.catalog.publish(version).await.map_err(catalog_error)?;
         // Nodes load the newest version. One that has found a later version skips this one, and shows the change only
@@ -323,9 +325,8 @@ impl DdlServices {
     }
 }
 
-/// A change as it takes effect at `at`. A job that ends with it ends then. One that begins with it has its runner's lease from
-/// then on: what came before may have taken longer than a lease, and nobody shall take the job for abandoned when it is first
-/// seen.
+/// Fills in the fields that depend on the activation time. A running job's lease is counted from `at`: the announcement
+/// may have taken longer than a lease, and another node would then adopt the job at once.
 fn valid_from(mut change: CatalogChange, at: Timestamp) -> CatalogChange {
     match &mut change {
         CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => table.valid_from = at,
@@ -338,9 +339,9 @@ fn valid_from(mut change: CatalogChange, at: Timestamp) -> CatalogChange {
     change
 }
 
-/// An error that is met after a commit must not have it made again.
+/// Makes an error after the commit non-retryable, so that the session does not apply the change twice.
 #[cold]
-pub(crate) fn never_again(e: SqlError) -> SqlError {
+pub(crate) fn not_retryable(e: SqlError) -> SqlError {
     if !is_retry(&e) {
         return e;
     }

@@ -1,4 +1,4 @@
-//! ALTER TABLE: what the table becomes, and what must happen to its rows.
+//! ALTER TABLE: computes the new descriptor and the work on existing rows, and chooses how to run the change.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use meridian_plan::{Expr, PlannedStatement};
 
 use crate::{DdlServices, constrain, create, foreign_key, index, replace, rewrite, sequence};
 
-/// What becomes of a table.
+/// The combined effect of the actions of one ALTER TABLE.
 #[derive(Clone, Debug)]
 pub(crate) struct Alteration {
-    /// The table as it will be, one version further.
+    /// The next version of the descriptor.
     pub(crate) table: TableDesc,
-    /// Every column that the table had or that the statement adds: the row that expressions see.
+    /// All old columns, dropped ones included, and then the added ones. Expressions refer to columns by slot.
     slots: Vec<Slot>,
     /// Rows move to another storage.
     pub(crate) rewrites: bool,
@@ -29,41 +29,40 @@ pub(crate) struct Alteration {
     checks: Vec<(String, Expr)>,
     /// Slots that must not be NULL in any row.
     not_null: Vec<usize>,
-    /// Indexes whose entries are to be written, where rows do not move.
+    /// Indexes to backfill. Empty if the table is rewritten.
     pub(crate) new_indexes: Vec<IndexId>,
-    /// Indexes that go.
     pub(crate) dropped_indexes: Vec<IndexId>,
-    /// Foreign keys, by oid, whose parents every row must have.
+    /// Oids of the foreign keys to validate against existing rows.
     pub(crate) keys: Vec<u32>,
-    /// Foreign keys of other tables that go with what they refer to.
+    /// Foreign keys of other tables that are dropped with the column or key that they refer to.
     foreign: Vec<(TableId, u32)>,
-    /// What becomes of other tables: of those, and of new parents.
+    /// New versions of other tables: those that lose a foreign key, newly referenced ones, and partitioned parents.
     pub(crate) related: Vec<CatalogChange>,
-    /// Views and the like that go with a column.
+    /// Views and other dependents that DROP COLUMN ... CASCADE removes.
     dropped: Dropped,
-    /// Publications as they are without the table, of which they named the column.
+    /// Publications that lose this table because they named a dropped column.
     publications: Vec<CatalogChange>,
-    /// Sequences that are made with columns.
+    /// Sequences of new serial and identity columns.
     new_sequences: Vec<Arc<SequenceDesc>>,
-    /// Other changes of sequences: those of columns that go, and of identities.
+    /// Changes of existing sequences that the table's columns own.
     sequences: Vec<CatalogChange>,
-    /// Partitioned tables that get or lose the table.
-    wholes: Vec<TableRef>,
+    /// Partitioned tables that this table is attached to or detached from.
+    partitioned_parents: Vec<TableRef>,
 }
 
 #[derive(Clone, Debug)]
 struct Slot {
-    /// `None` once it is dropped.
+    /// `None` if the statement drops the column.
     column: Option<ColumnDesc>,
     /// The value of an added column.
     default: Option<Expr>,
     is_added: bool,
-    /// The value after ALTER TYPE, and its text.
+    /// The USING expression of ALTER TYPE, and its SQL text.
     using: Option<(Expr, String)>,
 }
 
 impl Slot {
-    /// Where the column's values come from when rows move.
+    /// How a rewrite computes this column.
     fn source(&self) -> Source {
         let column = self.column.as_ref();
         match (&self.using, &self.default, column.and_then(|c| c.missing.as_ref())) {
@@ -80,7 +79,7 @@ impl Slot {
 }
 
 impl Alteration {
-    /// No row has to be looked at.
+    /// `true` if no row has to be read or written.
     pub(crate) fn is_metadata_only(&self) -> bool {
         !self.rewrites
             && self.checks.is_empty()
@@ -89,7 +88,7 @@ impl Alteration {
             && self.keys.is_empty()
     }
 
-    /// The new descriptor, and the removal of what belonged to the old one alone: its storage where the rows move.
+    /// All catalog changes of the statement, with the jobs that delete the old storage or the dropped indexes.
     pub(crate) async fn changes(
         &self,
         services: &DdlServices,
@@ -111,28 +110,28 @@ impl Alteration {
         Ok(changes)
     }
 
-    /// What becomes of sequences, together with the table.
+    /// The sequence changes to commit together with the table.
     pub(crate) fn sequences(&self) -> impl Iterator<Item = CatalogChange> + '_ {
         self.new_sequences.iter().cloned().map(sequence::create).chain(self.sequences.iter().cloned())
     }
 
-    /// Makes the sequences of new columns known to a statement that gives rows their values.
-    pub(crate) fn introduce(&self, statement: &Statement) {
+    /// Lets `statement` evaluate defaults that use the new sequences.
+    pub(crate) fn register_sequences(&self, statement: &Statement) {
         statement.add_sequences(&self.new_sequences);
     }
 
-    /// Rows are looked at, or moved. In a transaction block that needs their locks.
+    /// `true` if rows are checked or rewritten, for which a transaction block must lock them.
     pub(crate) fn needs_lock(&self) -> bool {
         self.rewrites || !self.checks.is_empty() || !self.not_null.is_empty()
     }
 
-    /// Rows of the old table as rows of the new one, checked.
+    /// Converts rows of the old table to the new one, and checks the new NOT NULL and CHECK constraints.
     pub(crate) async fn map(&self, ctx: Ctx<'_>, old: Batch) -> Result<Batch> {
         let len = old.len();
         let mut columns: Vec<Column> = old.into_columns();
         for slot in self.slots.iter().filter(|s| s.is_added) {
             let Some(column) = slot.column.as_ref() else {
-                // A row id that a primary key of the same statement has made superfluous.
+                // A hidden row id that one action added, and that a later ADD PRIMARY KEY dropped again.
                 columns.push(Column::constant(&DataType::Int8, &Datum::Null, len));
                 continue;
             };
@@ -141,7 +140,7 @@ impl Alteration {
                 (None, None) => Column::constant(&column.ty, &Datum::Null, len),
                 (None, Some(_)) if column.generated => Column::constant(&column.ty, &Datum::Null, len),
                 (None, Some(e)) => {
-                    // A volatile default (a number of a sequence) differs from row to row.
+                    // A volatile default, such as `nextval()`, is evaluated for each row.
                     let rows = Batch::new(columns.clone(), len);
                     let resolved = ctx.resolve([e], &rows).await?;
                     ctx.scope_with(&resolved).column(e, &rows)?
@@ -150,7 +149,7 @@ impl Alteration {
         }
         let mut slots = Batch::new(columns, len);
         if self.slots.iter().any(|s| s.using.is_some()) {
-            // Each sees the values from before.
+            // All USING expressions see the old values.
             let mut changed = slots.columns().to_vec();
             for (at, (e, _)) in
                 self.slots.iter().enumerate().filter_map(|(at, s)| Some((at, s.using.as_ref()?)))
@@ -174,7 +173,8 @@ impl Alteration {
         Ok(Batch::new(columns.filter(|(_, s)| s.column.is_some()).map(|(c, _)| c).collect(), len))
     }
 
-    /// What rows become, for everybody who writes them. Whoever knows the seed knows all that is random in them.
+    /// Describes the row conversion for the writers on all nodes. It includes the settings, the time and the random
+    /// seed, so that they all compute the same values.
     pub(crate) fn successor(&self, services: &DdlServices) -> Successor {
         Successor {
             table: self.table.clone(),
@@ -206,7 +206,7 @@ impl Alteration {
     }
 }
 
-/// 23502 for rows that are there.
+/// 23502: an existing row violates a new NOT NULL.
 #[cold]
 pub(crate) fn has_nulls(stmt: &Statement, table: &TableDesc, column: &str) -> SqlError {
     let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
@@ -215,7 +215,7 @@ pub(crate) fn has_nulls(stmt: &Statement, table: &TableDesc, column: &str) -> Sq
         .with_column(column)
 }
 
-/// 23514 for rows that are there.
+/// An existing row violates a new CHECK or partition bound (23514), or refers to a partition being removed (23503).
 #[cold]
 pub(crate) fn is_violated(stmt: &Statement, table: &TableDesc, check: &str) -> SqlError {
     if let Some((partition, key)) = check.strip_prefix(UNREFERENCED_CHECK).and_then(|c| c.split_once('\0')) {
@@ -246,8 +246,7 @@ pub(crate) fn is_violated(stmt: &Statement, table: &TableDesc, check: &str) -> S
         .with_constraint(check)
 }
 
-/// Works out what the actions amount to. Defaults of new columns are evaluated by the statement, once, where they do not
-/// differ from row to row.
+/// Computes the effect of the actions. A default of a new column that is the same for all rows is evaluated here, once.
 pub(crate) async fn plan(
     services: &DdlServices,
     statement: &Statement,
@@ -270,7 +269,7 @@ pub(crate) async fn plan(
         publications: Vec::new(),
         new_sequences: Vec::new(),
         sequences: Vec::new(),
-        wholes: Vec::new(),
+        partitioned_parents: Vec::new(),
     };
     for action in actions {
         a.apply(services, statement, action).await?;
@@ -280,7 +279,7 @@ pub(crate) async fn plan(
     if a.rewrites {
         a.table.storage = services.allocate_table(table.schema).await?;
         a.table.columns.iter_mut().for_each(|c| c.missing = None);
-        // Everything is written anew, so that nothing is left to backfill.
+        // The rewrite builds all indexes, so none needs a backfill of its own.
         a.new_indexes.clear();
     }
     crate::check_sound(&a.table)?;
@@ -417,12 +416,12 @@ impl Alteration {
             AlterAction::Attach { parent, bound } => {
                 let of = PartitionOf { parent: parent.id, bound: bound.clone() };
                 self.table.partition = Some(Box::new(of));
-                self.wholes.push(parent.clone());
+                self.partitioned_parents.push(parent.clone());
             }
             AlterAction::Detach { parent } => {
                 self.table.partition = None;
                 self.table.notes.switched.clear();
-                self.wholes.push(parent.clone());
+                self.partitioned_parents.push(parent.clone());
             }
             AlterAction::DropCheck { name } => self.table.checks.retain(|c| c.name != *name),
             AlterAction::AddForeignKey(new) => {
@@ -475,7 +474,7 @@ impl Alteration {
         Ok(())
     }
 
-    /// Makes and removes the indexes that foreign keys need, and works out what becomes of other tables.
+    /// Adds and drops the internal indexes that foreign keys need, and fills `related`.
     async fn settle_keys(
         &mut self,
         services: &DdlServices,
@@ -490,7 +489,7 @@ impl Alteration {
         let is_new = |k: &&ForeignKeyDesc| old.foreign_keys.iter().all(|o| o.oid != k.oid);
         let new = self.table.foreign_keys.iter().filter(is_new);
         self.related = foreign_key::related(services, catalog, new, &self.foreign, old.id).await?;
-        for whole in &self.wholes {
+        for whole in &self.partitioned_parents {
             let is_there =
                 |c: &CatalogChange| matches!(c, CatalogChange::ReplaceTable(t) if t.id == whole.id);
             if !self.related.iter().any(is_there) {
@@ -504,7 +503,7 @@ impl Alteration {
         let id = self.table.next_column;
         self.table.next_column += 1;
         self.table.set_collation(ColumnId(id), new.collation.clone());
-        // What is missing is not NULL.
+        // Existing rows read the column as `missing`, which is never NULL if present.
         let may_be_null = missing.is_none();
         self.slots.push(Slot {
             column: Some(ColumnDesc { missing, ..create::column(new, id) }),
@@ -530,13 +529,13 @@ impl Alteration {
         }
     }
 
-    /// Actions that change names and texts only.
+    /// Applies the actions that change only the descriptor: names, defaults and parameters.
     fn rename(&mut self, action: &AlterAction) -> Result<()> {
         match action {
             AlterAction::RenameTable { name } => self.table.name = name.clone(),
             AlterAction::DropParts(parts) => {
                 parts.iter().for_each(|part| self.table.remove(*part));
-                // Plans have what these did.
+                // Invalidates cached plans, which were built with the dropped parts.
                 self.table.notes.revocations += 1;
             }
             AlterAction::RenameColumn { column, name, generated, checks, indexes, triggers } => {
@@ -590,7 +589,7 @@ impl Alteration {
     }
 }
 
-/// ALTER TABLE while the table is in use.
+/// Runs ALTER TABLE outside a transaction block, by the least disruptive method that fits its actions.
 pub(crate) async fn online(
     services: &DdlServices,
     table: &TableRef,
@@ -598,13 +597,13 @@ pub(crate) async fn online(
     planned: &Arc<PlannedStatement>,
 ) -> Result<()> {
     meridian_exec::table::check_writable(table)?;
-    // Sessions run these in their transaction. Jobs and the steps of ATTACH PARTITION have none.
+    // A session runs such changes in its transaction. Jobs and the steps of ATTACH PARTITION have none.
     if needs_transaction(table, actions) {
         let what =
             "a foreign key in a change that also rewrites the table's rows or makes the key it refers to";
         return Err(SqlError::unsupported(what).with_hint("Make the changes one by one."));
     }
-    // Unique constraints alone are indexes, which need no lock.
+    // A statement that only adds unique constraints is an index build.
     if let Some(indexes) = only_unique(actions) {
         return index::create(services, table, &indexes).await;
     }
@@ -614,7 +613,7 @@ pub(crate) async fn online(
         return services.change(changes).await.map(drop);
     }
     if !alteration.related.is_empty() && (alteration.rewrites || writers_wait(table, actions)) {
-        // What refers to the table goes first, since its rows move for long.
+        // Drop the foreign keys of other tables first, because the rewrite commits only this table's descriptor.
         services.change(alteration.related).await?;
         let is_done =
             |a: &AlterAction| matches!(a, AlterAction::DropForeignKey { table: t, .. } if *t != table.id);
@@ -638,7 +637,7 @@ pub(crate) async fn online(
     constrain::online(services, table, alteration, planned).await
 }
 
-/// What ALTER TABLE does to rows, within the statement's transaction.
+/// Checks, rewrites and backfills the table's rows inside the statement's own transaction.
 pub(crate) async fn rows_in_transaction(
     statement: &Statement,
     catalog: Arc<CatalogSnapshot>,
@@ -646,7 +645,7 @@ pub(crate) async fn rows_in_transaction(
     alteration: &Alteration,
 ) -> Result<()> {
     if alteration.needs_lock() {
-        alteration.introduce(statement);
+        alteration.register_sequences(statement);
         rewrite::in_transaction(statement, &catalog, old, alteration).await?;
     }
     index::backfill_in_transaction(statement, &catalog, &alteration.table, &alteration.new_indexes).await?;

@@ -1,25 +1,26 @@
-//! The entries of existing rows of an index that writers maintain already and nobody reads (DESIGN section 6).
+//! Writes the index entries of existing rows, for an index that writers already maintain and that no query reads yet
+//! (docs/decisions/0019).
 //!
-//! Rows are read page by page at snapshots `S`, each after the index became writable at `T1`, and their entries are written
-//! *at version S*, beneath whatever writers add above. So no row is locked and no writer waits:
+//! Each page of rows is read at a snapshot `S` after the index became writable. Its entries are written *at timestamp
+//! `S`*, below any later writes. So no row is locked and no writer waits:
 //!
 //! ```text
 //!   row changed at t <= S       the snapshot has it, and so has its entry at S
 //!   row changed at t >  S       the writer writes the new entry and removes the old one at t, which is above S
 //! ```
-//! Every commit at or below `S` is in the snapshot, which therefore is one of a timestamp of the gateway's choice and not of
-//! a leader's. Snapshots are fresh every second, so that a build may take longer than old versions are kept.
 //!
-//! *Uniqueness.* A writer looks for another row's entry when it writes, and finds none where that is not filled in yet. So
-//! once all is filled in, the table gets another version: whoever looked before that commits below its activation, and
-//! whoever commits above looks at a complete index. At a timestamp above it the index is compared with the table: of two
-//! rows with the same key one has no entry.
+//! The snapshot must contain every commit at or below `S`, so the gateway chooses `S` and not a shard's leader. It
+//! takes a new snapshot every second, so a build can run for longer than old versions are kept.
 //!
-//! *Many at a time.* Entries of many pages are written together, so that the store can make sorted files of them.
+//! # Uniqueness
+//! A writer checks for duplicates in the index, and misses rows that are not backfilled yet. So after the backfill the
+//! table gets another version. Writers that saw the incomplete index commit below its activation. The job then compares
+//! the index with the table at a later timestamp: if two rows have the same key, one of them has no entry.
 //!
-//! *Others come first.* Pages are small, and the job rests now and then, for longer where the node is busy.
-//!
-//! Several indexes are filled by one read of the table. Spans of different shards are filled at the same time.
+//! # Throughput
+//! One scan fills several indexes, and the spans of several shards are filled concurrently. The entries of many pages
+//! are written together, so that the store can build sorted files. To protect other statements, pages are small and the
+//! job pauses between them, for longer on a busy node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -43,24 +44,23 @@ use crate::rows::commit_writes;
 
 /// Spans that are filled at a time: enough to keep the logs of several shards busy.
 const SPANS_AT_A_TIME: usize = 4;
-/// Rows that are read and written at a time. A statement that comes behind a page waits for it on every node, so pages are
-/// small; one of [`limits::SCAN_PAGE_ROWS`] held up commits by ten milliseconds.
+/// Rows per read. Other statements queue behind a page, and one of [`limits::SCAN_PAGE_ROWS`] would delay commits by
+/// about ten milliseconds.
 const PAGE_ROWS: usize = 2_048;
-/// Entries that are gathered before they are written, in all spans together: some 15 MB with what they take in memory.
-/// Files of one time do not overlap, those of different times do. The fewer times, the less there is to merge; but the last
-/// entries are ordered and made into files when there is nothing to read meanwhile.
+/// Entries buffered before a write, over all spans: about 15 MB of memory. Files of different writes overlap, so larger
+/// writes leave less to compact. But sorting the last write cannot overlap with reading, so it should not be too large.
 const GATHERED_ENTRIES: usize = 1 << 18;
-/// The same in bytes of keys and values, for long ones.
+/// Limit on the buffered keys and values in bytes, for long entries.
 const GATHERED_BYTES: usize = 32 << 20;
-/// What was written is put in place at the end, and whenever it is so much, since replicas keep it twice until then. Each
-/// time stops the replicas' writes for a moment, and has them merge what is new with what is there.
+/// Written entries are ingested after this many bytes and at the end, because replicas store them twice until then.
+/// Each ingestion briefly stalls the replicas' writes and causes compaction.
 const SETTLED_BYTES: usize = 128 << 20;
-/// Pages whose entries are being made, or are waiting for those before them, while the next one is read.
+/// Pages that may be in encoding while the next one is read.
 const PAGES_AHEAD: usize = 4;
-/// How long a snapshot is read from.
+/// A snapshot is replaced at this age, long before garbage collection can reach it.
 const SNAPSHOT_AGE: Duration = Duration::from_secs(1);
 
-/// The rows of a table, in as many spans as there are shards.
+/// The table's rows, as one span for each shard.
 pub(crate) async fn spans(
     services: &DdlServices,
     catalog: &CatalogSnapshot,
@@ -74,7 +74,7 @@ fn whole(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Res
     Ok(Span::prefix(&Prefix::of(catalog, table, index)?.start().finish()))
 }
 
-/// The same as [`spans`] of an index.
+/// An index's keys, as one span for each shard.
 async fn spans_of(
     services: &DdlServices,
     catalog: &CatalogSnapshot,
@@ -89,15 +89,15 @@ async fn spans_of(
         .filter(|s| !s.is_empty())
         .collect();
     spans.sort_unstable_by(|a, b| a.start.cmp(&b.start));
-    // The map may be in motion: what it leaves out or names twice does not matter to a scan of the whole.
+    // During a split or a merge the shard list may have gaps or overlaps. Fall back to a single span then.
     let is_whole = spans.first().is_some_and(|s| s.start == all.start)
         && spans.last().is_some_and(|s| s.end == all.end)
         && spans.windows(2).all(|w| w[0].end.as_ref() == Some(&w[1].start));
     Ok(if is_whole { spans } else { vec![all] })
 }
 
-/// How many rows there are, so that operators see how far a job is: as ANALYZE counted them, or counted now, which costs
-/// a small part of what writing their entries does.
+/// The table's row count, for progress reports. Without statistics it scans the table, which costs little compared with
+/// writing the entries.
 pub(crate) async fn count(
     services: &DdlServices,
     statement: &Statement,
@@ -110,7 +110,7 @@ pub(crate) async fn count(
     count_rows(services, statement, spans).await
 }
 
-/// How many rows some spans have, in the statement's snapshot.
+/// Counts the keys of the spans in the statement's snapshot.
 pub(crate) async fn count_rows(services: &DdlServices, statement: &Statement, spans: &[Span]) -> Result<u64> {
     let mut rows = 0;
     for span in spans {
@@ -128,7 +128,7 @@ pub(crate) async fn count_rows(services: &DdlServices, statement: &Statement, sp
     Ok(rows)
 }
 
-/// What rows have in some indexes of their table.
+/// The writers of the indexes with these ids.
 pub(crate) fn entries<'a>(
     catalog: &CatalogSnapshot,
     table: &'a TableDesc,
@@ -138,7 +138,7 @@ pub(crate) fn entries<'a>(
     ids.iter().map(|id| Entries::new(catalog, table, table.index(*id).ok_or_else(missing)?)).collect()
 }
 
-/// Writes the entries of the rows of some spans. Returns once whoever reads them above the present time sees them.
+/// Backfills the rows of `spans`. On return, the written entries are visible to every new read.
 pub(crate) async fn fill(
     services: &DdlServices,
     catalog: &CatalogSnapshot,
@@ -165,7 +165,7 @@ pub(crate) async fn fill(
         {
             under_way.push(work.span(at, span));
         }
-        // To the end of each, whatever the others met: nothing is written once the job is over.
+        // Wait for all started spans even after an error, so that nothing is written after the job has ended.
         let Some(ended) = under_way.next().await else { break };
         if let Err(e) = ended {
             failure.get_or_insert(e);
@@ -176,14 +176,14 @@ pub(crate) async fn fill(
     }
     services.wait_until(work.settle().await?).await?;
     for index in indexes {
-        show(services, catalog, index.table, index.index).await?;
+        touch_shards(services, catalog, index.table, index.index).await?;
     }
     Ok(running.directive())
 }
 
-/// Commits something to every shard of an index. A leader serves a strong read of one shard at the newest commit that it
-/// has shown, and on a shard where nothing else happens that may be older than the entries. What is removed is not there.
-pub(crate) async fn show(
+/// Commits a delete of a nonexistent key on every shard of an index. A leader serves a strong read of one shard at its
+/// newest commit timestamp, and on an idle shard that could be below the backfilled entries.
+pub(crate) async fn touch_shards(
     services: &DdlServices,
     catalog: &CatalogSnapshot,
     table: &TableDesc,
@@ -191,17 +191,17 @@ pub(crate) async fn show(
 ) -> Result<()> {
     let whole = Prefix::of(catalog, table, index)?.start().finish();
     let spans = spans_of(services, catalog, table, index).await?;
-    // No entry has one of these keys: the index's own has no columns, and behind a whole key nothing is whole.
+    // Neither the bare index prefix nor a complete key with a byte appended is the key of an entry.
     let key = |start: Key| if start == whole { start } else { start.next() };
     let touched = spans.into_iter().map(|span| KvWrite { key: key(span.start), value: None }).collect();
     commit_writes(&*services.kv, touched).await.map_err(sql_error)
 }
 
-/// What makes entries of rows.
+/// Turns pages of stored rows into index entries.
 pub(crate) struct Encoder {
     indexes: Vec<IndexWriter>,
     reader: IndexReader,
-    /// Ordinals of the columns that are read, of so many.
+    /// Ordinals of the columns that are decoded. `width` is the number of the table's columns.
     columns: Vec<usize>,
     width: usize,
 }
@@ -213,7 +213,7 @@ impl Encoder {
         indexes: &[Entries<'_>],
     ) -> Result<Encoder> {
         let indexes: Vec<IndexWriter> = indexes.iter().map(|i| i.writer.clone()).collect();
-        // Of a wide row often few. A successor is made of the whole row.
+        // Decode only the columns that the indexes use. A successor needs the whole row.
         let needs = |column: usize| {
             indexes.iter().any(|writer| writer.is_of_successor() || !writer.is_untouched_by(&[column]))
         };
@@ -236,9 +236,9 @@ impl Encoder {
             for (datum, column) in read.iter_mut().zip(&self.columns) {
                 row[*column] = std::mem::replace(datum, Datum::Null);
             }
-            // All of them are the table's, or all its successor's.
+            // The indexes all belong to the table or all to its successor, so one conversion serves them all.
             let Some(first) = self.indexes.first() else { continue };
-            let row = first.seen(&row)?;
+            let row = first.convert(&row)?;
             for index in &self.indexes {
                 index.push_entries(&row, &mut entries)?;
             }
@@ -247,16 +247,16 @@ impl Encoder {
     }
 }
 
-/// What fills indexes.
+/// The state that the concurrent spans of one backfill share.
 struct Filler<'a> {
     services: &'a DdlServices,
     running: &'a Running,
     encoder: Arc<Encoder>,
-    /// What is left of each span.
+    /// The unwritten rest of each span: the job's checkpoint.
     left: Mutex<Vec<Option<Span>>>,
-    /// The indexes' keys.
+    /// The key span of each index.
     spans: Vec<Span>,
-    /// Bytes of entries written since the last ones were put in place.
+    /// Bytes of entries written since the last ingestion.
     unsettled: AtomicUsize,
 }
 
@@ -265,12 +265,12 @@ pub(crate) struct Page {
     rows: u64,
     at: Timestamp,
     pub(crate) entries: Vec<KeyValues>,
-    /// What is left of the span behind it.
+    /// The rest of the span after this page.
     rest: Option<Span>,
 }
 
 impl Page {
-    /// Takes in the next page.
+    /// Appends the following page.
     fn add(&mut self, next: Page) {
         assert!(self.at == next.at, "pages of one snapshot have one timestamp");
         self.rows += next.rows;
@@ -282,14 +282,14 @@ impl Page {
         self.entries.iter().map(KeyValues::bytes).sum()
     }
 
-    /// Whether it is as large as it may become where so many spans are filled at a time.
+    /// `true` if the page has used its share of the buffer, which `spans` concurrent spans divide equally.
     fn is_full(&self, spans: usize) -> bool {
         let count: usize = self.entries.iter().map(KeyValues::len).sum();
         count >= GATHERED_ENTRIES / spans || self.bytes() >= GATHERED_BYTES / spans
     }
 }
 
-/// Where the reading of a span stands.
+/// The scan position within one span.
 struct Reading {
     rest: Option<Span>,
     snapshot: Option<(Box<dyn KvTxn>, tokio::time::Instant)>,
@@ -297,7 +297,7 @@ struct Reading {
 }
 
 impl Filler<'_> {
-    /// Fills one span; stops early where operators want that.
+    /// Backfills one span. Stops early if the job is paused or cancelled.
     async fn span(&self, place: usize, span: Span) -> Result<()> {
         let spans = self.left.lock().len().min(SPANS_AT_A_TIME);
         let reading = Reading { rest: Some(span), snapshot: None, pages: 0 };
@@ -308,7 +308,7 @@ impl Filler<'_> {
         let mut is_read = false;
         let mut failure = None;
         loop {
-            // What was gathered is written while pages are read; with more than that waiting, reading waits.
+            // Reading overlaps with one write. It stops while a second write is pending, which bounds memory.
             let page = tokio::select! {
                 biased;
                 Some(written) = writes.next(), if !writes.is_empty() => {
@@ -325,7 +325,7 @@ impl Filler<'_> {
                 failure.get_or_insert(e);
                 None
             });
-            // Where operators stop the job, what was read need not be read again.
+            // The buffered entries are written even on a pause, so their rows need not be read again.
             is_read = page.is_none();
             let is_whole = |gathered: &mut Page| {
                 page.as_ref().is_none_or(|next| next.at != gathered.at) || gathered.is_full(spans)
@@ -340,7 +340,7 @@ impl Filler<'_> {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Reads a page, and has its entries made meanwhile, by whichever thread is free. Ends where operators want that.
+    /// Reads a page and spawns a task to encode it. Returns `None` at the end, or if the job is paused or cancelled.
     async fn next_page(&self, mut reading: Reading) -> Option<(BoxFuture<'static, Result<Page>>, Reading)> {
         let span = reading.rest.take().filter(|_| self.running.directive() == Directive::Go)?;
         self.services.pace.before_page(reading.pages).await;
@@ -391,7 +391,8 @@ impl Filler<'_> {
         Ok(())
     }
 
-    /// Puts in place what was written, by this runner of the job and by those before it. Returns above what it can be read.
+    /// Makes the replicas ingest the entries of this runner and of earlier ones. Returns the timestamp above which they
+    /// are readable.
     async fn settle(&self) -> Result<Timestamp> {
         let settled = self.spans.iter().map(|span| self.services.kv.settle_fills(span.clone()));
         let closed = try_join_all(settled).await.map_err(sql_error)?;
@@ -399,9 +400,9 @@ impl Filler<'_> {
     }
 }
 
-/// Makes sure that nobody commits any more who looked for conflicts in an index that was incomplete: gives the table
-/// another version, together with the job's next phase.
-pub(crate) async fn settle_writers(
+/// Activates another version of the table, together with the job's validation phase. After that no writer can commit
+/// whose duplicate check saw the incomplete index.
+pub(crate) async fn fence_writers(
     services: &DdlServices,
     running: &Running,
     ids: &[IndexId],
@@ -421,10 +422,10 @@ pub(crate) async fn settle_writers(
     Ok(Directive::Go)
 }
 
-/// Compares unique indexes with the table at one timestamp.
+/// Validates unique indexes and exclusion constraints against the table at one timestamp.
 ///
 /// # Errors
-/// 23505 with a row whose key is another row's, too.
+/// 23505 for a duplicate key, 23P01 for conflicting rows.
 pub(crate) async fn validate(
     running: &Running,
     statement: &Statement,
@@ -435,7 +436,7 @@ pub(crate) async fn validate(
     let indexes = indexes.into_iter().filter(|i| i.index.unique).collect();
     let check = Check::new(statement, &*statement.txn, table, indexes)?;
     let mut stop = None;
-    let mut heed = |rows| {
+    let mut on_page = |rows| {
         running.count(rows);
         match running.directive() {
             Directive::Go => Ok(()),
@@ -445,10 +446,10 @@ pub(crate) async fn validate(
             }
         }
     };
-    let mut found = check.run_for_twins(&mut heed).await;
+    let mut found = check.find_duplicates(&mut on_page).await;
     for exclusion in exclusions {
         if matches!(found, Ok(None)) {
-            found = exclusion.check_all(statement, &*statement.txn, table, &mut heed).await.map(|()| None);
+            found = exclusion.check_all(statement, &*statement.txn, table, &mut on_page).await.map(|()| None);
         }
     }
     if let Some(directive) = stop {

@@ -8,14 +8,15 @@ use meridian_catalog::{
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Triggers, fill_table};
+use meridian_exec::table::check_writable;
 use meridian_exec::{Statement, is_ambiguous, outdated_plan, sql_error};
 use meridian_kv_api::KvTxn;
 use meridian_plan::ddl::{CreateTable, Ddl, NewIndex};
 use meridian_types::Timestamp;
 
 use crate::{
-    BlockChange, DdlOutcome, DdlServices, activate, alter, apart, catalog_error, check_changes,
-    check_writable, create, domain, index, roles, rows,
+    BlockChange, DdlOutcome, DdlServices, activate, alter, catalog_error, check_changes, create, domain,
+    index, roles, rows, split_by_need_of_replacement,
 };
 
 impl DdlServices {
@@ -35,7 +36,7 @@ impl DdlServices {
         attempts: u32,
     ) -> BoxFuture<'a, Result<Option<Timestamp>>> {
         Box::pin(async move {
-            let needs = self.block_needs(attempts);
+            let needs = self.block_lead_time(attempts);
             // Where the version before it is yet to take effect, it does so together with that.
             let since = CatalogStore::version(txn).await.map_err(catalog_error)?.valid_from;
             let mut at = None;
@@ -61,7 +62,7 @@ impl DdlServices {
                 permit.end();
             }
             let committed = committed?;
-            self.in_force(change.version, at.unwrap_or(since)).await.map_err(activate::never_again)?;
+            self.in_force(change.version, at.unwrap_or(since)).await.map_err(activate::not_retryable)?;
             Ok(committed)
         })
     }
@@ -156,7 +157,7 @@ impl DdlServices {
                     filled.map_err(hint_at_limit)?;
                 }
                 Ddl::DropIndex { indexes } => {
-                    if let Some((table, _)) = apart(indexes).0.first() {
+                    if let Some((table, _)) = split_by_need_of_replacement(indexes).0.first() {
                         let message = format!("a foreign key of table \"{}\" needs the index", table.name);
                         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                         .with_hint("Make another index of the same columns first, or drop this one outside of the block."));

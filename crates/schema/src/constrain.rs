@@ -1,16 +1,17 @@
-//! ALTER TABLE that asks something of the rows that are there, while they are read and written.
+//! Online ALTER TABLE that validates existing rows against new constraints.
 //!
 //! ```text
-//!              T1                                                     T2
-//!   before ────┼── enforced: writers heed what is new ────────────────┼── after
-//!              │   rows are checked, new indexes filled and compared  └── or before
+//!            T1                                                 T2
+//! before ────┼── enforced: writers check the new constraints ───┼── after
+//!            │   rows are validated, new indexes backfilled     └── or before
 //! ```
-//! Whoever commits above `T1` was planned on the version that enforces the new constraints (docs/decisions/0014). So a
-//! version of a row that violates one is older than `T1`, and whoever looks at each key once, at any snapshot above `T1`,
-//! meets it or its successor. Snapshots need not be the same for all rows: a build may take longer than old versions are
-//! kept, and another node may go on where this one died. Nothing relies on a constraint before `T2`.
 //!
-//! Before `T1` a page of rows is looked at, so that a mistake that shows there disturbs no writer.
+//! Every transaction that commits above `T1` enforces the new constraints (docs/decisions/0014). So any violating row
+//! version is older than `T1`, and it is enough to read each key once, at any snapshot above `T1`. Different rows may
+//! be read at different snapshots. That lets a job run for longer than old versions are kept, and lets another node
+//! continue it. No plan relies on a constraint before `T2`.
+//!
+//! The first page of rows is checked before `T1`, so that an obviously wrong constraint never makes a writer fail.
 
 use std::sync::Arc;
 
@@ -31,17 +32,17 @@ use meridian_types::Span;
 
 /// Rows that are read at a time: about a millisecond's work.
 const PAGE_ROWS: usize = 1_024;
-/// How long a snapshot is read from.
+/// A snapshot is replaced at this age, long before garbage collection can reach it.
 const SNAPSHOT_AGE: Duration = Duration::from_secs(1);
 
-/// Begins the change, and waits for its job.
+/// Activates the intermediate version together with its job, and waits for the job.
 pub(crate) async fn online(
     services: &DdlServices,
     old: &TableRef,
     alteration: Alteration,
     planned: &Arc<PlannedStatement>,
 ) -> Result<()> {
-    look_at_first(&services.reading(planned).await?, old, &alteration).await?;
+    check_first_page(&services.reading(planned).await?, old, &alteration).await?;
     let transition = Transition { before: old.as_ref().clone(), after: alteration.table };
     crate::refuse_fault(old, transition.fault())?;
     let enforced = CatalogChange::ReplaceTable(Box::new(transition.enforced()));
@@ -51,34 +52,34 @@ pub(crate) async fn online(
     let changes = [enforced, set].into_iter().chain(alteration.related).collect();
     let at = services.change(changes).await?;
     let (id, runner) = (job.id, services.detached());
-    // Ends with the job, or with its lease.
-    let job = async move { runner.go_on(&Running::begun(&runner, job, at)).await };
+    // The task outlives the statement. It ends when the job ends or its lease is lost.
+    let job = async move { runner.drive_job(&Running::begun(&runner, job, at)).await };
     services.follow(id, services.pace.threads().spawn(job)).await
 }
 
-async fn look_at_first(statement: &Statement, old: &TableRef, alteration: &Alteration) -> Result<()> {
+async fn check_first_page(statement: &Statement, old: &TableRef, alteration: &Alteration) -> Result<()> {
     if let Some((_, batch)) = RowPages::new(statement, old, Locking::SHARED)?.next().await? {
         alteration.map(statement.ctx(), batch).await?;
     }
     Ok(())
 }
 
-/// Brings the change to its end, made or undone.
+/// Runs the job: validates the rows, and then activates the new descriptor or restores the old one.
 pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Directive> {
     let transition = running.job().transition;
     let transition = transition.ok_or_else(|| SqlError::internal("a change of a table has no aim"))?;
-    let proven = match running.directive() {
+    let validated = match running.directive() {
         Directive::Cancel => Ok(Directive::Cancel),
         Directive::Go | Directive::Pause if transition.moves() => {
-            contained(replace::prove(services, running)).await
+            contained(replace::validate(services, running)).await
         }
-        Directive::Go | Directive::Pause => contained(prove(services, running, &transition)).await,
+        Directive::Go | Directive::Pause => contained(validate(services, running, &transition)).await,
     };
-    let mut error = match proven {
+    let mut error = match validated {
         Ok(Directive::Go) => None,
         Ok(Directive::Cancel) => Some(cancelled()),
         Ok(Directive::Pause) => return Ok(Directive::Pause),
-        // The lease runs out, and somebody goes on.
+        // Leave the job unfinished. A node will adopt it when its lease expires.
         Err(e) if is_outage(&e) => return Err(e),
         Err(e) => Some(e),
     };
@@ -106,9 +107,9 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
     }
 }
 
-/// Finds out whether what is enforced holds for all rows. Goes on from where the job stands; between the constraints and
-/// the indexes it is `Waiting` again, and whoever finds it so looks at the rows once more.
-async fn prove(services: &DdlServices, running: &Running, transition: &Transition) -> Result<Directive> {
+/// Validates the constraints, and then builds the new indexes, starting from the job's checkpoint. Between the two the
+/// phase is `Waiting` again, so a node that adopts the job just then repeats the validation.
+async fn validate(services: &DdlServices, running: &Running, transition: &Transition) -> Result<Directive> {
     let new_indexes = transition.new_indexes();
     if matches!(running.job().phase, JobPhase::Waiting | JobPhase::Constraints) {
         let checked = check_rows(services, running, transition).await?;
@@ -120,7 +121,7 @@ async fn prove(services: &DdlServices, running: &Running, transition: &Transitio
     index::fill(services, running, &new_indexes).await
 }
 
-/// Looks at every row that the job has not looked at yet.
+/// Checks the rows after the job's checkpoint.
 async fn check_rows(services: &DdlServices, running: &Running, transition: &Transition) -> Result<Directive> {
     let planned = Arc::new(crate::placeholder());
     let mut statement = services.reading(&planned).await?;
@@ -159,7 +160,7 @@ async fn check_rows(services: &DdlServices, running: &Running, transition: &Tran
     Ok(running.directive())
 }
 
-/// A page of rows, and what is left of the span behind it.
+/// Reads one page. Returns its rows and the rest of the span.
 async fn read(
     statement: &Statement,
     table: &TableRef,
@@ -178,7 +179,7 @@ async fn read(
     Ok((batch, page.resume))
 }
 
-/// What rows must meet.
+/// The constraints to validate, with their expressions planned.
 struct Conditions<'a> {
     table: &'a TableRef,
     /// Columns that must not be NULL.

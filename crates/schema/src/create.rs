@@ -3,10 +3,10 @@
 use meridian_catalog::{
     CatalogChange, CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ExpressionDesc, ForeignKeyDesc, Hint,
     IndexColumn, IndexDesc, IndexId, IndexState, Interleave, NearDesc, Notes, Part, PartitionKey,
-    PartitionOf, Partitioning, TableDesc, TableId,
+    PartitionOf, Partitioning, TableDesc,
 };
 use meridian_datum::plain::near::Lists;
-use meridian_datum::{DataType, Datum, Result, SqlError};
+use meridian_datum::{DataType, Datum, Result};
 use meridian_exec::table::{Prefix, push_datum};
 use meridian_exec::{outdated_plan, sql_error};
 use meridian_keys::KeyBuilder;

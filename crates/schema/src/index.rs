@@ -89,7 +89,7 @@ pub(crate) async fn make(
     let at = services.change(vec![CatalogChange::ReplaceTable(Box::new(desc)), set]).await?;
     let (id, runner) = (job.id, services.detached());
     // Ends with the job, or with its lease.
-    let job = async move { runner.go_on(&Running::begun(&runner, job, at)).await };
+    let job = async move { runner.drive_job(&Running::begun(&runner, job, at)).await };
     services.follow(id, services.pace.threads().spawn(job)).await
 }
 
@@ -240,7 +240,7 @@ pub(crate) async fn fill(services: &DdlServices, running: &Running, ids: &[Index
         if filled != Directive::Go || !ids.iter().any(is_constraint) {
             return Ok(filled);
         }
-        backfill::settle_writers(services, running, ids).await?;
+        backfill::fence_writers(services, running, ids).await?;
     }
     let statement = services.reading(&planned).await?;
     let table = services.current(running.table()).await?;

@@ -1,28 +1,31 @@
-//! Schema changes.
+//! Schema changes and their jobs, ANALYZE, BACKUP and RESTORE. The entry point is [`DdlServices`].
 //!
-//! A change of descriptors is a transaction on the catalog that takes effect at an announced timestamp (`activate`,
-//! docs/decisions/0014): what is planned on the earlier version commits below it, what is planned on the new one above.
-//! What needs rows to change takes several such steps:
+//! A change of descriptors is a catalog transaction that takes effect at an announced timestamp, its *activation*
+//! (`activate`, docs/decisions/0014). Transactions planned on the old version commit below that timestamp, and those
+//! planned on the new version above it.
 //!
-//! ```text
-//!   CREATE INDEX     write-only ─ backfill beneath the writers ─ (unique: validation) ─ public
-//!   DROP INDEX       gone ─ entries removed by a job
-//!   SET NOT NULL, CHECK   enforced ─ rows looked at beneath the writers ─ relied on
-//!   ADD PRIMARY KEY, ALTER TYPE, ADD COLUMN with a volatile default
-//!                    rows have successors ─ those of old rows beneath the writers ─ (compared) ─ they are the table
-//!   the same with names, or with what only its session can tell
-//!                    locked ─ rows copied in batches ─ new storage, unlocked
-//! ```
-//! The steps after the first belong to a job (`jobs`), which outlives its node. A locked table refuses writes with 40001, so that
-//! single statements wait for the change by trying again. The lock is a mark among the table's storage parameters: it is on
-//! one version of the descriptor and goes with the next.
+//! # Online changes
+//! A change that must read or rewrite rows takes several activations. The steps after the first belong to a job
+//! (`jobs`), which another node continues if this one dies.
 //!
-//! A small table needs none of these steps: it is changed as a block would change it (`small`).
+//! - `index`, `backfill`: CREATE INDEX adds a write-only index, backfills it, validates it if it is unique, and then
+//!   makes it public.
+//! - `constrain`: SET NOT NULL, CHECK and foreign keys are first enforced on writes, and then validated on existing
+//!   rows.
+//! - `replace`: ADD PRIMARY KEY, ALTER TYPE and ADD COLUMN with a volatile default build a *successor* table. Writers
+//!   maintain it, a backfill converts the existing rows, and then it replaces the table.
+//! - `rewrite`: if other sessions could not compute the successor's rows, or the statement also renames something, the
+//!   table is locked while its rows are copied. The lock is a storage parameter in the descriptor. Writes fail with
+//!   40001 meanwhile, so single statements wait by retrying.
+//! - `clean`: a dropped table or index disappears at once, and a job deletes its data.
 //!
-//! Inside a transaction block a change is a part of the block's transaction, and later statements of the block are
-//! planned on a catalog that has it. There it reads the table's rows under shared locks, which the block holds until just
-//! below the activation (docs/decisions/0022): whoever writes a row needs its primary key exclusively, so that no row
-//! is written on the old schema any more once a change has looked at the table.
+//! # Changes in one transaction
+//! In a transaction block (`block`), a change is part of the block's transaction, and later statements are planned on a
+//! catalog that includes it. The change reads the table under shared locks, which the block holds until just below the
+//! activation (docs/decisions/0022). Writers need exclusive locks, so none can write with the old schema after that
+//! read.
+//!
+//! A small table is changed the same way even outside a block, because that is quicker than a job (`small`).
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -76,80 +79,80 @@ use meridian_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// Attempts of one step of a change. A step conflicts with other schema changes and with writers of the same rows.
+/// Most attempts of one step of a change. A step can conflict with other schema changes and with writers.
 const ATTEMPTS_MAX: u32 = 100;
 
-/// What schema changes need of the node and the session.
+/// The node's services and the session's settings for one schema change.
 #[derive(Clone)]
 pub struct DdlServices {
-    /// The store.
+    /// Begins the change's own transactions, and has the clock.
     pub kv: Arc<dyn Kv>,
-    /// Ids, publication, splits.
+    /// Allocates ids, announces catalog versions and splits shards.
     pub cluster: Arc<dyn Cluster>,
     /// This node's catalog.
     pub catalog: Arc<CatalogCache>,
     /// Cancellation of the statement.
     pub cancel: CancelHandle,
-    /// Who owns what is made.
+    /// The role that will own new objects.
     pub owner: Arc<str>,
     /// Shards that a table begins with; 0 and 1 mean that it is not split.
     pub shards_per_table: usize,
-    /// The session.
+    /// The session that the change's expressions are evaluated in.
     pub session: Arc<dyn SessionView>,
     /// The session's time zone, for casts.
     pub time_zone: TimeZone,
-    /// The session's way of reading dates, for the same.
+    /// The session's `DateStyle`, for casts.
     pub date_style: DateStyle,
     /// The statement's time, in microseconds of the PostgreSQL epoch.
     pub now: i64,
-    /// What `random()` and its like begin with, for the change's own expressions.
+    /// The seed of volatile functions in the change's expressions.
     pub random: u64,
-    /// What the statement may hold.
+    /// The statement's memory limits.
     pub memory: MemoryLimits,
-    /// How fast jobs go.
+    /// Throttles jobs, and estimates how far ahead to announce activations.
     pub pace: Pace,
-    /// The statement, as jobs show it.
+    /// The SQL text to store in job records.
     pub statement_text: Arc<str>,
-    /// Where and as whom a job's statement is planned.
+    /// The database, role and settings that another node needs to plan a job's statement.
     pub job_session: JobSession,
-    /// What the client is told while it waits.
+    /// Sends progress notices to the waiting client.
     pub notices: Option<UnboundedSender<String>>,
-    /// The job whose statement this is, until its first change is in force.
+    /// The job that runs this statement, if it was deferred. Emptied once the first change is in force.
     pub statement_job: Option<Arc<Mutex<Option<Job>>>>,
-    /// When the first change shall take effect, where that is still to come.
+    /// The time at which the user wants the first change to take effect.
     pub activate_at: Option<Timestamp>,
     /// The session's temporary objects, if it has had any.
     pub temporary: Option<Arc<Mutex<Temporary>>>,
-    /// The version of the catalog that the statement was planned on. What a later version contradicts is planned again.
+    /// The catalog version that the statement was planned on. If a later one conflicts, it is planned again.
     pub planned_on: Option<u64>,
 }
 
-/// What a transaction block has changed in the catalog so far.
+/// The uncommitted catalog change of a transaction block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BlockChange {
-    /// The version that its commit makes.
+    /// The catalog version that the commit will create.
     pub version: u64,
-    /// Plans of others rely on what was changed, so that an activation has to be announced.
+    /// `true` if the change can invalidate plans of other sessions, so that it needs an announced activation.
     pub concerns_plans: bool,
 }
 
-/// What a change did.
+/// The result of a schema change, for the session.
 #[derive(Clone, Debug, Default)]
 pub struct DdlOutcome {
-    /// Rows of CREATE TABLE AS.
+    /// The number of rows written by CREATE TABLE AS.
     pub rows: u64,
-    /// For the client.
+    /// Notices to send to the client.
     pub notices: Vec<String>,
-    /// Inside a transaction: what its commit has to do, and the catalog that later statements see.
+    /// Inside a transaction: the change to activate at commit, and the catalog that later statements see.
     pub changed: Option<(BlockChange, Arc<CatalogSnapshot>)>,
-    /// The catalog that later statements see, where temporary objects alone were changed.
+    /// The catalog that later statements see, if only temporary objects were changed.
     pub temporary: Option<Arc<CatalogSnapshot>>,
-    /// Inside a transaction: the table that CREATE TABLE has made, which its commit may have to split.
+    /// Inside a transaction: the table that was created, which may have to be split after the commit.
     pub made: Option<Box<TableDesc>>,
 }
 
 impl DdlOutcome {
-    /// The catalog with what the statement has changed in it.
+    /// The catalog after this statement.
     fn catalog(&self) -> Arc<CatalogSnapshot> {
         let changed = self.changed.as_ref().map(|(_, catalog)| catalog).or(self.temporary.as_ref());
         changed.expect("the catalog was changed").clone()
@@ -160,8 +163,8 @@ pub(crate) fn catalog_error(e: CatalogError) -> SqlError {
     e.into_sql(sql_error)
 }
 
-/// Refuses what would leave a table that is none. The planner knows which actions of a statement go together; should it
-/// miss a case, the statement has an error and the table stays as it is.
+/// Refuses an inconsistent table descriptor. The binder should reject actions that cannot be combined; if it misses a
+/// case, this check fails the statement before the table is damaged.
 fn check_sound(table: &TableDesc) -> Result<()> {
     refuse_fault(table, table.fault().or_else(|| name_taken_twice(table)))
 }
@@ -183,7 +186,7 @@ fn name_taken_twice(table: &TableDesc) -> Option<String> {
     taken.map(|name| format!("{name} is one thing"))
 }
 
-/// Refuses descriptors that are none, whoever has made them.
+/// The last check of all descriptors before they are stored.
 fn check_changes(changes: &[CatalogChange]) -> Result<()> {
     changes.iter().try_for_each(|change| match change {
         CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
@@ -197,7 +200,8 @@ fn check_changes(changes: &[CatalogChange]) -> Result<()> {
     })
 }
 
-/// Refuses a stored object that needs a temporary one: it would outlive it, and other sessions have others under its id.
+/// Refuses a permanent object that depends on a temporary one. It would outlive that object, and the same temporary id
+/// means something else in other sessions.
 fn refuse_temporary(references: &[meridian_catalog::Reference]) -> Result<()> {
     match references.iter().all(meridian_catalog::Reference::holds) {
         true => Ok(()),
@@ -205,7 +209,7 @@ fn refuse_temporary(references: &[meridian_catalog::Reference]) -> Result<()> {
     }
 }
 
-/// Publications as they are without tables and schemas that go. Other parts are passed over.
+/// Removes dropped tables and schemas from their publications. Parts of other kinds of object are ignored.
 fn without_members(catalog: &CatalogSnapshot, parts: &[(ObjectId, Part)]) -> Vec<CatalogChange> {
     let ids: BTreeSet<ObjectId> = parts.iter().map(|(id, _)| *id).collect();
     let without = |id: ObjectId| {
@@ -219,8 +223,7 @@ fn without_members(catalog: &CatalogSnapshot, parts: &[(ObjectId, Part)]) -> Vec
 }
 
 impl DdlServices {
-    /// Tells all nodes of a version of the catalog, or that one is announced; returns when each of them bounds its commits
-    /// accordingly.
+    /// Makes all nodes refresh their catalog. Returns when each has applied the new version or fence to its commits.
     async fn publish(&self, version: u64) -> Result<()> {
         let others = async { self.cluster.publish_catalog(version).await.map_err(sql_error) };
         let own = async { self.catalog.publish(version).await.map_err(catalog_error) };
@@ -228,7 +231,7 @@ impl DdlServices {
         Ok(())
     }
 
-    /// An id for a table, or for rows that a table moves to.
+    /// An id for a new table, or for the new storage of a rewritten one.
     async fn allocate_table(&self, schema: SchemaId) -> Result<TableId> {
         match &self.temporary {
             Some(objects) if schema == SchemaId::TEMPORARY => Ok(TableId(objects.lock().allocate())),
@@ -244,7 +247,7 @@ impl DdlServices {
         Ok(self.kv.now().map_err(sql_error)?.latest())
     }
 
-    /// A statement for the expressions of a change, on a catalog and in a transaction.
+    /// An executor context for evaluating the change's expressions and for reading rows in `txn`.
     fn statement(
         &self,
         txn: Arc<dyn KvTxn>,
@@ -268,7 +271,7 @@ impl DdlServices {
         Statement::new(planned.clone(), environment)
     }
 
-    /// A snapshot of the rows and the catalog as they are.
+    /// An executor context on the current catalog and a fresh read-only snapshot.
     async fn reading(&self, planned: &Arc<PlannedStatement>) -> Result<Statement> {
         let guard = self.catalog.acquire().await.map_err(sql_error)?;
         let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
@@ -276,10 +279,10 @@ impl DdlServices {
         Ok(self.statement(txn, guard.snapshot().clone(), planned))
     }
 
-    /// Splits a table into as many shards as the setting says, once the transaction that has made it is committed.
+    /// Splits a new table into `shards_per_table` shards. Call it after the table's creation has committed.
     ///
     /// # Errors
-    /// A shard can't be split now. The table is whole.
+    /// A shard cannot be split now. The table is usable all the same.
     pub async fn split(&self, table: &TableDesc) -> Result<()> {
         create::split(self, table).await
     }
@@ -312,9 +315,9 @@ impl DdlServices {
                     index::create(self, table, &indexes).await?;
                 }
                 Ddl::DropIndex { indexes } => {
-                    let (others, indexes) = apart(indexes);
+                    let (others, indexes) = split_by_need_of_replacement(indexes);
                     for (table, index) in others {
-                        // With another one made for the foreign key.
+                        // ALTER TABLE builds the replacement index that the foreign key needs.
                         alter::online(self, &table, &[AlterAction::DropUnique { index }], planned).await?;
                     }
                     if !indexes.is_empty() {
@@ -351,15 +354,15 @@ impl DdlServices {
         })
     }
 
-    /// Waits until no job has a table of the change for itself.
+    /// Waits until no job is changing a table that `ddl` affects.
     ///
     /// # Errors
-    /// 40001 where there was one: the change is to be planned again.
+    /// 40001 if it had to wait, because the statement must then be planned again.
     pub async fn wait_for(&self, ddl: &Ddl) -> Result<()> {
         self.wait_turn(&self.tables_of(ddl).await?).await
     }
 
-    /// The tables that a change must have for itself.
+    /// The tables on which no job may be running when the change starts.
     async fn tables_of(&self, ddl: &Ddl) -> Result<Vec<TableId>> {
         Ok(match ddl {
             Ddl::CreateIndex { table, .. }
@@ -407,7 +410,7 @@ impl DdlServices {
             | Ddl::AlterDomain(_)
             | Ddl::CreateTableAs { .. }
             | Ddl::Truncate { .. } => Vec::new(),
-            // Its rows are to lie among the parent's, wherever those are, or refer to them.
+            // A job could move or change the table that the new one is interleaved in, refers to, or is a partition of.
             Ddl::CreateTable(table) => {
                 let referenced = table.foreign_keys.iter().filter_map(|k| Some(k.parent.as_ref()?.id));
                 let whole = table.partition.iter().map(|(parent, _)| *parent);
@@ -419,12 +422,12 @@ impl DdlServices {
 
 type Indexes = Vec<(TableRef, IndexId)>;
 
-/// Indexes to be dropped: those that a foreign key needs another one for, and the rest.
-fn apart(indexes: &[(TableRef, IndexId)]) -> (Indexes, Indexes) {
+/// Divides the indexes to drop into those that a foreign key needs a replacement for, and the rest.
+fn split_by_need_of_replacement(indexes: &[(TableRef, IndexId)]) -> (Indexes, Indexes) {
     indexes.iter().cloned().partition(|(table, id)| foreign_key::needs_another(table, *id))
 }
 
-/// A statement of nothing, for reads that no statement asks for.
+/// An empty plan, for jobs that need an executor context but have no statement.
 fn placeholder() -> PlannedStatement {
     PlannedStatement {
         plan: StatementPlan::Ddl(Box::new(Ddl::Nothing)),

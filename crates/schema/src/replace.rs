@@ -37,19 +37,19 @@ pub(crate) async fn online(
     rewrite::check_apart(&statement.catalog, old, alteration)?;
     let transition = Transition { before: old.as_ref().clone(), after: alteration.table.clone() };
     let replaced = transition.replaced(alteration.successor(services));
-    look_at_first(&statement, &replaced).await?;
+    check_first_page(&statement, &replaced).await?;
     let job = services.new_job(JobWork::Alter, JobPhase::Waiting, old).await?;
     let job = Job { transition: Some(Box::new(transition)), ..job };
     let set = CatalogChange::SetJob(Box::new(job.clone()));
     let at = services.change(vec![CatalogChange::ReplaceTable(Box::new(replaced)), set]).await?;
     let (id, runner) = (job.id, services.detached());
     // Ends with the job, or with its lease.
-    let job = async move { runner.go_on(&Running::begun(&runner, job, at)).await };
+    let job = async move { runner.drive_job(&Running::begun(&runner, job, at)).await };
     services.follow(id, services.pace.threads().spawn(job)).await
 }
 
 /// A mistake that shows in the first page of rows disturbs no writer.
-async fn look_at_first(statement: &Statement, replaced: &TableDesc) -> Result<()> {
+async fn check_first_page(statement: &Statement, replaced: &TableDesc) -> Result<()> {
     let indexes = all_entries(&statement.catalog, replaced, Occasion::Found)?;
     if let Some((_, batch)) = RowPages::new(statement, replaced, Locking::SHARED)?.next().await? {
         let mut entries = Vec::new();
@@ -65,7 +65,7 @@ async fn look_at_first(statement: &Statement, replaced: &TableDesc) -> Result<()
 }
 
 /// Gives rows from before their successors, from where the job stands, and finds out whether each has its own.
-pub(crate) async fn prove(services: &DdlServices, running: &Running) -> Result<Directive> {
+pub(crate) async fn validate(services: &DdlServices, running: &Running) -> Result<Directive> {
     let planned = Arc::new(crate::placeholder());
     if running.job().phase != JobPhase::Validation {
         let statement = services.reading(&planned).await?;
@@ -80,7 +80,7 @@ pub(crate) async fn prove(services: &DdlServices, running: &Running) -> Result<D
         if filled != Directive::Go || !indexes.iter().any(|index| may_conflict(&table, index)) {
             return Ok(filled);
         }
-        backfill::settle_writers(services, running, &[]).await?;
+        backfill::fence_writers(services, running, &[]).await?;
     }
     let statement = services.reading(&planned).await?;
     let Some(table) = services.current(running.table()).await? else { return running.abandon().await };

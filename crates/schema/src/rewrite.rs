@@ -155,7 +155,7 @@ async fn rows(
     planned: &Arc<PlannedStatement>,
 ) -> Result<Directive> {
     let statement = services.reading(planned).await?;
-    alteration.introduce(&statement);
+    alteration.register_sequences(&statement);
     check_apart(&statement.catalog, old, alteration)?;
     let copy = Copier::new(&statement.catalog, &alteration.table)?;
     let mut pages = RowPages::new(&statement, old, Locking::SHARED)?;
@@ -276,7 +276,7 @@ struct Copier<'a> {
 
 impl<'a> Copier<'a> {
     fn new(catalog: &CatalogSnapshot, table: &'a TableDesc) -> Result<Self> {
-        Ok(Copier { table, writer: TableWriter::of_any(catalog, table)? })
+        Ok(Copier { table, writer: TableWriter::ignoring_lock(catalog, table)? })
     }
 
     /// The writes of rows, none of which may agree with another on a unique key.

@@ -1,8 +1,8 @@
-//! Changes of small tables in one step (docs/decisions/0022).
+//! Changes a small table in one step (docs/decisions/0022).
 //!
-//! A job takes two to four activations so that writers need not wait while it reads the rows. A few rows are read sooner than
-//! one activation takes, so a small table is changed as a block would change it: under shared locks, with one commit just
-//! below one activation. An attempt that meets any obstacle leaves no trace, and the change takes the steps of a job.
+//! A job takes two to four activations, so that writers need not wait while it reads the rows. But reading a few rows
+//! is quicker than one activation. So a small table is changed as in a transaction block: under shared locks, with one
+//! commit just below one activation. If the attempt fails for any reason, it is rolled back and a job does the change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::Ddl;
 use meridian_types::Timestamp;
 
-use crate::activate::never_again;
+use crate::activate::not_retryable;
 use crate::{BlockChange, DdlServices, catalog_error, rows};
 
 /// How long an attempt may work and wait for locks. Writers of the table and other schema changes queue behind it.
-const PATIENCE: Duration = Duration::from_millis(50);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(50);
 
 impl DdlServices {
-    /// `true` if the change concerns one small table and is in force now. Otherwise nothing has happened.
+    /// Tries the change in one step. Returns `true` if it is in force now, and `false` if nothing has changed.
     pub(crate) async fn change_small_table(
         &self,
         ddl: &Ddl,
@@ -33,7 +33,7 @@ impl DdlServices {
             Ddl::AlterTable { table, actions } if actions.iter().any(|action| action.reads_rows()) => table,
             _ => return Ok(false),
         };
-        // A statement that was put off has a job already, and its client watches that.
+        // A deferred statement already has a job, which its client is watching.
         if self.statement_job.is_some() || self.activate_at.is_some() || !self.is_small(table).await? {
             return Ok(false);
         }
@@ -42,13 +42,14 @@ impl DdlServices {
         let statement = self.statement(txn.clone(), guard.snapshot().clone(), planned);
         let made = async {
             let outcome = self.run_in_transaction(ddl, &statement, guard.snapshot()).await?;
-            // The function of a default may have written to a published table.
+            // A function in a column default may have written to a published table.
             if let Some(log) = statement.deferred.log() {
                 log.seal(&*self.kv, &*txn, self.session.retention()).await?;
             }
             Result::<_>::Ok(outcome)
         };
-        let made = tokio::time::timeout(PATIENCE, made).await.ok().and_then(|outcome| outcome.ok()?.changed);
+        let made =
+            tokio::time::timeout(ATTEMPT_TIMEOUT, made).await.ok().and_then(|outcome| outcome.ok()?.changed);
         let at = match &made {
             Some((change, _)) => self.announce_small(&*txn, *change, &guard, planned).await.ok(),
             None => None,
@@ -67,7 +68,7 @@ impl DdlServices {
             committed.is_ok()
         };
         if is_committed {
-            self.in_force(change.version, at).await.map_err(never_again)?;
+            self.in_force(change.version, at).await.map_err(not_retryable)?;
         } else {
             txn.rollback().await;
             self.cancel.check()?;
@@ -75,10 +76,10 @@ impl DdlServices {
         Ok(is_committed)
     }
 
-    /// `true` if the table has fewer rows than the setting says. The look locks nothing.
+    /// `true` if the table has fewer rows than the setting allows. Counts them in a snapshot, without locks.
     async fn is_small(&self, table: &TableDesc) -> Result<bool> {
         let limit = self.pace.small_table_rows();
-        // The rows of an interleaved table lie among its parent's, and those of a partitioned one in its partitions.
+        // These have no span of their own to count: their rows are in the parent's span or in the partitions.
         if limit == 0 || table.interleave.is_some() || table.partitioning.is_some() {
             return Ok(false);
         }
@@ -86,7 +87,7 @@ impl DdlServices {
         let txn =
             self.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
         let mut request = Some(ScanRequest { span, reverse: false, limit, locking: Locking::SHARED });
-        // A page ends with its shard, too.
+        // A short page does not prove that the table is small, because pages also end at shard boundaries.
         while let Some(asked) = request.take() {
             let left = asked.limit;
             let page = self.cancel.guard(txn.scan(asked)).await?.map_err(sql_error)?;
@@ -99,7 +100,7 @@ impl DdlServices {
         Ok(true)
     }
 
-    /// Announces the activation, and binds the transaction to the timestamp just below it.
+    /// Announces the activation, and makes the transaction commit at the timestamp just below it.
     async fn announce_small(
         &self,
         txn: &dyn KvTxn,
@@ -107,14 +108,15 @@ impl DdlServices {
         guard: &CatalogGuard,
         planned: &PlannedStatement,
     ) -> Result<(Timestamp, meridian_catalog::CommitPermit)> {
-        // Locks must not be held while the lease of a silent node runs out.
+        // With an unreachable node, the locks would be held until its schema lease expires. Leave that case to a job.
         let nodes = self.cluster.nodes().await.map_err(sql_error)?;
         if !change.concerns_plans || nodes.iter().any(|node| !node.is_live) {
             return Err(outdated_plan());
         }
         let activation = self.fence(&mut self.pace.ahead()).await?;
         let at = activation.at;
-        // The commit ends at the activation however early it begins. It takes about half as long to begin as the announcement took.
+        // The commit always ends at the activation, so its duration says nothing about the lead time needed. Estimate
+        // that it takes half as long to start as the announcement took.
         let now = self.timestamp()?;
         let taken = activation.ahead.saturating_sub(at.since(now));
         self.pace.note(activation, now + meridian_types::Duration::from_nanos(taken.as_nanos() / 2));

@@ -1,5 +1,7 @@
-//! What a node may plan and commit, by what it has seen of the catalog and when: versions that are valid for spans of time,
-//! under a schema lease. Sans IO: it is told what was read, and what time it is.
+//! The schema lease: which catalog version a node may plan on, and up to which timestamp those plans may commit.
+//!
+//! This module does no I/O. The caller passes in what it has read and the time, so the simulation (`meridian-sim`) runs
+//! the same code.
 //!
 //! ```text
 //!     announced T        next version is known          T has passed
@@ -8,32 +10,32 @@
 //!                       v
 //!                   current, fence lifted
 //! ```
-//! A refresh notes the time `e = now().earliest`, reads version and fence at a timestamp that is not older, and may then
-//! plan on that version until `e + lease`, or until just below the fence. A change of what plans rely on goes
+//!
+//! A refresh notes `e = now().earliest`, and reads the version and the fence at a timestamp of at least `e`. The node
+//! may then use that version until `e + lease`, or until just below the fence. A change that affects plans takes these
+//! steps:
 //!
 //! ```text
 //!   fence T stored -> every node has set it, or its lease has run out -> version stored, committed below T -> T
 //! ```
-//! so that whatever is planned on the old version commits below `T`, and whatever is planned on the new one above: a node
-//! takes up the new version only when `T` has surely passed. Nobody waits: until `T` the old version is used, afterwards
-//! the new one, which is loaded by then. Transactions whose tables a change does not touch are not concerned at all
-//! ([`SchemaLease::advance`], [`SchemaLease::permit`]). A change whose version is not stored by `T` has failed,
-//! which every node finds out by itself.
 //!
-//! Changes that no plan can conflict with (a new table) take effect with their commit and need no fence.
+//! So transactions planned on the old version commit below `T`. Those planned on the new one commit above `T`, because
+//! a node activates it only when `T` has certainly passed. Nodes load the new version before `T`, so statements need
+//! not wait for it. If no version is stored by `T`, the change has failed, and each node sees that at its next refresh.
 //!
-//! A node that has left the cluster plans nothing new: its refreshes read its [`Licence`] in the same snapshot as the version,
-//! and extend nothing once it is withdrawn. Fences are heeded as before.
+//! # Special cases
+//! - A transaction whose objects are unchanged can cross `T` ([`SchemaLease::advance`], [`SchemaLease::permit`]).
+//! - A change that cannot conflict with any plan, such as a new table, takes effect with its commit and needs no fence.
+//! - A refresh reads the node's [`Licence`](super::Licence) in the same snapshot as the version. Once the licence is
+//!   withdrawn, the lease is no longer extended, but fences still apply.
+//! - A node that has no valid lease and finds a pending version may have missed an earlier activation. It does not know
+//!   which version is in force, so it plans nothing until the pending one is. A node with a valid lease cannot have
+//!   missed one.
 //!
-//! A node that finds a version that is yet to take effect, and whose lease has run out or that never had one, does not know
-//! what is in force until then: it may have missed another activation. It plans nothing before that moment. Whose lease has
-//! not run out knows it: nothing takes effect within the lease of another version.
-//!
-//! Invariants: what was planned on a version commits at or below [`CatalogGuard::limit`]; the lease of a version grows
-//! only while it is in force, as far as the store says, and the node has its licence; a fence that was set is lifted only by a
-//! read at or above it that finds no change.
-//!
-//! The simulation of clusters (`meridian-sim`) gives its gateways these leases, too, over shards and clocks under faults.
+//! # Invariants
+//! - A transaction commits at or below the [`CatalogGuard::limit`] of its version.
+//! - A version's lease grows only while the store shows it in force and the node has its licence.
+//! - A fence is lifted only by a read at or above it that finds no new version.
 
 use std::sync::Arc;
 
@@ -44,7 +46,7 @@ use crate::ids::ObjectId;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::CatalogState;
 
-/// The use of a version by one transaction.
+/// A transaction's hold on the catalog version that it is planned on.
 #[derive(Clone, Debug)]
 pub struct CatalogGuard {
     version: Arc<Version>,
@@ -68,35 +70,34 @@ impl CatalogGuard {
     }
 }
 
-/// A look at the store.
+/// The result of one refresh.
 #[derive(Debug)]
-pub struct Look {
+pub struct Refresh {
     /// Version and fence, as they were read.
     pub found: CatalogState,
-    /// The catalog, where its version is not the one that was known.
+    /// The new catalog, if the stored version differs from the known one.
     pub next: Option<Arc<CatalogSnapshot>>,
-    /// The timestamp of the snapshot in which all of it was read.
+    /// The timestamp at which `found` and `next` were read.
     pub read_at: Timestamp,
-    /// The end of the lease that the look gives: by a clock that was read before. `None` where the node may have none.
+    /// The new end of the lease, computed from a clock reading taken before the read. `None` without a licence.
     pub lease_end: Option<Timestamp>,
 }
 
-/// What a node plans on. See the module.
+/// The catalog versions that a node holds, with their leases and fences.
 #[derive(Debug)]
 pub struct SchemaLease {
     current: Arc<Version>,
-    /// Takes effect at its `valid_from`, which has not passed for certain.
+    /// A loaded version whose `valid_from` has not certainly passed yet.
     pending: Option<Arc<Version>>,
     /// Older versions that transactions still use.
     retired: Vec<Arc<Version>>,
-    /// The version that was in force at two moments and so at all between them.
+    /// Lets reads of the recent past find their catalog without asking the store.
     pub(super) confirmed: Option<Confirmed>,
     /// The licence was withdrawn.
     has_left: bool,
 }
 
-/// A version that was in force from one moment through another, as reads of the store at both of them have shown. It may
-/// have been in force before and after.
+/// A version that refreshes found in force at `from` and at `through`, and therefore at all times in between.
 #[derive(Debug)]
 pub(super) struct Confirmed {
     pub(super) snapshot: Arc<CatalogSnapshot>,
@@ -105,7 +106,7 @@ pub(super) struct Confirmed {
 }
 
 impl Default for SchemaLease {
-    /// Knows nothing, and has no lease.
+    /// An empty catalog with an expired lease.
     fn default() -> Self {
         let empty = Version::new(Arc::new(CatalogSnapshot::default()), Timestamp::ZERO, Timestamp::ZERO);
         SchemaLease {
@@ -119,12 +120,11 @@ impl Default for SchemaLease {
 }
 
 impl SchemaLease {
-    /// The newest version known.
     fn newest(&self) -> &Arc<Version> {
         self.pending.as_ref().unwrap_or(&self.current)
     }
 
-    /// Takes up the pending version when its time has come.
+    /// Makes the pending version current once its activation time has certainly passed.
     pub fn activate(&mut self, now: TtInterval) {
         if let Some(next) = self.pending.take_if(|next| next.valid_from <= now.earliest()) {
             let old = std::mem::replace(&mut self.current, next);
@@ -132,7 +132,7 @@ impl SchemaLease {
         }
     }
 
-    /// The snapshot that was current last, leased or not.
+    /// The snapshot of the current version, even if its lease has expired.
     pub fn current(&self) -> &Arc<CatalogSnapshot> {
         &self.current.snapshot
     }
@@ -142,29 +142,29 @@ impl SchemaLease {
         self.newest_snapshot().version()
     }
 
-    /// Its catalog.
+    /// The snapshot of [`SchemaLease::newest_version`].
     pub fn newest_snapshot(&self) -> &Arc<CatalogSnapshot> {
         &self.newest().snapshot
     }
 
-    /// The greatest timestamp at which what is planned on the newest version may commit, as of now.
+    /// The greatest commit timestamp allowed so far for transactions planned on the newest version.
     pub fn newest_limit(&self) -> Timestamp {
         self.newest().limit()
     }
 
-    /// True once a look has found that the node may have no lease any more.
+    /// `true` if the last refresh found the node's licence withdrawn.
     pub fn has_left(&self) -> bool {
         self.has_left
     }
 
-    /// The current version, when it may be planned on at this moment.
+    /// The current version, or `None` if its lease has expired or its fence may have been reached.
     pub fn usable(&mut self, now: TtInterval) -> Option<CatalogGuard> {
         self.activate(now);
         let is_usable = now.latest() <= self.current.limit();
         is_usable.then(|| CatalogGuard { version: Arc::clone(&self.current) })
     }
 
-    /// The current version in the place of an older one; see [`super::CatalogCache::advance`].
+    /// Moves a transaction to the current version; see [`super::CatalogCache::advance`].
     pub fn advance(
         &mut self,
         guard: &CatalogGuard,
@@ -175,7 +175,8 @@ impl SchemaLease {
         is_same(guard.snapshot(), newest.snapshot(), used).then_some(newest)
     }
 
-    /// Begins a commit of a transaction that was planned on a version and has used these tables, if it can still happen.
+    /// Registers a commit. It gets the newest version's limit if the `used` objects are unchanged there, and otherwise
+    /// the limit of `guard`. Returns `None` if the limit may have passed.
     pub fn permit(
         &mut self,
         guard: &CatalogGuard,
@@ -198,10 +199,10 @@ impl SchemaLease {
         Some(permit)
     }
 
-    /// Takes in what a look has found. One that has found an older version than is known was made at a timestamp of the past,
-    /// by a clock that is wrong without knowing it; it says nothing of the present, and extends nothing.
-    pub fn take_in(&mut self, look: Look, now: TtInterval) {
-        let Look { found, next, read_at, lease_end } = look;
+    /// Applies the result of a refresh. A result older than the known version is ignored: a faulty clock has made the
+    /// node read in the past, which says nothing about the present.
+    pub fn apply_refresh(&mut self, refresh: Refresh, now: TtInterval) {
+        let Refresh { found, next, read_at, lease_end } = refresh;
         if found.stored.version < self.newest_version() {
             tracing::debug!(%read_at, "a look at the catalog has found an older version than is known");
             return;
@@ -223,7 +224,7 @@ impl SchemaLease {
         self.retired.retain(|v| Arc::strong_count(v) > 1);
     }
 
-    /// The store's newest version, as of `read_at`, is the newest one known.
+    /// Records that the newest version was in force at `read_at`, unless it was still pending then.
     fn confirm(&mut self, read_at: Timestamp) {
         let newest = self.newest();
         if newest.valid_from > read_at {
@@ -238,18 +239,18 @@ impl SchemaLease {
         }
     }
 
-    /// The version that was in force at a moment of the past, where looks before and after it have found the same.
+    /// The version in force at `timestamp`, if refreshes before and after it found the same one.
     pub fn confirmed_at(&self, timestamp: Timestamp) -> Option<&Arc<CatalogSnapshot>> {
         let known = self.confirmed.as_ref()?;
         (known.from..=known.through).contains(&timestamp).then_some(&known.snapshot)
     }
 
-    /// Takes in a version that was read from the store.
+    /// Makes a newly loaded version the pending one, and fences older versions at its activation time.
     fn install(&mut self, snapshot: Arc<CatalogSnapshot>, found: CatalogState, lease_end: Timestamp) {
         tracing::debug!(version = snapshot.version(), "the catalog has a new version");
         let valid_from = found.stored.valid_from;
         let new = Arc::new(Version::new(snapshot, valid_from, lease_end));
-        // A version with the same activation has only what no plan can conflict with.
+        // Versions with the same activation time differ only by changes that cannot conflict with a plan.
         for old in self.in_use().filter(|old| old.valid_from < valid_from) {
             old.set_fence(valid_from);
         }
@@ -258,8 +259,7 @@ impl SchemaLease {
         }
     }
 
-    /// Takes in the announcement that was read from the store at `read_at`. Fences of announcements before it, which this
-    /// node may have seen last, go where they have passed without effect.
+    /// Sets the fence that was read at `read_at`, and lifts earlier fences that have passed without a new version.
     fn apply_fence(&mut self, found: CatalogState, read_at: Timestamp) {
         let newest = found.stored.valid_from;
         let announced = found.fence.filter(|fence| *fence > newest && *fence > read_at);
@@ -271,7 +271,7 @@ impl SchemaLease {
         }
     }
 
-    /// What is fenced: whoever announced the fence waits for the commits that began before it.
+    /// The fenced versions. A schema change must wait for their commits that began before the fence was set.
     pub fn fences(&self) -> Vec<Fence> {
         let all = self.in_use().chain(&self.pending);
         all.filter(|v| v.fence().is_some()).map(|v| Fence(Arc::clone(v))).collect()
@@ -281,36 +281,37 @@ impl SchemaLease {
         self.retired.iter().chain([&self.current])
     }
 
-    /// How long until the next version may be used, where the current one may not be used any more.
+    /// How long to wait if an activation time is inside the clock's uncertainty, when neither version is usable.
     pub fn until_activation(&self, now: TtInterval) -> Option<Duration> {
         let at = self.pending.as_ref().map(|next| next.valid_from).or_else(|| self.current.fence())?;
         (now.earliest() < at && now.latest() >= at).then(|| at.since(now.earliest()))
     }
 }
 
-/// A version that is fenced.
+/// A handle for waiting on the commits of a fenced version.
 #[derive(Clone, Debug)]
 pub struct Fence(Arc<Version>);
 
 impl Fence {
-    /// Waits until no commit is under way that began before the fence.
+    /// Waits for the running commits that began before the fence was set.
     pub(super) async fn commits_before(&self) {
         self.0.commits_before_fence().await;
     }
 
-    /// True while such a commit is under way.
+    /// `true` while a commit is running that began before the fence was set.
     pub fn has_commits_before(&self) -> bool {
         self.0.has_commits_before_fence()
     }
 
-    /// Until when commits may happen at or above the fence that nobody watches any more.
+    /// The greatest limit of an abandoned commit, if it reaches the fence. The outcome of such a commit is unknown, so
+    /// the caller must wait until this time has passed.
     pub fn abandoned(&self) -> Option<Timestamp> {
         let (fence, abandoned) = (self.0.fence()?, self.0.abandoned());
         (abandoned >= fence).then_some(abandoned)
     }
 }
 
-/// Whether plans that use these objects are good in both versions.
+/// `true` if plans that use these objects are valid in both versions.
 fn is_same(old: &CatalogSnapshot, new: &CatalogSnapshot, used: &[ObjectId]) -> bool {
     used.iter().all(|&id| old.means_the_same(new, id))
 }

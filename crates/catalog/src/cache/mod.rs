@@ -1,10 +1,11 @@
-//! The catalog as one node plans on it, kept fresh: what [`SchemaLease`] decides, with the reading and the waiting.
+//! A node's copy of the catalog. [`SchemaLease`] holds the rules; this module does the reads and the waiting for it.
 //!
 //! ```text
 //!   refresh (every third of a lease, or when told) --store--> SchemaLease --guards, permits--> sessions
 //! ```
-//! The cache does not know who changes the catalog, nor how nodes hear of it. Source: docs/decisions/0014, Spanner
-//! (OSDI 2012) section 4.2.3, and "Online, Asynchronous Schema Change in F1" (VLDB 2013), section 3.
+//!
+//! Sources: docs/decisions/0014; Spanner (OSDI 2012), section 4.2.3; "Online, Asynchronous Schema Change in F1" (VLDB
+//! 2013), section 3.
 
 mod lease;
 #[cfg(test)]
@@ -22,30 +23,30 @@ use parking_lot::Mutex;
 use crate::ids::ObjectId;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::{CatalogError, CatalogStore};
-pub use lease::{CatalogGuard, Look, SchemaLease};
+pub use lease::{CatalogGuard, Refresh, SchemaLease};
 pub use version::CommitPermit;
 
-/// How long [`CatalogCache::acquire`] waits for a refresh. Longer than a change of leadership of the catalog's shard
-/// takes (one lease of 3 s and a round trip), shorter than clients' usual patience.
+/// How long [`CatalogCache::acquire`] waits for a refresh. Longer than a change of leader of the catalog's shard (a
+/// lease of 3 s and a round trip), and shorter than the usual client timeouts.
 const ACQUIRE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
-/// It looks again after this long, where a look has not helped.
+/// Pause after a refresh that did not yield a usable version.
 const ACQUIRE_PAUSE: std::time::Duration = std::time::Duration::from_millis(1);
-/// Snapshots of the past that are kept: a session reads at one, and reports step through a few.
+/// Number of old snapshots cached for reads of the past.
 const HISTORY: usize = 4;
-/// Refreshes per lease, so that two may fail before statements wait. A commit begins with at least one such part of a
-/// lease, where that can be had.
+/// Two refreshes may fail before statements have to wait. A commit tries to start with at least one refresh interval of
+/// its lease left.
 const REFRESHES_PER_LEASE: u64 = 3;
 
-/// What a node may plan by: a record in the store, which is written before the first lease.
+/// A stored record that entitles a node to schema leases. Decommissioning the node withdraws it.
 #[derive(Clone, Debug)]
 pub struct Licence {
-    /// Its key.
+    /// The key of the record, which is written before the node's first lease.
     pub record: Key,
     /// Whether the stored record allows another lease.
     pub allows: fn(Option<&[u8]>) -> bool,
 }
 
-/// A node's catalog.
+/// The catalog versions that one node uses, shared by all its sessions.
 pub struct CatalogCache {
     kv: Arc<dyn Kv>,
     lease: Duration,
@@ -53,9 +54,9 @@ pub struct CatalogCache {
     state: Mutex<SchemaLease>,
     /// Snapshots of the past, latest use first.
     history: Mutex<VecDeque<Arc<CatalogSnapshot>>>,
-    /// The version that is current, for a cheap look.
+    /// The current version number, readable without locking `state`.
     version: AtomicU64,
-    /// Makes refreshes serial, so that a slow one can't bring back what a later one has replaced.
+    /// Serialises refreshes, so that a slow one cannot overwrite the result of a later one.
     refreshing: tokio::sync::Mutex<()>,
 }
 
@@ -66,7 +67,7 @@ impl std::fmt::Debug for CatalogCache {
 }
 
 impl CatalogCache {
-    /// A cache that knows nothing until its first refresh, which the first [`CatalogCache::acquire`] waits for.
+    /// An empty cache. The first [`CatalogCache::acquire`] loads the catalog.
     pub fn new(kv: Arc<dyn Kv>, lease: Duration) -> Self {
         CatalogCache {
             kv,
@@ -79,22 +80,22 @@ impl CatalogCache {
         }
     }
 
-    /// The same, for a node that plans under a licence.
+    /// Makes every renewal of the lease depend on `licence`.
     #[must_use]
     pub fn under(self, licence: Licence) -> Self {
         CatalogCache { licence: Some(licence), ..self }
     }
 
-    /// The version that is planned on; 0 before the first refresh.
+    /// The current version number; 0 before the first refresh.
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
-    /// The snapshot that is in force as far as this node knows, leased or not: for what is looked at again before it
-    /// counts.
+    /// The snapshot in force as far as this node knows, even if its lease has expired. The caller must check again
+    /// under a lease before it relies on the contents.
     pub fn latest(&self) -> Arc<CatalogSnapshot> {
         let mut state = self.state.lock();
-        // Reading the clock costs more than all the rest.
+        // Reading the clock is the main cost here, so do it only if a version is pending.
         if state.newest_version() != state.current().version()
             && let Ok(now) = self.kv.now()
         {
@@ -104,7 +105,7 @@ impl CatalogCache {
         Arc::clone(state.current())
     }
 
-    /// The current version, when it may be planned on at this moment.
+    /// The current version, or `None` if its lease has expired or its fence may have been reached.
     pub fn try_acquire(&self) -> Result<Option<CatalogGuard>, KvError> {
         let now = self.kv.now()?;
         let mut state = self.state.lock();
@@ -117,10 +118,11 @@ impl CatalogCache {
         self.version.store(state.current().version(), Ordering::Release);
     }
 
-    /// The current version, for one transaction.
+    /// The current version, for one transaction. Waits for a refresh or an activation if necessary.
     ///
     /// # Errors
-    /// [`KvError::Unavailable`] when the lease has run out and the catalog cannot be read in time, or the node has left.
+    /// [`KvError::Unavailable`] if the lease has expired and the catalog cannot be read in time, or if the node was
+    /// decommissioned.
     pub async fn acquire(&self) -> Result<CatalogGuard, KvError> {
         if let Some(guard) = self.try_acquire()? {
             return Ok(guard);
@@ -152,8 +154,8 @@ impl CatalogCache {
         }
     }
 
-    /// The current version in the place of an older one, for a transaction that has used nothing but these tables so far;
-    /// `None` where one of them is another now, or the current version may not be planned on at this moment.
+    /// Moves a transaction to the current version. Returns `None` if an object that it has `used` has changed, or if
+    /// the current version is not usable now.
     pub fn advance(&self, guard: &CatalogGuard, used: &[ObjectId]) -> Option<CatalogGuard> {
         let now = self.kv.now().ok()?;
         let mut state = self.state.lock();
@@ -162,12 +164,12 @@ impl CatalogCache {
         newest
     }
 
-    /// Begins a commit of a transaction that was planned on a version and has used these tables. The permit's bound is as
-    /// far as the tables stay as they were. Where that has passed already, the transaction has to be planned again:
-    /// `None`.
+    /// Registers the commit of a transaction that was planned on `guard`. The permit's limit is the last timestamp at
+    /// which the `used` objects are known to be unchanged. Returns `None` if that has passed: the transaction must then
+    /// be planned again.
     ///
-    /// On a node so loaded that its refreshes come late, little may be left of the lease. A commit that would have to
-    /// happen within that waits for a refresh first: it must not fail because the node is slow.
+    /// On an overloaded node refreshes come late, and little of the lease may be left. The commit then waits for a
+    /// refresh first, so that it does not fail just because the node is slow.
     pub async fn commit_permit(
         &self,
         guard: &CatalogGuard,
@@ -180,12 +182,12 @@ impl CatalogCache {
             if is_fenced || permit.limit() >= now + enough {
                 return Ok(Some(permit));
             }
-            // Half of what is left is for the commit itself, should the catalog not be readable.
-            let patience = Duration::from_nanos(permit.limit().since(now).as_nanos() / 2);
+            // Keep half of the remaining time for the commit, in case the catalog cannot be read.
+            let timeout = Duration::from_nanos(permit.limit().since(now).as_nanos() / 2);
             permit.end();
             let is_long =
                 |now: TtInterval, state: &mut SchemaLease| state.newest_limit() >= now.latest() + enough;
-            let refreshed = tokio::time::timeout(patience.into(), self.refresh_unless(is_long)).await;
+            let refreshed = tokio::time::timeout(timeout.into(), self.refresh_unless(is_long)).await;
             if !matches!(refreshed, Ok(Ok(()))) {
                 tracing::debug!("a commit begins with little of the schema lease left");
             }
@@ -205,12 +207,12 @@ impl CatalogCache {
         Ok(permit)
     }
 
-    /// Learns the version that the store has, and extends the lease.
+    /// Reads the stored version and extends the lease.
     pub async fn refresh(&self) -> Result<(), CatalogError> {
         self.refresh_unless(|_, _| false).await
     }
 
-    /// Refreshes, unless `is_done` holds once every refresh that was under way has ended.
+    /// Waits for running refreshes, and then refreshes unless `is_done` holds.
     async fn refresh_unless(
         &self,
         is_done: impl FnOnce(TtInterval, &mut SchemaLease) -> bool,
@@ -227,8 +229,8 @@ impl CatalogCache {
             Arc::clone(state.newest_snapshot())
         };
         let lease_end = start.earliest() + self.lease;
-        // A snapshot at a timestamp of its own sees whatever has committed below it, answered or not; that a fence has
-        // passed without effect must not be concluded from less.
+        // Read at a fresh timestamp, which sees every commit below it, even an unacknowledged one. Only such a read
+        // proves that a fence has passed without a new version.
         let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
         let txn = self.kv.begin_read_only(options);
         let found = CatalogStore::state(&*txn).await?;
@@ -247,13 +249,13 @@ impl CatalogCache {
         let now = self.kv.now()?;
         let lease_end = is_licensed.then_some(lease_end);
         let mut state = self.state.lock();
-        state.take_in(Look { found, next, read_at, lease_end }, now);
+        state.apply_refresh(Refresh { found, next, read_at, lease_end }, now);
         self.note_version(&state);
         Ok(())
     }
 
-    /// Called on every node when a change is announced (with the version that it will make) and when it is made: looks at
-    /// the store and returns when no transaction that was planned on an earlier version can commit at or above the fence.
+    /// Refreshes the cache, and waits until no transaction planned on an earlier version can commit at or above the
+    /// fence. A schema change calls this on every node after it announces `version`, and again after it commits.
     pub async fn publish(&self, version: u64) -> Result<(), CatalogError> {
         self.refresh_unless(|_, state| state.newest_version() >= version).await?;
         let fences = self.state.lock().fences();
@@ -283,7 +285,7 @@ impl CatalogCache {
         let mut txn = begin(timestamp);
         let mut stored = CatalogStore::version(&*txn).await?;
         if stored.valid_from > timestamp {
-            // It was written already, and took effect later.
+            // This version was committed but not yet in force at `timestamp`, so read the previous one.
             txn = begin(stored.before.min(timestamp));
             stored = CatalogStore::version(&*txn).await?;
         }

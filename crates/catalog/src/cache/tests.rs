@@ -424,7 +424,7 @@ async fn a_look_at_the_past_says_nothing() {
     let next = Some(Arc::new(CatalogSnapshot::new(version - 1, START, [], [], [])));
     let now = kv.now().unwrap();
     let lease_end = Some(now.latest() + LEASE + LEASE);
-    state.take_in(Look { found, next, read_at: START, lease_end }, now);
+    state.apply_refresh(Refresh { found, next, read_at: START, lease_end }, now);
     assert_eq!(state.newest_version(), version);
     assert_eq!(guard.limit(), limit, "no lease comes of it");
 }

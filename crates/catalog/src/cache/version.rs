@@ -1,19 +1,20 @@
-//! One version of the catalog in use: until when transactions that were planned on it may commit.
+//! One catalog version in use, and the limit on the commit timestamps of transactions planned on it.
 //!
 //! ```text
 //!   limit = min(end of the schema lease, fence - 1)
 //! ```
-//! The lease grows while the version is the stored one. The *fence* is the announced activation of the next version; once a
-//! node has set it, every commit that begins here carries a bound below it. Commits that began before carry greater
-//! bounds, so whoever sets a fence waits for those to end: that is what [`Version::commits_before_fence`] is for. A commit may
-//! itself be waiting for locks of whoever has announced the fence (a block that changes the schema), so that those which take
-//! longer than [`PATIENCE`] are asked to give up where they are not decided ([`CommitPermit::unwanted`]).
 //!
-//! Every commit under way is counted by its bound. It may be older than several fences, since fences come and go
-//! while a commit is slow; whether it has to be waited for is told by the bound alone.
+//! The lease grows while this is the stored version. The *fence* is the announced activation time of the next version.
+//! A commit that begins after the node has set the fence gets a limit below it. Earlier commits may have greater
+//! limits, so the schema change waits for them ([`Version::commits_before_fence`]).
 //!
-//! Invariant: a commit that begins after a fence was set has a bound below it, or is counted before the fence's waiter
-//! looks: it reads its bound and is counted under one lock.
+//! Such a commit may itself be waiting for a lock that the schema change holds. To break that deadlock, undecided
+//! commits are asked to abort after [`GRACE_PERIOD`] ([`CommitPermit::unwanted`]).
+//!
+//! Running commits are counted by limit and not by fence, because a slow commit can outlive several fences.
+//!
+//! Invariant: a commit either has a limit below the fence, or is counted before the waiter checks. It reads its limit
+//! and is counted under one lock.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -26,30 +27,29 @@ use tokio::sync::Notify;
 
 use crate::snapshot::CatalogSnapshot;
 
-/// How long a fence waits for commits before it asks them to give up: most end sooner, and the activations of blocks are
-/// announced further ahead than this.
-const PATIENCE: std::time::Duration = std::time::Duration::from_millis(100);
+/// How long a fence waits for commits before it asks them to abort. Most commits end sooner, and a transaction block
+/// announces its activation further ahead than this.
+const GRACE_PERIOD: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// No fence.
 const NONE: u64 = u64::MAX;
 
-/// A version and its bounds.
 #[derive(Debug)]
 pub(super) struct Version {
     pub(super) snapshot: Arc<CatalogSnapshot>,
-    /// When it takes effect.
+    /// The activation time.
     pub(super) valid_from: Timestamp,
     lease_end: AtomicU64,
     fence: AtomicU64,
-    /// How many commits are under way, by their bounds.
+    /// The number of running commits for each limit.
     commits: Mutex<BTreeMap<Timestamp, usize>>,
-    /// The greatest bound of a commit that nobody waited for to its end.
+    /// The greatest limit of a commit whose caller stopped waiting before the outcome was known.
     abandoned: AtomicU64,
     ended: Notify,
-    /// How often a fence has lost patience, and the last fence that has.
-    impatience: AtomicU64,
-    impatient: AtomicU64,
-    hurried: Notify,
+    /// How often commits were asked to abort, and the fence that asked last.
+    abort_requests: AtomicU64,
+    aborting_fence: AtomicU64,
+    abort_requested: Notify,
 }
 
 impl Version {
@@ -62,13 +62,13 @@ impl Version {
             commits: Mutex::default(),
             abandoned: AtomicU64::new(0),
             ended: Notify::new(),
-            impatience: AtomicU64::new(0),
-            impatient: AtomicU64::new(NONE),
-            hurried: Notify::new(),
+            abort_requests: AtomicU64::new(0),
+            aborting_fence: AtomicU64::new(NONE),
+            abort_requested: Notify::new(),
         }
     }
 
-    /// The greatest timestamp at which what was planned on this version may read or commit.
+    /// The greatest timestamp at which a transaction planned on this version may read or commit.
     pub(super) fn limit(&self) -> Timestamp {
         let fence = self.fence.load(Ordering::SeqCst);
         Timestamp::from_nanos(self.lease_end.load(Ordering::SeqCst).min(fence.saturating_sub(1)))
@@ -83,36 +83,36 @@ impl Version {
         self.lease_end.fetch_max(lease_end.as_nanos(), Ordering::SeqCst);
     }
 
-    /// Nothing that begins to commit from here on commits at or above `at`.
+    /// Limits all commits that begin from now on to timestamps below `at`.
     pub(super) fn set_fence(&self, at: Timestamp) {
         self.fence.fetch_min(at.as_nanos(), Ordering::SeqCst);
     }
 
-    /// Forgets the fence if it lies above `newest`, when the newest version of all takes effect, and not above `seen`, up
-    /// to when that is known: the activation did not take place.
+    /// Removes a fence whose change has failed. `newest` is the activation time of the newest version as read at
+    /// `seen`, so no version took effect at a fence in `(newest, seen]`.
     pub(super) fn lift_fence(&self, newest: Timestamp, seen: Timestamp) {
         let fence = self.fence.load(Ordering::SeqCst);
         if fence > newest.as_nanos() && fence <= seen.as_nanos() {
-            // Another value means that a later look has set another fence, which stays.
+            // If the value has changed, a later refresh has set another fence, which must stay.
             let _ = self.fence.compare_exchange(fence, NONE, Ordering::SeqCst, Ordering::SeqCst);
         }
     }
 
-    /// True while a commit is under way that may happen at the fence or above.
+    /// `true` while a running commit could get a timestamp at or above the fence.
     pub(super) fn has_commits_before_fence(&self) -> bool {
         let Some(fence) = self.fence() else { return false };
         self.commits.lock().last_key_value().is_some_and(|(limit, _)| *limit >= fence)
     }
 
-    /// Waits until no commit is under way that may happen at the fence or above.
+    /// Waits until no running commit can get a timestamp at or above the fence.
     pub(super) async fn commits_before_fence(&self) {
-        if tokio::time::timeout(PATIENCE, self.commits_end()).await.is_ok() {
+        if tokio::time::timeout(GRACE_PERIOD, self.commits_end()).await.is_ok() {
             return;
         }
         if let Some(fence) = self.fence() {
-            self.impatient.store(fence.as_nanos(), Ordering::SeqCst);
-            self.impatience.fetch_add(1, Ordering::SeqCst);
-            self.hurried.notify_waiters();
+            self.aborting_fence.store(fence.as_nanos(), Ordering::SeqCst);
+            self.abort_requests.fetch_add(1, Ordering::SeqCst);
+            self.abort_requested.notify_waiters();
         }
         self.commits_end().await;
     }
@@ -129,19 +129,19 @@ impl Version {
         }
     }
 
-    /// Until when commits may happen that nobody watches any more.
+    /// The greatest timestamp at which an abandoned commit may still succeed.
     pub(super) fn abandoned(&self) -> Timestamp {
         Timestamp::from_nanos(self.abandoned.load(Ordering::SeqCst))
     }
 }
 
-/// A commit under way, with its bound.
+/// Registers a running commit. A permit dropped without [`CommitPermit::end`] marks the commit as abandoned.
 #[derive(Debug)]
 pub struct CommitPermit {
     version: Arc<Version>,
     limit: Timestamp,
-    /// How often fences had lost patience when it began.
-    impatience: u64,
+    /// The version's `abort_requests` when the commit began.
+    abort_requests: u64,
     is_over: bool,
 }
 
@@ -151,8 +151,8 @@ impl CommitPermit {
         let limit = version.limit();
         *commits.entry(limit).or_default() += 1;
         drop(commits);
-        let impatience = version.impatience.load(Ordering::SeqCst);
-        CommitPermit { version: Arc::clone(version), limit, impatience, is_over: false }
+        let abort_requests = version.abort_requests.load(Ordering::SeqCst);
+        CommitPermit { version: Arc::clone(version), limit, abort_requests, is_over: false }
     }
 
     /// The greatest timestamp at which the transaction may commit.
@@ -160,27 +160,28 @@ impl CommitPermit {
         self.limit
     }
 
-    /// Returns when a fence below its bound has waited for the commit for long: it should give up, unless it is decided.
+    /// Resolves when a fence has waited too long for this commit. The caller should abort, unless the outcome is
+    /// decided.
     pub async fn unwanted(&self) {
         let version = &self.version;
         loop {
-            let hurried = version.hurried.notified();
-            tokio::pin!(hurried);
-            hurried.as_mut().enable();
-            let is_hurried = version.impatience.load(Ordering::SeqCst) != self.impatience;
-            if is_hurried && self.limit.as_nanos() >= version.impatient.load(Ordering::SeqCst) {
+            let abort_requested = version.abort_requested.notified();
+            tokio::pin!(abort_requested);
+            abort_requested.as_mut().enable();
+            let is_requested = version.abort_requests.load(Ordering::SeqCst) != self.abort_requests;
+            if is_requested && self.limit.as_nanos() >= version.aborting_fence.load(Ordering::SeqCst) {
                 return;
             }
-            hurried.await;
+            abort_requested.await;
         }
     }
 
-    /// An announced activation bounds it, which no refresh takes away.
+    /// `true` if the version has a fence, so that extending the lease would not help.
     pub(super) fn is_fenced(&self) -> bool {
         self.version.fence().is_some()
     }
 
-    /// The store has answered: the commit has happened, or never will.
+    /// Ends the permit once the outcome of the commit is known.
     pub fn end(mut self) {
         self.is_over = true;
     }

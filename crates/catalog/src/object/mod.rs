@@ -1,7 +1,7 @@
-//! Objects of a schema that have no rows of their own.
+//! Schema objects other than tables and indexes.
 //!
-//! A kind is a file here, with its descriptor and its record, and a case of [`Object`]. Everything that is the same for all
-//! kinds asks the object: names and their places, what stops a DROP, comments, whether a plan is still good.
+//! Each kind has a variant of [`Object`], and a file here with its descriptor and its stored record. Code common to all
+//! kinds (name lookup, DROP, comments, plan invalidation) uses the methods of [`Object`].
 
 mod aggregate;
 mod callee;
@@ -45,48 +45,41 @@ use crate::privilege::Securable;
 use crate::references::Reference;
 use crate::store::CodecError;
 
-/// What every object begins with.
+/// The fields that all kinds of object share.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Head {
-    /// Its oid, for ever; 0 while it is yet to be made.
+    /// The oid, which never changes; 0 until the object is created.
     pub id: ObjectId,
-    /// Where it lies. Publications and casts lie in no schema: they have the number of their database here.
+    /// Publications and casts belong to no schema, and store the id of their database here.
     pub schema: SchemaId,
-    /// Its name.
+    /// The unqualified name.
     pub name: String,
-    /// Who owns it.
+    /// The name of the owning role.
     pub owner: String,
-    /// What is said of it.
+    /// Comments, privileges and, for a view, triggers.
     pub notes: Notes,
 }
 
-/// An object of a schema that is no table.
+/// A schema object other than a table or an index.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Object {
-    /// A view.
     View(Arc<ViewDesc>),
-    /// A sequence.
     Sequence(Arc<SequenceDesc>),
-    /// A type.
     Type(Arc<TypeDesc>),
     /// A function, a procedure or an aggregate.
     Routine(Arc<RoutineDesc>),
-    /// A publication.
     Publication(Arc<PublicationDesc>),
-    /// An operator.
     Operator(Arc<OperatorDesc>),
-    /// A cast.
     Cast(Arc<CastDesc>),
-    /// Columns whose values go together.
+    /// Extended statistics on correlated columns (CREATE STATISTICS).
     Statistics(Arc<StatisticsDesc>),
 }
 
-/// What names are unique in, within a schema.
+/// A namespace. Objects of one schema may share a name if they are in different namespaces.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Space {
     /// Tables, views, sequences and indexes.
     Relations,
-    /// Types.
     Types,
     /// Functions and procedures, which may share a name when their arguments differ.
     Routines,
@@ -96,12 +89,11 @@ pub enum Space {
     Operators,
     /// Casts of a database.
     Casts,
-    /// Statistics objects.
     Statistics,
 }
 
 impl Object {
-    /// What it begins with.
+    /// The fields that all kinds share.
     pub fn head(&self) -> &Head {
         match self {
             Object::View(v) => &v.head,
@@ -115,7 +107,7 @@ impl Object {
         }
     }
 
-    /// The same, to be changed.
+    /// Mutable access to the head. Copies the descriptor if it is shared.
     pub fn head_mut(&mut self) -> &mut Head {
         match self {
             Object::View(v) => &mut Arc::make_mut(v).head,
@@ -129,12 +121,11 @@ impl Object {
         }
     }
 
-    /// Its oid.
     pub fn id(&self) -> ObjectId {
         self.head().id
     }
 
-    /// What its name is unique in.
+    /// The namespace of the object's name.
     pub fn space(&self) -> Space {
         match self {
             Object::View(_) | Object::Sequence(_) => Space::Relations,
@@ -147,7 +138,7 @@ impl Object {
         }
     }
 
-    /// Its kind, as messages and statements call it.
+    /// The word for this kind in messages and statements.
     pub fn kind(&self) -> &'static str {
         match self {
             Object::View(_) => "view",
@@ -162,7 +153,7 @@ impl Object {
         }
     }
 
-    /// What privileges on it are about.
+    /// The class of object that determines which privileges can be granted.
     pub fn securable(&self) -> Securable {
         match self {
             Object::View(_) => Securable::Table,
@@ -170,12 +161,12 @@ impl Object {
             Object::Type(_) => Securable::Type,
             // Operators and casts have no privileges of their own: those of their functions count.
             Object::Routine(_) | Object::Operator(_) | Object::Cast(_) => Securable::Function,
-            // Their owners alone have to do with them.
+            // These have an owner, but no privileges to grant.
             Object::Publication(_) | Object::Statistics(_) => Securable::Publication,
         }
     }
 
-    /// What is unique among the names of its schema: the name, and for routines the types of their arguments.
+    /// The key within the namespace: the name, or the signature of a routine, an operator or a cast.
     pub fn unique_name(&self) -> std::borrow::Cow<'_, str> {
         match self {
             Object::Routine(r) => r.signature().into(),
@@ -185,7 +176,7 @@ impl Object {
         }
     }
 
-    /// The number of a column by its name.
+    /// The number, from 1, of a view's column or a composite type's field.
     pub fn column(&self, name: &str) -> Option<ColumnId> {
         let at = match self {
             Object::View(v) => v.columns.iter().position(|c| c.name == name),
@@ -195,7 +186,7 @@ impl Object {
         u32::try_from(at? + 1).ok().map(ColumnId)
     }
 
-    /// What it needs.
+    /// The objects that this one depends on. DROP follows these references.
     pub fn references(&self) -> Vec<Reference> {
         match self {
             Object::View(v) => v.references(),
@@ -209,7 +200,7 @@ impl Object {
         }
     }
 
-    /// Takes out a part that goes with something that it needs: a view's trigger or default, or a domain's check.
+    /// Removes a part that DROP ... CASCADE has reached: a view's trigger or default, or a domain's check.
     pub fn remove(&mut self, part: Part) {
         match (&mut *self, part) {
             (Object::View(view), Part::Default(column)) => {
@@ -229,12 +220,12 @@ impl Object {
         notes.revocations += 1;
     }
 
-    /// The database of an object that lies in no schema.
+    /// The database of an object that belongs to no schema.
     pub fn database(&self) -> Option<DatabaseId> {
         match self {
             Object::Publication(p) => Some(p.database()),
             Object::Cast(c) => Some(c.database()),
-            // Restores choose by this, so a new kind must not compile until it has its case.
+            // No wildcard: RESTORE selects objects by this, so each new kind must decide.
             Object::View(_)
             | Object::Sequence(_)
             | Object::Type(_)
@@ -244,7 +235,7 @@ impl Object {
         }
     }
 
-    /// The types that its descriptor names, to be changed. Those in SQL text are not among them.
+    /// The types in the descriptor's fields. Types named in stored SQL text are not included.
     pub(crate) fn types_mut(&mut self) -> Vec<&mut DataType> {
         match self {
             Object::View(v) => Arc::make_mut(v).columns.iter_mut().map(|c| &mut c.ty).collect(),
@@ -262,7 +253,7 @@ impl Object {
         }
     }
 
-    /// The oids of the users' types in its signature or its columns, which may be row types of relations.
+    /// The oids of user-defined types in the signature or the columns, including row types of relations.
     pub(crate) fn signature_types(&self) -> Vec<u32> {
         let types: Vec<&DataType> = match self {
             Object::View(v) => v.columns.iter().map(|c| &c.ty).collect(),
@@ -280,7 +271,7 @@ impl Object {
             .collect()
     }
 
-    /// Whether plans that were made with one of them are good with the other.
+    /// `true` if plans made with one version of the object are valid with the other.
     pub fn means_the_same(&self, other: &Object) -> bool {
         let bare = |object: &Object| {
             let mut object = object.clone();
@@ -293,7 +284,7 @@ impl Object {
     }
 }
 
-/// The record of an object: its head, and what its kind has besides.
+/// The stored form of an object: the head, and exactly one of the fields for the kinds. Tags never change.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ObjectRecord {
     #[prost(uint32, tag = "1")]

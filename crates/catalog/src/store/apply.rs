@@ -1,8 +1,8 @@
-//! One transaction's changes of descriptors, with all that must hold between them.
+//! Writes one transaction's descriptor changes, and checks that the catalog stays consistent.
 //!
-//! Changes take turns by the lock of the catalog's version, but each was planned on a snapshot, which may be older than what it
-//! meets here. So whatever it takes for granted is looked at again: that a name is free, that an object is there and as it
-//! was, that a schema is there for its tables and a database for its schemas, and that what goes holds nothing any more.
+//! The lock on the version record serialises changes, but each was planned on a snapshot that may be stale by now. So
+//! its preconditions are checked again here: new names are free, changed objects are as they were planned on, parents
+//! exist, and dropped schemas and databases are empty.
 
 use std::collections::BTreeSet;
 
@@ -20,54 +20,54 @@ use crate::object::Object;
 use crate::role::RoleDesc;
 use crate::statistics::encode_table;
 
-/// Changes as they are buffered.
-struct Applying<'a> {
+/// The state of one call of [`apply`].
+struct Applier<'a> {
     txn: &'a dyn KvTxn,
-    /// The version that the transaction makes.
+    /// The catalog version being written.
     version: u64,
-    /// The version that the changes were planned on, where that is known.
+    /// The version that the changes were planned on, if known.
     planned_on: Option<u64>,
-    /// Where objects have got a place: the parent must be there in the end.
-    homes: Vec<(ObjectKind, u32)>,
-    /// What has gone: nothing may be left below it in the end.
-    gone: Vec<(ObjectKind, u32)>,
-    /// Whose descriptors or statistics have changed.
+    /// Databases, schemas and types that the new descriptors rely on. They must exist at the end.
+    required: Vec<(ObjectKind, u32)>,
+    /// Dropped databases and schemas. They must be empty at the end.
+    dropped: Vec<(ObjectKind, u32)>,
+    /// Ids whose descriptors or statistics have changed.
     changed: BTreeSet<u32>,
 }
 
-/// Buffers changes in a transaction that has locked the catalog's version; returns whose descriptors or statistics they are.
+/// Writes the changes in a transaction that has locked the version record. Returns the changed ids.
 pub(super) async fn apply(
     txn: &dyn KvTxn,
     version: u64,
     planned_on: Option<u64>,
     changes: impl IntoIterator<Item = CatalogChange>,
 ) -> Result<BTreeSet<u32>, CatalogError> {
-    let (homes, gone, changed) = Default::default();
-    let mut applying = Applying { txn, version, planned_on, homes, gone, changed };
+    let (required, dropped, changed) = Default::default();
+    let mut applier = Applier { txn, version, planned_on, required, dropped, changed };
     for change in changes {
-        applying.apply(change).await?;
+        applier.apply(change).await?;
     }
-    applying.finish().await
+    applier.finish().await
 }
 
-/// A name that a descriptor bears.
+/// A name that a descriptor occupies: its own, or that of one of its indexes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Borne {
+struct NameEntry {
     kind: ObjectKind,
     parent: u32,
     name: String,
     index: Option<IndexId>,
 }
 
-impl Borne {
+impl NameEntry {
     fn key(&self) -> SystemKey {
         let name = self.kind.stored_name(&self.name);
         SystemKey::Name { parent: DescriptorId::new(u64::from(self.parent)), name }
     }
 }
 
-fn names_of(descriptor: &Descriptor) -> Vec<Borne> {
-    let one = |kind, parent, name: &String| vec![Borne { kind, parent, name: name.clone(), index: None }];
+fn names_of(descriptor: &Descriptor) -> Vec<NameEntry> {
+    let one = |kind, parent, name: &String| vec![NameEntry { kind, parent, name: name.clone(), index: None }];
     match descriptor {
         Descriptor::Database(d) => one(ObjectKind::Database, 0, &d.name),
         Descriptor::Schema(s) => one(ObjectKind::Schema, s.database.0, &s.name),
@@ -78,12 +78,12 @@ fn names_of(descriptor: &Descriptor) -> Vec<Borne> {
         Descriptor::Table(t) if t.dropped_at.is_some() => Vec::new(),
         Descriptor::Table(t) => {
             let mut names = one(ObjectKind::Relation, t.schema.0, &t.name);
-            // What it becomes has its names already.
+            // During a rewrite, the names of the successor's indexes are reserved too.
             for table in std::iter::once(&**t).chain(t.successor.as_deref().map(|s| &s.table)) {
                 let indexes = table.all_indexes().filter(|i| table.is_named(i));
                 for index in indexes {
-                    let is_borne = names.iter().any(|n| n.name == index.name);
-                    names.extend((!is_borne).then(|| Borne {
+                    let is_listed = names.iter().any(|n| n.name == index.name);
+                    names.extend((!is_listed).then(|| NameEntry {
                         kind: ObjectKind::Relation,
                         parent: t.schema.0,
                         name: index.name.clone(),
@@ -96,7 +96,7 @@ fn names_of(descriptor: &Descriptor) -> Vec<Borne> {
     }
 }
 
-/// The users' types that a table has columns of, as far as they are known: they must be there as its schema must.
+/// The resolved user-defined types of a table's columns.
 fn types_of(descriptor: &Descriptor) -> impl Iterator<Item = (ObjectKind, u32)> + '_ {
     let columns = match descriptor {
         Descriptor::Table(t) if t.dropped_at.is_none() => t.columns.as_slice(),
@@ -106,18 +106,18 @@ fn types_of(descriptor: &Descriptor) -> impl Iterator<Item = (ObjectKind, u32)> 
     types.filter(|t| !matches!(t.kind, UserKind::Unresolved)).map(|t| (ObjectKind::Type, t.oid))
 }
 
-impl Applying<'_> {
+impl Applier<'_> {
     async fn apply(&mut self, change: CatalogChange) -> Result<(), CatalogError> {
         match change {
             CatalogChange::CreateDatabase(d) => self.create(Descriptor::Database(d)).await,
             CatalogChange::CreateSchema(s) => self.create(Descriptor::Schema(s)).await,
             CatalogChange::CreateTable(t) => self.create(Descriptor::Table(t)).await,
             CatalogChange::ReplaceDatabase(d) => {
-                let old = self.unchanged(ObjectKind::Database, d.id.0).await?;
+                let old = self.read_unchanged(ObjectKind::Database, d.id.0).await?;
                 self.replace(&old, Descriptor::Database(d)).await
             }
             CatalogChange::ReplaceSchema(s) => {
-                let old = self.unchanged(ObjectKind::Schema, s.id.0).await?;
+                let old = self.read_unchanged(ObjectKind::Schema, s.id.0).await?;
                 self.replace(&old, Descriptor::Schema(s)).await
             }
             CatalogChange::ReplaceTable(mut t) => {
@@ -138,23 +138,23 @@ impl Applying<'_> {
                 self.replace(&old, Descriptor::Table(t)).await
             }
             CatalogChange::DropDatabase(id) => {
-                let old = self.unchanged(ObjectKind::Database, id.0).await?;
-                self.gone.push((ObjectKind::Database, id.0));
+                let old = self.read_unchanged(ObjectKind::Database, id.0).await?;
+                self.dropped.push((ObjectKind::Database, id.0));
                 self.remove(&old).await
             }
             CatalogChange::DropSchema(id) => {
-                let old = self.unchanged(ObjectKind::Schema, id.0).await?;
-                self.gone.push((ObjectKind::Schema, id.0));
+                let old = self.read_unchanged(ObjectKind::Schema, id.0).await?;
+                self.dropped.push((ObjectKind::Schema, id.0));
                 self.remove(&old).await
             }
             CatalogChange::CreateObject(o) => self.create(Descriptor::Object(o)).await,
             CatalogChange::ReplaceObject(o) => {
-                let old = self.unchanged(ObjectKind::of(&o), o.id().0).await?;
+                let old = self.read_unchanged(ObjectKind::of(&o), o.id().0).await?;
                 self.replace(&old, Descriptor::Object(o)).await
             }
             CatalogChange::DropObject(id) => {
-                let old = self.unchanged(ObjectKind::Relation, id.0).await?;
-                // A table may have got a column of the type since.
+                let old = self.read_unchanged(ObjectKind::Relation, id.0).await?;
+                // Any version since planning may have added a column of this type.
                 if let (Descriptor::Object(Object::Type(_)), Some(expected)) = (&old, self.planned_on)
                     && expected + 1 < self.version
                 {
@@ -166,8 +166,8 @@ impl Applying<'_> {
                 Ok(old) => {
                     let span = SystemKey::statistics_of(meridian_keys::TableId::new(u64::from(id.0)));
                     let known = super::scan(self.txn, span).await?;
-                    let gone = known.into_iter().map(|(key, _)| KvWrite { key, value: None }).collect();
-                    self.txn.write(gone).await?;
+                    let dropped = known.into_iter().map(|(key, _)| KvWrite { key, value: None }).collect();
+                    self.txn.write(dropped).await?;
                     self.remove(&old).await
                 }
                 Err(CatalogError::Gone { .. }) => Ok(()),
@@ -181,14 +181,14 @@ impl Applying<'_> {
                 self.put_role(&role).await
             }
             CatalogChange::ReplaceRole(role) => {
-                // `root` may have no row yet.
+                // Only checks for a concurrent change. A missing record is no error, because `root` starts without one.
                 self.role(&role.name).await?;
                 self.put_role(&role).await
             }
-            // The record of the version has it.
+            // `apply_planned` stores the flag in the version record.
             CatalogChange::BeginChangeLog => Ok(()),
             CatalogChange::DropRole(name) => {
-                // What another change has made since may be the role's.
+                // Any version since planning may have created an object that the role owns.
                 if let Some(expected) = self.planned_on.filter(|planned_on| planned_on + 1 != self.version) {
                     let found = self.version - 1;
                     return Err(CatalogError::Outdated { id: ROLES, expected, found });
@@ -205,7 +205,7 @@ impl Applying<'_> {
                         }
                         put(self.txn, statistics_key(id), encode_table(&found, self.version)).await
                     }
-                    // It was dropped while its rows were counted.
+                    // The table was dropped during ANALYZE.
                     Err(CatalogError::Gone { .. }) => Ok(()),
                     Err(error) => Err(error),
                 }
@@ -213,7 +213,7 @@ impl Applying<'_> {
         }
     }
 
-    /// The stored role, if it is the one that the change was planned on.
+    /// Locks and reads a role. Fails if the role has changed since planning.
     async fn role(&self, name: &str) -> Result<Option<RoleDesc>, CatalogError> {
         let key = SystemKey::Role(name.to_owned()).encode();
         let Some(row) = self.txn.get(key.clone(), Locking::EXCLUSIVE).await? else { return Ok(None) };
@@ -231,12 +231,12 @@ impl Applying<'_> {
         put(self.txn, SystemKey::Role(role.name.clone()), role.encode(self.version)).await
     }
 
-    /// Looks at what the changes together must leave.
+    /// Checks the conditions that need to hold only after the last change.
     async fn finish(self) -> Result<BTreeSet<u32>, CatalogError> {
-        for &(kind, id) in &self.homes {
+        for &(kind, id) in &self.required {
             self.read(kind, id).await?;
         }
-        for &(kind, id) in &self.gone {
+        for &(kind, id) in &self.dropped {
             let span = SystemKey::names_below(DescriptorId::new(u64::from(id)));
             let request = ScanRequest { span, reverse: false, limit: 1, locking: Locking::SHARED };
             if !self.txn.scan(request).await?.rows.is_empty() {
@@ -246,12 +246,12 @@ impl Applying<'_> {
         Ok(self.changed)
     }
 
-    /// The stored descriptor, which must be of the kind.
+    /// Locks and reads a descriptor. One of another kind counts as missing.
     async fn read(&self, kind: ObjectKind, id: u32) -> Result<Descriptor, CatalogError> {
         Ok(self.read_with_version(kind, id).await?.0)
     }
 
-    /// The same with the version of the catalog that has written it.
+    /// Like `read`, and also returns the catalog version that wrote the descriptor.
     async fn read_with_version(&self, kind: ObjectKind, id: u32) -> Result<(Descriptor, u64), CatalogError> {
         let key = descriptor_key(id).encode();
         let Some(bytes) = self.txn.get(key.clone(), Locking::EXCLUSIVE).await? else {
@@ -267,8 +267,9 @@ impl Applying<'_> {
         }
     }
 
-    /// The stored descriptor, if it is the one that the change was planned on. Tables count their versions themselves.
-    async fn unchanged(&self, kind: ObjectKind, id: u32) -> Result<Descriptor, CatalogError> {
+    /// Like `read`, but fails if the descriptor has changed since planning. Tables use their own version number
+    /// instead.
+    async fn read_unchanged(&self, kind: ObjectKind, id: u32) -> Result<Descriptor, CatalogError> {
         let (found, changed) = self.read_with_version(kind, id).await?;
         match self.planned_on {
             Some(expected) if changed > expected => {
@@ -285,8 +286,8 @@ impl Applying<'_> {
             "descriptor {} exists: identifiers are never used twice",
             descriptor.id()
         );
-        self.homes.extend(descriptor.home());
-        self.homes.extend(types_of(&descriptor));
+        self.required.extend(descriptor.home());
+        self.required.extend(types_of(&descriptor));
         self.claim(&descriptor, &names_of(&descriptor)).await?;
         self.changed.insert(descriptor.id());
         put(self.txn, key, descriptor.encode(self.version)).await
@@ -295,14 +296,14 @@ impl Applying<'_> {
     async fn replace(&mut self, old: &Descriptor, new: Descriptor) -> Result<(), CatalogError> {
         let (before, after) = (names_of(old), names_of(&new));
         if new.home() != old.home() {
-            self.homes.extend(new.home());
+            self.required.extend(new.home());
         }
         let known: Vec<_> = types_of(old).collect();
-        self.homes.extend(types_of(&new).filter(|ty| !known.contains(ty)));
+        self.required.extend(types_of(&new).filter(|ty| !known.contains(ty)));
         for name in before.iter().filter(|n| !after.contains(n)) {
             delete(self.txn, name.key()).await?;
         }
-        let added: Vec<Borne> = after.into_iter().filter(|n| !before.contains(n)).collect();
+        let added: Vec<NameEntry> = after.into_iter().filter(|n| !before.contains(n)).collect();
         self.claim(&new, &added).await?;
         self.changed.insert(new.id());
         put(self.txn, descriptor_key(new.id()), new.encode(self.version)).await
@@ -316,8 +317,8 @@ impl Applying<'_> {
         delete(self.txn, descriptor_key(old.id())).await
     }
 
-    /// Takes names that must be free.
-    async fn claim(&self, descriptor: &Descriptor, names: &[Borne]) -> Result<(), CatalogError> {
+    /// Writes name records. Fails if a name is taken.
+    async fn claim(&self, descriptor: &Descriptor, names: &[NameEntry]) -> Result<(), CatalogError> {
         for name in names {
             if self.txn.get(name.key().encode(), Locking::EXCLUSIVE).await?.is_some() {
                 return Err(CatalogError::Duplicate { kind: name.kind, name: name.name.clone() });

@@ -1,26 +1,27 @@
-//! The catalog in the store.
+//! Reads and writes the stored catalog.
 //!
-//! Descriptors lie in the system keyspace and are read and written by ordinary transactions, so that they are
-//! replicated, locked and time-travelled by the same code as rows:
+//! Descriptors are in the system keyspace and are accessed by ordinary transactions. So the code that replicates, locks
+//! and versions rows does the same for them.
 //!
 //! ```text
-//!   Descriptor(id)          one descriptor (protobuf, see `codec`)
-//!   Name { parent, name }   who bears a name: databases under 0, schemas under their database,
-//!                           tables and indexes under their schema
-//!   CatalogVersion          counts transactions that changed anything; when the last one takes effect; what the last
-//!                           ones have changed, so that nodes read only that
-//!   CatalogFence            when the next one shall take effect (docs/decisions/0014)
-//!   Statistics { table, column }  what ANALYZE found out; 0 is the table itself
-//!   Job(id)                 what a change has still to do (see `job`)
-//!   Role(name)              a role (see `role`)
+//! Descriptor(id)                one descriptor (protobuf, see `codec`)
+//! Name { parent, name }         the id behind a name; the parent is a schema, a database, or 0 for databases
+//! CatalogVersion                the version number, its activation time, and the ids that recent versions changed
+//! CatalogFence                  the announced activation time of the next version (docs/decisions/0014)
+//! Statistics { table, column }  results of ANALYZE; column 0 is the table itself
+//! Job(id)                       the state of a background job (see `job`)
+//! Role(name)                    a role (see `role`)
 //! ```
-//! Invariants: every descriptor that is not dropped has its name record, and every name record its descriptor and its
-//! parent; equal versions mean equal contents. All hold because a change takes the exclusive lock of the version first,
-//! which makes schema changes serial, and looks at what it takes for granted again under it (`apply`). They are rare, and
-//! statements read the catalog from a [`CatalogCache`](crate::CatalogCache).
 //!
-//! This module does not know of schema leases or of rows: whoever changes a descriptor publishes the version
-//! afterwards, and whoever drops a table writes the job that removes its rows.
+//! # Invariants
+//! - Every descriptor that is not dropped has a name record. Every name record has a descriptor and a parent.
+//! - Equal versions have equal contents.
+//!
+//! They hold because a change first locks the version record exclusively, and then checks its preconditions again
+//! (`apply`). That serialises schema changes. Other statements do not wait for the lock, because they read the catalog
+//! from a [`CatalogCache`](crate::CatalogCache).
+//!
+//! The caller must publish a new version to the nodes, and must create the job that deletes a dropped table's rows.
 
 mod apply;
 mod codec;
@@ -52,20 +53,19 @@ use crate::snapshot::CatalogSnapshot;
 use crate::statistics::{self, TableStatistics};
 use crate::temporary::FIRST_TEMPORARY_OID;
 
-/// The database that tools insist on; its oid is PostgreSQL's.
+/// The database `postgres`, which many tools connect to. It has the same oid as in PostgreSQL.
 pub const POSTGRES_DATABASE: DatabaseId = DatabaseId(5);
-/// The database of clients that ask for none.
+/// The database `defaultdb`, for clients that name none.
 pub const DEFAULT_DATABASE: DatabaseId = DatabaseId(50);
 
-/// How much is read at once of what has become of the version's record.
+/// Page size for reading the history of the version record.
 const MOMENTS_BYTES: usize = 1 << 20;
 
-/// The owner of what [`CatalogStore::bootstrap`] makes.
+/// The owner of the databases that [`CatalogStore::bootstrap`] creates.
 const ROOT: &str = "root";
-/// What a version that has changed roles lists among the ids of what it has changed: the oid of PostgreSQL's table of them,
-/// which no descriptor has.
+/// Stands for all roles in a version's list of changed ids. It is the oid of `pg_authid`, so no descriptor has it.
 const ROLES: u32 = 1260;
-/// Stands for a column where the rows are counted that were written since a table was analyzed.
+/// The column number of the statistics key that counts the rows written since the last ANALYZE.
 const CHANGES: u32 = u32::MAX;
 /// The counter of [`Cluster::allocate_id`] that numbers catalog objects.
 const COUNTER: &str = "descriptor";
@@ -77,36 +77,36 @@ pub enum CatalogChange {
     CreateDatabase(DatabaseDesc),
     /// The same database under another name or owner.
     ReplaceDatabase(DatabaseDesc),
-    /// The database goes; its schemas must be gone or go in the same transaction.
+    /// Drops a database. Its schemas must be dropped before, or in the same transaction.
     DropDatabase(DatabaseId),
     /// A new schema.
     CreateSchema(SchemaDesc),
     /// The same schema under another name or owner.
     ReplaceSchema(SchemaDesc),
-    /// The schema goes; its tables must be gone or go in the same transaction.
+    /// Drops a schema. Its contents must be dropped before, or in the same transaction.
     DropSchema(SchemaId),
     /// A new table with its indexes.
     CreateTable(Box<TableDesc>),
-    /// The next version of a table: `version` must be one above the stored one's. Names of the table and its indexes
-    /// follow. A descriptor with `dropped_at` gives its names up.
+    /// Stores the next version of a table: `version` must be one above the stored one. The name records of the table
+    /// and its indexes are updated to match, or deleted if `dropped_at` is set.
     ReplaceTable(Box<TableDesc>),
     /// A new view, sequence or the like.
     CreateObject(Object),
-    /// The same object, changed.
+    /// Replaces the descriptor that has the same id.
     ReplaceObject(Object),
-    /// The object goes.
+    /// Deletes an object's descriptor and frees its name.
     DropObject(ObjectId),
-    /// Forgets a dropped table, once its rows are gone. No error where it is forgotten already.
+    /// Deletes the descriptor of a dropped table once its rows are gone. Idempotent.
     RemoveTable(TableId),
-    /// What ANALYZE found out. Columns that it says nothing of keep what is known of them.
+    /// Stores the results of ANALYZE. Columns that were not analyzed keep their statistics.
     SetStatistics(TableId, TableStatistics),
-    /// A job, new or further on.
+    /// Creates or updates a job's record.
     SetJob(Box<Job>),
     /// A new role.
     CreateRole(Box<RoleDesc>),
-    /// The same role, changed. It keeps its name.
+    /// Replaces the role that has the same name.
     ReplaceRole(Box<RoleDesc>),
-    /// The role of this name goes. Nothing may mention it.
+    /// Drops the role of this name. The caller has checked that nothing refers to it.
     DropRole(String),
     /// Sets [`CatalogVersion::logs_changes`]. The gate `ChangeLog` must be open.
     BeginChangeLog,
@@ -115,28 +115,27 @@ pub enum CatalogChange {
 /// The stored version of the catalog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CatalogVersion {
-    /// Counts changes.
+    /// Grows by one with each call of [`CatalogStore::apply`].
     pub version: u64,
-    /// When it takes effect. Its record is committed before that; transactions below it use what stood at `before`.
-    /// Zero, or in the past, for a version that took effect with its commit.
+    /// The activation time. The version is committed earlier, but transactions below this timestamp still use the
+    /// previous one. Zero or in the past if the version took effect with its commit.
     pub valid_from: Timestamp,
-    /// A timestamp at which the version before it stood.
+    /// A timestamp at which the previous version can be read.
     pub before: Timestamp,
     /// Transactions on published tables write the change log. Once set, it is set in all later versions.
     pub logs_changes: bool,
 }
 
-/// What a node has to know to plan: the version, and what is announced.
+/// The two records that a node reads to renew its schema lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CatalogState {
-    /// The version.
+    /// The newest committed version, which may not be in force yet.
     pub stored: CatalogVersion,
-    /// The latest activation that was announced. Once it has passed and the version is still another one's, nothing
-    /// will come of it.
+    /// The last announced activation time. If it passes and no version was stored for it, that change has failed.
     pub fence: Option<Timestamp>,
 }
 
-/// The catalog in the store. Has no state of its own.
+/// Operations on the stored catalog. All state is in the caller's transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct CatalogStore;
 
@@ -169,12 +168,14 @@ impl CatalogStore {
         Ok(CatalogState { stored: Self::version(txn).await?, fence })
     }
 
-    /// The moments after one and up to another at which versions begin to count for those who read changes: that of the commit, or
-    /// the last one before a version takes effect that was committed earlier. What a version brought with it was committed at its
-    /// moment. Versions of the same moment count as one.
+    /// The distinct timestamps in `(after, until]` at which a reader of row changes must switch to a new catalog
+    /// version.
+    ///
+    /// That is the version's commit timestamp or, for an announced version, the last timestamp before its activation.
+    /// Rows written together with a version are committed at exactly that timestamp.
     ///
     /// # Errors
-    /// The store's.
+    /// The store cannot be read, or a version record is corrupt.
     pub async fn moments(
         kv: &dyn Kv,
         after: Timestamp,
@@ -201,11 +202,11 @@ impl CatalogStore {
         Ok(moments)
     }
 
-    /// Announces in a read-write transaction that a version shall take effect at `at`. Only one is announced at a time:
-    /// `now`, the earliest that it can be, must be beyond the one before.
+    /// Stores the fence: announces that the next version will take effect at `at`. `now` is the earliest bound of the
+    /// clock.
     ///
     /// # Errors
-    /// [`CatalogError::Fenced`] while it is not.
+    /// [`CatalogError::Fenced`] until the previous fence has passed, because only one can be pending.
     pub async fn announce(txn: &dyn KvTxn, at: Timestamp, now: Timestamp) -> Result<(), CatalogError> {
         assert!(at > now, "a version can't take effect in the past");
         if let Some(until) = Self::read_fence(txn, Locking::EXCLUSIVE).await?
@@ -216,11 +217,11 @@ impl CatalogStore {
         put(txn, SystemKey::CatalogFence, codec::encode_fence(at)).await
     }
 
-    /// Makes the version that the transaction has written take effect at `at`, which was announced. The caller makes
-    /// sure that the transaction commits below. `before` is a moment after the last version took effect.
+    /// Sets the activation time of the version that `txn` has written to the announced fence `at`. The caller must
+    /// commit below `at`. `before` is a timestamp at which the previous version was in force.
     ///
     /// # Errors
-    /// [`CatalogError::Fenced`] when another activation was announced since.
+    /// [`CatalogError::Fenced`] if another activation has been announced since.
     pub async fn activate_at(txn: &dyn KvTxn, at: Timestamp, before: Timestamp) -> Result<(), CatalogError> {
         match Self::read_fence(txn, Locking::SHARED).await? {
             Some(fence) if fence == at => {}
@@ -233,8 +234,8 @@ impl CatalogStore {
         put(txn, SystemKey::CatalogVersion, codec::encode_version(stored, &changes)).await
     }
 
-    /// Reads everything. In a read-only transaction the snapshot carries its timestamp, in a read-write one
-    /// [`Timestamp::ZERO`], since that has none before its commit.
+    /// Reads the whole catalog. The snapshot carries the transaction's read timestamp, or [`Timestamp::ZERO`] if it has
+    /// none.
     pub async fn load(txn: &dyn KvTxn) -> Result<CatalogSnapshot, CatalogError> {
         let CatalogVersion { version, logs_changes, .. } = Self::version(txn).await?;
         let mut descriptors = Vec::new();
@@ -268,7 +269,8 @@ impl CatalogStore {
                 Some((_, known)) if column.get() != CHANGES => {
                     known.put_record(ColumnId(column.get()), value);
                 }
-                // A table that was dropped by a node that knew of no columns, or that has only changes so far.
+                // Skips the counter of written rows, and column records left by an older release that dropped the
+                // table.
                 _ => {}
             }
         }
@@ -286,8 +288,8 @@ impl CatalogStore {
         Ok(Roles::new(roles))
     }
 
-    /// The same for a reader that knows an older version: reads only what has changed since, where the store still says what
-    /// that is.
+    /// Like [`CatalogStore::load`], but reads only the descriptors changed since `known`. Falls back to a full load if
+    /// the version record no longer lists all those changes.
     pub async fn load_after(
         txn: &dyn KvTxn,
         known: &CatalogSnapshot,
@@ -315,7 +317,7 @@ impl CatalogStore {
             };
             let statistics = statistics.map(|bytes| statistics::decode_table(&bytes));
             let mut statistics = statistics.transpose().map_err(|e| corrupt(&key, &e))?;
-            // Most changes of a table leave its statistics as they are, and these are not read again.
+            // Most changes of a table keep its statistics, so reuse the known column records if they are current.
             if let Some(found) = statistics.as_mut().filter(|found| found.has_records())
                 && !known.statistics(TableId(id)).is_some_and(|known| found.take_columns(known))
             {
@@ -332,8 +334,8 @@ impl CatalogStore {
         })
     }
 
-    /// Makes the databases `defaultdb` and `postgres`, each with the schema `public`. Returns whether there was
-    /// anything to do.
+    /// Creates the databases `defaultdb` and `postgres`, each with the schema `public`. Returns `false` if the catalog
+    /// already exists.
     pub async fn bootstrap(txn: &dyn KvTxn) -> Result<bool, CatalogError> {
         if Self::read_version(txn, Locking::EXCLUSIVE).await?.0.version > 0 {
             return Ok(false);
@@ -357,15 +359,16 @@ impl CatalogStore {
             }));
         }
         Self::apply(txn, changes).await?;
-        // Clusters from before there were weaker levels have no such row, and give their applications none unasked.
+        // Only new clusters get this setting, so an upgrade never weakens an application's isolation level.
         let weakest = SystemKey::Setting("isolation.weakest".to_owned()).encode();
         txn.write(vec![KvWrite { key: weakest, value: Some(Bytes::from_static(b"read committed")) }]).await?;
         Ok(true)
     }
 
-    /// Buffers the changes in a read-write transaction and returns the version that its commit makes. Several calls in
-    /// one transaction count as several changes. The version takes effect with the commit, or together with the one
-    /// before it where that is yet to; see [`CatalogStore::activate_at`].
+    /// Writes the changes in `txn` and returns the new version number. Each call adds one version.
+    ///
+    /// The version takes effect with the commit, or with the previous version if that one is still pending.
+    /// [`CatalogStore::activate_at`] sets a later time.
     pub async fn apply(
         txn: &dyn KvTxn,
         changes: impl IntoIterator<Item = CatalogChange>,
@@ -373,11 +376,12 @@ impl CatalogStore {
         Ok(Self::apply_planned(txn, None, changes).await?.version)
     }
 
-    /// The same for changes that were planned on a version of the catalog, where it is known; returns what will be stored.
+    /// Like [`CatalogStore::apply`], for changes planned on catalog version `planned_on`. Returns the new version
+    /// record.
     ///
     /// # Errors
-    /// [`CatalogError::Overtaken`] where a later version contradicts them: they are to be planned again, which says what is
-    /// wrong, or finds another way.
+    /// [`CatalogError::Overtaken`] if a later version conflicts with the changes. The caller plans the statement again,
+    /// which either succeeds or gives the proper SQL error.
     pub async fn apply_planned(
         txn: &dyn KvTxn,
         planned_on: Option<u64>,
@@ -399,8 +403,8 @@ impl CatalogStore {
         Ok(stored)
     }
 
-    /// Adds rows that were written to those since the table was analyzed last. Where these are more than `enough` the count
-    /// begins anew, and the caller is the one who analyzes the table.
+    /// Adds `written` to the table's count of rows written since the last ANALYZE. If the count exceeds `enough`,
+    /// resets it and returns `true`: the caller must then analyze the table.
     pub async fn count_changes(
         txn: &dyn KvTxn,
         table: TableId,

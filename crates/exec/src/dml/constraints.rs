@@ -154,7 +154,7 @@ pub fn key_text(stmt: &Statement, table: &TableDesc, index: &IndexWriter, row: &
     let name = |o| meridian_catalog::readable(&table.part_name(o), &stmt.catalog);
     let names: Vec<String> = index.own_columns().filter(is_seen).map(name).collect();
     // It was written, or found to be in the way, so that its key is known.
-    let row = index.seen(row).unwrap_or_default();
+    let row = index.convert(row).unwrap_or_default();
     let full = index.full(&row).unwrap_or_default();
     let value = |o: usize| match full.get(o) {
         None => String::new(),

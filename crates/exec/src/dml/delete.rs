@@ -53,10 +53,14 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, out: &mut Vec<Batch>)
                 kept.push(r as u32);
                 rows.push(row);
             }
-            if target.is_looked_at(TriggerEvent::Delete) {
+            if target.has_before_triggers(TriggerEvent::Delete) {
                 let mut wanted = Vec::with_capacity(rows.len());
                 for (row, place) in rows.into_iter().zip(kept) {
-                    if target.looked_at(TriggerEvent::Delete, Some(&row), None, &[]).await?.is_some() {
+                    if target
+                        .run_before_triggers(TriggerEvent::Delete, Some(&row), None, &[])
+                        .await?
+                        .is_some()
+                    {
                         remove(target, std::slice::from_ref(&row)).await?;
                         removed += 1;
                         wanted.push(place);

@@ -40,8 +40,7 @@ pub(super) async fn run(
     inserter.finish(out).await
 }
 
-/// Whether the query may see rows that the statement itself adds. Anything but a source of constant rows is taken to
-/// read the table.
+/// Whether the query may see rows that the statement itself adds. Operators not listed here are assumed to.
 fn reads_table(plan: &Plan, target: &Target<'_>) -> bool {
     match &plan.op {
         Op::Values { .. } | Op::VirtualScan { .. } | Op::TableFunction(_) => false,
@@ -58,23 +57,22 @@ pub(crate) struct Inserter<'t, 'a> {
     target: &'t Target<'a>,
     on_conflict: Option<&'t OnConflict>,
     rows: Vec<TableRow>,
-    /// The size of `rows`.
+    /// The heap size of `rows`.
     bytes: usize,
     upsert: upsert::Touched,
     affected: u64,
-    /// Rows that were written or are being written.
+    /// The number of input rows in earlier batches, for [`FailedRow::row`].
     taken: usize,
     failed: Option<FailedRow>,
-    /// By triggers, before they are written.
-    is_looked_at: bool,
+    has_before_triggers: bool,
 }
 
-/// Which row made an insert fail.
+/// The row that made an insert fail, so that COPY can name its line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct FailedRow {
-    /// As it was pushed, counted from 0.
+    /// The position among the pushed rows, from 0.
     pub(crate) row: usize,
-    /// By a constraint on itself; otherwise another row is in its way.
+    /// `true` if the row itself violates a constraint; `false` if it conflicts with another row.
     pub(crate) is_constraint: bool,
 }
 
@@ -89,11 +87,11 @@ impl<'t, 'a> Inserter<'t, 'a> {
             taken: 0,
             bytes: 0,
             failed: None,
-            is_looked_at: target.is_looked_at(TriggerEvent::Insert),
+            has_before_triggers: target.has_before_triggers(TriggerEvent::Insert),
         }
     }
 
-    /// The row at which it has failed.
+    /// The row that caused the last error, if known.
     pub(crate) fn failed(&self) -> Option<FailedRow> {
         self.failed
     }
@@ -103,8 +101,8 @@ impl<'t, 'a> Inserter<'t, 'a> {
         self.target.writer.complete(&mut row)?;
         self.bytes += row.iter().map(meridian_datum::Datum::heap_size).sum::<usize>();
         self.rows.push(row);
-        // A trigger may look at the rows before this one.
-        let rows_max = if self.is_looked_at { 1 } else { WRITE_ROWS };
+        // A BEFORE trigger must see the rows inserted before its own, so they are written one by one.
+        let rows_max = if self.has_before_triggers { 1 } else { WRITE_ROWS };
         if self.rows.len() >= rows_max || self.bytes >= crate::ops::BATCH_BYTES {
             self.flush(out).await
         } else {
@@ -137,14 +135,14 @@ impl<'t, 'a> Inserter<'t, 'a> {
         }
     }
 
-    /// Writes what is left; how many rows were written in all.
+    /// Writes the last batch. Returns the total number of rows written.
     pub(crate) async fn finish(&mut self, out: &mut Vec<Batch>) -> Result<u64> {
         self.flush(out).await?;
         self.target.ctx.stmt.session.note_written(self.target.plan.table.id, self.affected);
         Ok(self.affected)
     }
 
-    /// The error of the first of these rows that exists already.
+    /// The unique violation of the first row that has one.
     async fn first_duplicate(&mut self, rows: &[TableRow]) -> Result<Option<SqlError>> {
         if rows.is_empty() || self.on_conflict.is_some() {
             return Ok(None);
@@ -166,10 +164,12 @@ impl<'t, 'a> Inserter<'t, 'a> {
             return Ok(());
         }
         self.target.ctx.stmt.checkpoint().await?;
-        let rows = if self.is_looked_at {
+        let rows = if self.has_before_triggers {
             let mut kept = Vec::with_capacity(rows.len());
             for row in rows {
-                kept.extend(self.target.looked_at(TriggerEvent::Insert, None, Some(row), &[]).await?);
+                kept.extend(
+                    self.target.run_before_triggers(TriggerEvent::Insert, None, Some(row), &[]).await?,
+                );
             }
             if kept.is_empty() {
                 self.taken += 1;
@@ -193,7 +193,7 @@ impl<'t, 'a> Inserter<'t, 'a> {
         }
         if let Err((at, error)) = self.target.constraints.check(self.target.ctx, &rows).await {
             self.failed = Some(FailedRow { row: self.taken + at, is_constraint: true });
-            // The rows before are looked at first: one of them may be there already.
+            // Errors are reported in row order, so a duplicate key in an earlier row comes first.
             return Err(self.first_duplicate(&rows[..at]).await?.unwrap_or(error));
         }
         check_parents(self.target, &rows).await?;
@@ -217,14 +217,14 @@ impl<'t, 'a> Inserter<'t, 'a> {
     }
 }
 
-/// Adds rows none of which may exist.
+/// Inserts rows, and fails on a duplicate key.
 pub(crate) async fn insert_new(target: &Target<'_>, rows: &[TableRow]) -> Result<()> {
-    insert_quietly(target, rows).await?;
+    insert_without_events(target, rows).await?;
     target.added(rows).await
 }
 
-/// The same, of which foreign keys are told apart.
-pub(super) async fn insert_quietly(target: &Target<'_>, rows: &[TableRow]) -> Result<()> {
+/// Like [`insert_new`], but leaves foreign keys and AFTER triggers to the caller.
+pub(super) async fn insert_without_events(target: &Target<'_>, rows: &[TableRow]) -> Result<()> {
     for rows in rows.chunks(WRITE_ROWS) {
         let writes = new_entries(target, rows).await.map_err(|(_, e)| e)?;
         target.ctx.stmt.write(writes).await?;
@@ -234,7 +234,7 @@ pub(super) async fn insert_quietly(target: &Target<'_>, rows: &[TableRow]) -> Re
     Ok(())
 }
 
-/// The entries of rows none of which may exist. The error of one that does comes with its place.
+/// Encodes new rows, and locks and checks their unique keys. A unique violation comes with the row's position.
 async fn new_entries(
     target: &Target<'_>,
     rows: &[TableRow],
@@ -245,13 +245,13 @@ async fn new_entries(
     let mut writes = Vec::with_capacity(rows.len() * (1 + target.writer.secondary.len()));
     let mut keys: Vec<Key> = Vec::with_capacity(rows.len());
     let mut owners = Vec::with_capacity(rows.len());
-    // Where rows lie by region, a unique index of the rest of their keys finds those that are there.
+    // Also true if the key has a hidden region column. A unique index on the other key columns then finds duplicates.
     let has_row_id = table.hides_key();
     for (at, row) in rows.iter().enumerate() {
         let primary_key = target.writer.primary.key(row).map_err(other)?;
         for index in target.writer.unique_indexes() {
-            let key = match index.is_of_rows() {
-                // A row id is drawn fresh and cannot be there already.
+            let key = match index.is_table_primary() {
+                // A generated row id is new, so it needs no check.
                 true if has_row_id => None,
                 true => Some(primary_key.clone()),
                 false => index.constrained_key(row).map_err(other)?,
@@ -284,7 +284,7 @@ async fn new_entries(
     Ok(writes)
 }
 
-/// Rows of an interleaved table need their parent.
+/// Checks that each row of an interleaved table has its parent row, and locks that row.
 pub(super) async fn check_parents(target: &Target<'_>, rows: &[TableRow]) -> Result<()> {
     let (Some(parent), Some(interleave)) = (&target.plan.parent, target.plan.table.interleave) else {
         return Ok(());

@@ -14,7 +14,7 @@ use meridian_kv_api::{KvError, NewRows};
 
 use super::{TableRow, Target};
 use crate::changes::Written;
-use crate::run::Away;
+use crate::run::AbortOnDrop;
 use crate::table::EntryBuffer;
 
 /// A lot has so many bytes or rows. Loads leave marks at their shards for as long as old versions are kept, so a statement with
@@ -37,7 +37,7 @@ pub(crate) struct Loader<T> {
     gathered: Lot<T>,
     bytes: usize,
     rows: usize,
-    sent: Option<(Lot<T>, Away<Result<bool, KvError>>)>,
+    sent: Option<(Lot<T>, AbortOnDrop<Result<bool, KvError>>)>,
     written: u64,
 }
 
@@ -135,7 +135,7 @@ impl<T> Loader<T> {
         let loading = stmt.wait(stmt.txn.clone().begin_load(entries)).await?;
         let loading = meridian_trace::scope(meridian_trace::current(), loading);
         let threads = stmt.session.long_statements().cloned().unwrap_or_else(tokio::runtime::Handle::current);
-        self.sent = Some((lot, Away(threads.spawn(loading))));
+        self.sent = Some((lot, AbortOnDrop(threads.spawn(loading))));
         Ok(back)
     }
 
@@ -187,7 +187,7 @@ impl<T> Loader<T> {
                     return Ok(None);
                 }
                 // A row id is drawn fresh and cannot be there already.
-                let may_meet = index.unique && !(index.is_of_rows() && table.hides_key());
+                let may_meet = index.unique && !(index.is_table_primary() && table.hides_key());
                 if may_meet { &mut new.unique } else { &mut new.others }.push(entries.finish());
             }
             target.added(&rows).await?;

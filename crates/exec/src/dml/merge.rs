@@ -60,7 +60,9 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, clauses: &[MergeClaus
     // Rows that go make room for those that change, and both for those that come.
     for event in [TriggerEvent::Delete, TriggerEvent::Update, TriggerEvent::Insert] {
         for (own, deeds) in targets.iter().zip(&mut by_clause) {
-            let Some(own) = own.as_ref().filter(|own| own.deeds().0 == [event]) else { continue };
+            let Some(own) = own.as_ref().filter(|own| own.events_and_columns().0 == [event]) else {
+                continue;
+            };
             affected += all(own, std::mem::take(deeds)).await?;
         }
     }
@@ -100,7 +102,7 @@ async fn decide(
         {
             return Err(hidden(target));
         }
-        for (row, deed) in fitting.into_iter().zip(deeds(own, &rows).await?) {
+        for (row, deed) in fitting.into_iter().zip(events_and_columns(own, &rows).await?) {
             found[row as usize] = Some((number, deed));
         }
     }
@@ -114,7 +116,7 @@ async fn truths(target: &Target<'_>, condition: &Expr, rows: &Batch) -> Result<V
 }
 
 /// What a clause does to rows that it fits.
-async fn deeds(own: &Target<'_>, rows: &Batch) -> Result<Vec<Deed>> {
+async fn events_and_columns(own: &Target<'_>, rows: &Batch) -> Result<Vec<Deed>> {
     let old = |row: usize| {
         let mut old = rows.row(row);
         old.truncate(own.plan.width());
@@ -157,8 +159,8 @@ async fn one(own: &Target<'_>, deed: Deed, touched: &mut HashSet<Key>) -> Result
         return Err(second_time());
     }
     if let Deed::Delete(old) = &deed
-        && own.is_looked_at(TriggerEvent::Delete)
-        && own.looked_at(TriggerEvent::Delete, Some(old), None, &[]).await?.is_none()
+        && own.has_before_triggers(TriggerEvent::Delete)
+        && own.run_before_triggers(TriggerEvent::Delete, Some(old), None, &[]).await?.is_none()
     {
         return Ok(0);
     }

@@ -1,8 +1,10 @@
-//! INSERT, UPDATE, DELETE, MERGE: constraints, index maintenance, RETURNING.
+//! INSERT, UPDATE, DELETE and MERGE: constraints, index maintenance, triggers and RETURNING.
 //!
-//! A statement sees the table as it was before it: UPDATE and DELETE read all their rows before they write the first, unless all
-//! writes fall behind the reading ([`along`]), and so does an INSERT whose query reads the table that it fills. Constraints of the rows are checked in memory,
-//! uniqueness by one read per batch of rows that locks what it looks at.
+//! A statement must not see its own writes. So UPDATE and DELETE read all rows before they write the first, unless
+//! every write lands behind the scan's position ([`along`]). An INSERT does the same if its query may read the target
+//! table.
+//!
+//! NOT NULL and CHECK are tested in memory. Uniqueness takes one locking read per batch of rows.
 
 mod along;
 mod apart;
@@ -51,34 +53,33 @@ pub(crate) use update::{assign, write};
 /// Rows written by one call of the store.
 pub(crate) const WRITE_ROWS: usize = 1024;
 
-/// Rows that an UPDATE or a DELETE holds at a time, where it need not hold all.
+/// Rows that an UPDATE or a DELETE buffers when it may write while it reads.
 const ROWS_AT_ONCE: usize = 4 * WRITE_ROWS;
 
 /// A row: one datum per column of its table.
 pub(crate) type TableRow = Vec<Datum>;
 
-/// Writes, and yields the rows of RETURNING.
+/// Does all its writes at the first call of `next`, and then yields the rows of RETURNING.
 pub(crate) struct ModifyOp<'a> {
     ctx: Ctx<'a>,
     plan: &'a Modify,
-    /// The statement's own write, whose rows its command tag counts.
+    /// `false` for a write in a WITH list, whose rows the command tag does not count.
     is_top: bool,
     is_done: bool,
     out: Vec<Batch>,
     pieces: Pieces,
 }
 
-/// What a write works with.
+/// The table that a statement writes to, with its encoders, constraints and triggers.
 pub(crate) struct Target<'a> {
     pub(crate) ctx: Ctx<'a>,
     pub(crate) plan: &'a Modify,
     pub(crate) writer: Arc<TableWriter>,
     pub(crate) constraints: Constraints<'a>,
-    /// Where foreign keys ask something of the write.
+    /// The foreign keys that the write must check or cascade, if any.
     watch: Option<Arc<Watch>>,
-    /// What is called when rows are written.
     pub(crate) triggers: Option<Triggers>,
-    /// The partitions of a partitioned table, which have its rows.
+    /// Routes rows to partitions, if the table is partitioned.
     parts: Option<Parts<'a>>,
 }
 
@@ -87,7 +88,7 @@ impl<'a> Target<'a> {
         Self::with_writer(ctx, plan, Arc::new(TableWriter::new(&ctx.stmt.catalog, &plan.table)?))
     }
 
-    /// A target on a catalog that has changes of the statement's own transaction.
+    /// Like `new`, on a catalog that includes the transaction's own schema changes.
     pub(crate) fn on(
         ctx: Ctx<'a>,
         plan: &'a Modify,
@@ -96,13 +97,13 @@ impl<'a> Target<'a> {
         Self::with_writer(ctx, plan, Arc::new(TableWriter::new(catalog, &plan.table)?))
     }
 
-    /// A target whose codecs were made before.
+    /// Like `new`, with a writer that is already built.
     pub(crate) fn with_writer(ctx: Ctx<'a>, plan: &'a Modify, writer: Arc<TableWriter>) -> Result<Self> {
         let watch = Watch::of(&ctx.stmt.catalog, plan)?;
         Ok(Self::with_all(ctx, plan, writer, watch))
     }
 
-    /// The same, whose foreign keys were found before.
+    /// Like `with_writer`, with the foreign keys already looked up.
     pub(crate) fn with_all(
         ctx: Ctx<'a>,
         plan: &'a Modify,
@@ -119,13 +120,13 @@ impl<'a> Target<'a> {
         Target { ctx, plan, writer, constraints, watch, triggers, parts }
     }
 
-    /// Refuses to change rows that subscribers would look for in vain.
+    /// Refuses UPDATE and DELETE on a published table without a replica identity: subscribers could not find the rows.
     fn check_replica_identity(&self) -> Result<()> {
         let catalog = &self.ctx.stmt.catalog;
         if !catalog.has_publications() {
             return Ok(());
         }
-        let (events, _) = self.deeds();
+        let (events, _) = self.events_and_columns();
         for event in events {
             let deletes = event == TriggerEvent::Delete;
             if !deletes && event != TriggerEvent::Update {
@@ -144,7 +145,7 @@ impl<'a> Target<'a> {
         self.ctx.stmt.note_rows(&self.plan.table, &self.writer, rows).await
     }
 
-    /// What tells a row that was read from others.
+    /// The row's primary key, within its partition if the table is partitioned.
     fn key(&self, row: &[Datum]) -> Result<Key> {
         match &self.parts {
             None => self.writer.primary.key(row),
@@ -152,7 +153,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Whether a write in the statement's WITH list has had this row already.
+    /// `true` if another part of this statement, such as a write in its WITH list, has already written the row.
     fn is_taken(&self, row: &[Datum]) -> Result<bool> {
         Ok(self.ctx.stmt.writes_apart() && self.ctx.stmt.has_written(&self.key(row)?))
     }
@@ -162,7 +163,7 @@ impl<'a> Target<'a> {
         self.ctx.stmt.nested_writes.check(verb, rows.iter().map(|row| self.writer.primary.key(row)))
     }
 
-    /// Rows have moved to another partition and have other keys there; `new` are as they would be here.
+    /// Runs foreign key actions for rows that have moved to another partition. `new` has this partition's layout.
     async fn moved_away(&self, old: &[TableRow], new: &[TableRow]) -> Result<()> {
         match &self.watch {
             Some(watch) => Box::pin(watch.rekeyed(self.ctx.stmt, old, new, |_| true)).await,
@@ -170,7 +171,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Compares rows that were written with those that may not be beside them.
+    /// Checks written rows against the exclusion constraints that `concerns` selects.
     async fn check_excluded(&self, rows: &[TableRow], concerns: impl Fn(&Exclusion) -> bool) -> Result<()> {
         for exclusion in self.writer.exclusions.iter().filter(|e| concerns(e)) {
             Box::pin(exclusion.check(self.ctx.stmt, &self.plan.table, rows)).await?;
@@ -178,7 +179,7 @@ impl<'a> Target<'a> {
         Ok(())
     }
 
-    /// Rows were added.
+    /// Passes inserted rows to the foreign key checks and the AFTER triggers.
     async fn added(&self, rows: &[TableRow]) -> Result<()> {
         if let Some(watch) = &self.watch {
             Box::pin(watch.added(self.ctx.stmt, rows)).await?;
@@ -191,27 +192,27 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Rows of partitions were written, as rows of the table.
+    /// Passes rows written through a partitioned table to its transition tables and to the partitions' AFTER triggers.
     async fn wrote_parts(&self, event: TriggerEvent, old: &[TableRow], new: &[TableRow]) -> Result<()> {
         if let Some(triggers) = &self.triggers {
             triggers.keep(self.ctx.stmt, event, old, new)?;
         }
         match self.parts.as_ref().filter(|parts| parts.have_triggers()) {
-            Some(parts) => Box::pin(parts.after(event, old, new, &self.deeds().1)).await,
+            Some(parts) => Box::pin(parts.after(event, old, new, &self.events_and_columns().1)).await,
             None => Ok(()),
         }
     }
 
-    /// Whether rows are looked at by triggers before they are written.
-    pub(crate) fn is_looked_at(&self, event: TriggerEvent) -> bool {
+    /// `true` if the table or a partition has a BEFORE ROW trigger for the event.
+    pub(crate) fn has_before_triggers(&self, event: TriggerEvent) -> bool {
         match &self.parts {
-            Some(parts) => parts.are_looked_at(event),
+            Some(parts) => parts.have_before_triggers(event),
             None => self.triggers.as_ref().is_some_and(|triggers| triggers.come_before(event)),
         }
     }
 
-    /// A row as its triggers want it written; `None` where they do not.
-    pub(crate) async fn looked_at(
+    /// Runs the BEFORE ROW triggers. Returns the row to write, or `None` if a trigger skips it.
+    pub(crate) async fn run_before_triggers(
         &self,
         event: TriggerEvent,
         old: Option<&TableRow>,
@@ -231,8 +232,8 @@ impl<'a> Target<'a> {
         Ok(row)
     }
 
-    /// What the statement does to rows, and to which columns.
-    fn deeds(&self) -> (Vec<TriggerEvent>, Vec<usize>) {
+    /// The trigger events that the statement can cause, and the ordinals of the columns that it assigns.
+    fn events_and_columns(&self) -> (Vec<TriggerEvent>, Vec<usize>) {
         let ordinals = |assignments: &[(usize, Expr)]| assignments.iter().map(|(o, _)| *o).collect();
         match &self.plan.action {
             ModifyAction::Insert { on_conflict: Some(c), .. } => match &c.action {
@@ -256,19 +257,19 @@ impl<'a> Target<'a> {
                         _ => events.push(TriggerEvent::Insert),
                     }
                 }
-                // Whatever the order of the clauses.
+                // Statement triggers fire in this order, whatever the order of the WHEN clauses.
                 let order = [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete];
                 (order.into_iter().filter(|event| events.contains(event)).collect(), columns)
             }
         }
     }
 
-    /// Calls the statement's own triggers, before it writes or when it has written.
+    /// Runs the BEFORE STATEMENT triggers or, if `has_written`, queues the AFTER STATEMENT ones.
     pub(crate) async fn call_statement_triggers(&self, has_written: bool) -> Result<()> {
         let Some(triggers) = &self.triggers else { return Ok(()) };
-        let (events, columns) = self.deeds();
+        let (events, columns) = self.events_and_columns();
         if has_written {
-            // Of ON CONFLICT DO UPDATE and of MERGE, the INSERT is what ends last.
+            // Reverse order, as in PostgreSQL: for ON CONFLICT DO UPDATE and MERGE, the INSERT triggers come last.
             for event in events.into_iter().rev() {
                 triggers.after_statement(self.ctx.stmt, event, &columns).await?;
             }
@@ -280,7 +281,7 @@ impl<'a> Target<'a> {
         Ok(())
     }
 
-    /// The rows of RETURNING over rows of the table.
+    /// Evaluates RETURNING for rows of the table.
     pub(crate) async fn returning(&self, rows: &[TableRow], out: &mut Vec<Batch>) -> Result<()> {
         let Some(exprs) = &self.plan.returning else { return Ok(()) };
         if rows.is_empty() {
@@ -309,7 +310,7 @@ impl<'a> Target<'a> {
         Ok(())
     }
 
-    /// The rows of RETURNING over a batch.
+    /// Evaluates RETURNING for a batch, which may include columns of joined tables.
     pub(crate) async fn returning_batch(&self, batch: &Batch, out: &mut Vec<Batch>) -> Result<()> {
         let Some(exprs) = &self.plan.returning else { return Ok(()) };
         if !batch.is_empty() {
@@ -323,13 +324,13 @@ impl<'a> Target<'a> {
 pub(crate) fn table_batch(table: &TableDesc, rows: &[TableRow]) -> Batch {
     let mut batch = Batch::with_capacity(table.columns.iter().map(|c| &c.ty), rows.len());
     for row in rows {
-        // Rows of partitions know more than their table's columns.
+        // A row of a partitioned table has system columns after its own.
         batch.push_row(&row[..table.columns.len()]);
     }
     batch
 }
 
-/// Whether the rows to be changed may hold one twice: only a join can bring that about.
+/// `true` if the input may yield a target row twice, as a join can.
 fn may_repeat(plan: &Plan) -> bool {
     match &plan.op {
         Op::Scan(_) | Op::InvertedScan(_) => false,
@@ -383,7 +384,8 @@ impl<'a> ModifyOp<'a> {
         if self.is_top {
             self.ctx.stmt.add_affected(affected);
         }
-        // Where others write or read beside it, the statement is not at its end.
+        // With `writes_apart` other parts of the statement may still run, so `write_then_answer` runs the queued
+        // events.
         let has_more = self.plan.has_keys || self.is_top && !self.ctx.stmt.deferred.is_empty();
         if has_more && !self.ctx.stmt.planned.writes_apart {
             self.ctx.stmt.settle().await?;

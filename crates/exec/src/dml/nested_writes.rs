@@ -1,7 +1,7 @@
-//! Rows that a function changes between a statement's reading and its writing of them.
+//! Detects rows that a function or trigger changes after the calling statement has read them and before it writes them.
 //!
-//! The statement would undo the function's change, and remove index entries that the row no longer has. So it ends with 27000, as
-//! in PostgreSQL. A statement that calls no function pays for one flag.
+//! The statement would overwrite that change and delete the wrong index entries. So it fails with 27000, as in
+//! PostgreSQL. For a statement that calls no function, the only cost is one flag.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,19 +14,19 @@ use parking_lot::Mutex;
 
 type Keys = Arc<Mutex<HashSet<Key>>>;
 
-/// What functions write while statements around them hold rows.
+/// The keys that nested statements have written while this statement holds rows to change.
 #[derive(Debug, Default)]
 pub(crate) struct NestedWrites {
-    /// The statement reads rows in order to change them.
+    /// Set while the statement has read rows that it has yet to write.
     holds_rows: AtomicBool,
-    /// What its functions have written since.
+    /// Allocated when the first nested statement starts.
     written: OnceLock<Keys>,
-    /// The same of the statements that it runs within.
+    /// The `written` sets of the enclosing statements.
     outer: Vec<Keys>,
 }
 
 impl NestedWrites {
-    /// For a statement within this one.
+    /// The tracker for a statement nested in this one.
     pub(crate) fn within(&self) -> NestedWrites {
         let mut outer = self.outer.clone();
         if self.holds_rows.load(Ordering::Relaxed) {
@@ -35,12 +35,12 @@ impl NestedWrites {
         NestedWrites { outer, ..NestedWrites::default() }
     }
 
-    /// The statement is about to read rows that it changes.
+    /// Starts tracking. Called before the statement reads the rows to change.
     pub(crate) fn hold_rows(&self) {
         self.holds_rows.store(true, Ordering::Relaxed);
     }
 
-    /// It has written all rows that it has read.
+    /// Stops tracking, once the statement has written all rows that it has read.
     pub(crate) fn release_rows(&self) {
         if self.holds_rows.swap(false, Ordering::Relaxed)
             && let Some(written) = self.written.get()
@@ -49,17 +49,14 @@ impl NestedWrites {
         }
     }
 
-    /// Tells the statements around this one of its writes.
+    /// Reports this statement's writes to the enclosing statements.
     pub(crate) fn record(&self, writes: &[KvWrite]) {
         for keys in &self.outer {
             keys.lock().extend(writes.iter().map(|write| write.key.clone()));
         }
     }
 
-    /// Refuses rows that are no longer as they were read. `verb` is `updated` or `deleted`.
-    ///
-    /// # Errors
-    /// 27000.
+    /// Fails with 27000 if a nested statement has written one of the keys. `verb` is `updated` or `deleted`.
     pub(crate) fn check(&self, verb: &str, keys: impl IntoIterator<Item = Result<Key>>) -> Result<()> {
         let Some(written) = self.written.get() else { return Ok(()) };
         let written = written.lock();

@@ -24,7 +24,7 @@ impl Parts<'_> {
     }
 
     /// `true` if a trigger may be called before a row is written.
-    pub(super) fn are_looked_at(&self, event: TriggerEvent) -> bool {
+    pub(super) fn have_before_triggers(&self, event: TriggerEvent) -> bool {
         let events = match event {
             TriggerEvent::Update => &[TriggerEvent::Update, TriggerEvent::Delete, TriggerEvent::Insert],
             _ => from_ref(&event),

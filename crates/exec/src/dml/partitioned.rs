@@ -15,7 +15,7 @@ use meridian_plan::modify::{ModifyAction, OnConflict};
 use meridian_plan::partition::{Below, Leaf, Level, Routing};
 use meridian_types::Key;
 
-use super::insert::{FailedRow, insert_quietly};
+use super::insert::{FailedRow, insert_without_events};
 use super::upsert::{self, Touched};
 use super::{Inserter, TableRow, Target, Triggers};
 use crate::context::Ctx;
@@ -288,7 +288,7 @@ pub(super) async fn change(
     for (&(_, to), (_, new, _)) in &moving {
         let target = parts.target(to)?;
         target.constraints.check(target.ctx, new).await.map_err(|(_, e)| e)?;
-        insert_quietly(target, new).await?;
+        insert_without_events(target, new).await?;
     }
     for (&(from, to), (old, there, here)) in &moving {
         // Foreign keys see a row with another key, not one that goes and one that comes.

@@ -17,7 +17,7 @@ use crate::memory::Reservation;
 use crate::ops;
 use crate::spill::RowStore;
 
-/// The new row of an old one; `row` is what the assignments see.
+/// Applies the assignments to a copy of `old`. Their expressions are evaluated on `row`.
 pub(crate) fn assign(
     scope: Scope<'_>,
     old: &[Datum],
@@ -31,7 +31,7 @@ pub(crate) fn assign(
     Ok(new)
 }
 
-/// Rows to be changed: old ones, new ones, and for RETURNING what else the input had.
+/// Parallel lists of old rows, new rows, and the other input columns, which only RETURNING needs.
 #[derive(Default)]
 struct Changes {
     old: Vec<TableRow>,
@@ -53,7 +53,7 @@ pub(super) async fn run(
     let mut reader = Reader::new(target, input, assignments)?;
     let mut updated = 0;
     if !writes_along && keys_stay(target, &changed) && !target.ctx.stmt.planned.writes_apart {
-        // All rows are read first, but they need not be written together.
+        // All rows must be read first. But no keys change, so the rows can spill to disk and be written batch by batch.
         let stmt = target.ctx.stmt;
         let mut rows = RowStore::new(stmt);
         while let Some(batch) = reader.next().await? {
@@ -76,7 +76,7 @@ pub(super) async fn run(
     Ok(updated)
 }
 
-/// Changes rows whose new values are known, and which nothing is returned of; how many were changed.
+/// Updates rows whose new values are already computed, without RETURNING. Returns how many were changed.
 pub(super) async fn change(target: &Target<'_>, old: Vec<TableRow>, new: Vec<TableRow>) -> Result<u64> {
     let (assigned, changed) = columns(target);
     let rest = vec![Vec::new(); old.len()];
@@ -85,16 +85,16 @@ pub(super) async fn change(target: &Target<'_>, old: Vec<TableRow>, new: Vec<Tab
 
 /// The columns that the statement assigns, and those that may change.
 fn columns(target: &Target<'_>) -> (Vec<usize>, Vec<usize>) {
-    let (_, assigned) = target.deeds();
-    let changed = match target.is_looked_at(TriggerEvent::Update) {
-        // A trigger may change any of them.
+    let (_, assigned) = target.events_and_columns();
+    let changed = match target.has_before_triggers(TriggerEvent::Update) {
+        // A BEFORE trigger may change any column.
         true => (0..target.plan.table.columns.len()).collect(),
         false => target.writer.changed(assigned.clone()),
     };
     (assigned, changed)
 }
 
-/// Writes changed rows, one by one where triggers look at them before.
+/// Writes changed rows and returns their number. With BEFORE triggers they are written one by one.
 async fn apply_all(
     target: &Target<'_>,
     types: &[DataType],
@@ -112,13 +112,13 @@ async fn apply_all(
             }
         }
     }
-    if !target.is_looked_at(TriggerEvent::Update) {
+    if !target.has_before_triggers(TriggerEvent::Update) {
         apply(target, types, &mut changes, changed, out).await?;
         return Ok(changes.new.len() as u64);
     }
     let mut updated = 0;
     for ((old, new), rest) in changes.old.into_iter().zip(changes.new).zip(changes.rest) {
-        let new = target.looked_at(TriggerEvent::Update, Some(&old), Some(new), assigned).await?;
+        let new = target.run_before_triggers(TriggerEvent::Update, Some(&old), Some(new), assigned).await?;
         let Some(new) = new else { continue };
         let mut one = Changes { old: vec![old], new: vec![new], rest: vec![rest] };
         apply(target, types, &mut one, changed, out).await?;
@@ -159,14 +159,14 @@ async fn apply(
     Ok(())
 }
 
-/// Reads rows and makes new ones of them.
+/// Reads the input of an UPDATE and computes the new rows.
 struct Reader<'a, 't> {
     target: &'a Target<'t>,
     op: ops::BoxOperator<'a>,
     assignments: &'a [(usize, Expr)],
     keeps_rest: bool,
     may_repeat: bool,
-    /// The rows that were read, where one may come twice.
+    /// Keys of the rows read so far, if `may_repeat`. A row is updated only for its first match.
     seen: HashSet<Key>,
     is_done: bool,
 }
@@ -184,7 +184,7 @@ impl<'a, 't> Reader<'a, 't> {
         })
     }
 
-    /// The next rows, until there are `rows_max` or somewhat more; fewer if they are wide, unless all are wanted.
+    /// Reads batches until it has `rows_max` rows or `BATCH_BYTES` bytes. `usize::MAX` reads the whole input.
     async fn read(&mut self, rows_max: usize, memory: &mut Reservation) -> Result<Changes> {
         let target = self.target;
         let mut changes = Changes::default();
@@ -200,7 +200,7 @@ impl<'a, 't> Reader<'a, 't> {
         Ok(changes)
     }
 
-    /// The next rows, with the assigned values in columns behind their own; `None` at the end.
+    /// The next input batch, with one more column for each assignment. `None` at the end.
     async fn next(&mut self) -> Result<Option<Batch>> {
         let target = self.target;
         let exprs = || self.assignments.iter().map(|(_, e)| e);
@@ -232,7 +232,7 @@ impl<'a, 't> Reader<'a, 't> {
         }
     }
 
-    /// Makes changes of rows that [`Self::next`] gave.
+    /// Splits a batch from [`Self::next`] into old and new rows.
     fn add(&self, batch: &Batch, changes: &mut Changes) -> Result<()> {
         let own = batch.columns().len() - self.assignments.len();
         for row in 0..batch.len() {
@@ -292,8 +292,8 @@ pub(crate) async fn write(
         Box::pin(watch.changed(stmt, old, new, changed)).await?;
     }
     let Some(triggers) = &target.triggers else { return Ok(()) };
-    // Where a trigger came before, all columns count as changed, but those that were assigned to are asked for.
-    let (_, assigned) = target.deeds();
+    // `UPDATE OF` triggers go by the assigned columns. `changed` lists all columns if there is a BEFORE trigger.
+    let (_, assigned) = target.events_and_columns();
     let asked = if assigned.is_empty() { changed } else { &assigned };
     Box::pin(triggers.after(stmt, TriggerEvent::Update, old, new, asked)).await
 }

@@ -190,9 +190,10 @@ async fn change(
     target.writer.complete(&mut new)?;
     let assigned: Vec<usize> = assignments.iter().map(|(o, _)| *o).collect();
     let mut changed = target.writer.changed(assigned.clone());
-    if target.is_looked_at(TriggerEvent::Update) {
-        let looked_at = target.looked_at(TriggerEvent::Update, Some(&old), Some(new), &assigned).await?;
-        let Some(row) = looked_at else { return Ok(None) };
+    if target.has_before_triggers(TriggerEvent::Update) {
+        let run_before_triggers =
+            target.run_before_triggers(TriggerEvent::Update, Some(&old), Some(new), &assigned).await?;
+        let Some(row) = run_before_triggers else { return Ok(None) };
         new = row;
         changed = (0..target.plan.table.columns.len()).collect();
     }

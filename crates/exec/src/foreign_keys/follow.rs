@@ -130,11 +130,11 @@ impl KeyEvent {
 async fn delete(stmt: &Statement, link: &Link, rows: Vec<TableRow>) -> Result<()> {
     let nested = nested(stmt, link.child(), false)?;
     let target = Target::new(stmt.ctx(), &nested)?;
-    if !target.is_looked_at(TriggerEvent::Delete) {
+    if !target.has_before_triggers(TriggerEvent::Delete) {
         return dml::remove(&target, &rows).await;
     }
     for row in rows {
-        if target.looked_at(TriggerEvent::Delete, Some(&row), None, &[]).await?.is_some() {
+        if target.run_before_triggers(TriggerEvent::Delete, Some(&row), None, &[]).await?.is_some() {
             dml::remove(&target, &[row]).await?;
         }
     }
@@ -175,7 +175,8 @@ async fn update(
                 };
             }
             target.writer.complete(&mut next)?;
-            let Some(next) = target.looked_at(TriggerEvent::Update, Some(&row), Some(next), changed).await?
+            let Some(next) =
+                target.run_before_triggers(TriggerEvent::Update, Some(&row), Some(next), changed).await?
             else {
                 continue;
             };
@@ -184,7 +185,7 @@ async fn update(
         }
     }
     target.constraints.check(stmt.ctx(), &new).await.map_err(|(_, e)| e)?;
-    let changed = match target.is_looked_at(TriggerEvent::Update) {
+    let changed = match target.has_before_triggers(TriggerEvent::Update) {
         true => (0..child.columns.len()).collect(),
         false => target.writer.changed(changed.to_vec()),
     };

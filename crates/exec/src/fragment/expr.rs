@@ -1,7 +1,9 @@
-//! Expressions between nodes: those whose value follows from their row alone, whatever the node and its settings.
+//! Encodes expressions for fragments. Only those are sent whose value depends on the row alone, and not on the node or
+//! on settings.
 //!
-//! What needs no row, such as a parameter or `now() - interval '1 day'`, travels as its value. Functions travel by name and
-//! types. An enum travels as the bytes that it is stored as, which have its order, and can then only be compared.
+//! A subexpression that needs no row, such as a parameter or `now() - interval '1 day'`, is sent as its value. A
+//! function is sent as its name and argument types. An enum is sent as its stored bytes, which sort like the labels, so
+//! the remote node can only compare it.
 
 use std::sync::Arc;
 
@@ -15,7 +17,7 @@ use super::wire::{self, Form};
 use crate::eval::{Row, Scope};
 use crate::ops::partial::is_self_contained;
 
-/// Deeper ones would pass the limit of the decoder.
+/// Deeper expressions would exceed the recursion limit of the protobuf decoder.
 const DEPTH_MAX: usize = 64;
 
 const COMPARISONS: [&str; 6] = ["=", "<>", "<", "<=", ">", ">="];
@@ -30,7 +32,7 @@ pub(super) fn encode_type(ty: &DataType) -> Option<wire::Type> {
         ty if has_enum(&ty) => DataType::Bytea,
         ty => ty,
     };
-    // The fields of a record have types that are written nowhere.
+    // The oid of an anonymous record does not tell the types of its fields.
     let is_whole = ty != DataType::Record && ty.element() != Some(DataType::Record);
     let sent = wire::Type { oid: ty.oid(), modifier: ty.type_modifier() };
     (is_whole && decode_type(&sent) == Some(ty)).then_some(sent)
@@ -44,7 +46,7 @@ pub(super) fn decode_types(types: &[wire::Type]) -> Option<Vec<DataType>> {
     types.iter().map(decode_type).collect()
 }
 
-/// Whether a cast is free of time zone, date style, digits of floats and the catalog.
+/// `true` if a cast does not depend on the time zone, the date style, `extra_float_digits` or the catalog.
 fn is_portable(from: &DataType, to: &DataType) -> bool {
     use DataType as D;
     if let (D::Array(from), D::Array(to)) = (from, to) {
@@ -68,7 +70,7 @@ fn function(name: &str, types: &[DataType]) -> Option<ResolvedFunction> {
     found.ok().filter(|function| function.def.volatility == Volatility::Immutable)
 }
 
-/// A call by name and types, if these lead to the same function.
+/// Encodes a call by name and argument types, if the remote node will resolve them to the same function.
 fn named(form: Form, own: &ResolvedFunction) -> Option<wire::Expr> {
     let types: Vec<wire::Type> = own.arg_types.iter().map(encode_type).collect::<Option<_>>()?;
     let found = function(own.def.name, &decode_types(&types)?)?;
@@ -85,7 +87,7 @@ fn named(form: Form, own: &ResolvedFunction) -> Option<wire::Expr> {
     })
 }
 
-/// An expression for another node, if it would have the same value there.
+/// Encodes an expression. Returns `None` if another node could not compute the same value.
 pub(super) fn encode(scope: Scope<'_>, e: &Expr) -> Option<wire::Expr> {
     encode_within(scope, e, DEPTH_MAX)
 }
@@ -139,7 +141,7 @@ pub(super) fn decode(e: &wire::Expr, columns: &[DataType]) -> Option<Expr> {
     let mut args: Vec<Expr> = e.args.iter().map(|arg| decode(arg, columns)).collect::<Option<_>>()?;
     let (ty, flag, negated) = (types.first().cloned(), e.flag, e.negated);
     let values = || {
-        // Each takes a byte at least, but for a lone NULL.
+        // Each value takes at least one byte, so a malformed count cannot cause a large allocation.
         let count = Some(e.number as usize).filter(|count| *count <= e.values.len())?;
         decode_values(&e.values, &vec![types.first()?.clone(); count]).ok()
     };

@@ -1,12 +1,13 @@
-//! Fragments: the part of a query that runs at the node that has the rows (docs/decisions/0064).
+//! Fragments: the part of a query that runs on the node that has the rows (docs/decisions/0064).
 //!
 //! ```text
-//!   asking node                                  node with a replica
+//!   gateway                                      node with a replica
 //!   layout, conditions, aggregate  -- wire -->   pages at the same timestamp -> columns -> filter -> groups
 //!   rest of the filter, merging    <- values --  after a quarter of a second, or a megabyte
 //! ```
-//! A fragment is complete in itself: the other node needs no catalog, no session and no settings. It is an optimisation alone.
-//! What can't be said in one stays with the asking node, and where one fails that node reads the rows.
+//!
+//! A fragment is self-contained: the remote node needs no catalog, session or settings. It is only an optimisation. The
+//! gateway evaluates whatever a fragment cannot express, and reads the rows itself if a fragment fails.
 
 mod expr;
 mod serve;
@@ -29,25 +30,25 @@ use crate::table::{IndexReader, Layout, Prefix};
 
 pub use serve::serve_fragment;
 
-/// A node runs fragments of its own version alone. Whatever changes the meaning of one raises it.
+/// A node runs only fragments of its own version. Raise it with any change to the meaning of a fragment.
 const VERSION: u32 = 1;
 
-/// The keys of a join go along with each request, unless they have more words than this.
+/// Largest join filter to send, in 64-bit words. The filter is repeated in every request.
 const JOIN_WORDS_MAX: usize = 8_192;
 
-/// A fragment as the asking node keeps it.
+/// An encoded fragment, with the information that the gateway needs to read its results.
 pub(crate) struct Shipped {
     bytes: Bytes,
-    /// Of the rows that come back.
+    /// The column types of the result.
     types: Vec<DataType>,
-    /// It has all of the scan's filter.
+    /// `true` if the fragment evaluates the scan's whole filter.
     pub(crate) filters: bool,
-    /// What comes back are the groups of the partial aggregate.
+    /// `true` if the result holds the groups of the partial aggregate instead of rows.
     pub(crate) aggregates: bool,
 }
 
 impl Shipped {
-    /// As much of a scan's work as another node can do; `None` where it could not even read the columns.
+    /// Encodes as much of a scan's work as another node can do. Returns `None` if a column's type cannot be sent.
     pub(crate) fn new(
         scope: Scope<'_>,
         reader: &IndexReader,
@@ -87,7 +88,7 @@ impl Shipped {
         self.bytes.clone()
     }
 
-    /// The rows of an answer, and how many have passed the filter for them.
+    /// Decodes a result. Also returns how many rows passed the filter before aggregation.
     pub(crate) fn read(&self, output: &[u8]) -> Result<(Batch, u64)> {
         let output = wire::Output::decode(output).map_err(|_| malformed())?;
         if output.columns.len() != self.types.len() {
@@ -148,7 +149,7 @@ fn encode_partial(scope: Scope<'_>, partial: &Partial) -> Option<wire::Aggregate
     })
 }
 
-/// A fragment as the node with the rows runs it.
+/// A decoded fragment on the node that runs it.
 struct Fragment {
     reader: IndexReader,
     filter: Expr,

@@ -15,26 +15,26 @@ use crate::eval::Scope;
 use crate::kv_error::sql_error;
 use crate::ops::JoinFilter;
 use crate::ops::partial::Groups;
-use crate::run::Away;
+use crate::run::AbortOnDrop;
 use crate::{CancelHandle, NodeMemory, Supervisor};
 
-/// An answer ends with the page during which this time has passed. It is long against a round trip between continents, and is
-/// all that is lost on a statement that was cancelled.
-const TURN: Duration = Duration::from_millis(250);
+/// A request stops after the page that exceeds this time. It is long compared with a round trip between continents, and
+/// it bounds the work wasted on a cancelled statement.
+const TIME_SLICE: Duration = Duration::from_millis(250);
 
-/// Or with the page that makes it so large.
+/// A request also stops after the page that brings its result to this size.
 const OUTPUT_BYTES: usize = 1 << 20;
 
-/// A page as it is stored and as it is decoded, and the answer.
+/// Memory reserved for a request: a stored page, its decoded form, and the result.
 const WORKING_BYTES: usize = 2 * limits::SCAN_PAGE_BYTES + OUTPUT_BYTES;
 
-/// The cancellation of a statement does not reach its fragments, so a costly expression is left to the statement's own node.
+/// Cancelling a statement does not reach its fragments. So a slow fragment times out, and the gateway does the work.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs a fragment on the first rows of its span, on `threads` if there are any.
+/// Runs a fragment on the first rows of its span, on `threads` if given. The result says where to resume.
 ///
 /// # Errors
-/// Those of reading and of evaluating, 53200 when this node has no memory, and XX000 for a fragment of another version.
+/// A read or an expression fails; 53200 if this node lacks memory; XX000 for a fragment of another version.
 pub async fn serve_fragment(
     kv: Arc<dyn Kv>,
     threads: Option<&Handle>,
@@ -48,7 +48,7 @@ pub async fn serve_fragment(
         Some(threads) => {
             let cancel = CancelHandle::default();
             cancel.set_timeout(Some(TIMEOUT));
-            Away(threads.spawn(Supervisor::new(cancel, memory.clone()).task(work))).await
+            AbortOnDrop(threads.spawn(Supervisor::new(cancel, memory.clone()).task(work))).await
         }
         None => work.await,
     }
@@ -79,7 +79,7 @@ async fn serve(kv: &dyn Kv, request: FragmentRequest) -> Result<FragmentPage> {
             rows.append(&batch);
             rows.len() + rows.columns().iter().map(Column::heap_size).sum::<usize>()
         };
-        if held >= OUTPUT_BYTES || began.elapsed() >= TURN {
+        if held >= OUTPUT_BYTES || began.elapsed() >= TIME_SLICE {
             break;
         }
         tokio::task::yield_now().await;
@@ -88,11 +88,11 @@ async fn serve(kv: &dyn Kv, request: FragmentRequest) -> Result<FragmentPage> {
     Ok(FragmentPage { output: output(&rows, passed).encode_to_vec().into(), rows_read, resume })
 }
 
-/// The clock of the node that asks may be ahead of this one's, by their uncertainty.
+/// Waits for this node's clock to reach `at`. The gateway's clock may be ahead, within the uncertainty.
 async fn catch_up(kv: &dyn Kv, at: Timestamp) -> Result<()> {
     let latest = kv.now().map_err(sql_error)?.latest();
     if at > latest {
-        tokio::time::sleep(TURN.min(at.since(latest).into())).await;
+        tokio::time::sleep(TIME_SLICE.min(at.since(latest).into())).await;
     }
     Ok(())
 }

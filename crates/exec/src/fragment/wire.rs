@@ -1,6 +1,6 @@
-//! Fragments and their answers between nodes. Values are in the form that rows are stored in.
+//! The protobuf messages of fragments and their results. Values use the encoding of stored rows.
 
-/// What a node is asked to do with each page.
+/// The work to do on each page: decode, filter and aggregate.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Fragment {
     #[prost(uint32, tag = "1")]
@@ -41,7 +41,7 @@ pub(super) struct KeyPart {
     pub(super) output: Option<u32>,
 }
 
-/// A column that is wanted.
+/// A column to decode.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Column {
     #[prost(uint32, tag = "1")]
@@ -61,7 +61,7 @@ pub(super) struct Type {
     pub(super) modifier: i32,
 }
 
-/// The keys of a hash table.
+/// A filter built from the keys of a hash join: their range and a bitmap.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Join {
     #[prost(uint32, tag = "1")]
@@ -87,7 +87,7 @@ pub(super) struct Aggregate {
     pub(super) calls: Vec<Call>,
 }
 
-/// One of its calls.
+/// One aggregate function call.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Call {
     #[prost(string, tag = "1")]
@@ -109,23 +109,24 @@ pub(super) struct Expr {
     pub(super) args: Vec<Expr>,
     #[prost(message, repeated, tag = "3")]
     pub(super) types: Vec<Type>,
-    /// Of a function or an operator.
+    /// The name of a function or an operator.
     #[prost(string, tag = "4")]
     pub(super) name: String,
-    /// Constants.
+    /// Encoded constants.
     #[prost(bytes = "vec", tag = "5")]
     pub(super) values: Vec<u8>,
-    /// The place of a column, or how many constants there are.
+    /// The position of a column, or the number of constants.
     #[prost(uint32, tag = "6")]
     pub(super) number: u32,
     #[prost(bool, tag = "7")]
     pub(super) negated: bool,
-    /// TRUE of `IS`, GREATEST, ALL, a NULL in the list of `IN`, or a cast that is explicit.
+    /// By form: IS TRUE and not FALSE, GREATEST and not LEAST, ALL and not ANY, an IN list with a NULL, an explicit
+    /// cast.
     #[prost(bool, tag = "8")]
     pub(super) flag: bool,
 }
 
-/// The forms of [`meridian_plan::Expr`] that travel.
+/// The variants of [`meridian_plan::Expr`] that can be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
 #[repr(i32)]
 pub(super) enum Form {
@@ -147,12 +148,12 @@ pub(super) enum Form {
     AnyAll = 15,
 }
 
-/// What has come of a fragment.
+/// The result of one request.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Output {
     #[prost(uint64, tag = "1")]
     pub(super) rows: u64,
-    /// Rows that the filter has let through.
+    /// The number of rows that passed the filter, before aggregation.
     #[prost(uint64, tag = "2")]
     pub(super) passed: u64,
     #[prost(bytes = "vec", repeated, tag = "3")]

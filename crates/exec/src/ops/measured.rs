@@ -11,14 +11,14 @@ use parking_lot::Mutex;
 use super::partial::Partial;
 use super::{BoxOperator, Next, Operator};
 
-/// Time is that between asking for rows and having them: it includes waiting, and what is below.
+/// Measures the wall time of each `next`, which includes waiting and the time of the inputs.
 pub(super) struct MeasuredOp<'a> {
     op: BoxOperator<'a>,
     plan: &'a Plan,
     plan_stats: &'a Mutex<PlanStats>,
     stats: OperatorStats,
     has_begun: bool,
-    /// Its rows have gone into this, and groups have come out.
+    /// An aggregate pushed into the operator. It has the row count, because the operator then returns groups.
     partial: Option<Arc<Partial>>,
 }
 
@@ -69,7 +69,7 @@ impl Operator for MeasuredOp<'_> {
 }
 
 impl Drop for MeasuredOp<'_> {
-    /// What is above may stop asking before the end.
+    /// Reports on drop, because the parent operator may stop before the last row.
     fn drop(&mut self) {
         let spent = self.op.spent();
         (self.stats.memory, self.stats.disk, self.stats.batches) = (spent.memory, spent.disk, spent.batches);

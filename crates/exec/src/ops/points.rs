@@ -1,4 +1,4 @@
-//! The size of reads by key. The store bounds the pages of scans in bytes, but answers all keys that it is asked for.
+//! Sizes batches of reads by key. The store limits the bytes of a scan page, but not those of a `multi_get`.
 
 use bytes::Bytes;
 use meridian_datum::Result;
@@ -8,13 +8,13 @@ use meridian_types::Key;
 use super::BATCH_BYTES;
 use crate::context::Statement;
 
-/// Keys read by one message.
+/// Most keys in one request.
 pub(super) const POINTS_MAX: usize = 1024;
 
-/// Keys that are read before the width of rows is known.
+/// Keys in the first request, when the row size is still unknown.
 const FIRST_POINTS: usize = 64;
 
-/// Reads rows by key, as many at a time as the rows before suggest.
+/// Reads rows by key, and sizes each request by the rows of the previous one.
 pub(super) struct PointReader {
     at_once: usize,
 }
@@ -29,7 +29,7 @@ impl PointReader {
         self.at_once
     }
 
-    /// Notes that so many keys had rows of so many bytes.
+    /// Adjusts the request size after `keys` keys have returned `bytes` bytes.
     pub(super) fn learn(&mut self, keys: usize, bytes: usize) {
         self.at_once =
             (keys * BATCH_BYTES).checked_div(bytes).map_or(POINTS_MAX, |keys| keys.clamp(1, POINTS_MAX));
@@ -50,7 +50,7 @@ impl PointReader {
             let bytes = values.iter().flatten().map(Bytes::len).sum();
             self.learn(chunk.len(), bytes);
             held += bytes;
-            // The caller needs as much again to decode them.
+            // Decoding the rows will take about as much memory again.
             stmt.memory.node().check(0, held)?;
             out.extend(values);
         }

@@ -26,7 +26,7 @@ use super::filter::keep;
 use super::partial::Partial;
 use crate::context::{Ctx, Statement};
 use crate::fragment::Shipped;
-use crate::run::Away;
+use crate::run::AbortOnDrop;
 use crate::supervisor::inherit;
 use crate::table::IndexReader;
 
@@ -53,8 +53,8 @@ pub(super) struct Work<'a> {
 /// What reads the rest of a scan. Its threads end with it.
 pub(super) struct ReadAhead {
     rows: Arc<Rows>,
-    batches: mpsc::Receiver<Away<Result<Batch>>>,
-    reader: Away<Result<()>>,
+    batches: mpsc::Receiver<AbortOnDrop<Result<Batch>>>,
+    reader: AbortOnDrop<Result<()>>,
 }
 
 /// The bytes of a scan's pages, for EXPLAIN: of those that are kept in memory, and of others.
@@ -125,7 +125,7 @@ impl ReadAhead {
         let (sender, batches) = mpsc::channel(workers);
         let pages = read(rows.clone(), std::mem::take(spans), sender);
         let pages = meridian_trace::scope(meridian_trace::current(), pages);
-        Some(ReadAhead { rows, batches, reader: Away(threads.spawn(inherit(pages))) })
+        Some(ReadAhead { rows, batches, reader: AbortOnDrop(threads.spawn(inherit(pages))) })
     }
 
     /// How many rows were read since the last call, before the filter.
@@ -151,10 +151,14 @@ enum Part {
     Refused(Span),
     Remote(Span),
     /// A task asks another node, and ends with what that has left undone.
-    Asked(mpsc::Receiver<FragmentPage>, Away<Result<Option<Span>>>),
+    Asked(mpsc::Receiver<FragmentPage>, AbortOnDrop<Result<Option<Span>>>),
 }
 
-async fn read(rows: Arc<Rows>, spans: Vec<Span>, sender: mpsc::Sender<Away<Result<Batch>>>) -> Result<()> {
+async fn read(
+    rows: Arc<Rows>,
+    spans: Vec<Span>,
+    sender: mpsc::Sender<AbortOnDrop<Result<Batch>>>,
+) -> Result<()> {
     let mut parts: VecDeque<Part> = spans.into_iter().rev().map(Part::Unknown).collect();
     // Room first, so that no more pages are in memory than the channel has places.
     while let Ok(place) = sender.reserve().await {
@@ -170,13 +174,15 @@ async fn read(rows: Arc<Rows>, spans: Vec<Span>, sender: mpsc::Sender<Away<Resul
                 let rest = if matches!(part, Part::Rows(_)) { Part::Unknown } else { Part::Refused };
                 page.resume.into_iter().for_each(|span| parts.push_front(rest(span)));
                 rows.read.fetch_add(page.rows.len(), Ordering::Relaxed);
-                place.send(Away(tokio::spawn(inherit(async move { rows.of(&page.rows).await }))));
+                place.send(AbortOnDrop(tokio::spawn(inherit(async move { rows.of(&page.rows).await }))));
             }
             Part::Asked(mut pages, asker) => match pages.recv().await {
                 Some(page) => {
                     parts.push_front(Part::Asked(pages, asker));
                     rows.read.fetch_add(page.rows_read as usize, Ordering::Relaxed);
-                    place.send(Away(tokio::spawn(inherit(async move { rows.of_fragment(&page).await }))));
+                    place.send(AbortOnDrop(tokio::spawn(inherit(
+                        async move { rows.of_fragment(&page).await },
+                    ))));
                 }
                 None => asker.await?.into_iter().for_each(|rest| parts.push_front(Part::Refused(rest))),
             },
@@ -232,7 +238,8 @@ impl Rows {
         {
             if let Part::Remote(span) = part {
                 let (sender, pages) = mpsc::channel(REMOTE_PAGES);
-                *part = Part::Asked(pages, Away(tokio::spawn(ask(self.clone(), span.clone(), sender))));
+                *part =
+                    Part::Asked(pages, AbortOnDrop(tokio::spawn(ask(self.clone(), span.clone(), sender))));
             }
         }
     }

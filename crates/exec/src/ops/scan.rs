@@ -19,46 +19,44 @@ use super::{BATCH_ROWS, JoinFilter, Next, Operator};
 use crate::context::Ctx;
 use crate::table::{Decoded, IndexReader, IndexWriter, KeySpans, Prefix, evaluate_spans, push_datum};
 
-/// Reads spans of an index.
 pub(super) struct ScanOp<'a> {
     ctx: Ctx<'a>,
     scan: &'a Scan,
     reader: IndexReader,
-    /// How it reads.
     locking: Locking,
-    /// Rows of ranges are locked once they are found to match.
-    finds: bool,
-    /// How many were.
+    /// Ranges are read without locks, and only the rows that pass the filter are then locked.
+    locks_matches: bool,
+    /// The number of rows matched that way so far.
     found: usize,
     /// Locks primary rows of a covering secondary scan.
     primary: Option<RowLocker>,
     state: State,
     points: PointReader,
-    /// Rows still wanted.
+    /// Rows left until the LIMIT; `u64::MAX` if there is none.
     wanted: u64,
-    /// What joins above have told, and how many of them have cut the spans.
+    /// Key filters from hash joins above. The first `joins_applied` of them have already narrowed the spans.
     joins: Vec<JoinFilter>,
-    cut_by: usize,
-    /// What the aggregate above makes of each page.
+    joins_applied: usize,
+    /// A partial aggregate to apply to each page.
     partial: Option<Arc<Partial>>,
-    /// Where somebody wants to know.
+    /// Counts the bytes read, under EXPLAIN ANALYZE.
     bytes: Option<Arc<BytesRead>>,
 }
 
 enum State {
     New,
     Points(std::vec::IntoIter<Key>),
-    /// Spans still to read, the next one last, and pages read so far.
+    /// A stack of the spans still to read, and the number of pages read so far.
     Ranges(Vec<Span>, usize),
     Ahead(ReadAhead),
-    /// Spans of all buckets, side by side.
+    /// An ordered scan of a hash-sharded index, which merges the spans of all buckets.
     Merged(Merged),
     Done,
 }
 
-/// Rows as they are stored.
+/// Rows that are not decoded yet.
 enum Stored {
-    /// Those of whole keys.
+    /// The result of reads by key.
     Found(Vec<(Key, Bytes)>),
     /// A page of a span.
     Page(KeyValues),
@@ -70,7 +68,6 @@ struct RowLocker {
     writer: IndexWriter,
 }
 
-/// The index with this id.
 pub(super) fn index_of(table: &meridian_catalog::TableDesc, id: IndexId) -> Result<&IndexDesc> {
     table.index(id).ok_or_else(|| SqlError::internal("a plan names an index that its table lacks"))
 }
@@ -89,7 +86,7 @@ impl<'a> ScanOp<'a> {
             None
         };
         let locking = scan.locking;
-        let finds = scan.for_update && locking.lock != ReadLock::None;
+        let locks_matches = scan.for_update && locking.lock != ReadLock::None;
         let (state, wanted) = (State::New, u64::MAX);
         let (joins, bytes) = (Vec::new(), ctx.stmt.stats.as_ref().map(|_| Arc::default()));
         Ok(ScanOp {
@@ -98,22 +95,22 @@ impl<'a> ScanOp<'a> {
             scan,
             reader,
             locking,
-            finds,
+            locks_matches,
             found: 0,
             primary,
             state,
             wanted,
             joins,
-            cut_by: 0,
+            joins_applied: 0,
             partial: None,
             bytes,
         })
     }
 
-    /// Entries whose rows are read, and locked, by an operator above.
+    /// A scan that only finds index entries. An operator above reads and locks their rows.
     pub(super) fn entries(ctx: Ctx<'a>, scan: &'a Scan) -> Result<Self> {
         let scan = Self::new(ctx, scan)?;
-        Ok(ScanOp { locking: scan.locking.to_find(), finds: false, primary: None, ..scan })
+        Ok(ScanOp { locking: scan.locking.to_find(), locks_matches: false, primary: None, ..scan })
     }
 
     async fn start(&mut self) -> Result<()> {
@@ -152,7 +149,7 @@ impl<'a> ScanOp<'a> {
         Ok(())
     }
 
-    /// The next rows as they are stored; `None` at the end.
+    /// Reads the next encoded rows and counts them in the statistics. `None` at the end.
     async fn page(&mut self) -> Result<Option<Stored>> {
         let page = self.read_page().await?;
         match &page {
@@ -188,7 +185,7 @@ impl<'a> ScanOp<'a> {
                 let skips = self.locking.wait == LockWait::SkipLocked;
                 let limit =
                     page_limit(self.wanted, skips || self.scan.filter.is_some()).min(self.reader.page_rows());
-                let locking = if self.finds { self.locking.to_find() } else { self.locking };
+                let locking = if self.locks_matches { self.locking.to_find() } else { self.locking };
                 Ok(merged.page(stmt, limit, locking).await?.map(Stored::Page))
             }
             State::Ranges(spans, pages) => {
@@ -197,7 +194,7 @@ impl<'a> ScanOp<'a> {
                 let skips = self.locking.wait == LockWait::SkipLocked;
                 let limit =
                     page_limit(self.wanted, skips || self.scan.filter.is_some()).min(self.reader.page_rows());
-                let locking = if self.finds { self.locking.to_find() } else { self.locking };
+                let locking = if self.locks_matches { self.locking.to_find() } else { self.locking };
                 let likely = |rows: usize| rows.saturating_mul(1 << (3 * (*pages - 1)).min(12)).max(16);
                 let limit = self.scan.likely.map_or(limit, likely).min(limit);
                 let request = ScanRequest { span, reverse: self.scan.reverse, limit, locking };
@@ -208,10 +205,10 @@ impl<'a> ScanOp<'a> {
         }
     }
 
-    /// Leaves out of the spans what no join above has a key for.
-    fn cut(&mut self) -> Result<()> {
+    /// Narrows the spans to the key range of each new join filter on the index's first column.
+    fn narrow_spans(&mut self) -> Result<()> {
         let State::Ranges(spans, _) = &mut self.state else { return Ok(()) };
-        for join in &self.joins[std::mem::replace(&mut self.cut_by, self.joins.len())..] {
+        for join in &self.joins[std::mem::replace(&mut self.joins_applied, self.joins.len())..] {
             let (table, index) = (&self.scan.table, index_of(&self.scan.table, self.scan.index)?);
             let first = &index.columns[0];
             if join.range().is_empty() {
@@ -237,16 +234,16 @@ impl<'a> ScanOp<'a> {
         Ok(())
     }
 
-    /// Has other threads, or other nodes, read the rest of a long scan.
+    /// Hands the rest of a long scan to other threads, or to the nodes that have the rows.
     fn read_ahead(&mut self) {
         let State::Ranges(spans, pages) = &mut self.state else { return };
         let is_whole = self.wanted == u64::MAX && self.scan.likely.is_none();
         let is_due = *pages == read_ahead::OWN_PAGES;
         let is_long = is_due || (*pages == 0 && is_whole && self.scan.read >= read_ahead::REMOTE_ROWS_MIN);
-        if !is_long || self.locking.lock != ReadLock::None || self.primary.is_some() || self.finds {
+        if !is_long || self.locking.lock != ReadLock::None || self.primary.is_some() || self.locks_matches {
             return;
         }
-        // A scan that may end early reads ahead only to spare the network rows that its filter drops.
+        // A scan that may stop early runs remotely only if it has a filter, which saves network traffic.
         let is_remote = self.scan.ships
             && (is_whole || self.scan.filter.is_some())
             && read_ahead::has_remote(self.ctx.stmt, spans);
@@ -263,8 +260,8 @@ impl<'a> ScanOp<'a> {
         }
     }
 
-    /// No more rows than are still wanted.
-    fn counted(&mut self, mut batch: Batch) -> Batch {
+    /// Truncates the batch to the rest of the LIMIT.
+    fn apply_limit(&mut self, mut batch: Batch) -> Batch {
         if self.wanted != u64::MAX {
             batch.truncate(batch.len().min(usize::try_from(self.wanted).unwrap_or(usize::MAX)));
             self.wanted -= batch.len() as u64;
@@ -272,7 +269,7 @@ impl<'a> ScanOp<'a> {
         batch
     }
 
-    /// The next rows that match, with their primary keys. They are not locked.
+    /// The next rows that pass the filter, with their primary keys. They are not locked.
     pub(super) async fn find(&mut self) -> Result<Option<(Batch, Vec<Key>)>> {
         if matches!(self.state, State::New) {
             self.start().await?;
@@ -290,7 +287,7 @@ impl<'a> ScanOp<'a> {
         Ok(None)
     }
 
-    /// The rows that match among some that were found without locks, and their primary keys.
+    /// Decodes and filters a page. Returns the passing rows and their primary keys.
     async fn matching(&self, rows: &KeyValues) -> Result<(Batch, Vec<Key>)> {
         let mut batch = self.reader.batch(rows.len().min(4 * BATCH_ROWS));
         let mut places = Vec::with_capacity(rows.len());
@@ -314,12 +311,12 @@ impl<'a> ScanOp<'a> {
         Ok((if kept.len() == batch.len() { batch } else { batch.gather(&kept) }, keys))
     }
 
-    /// Locks those that match.
+    /// Locks and returns the rows of a page that pass the filter. After many rows it locks ranges instead of keys.
     async fn lock_matching(&mut self, rows: &KeyValues) -> Result<Batch> {
         let (batch, keys) = self.matching(rows).await?;
-        let is_much = self.found >= ROWS_MAX && self.primary.is_none();
+        let is_many = self.found >= ROWS_MAX && self.primary.is_none();
         self.found += keys.len();
-        if is_much && self.locking.wait != LockWait::SkipLocked {
+        if is_many && self.locking.wait != LockWait::SkipLocked {
             lock_between(self.ctx.stmt, &keys, self.locking).await?;
             return Ok(batch);
         }
@@ -357,7 +354,7 @@ impl<'a> ScanOp<'a> {
     }
 }
 
-/// The rows that the statement has.
+/// Keeps the rows whose flag in `have` is set.
 pub(super) fn only(batch: Batch, have: &[bool]) -> Batch {
     if have.iter().all(|have| *have) {
         return batch;
@@ -385,21 +382,21 @@ impl Operator for ScanOp<'_> {
             }
             while self.wanted > 0 {
                 self.ctx.stmt.checkpoint().await?;
-                self.cut()?;
+                self.narrow_spans()?;
                 self.read_ahead();
                 if let State::Ahead(ahead) = &mut self.state {
                     let next = ahead.next(self.ctx.stmt).await?;
                     self.ctx.stmt.note_scan(self.scan, 0, ahead.take_rows_read());
                     match next {
                         Some(batch) if batch.is_empty() => continue,
-                        Some(batch) => return Ok(Some(self.counted(batch))),
+                        Some(batch) => return Ok(Some(self.apply_limit(batch))),
                         None => break,
                     }
                 }
-                let finds = self.finds;
+                let locks_matches = self.locks_matches;
                 let Some(rows) = self.page().await? else { break };
                 let batch = match rows {
-                    Stored::Page(rows) if finds => self.lock_matching(&rows).await?,
+                    Stored::Page(rows) if locks_matches => self.lock_matching(&rows).await?,
                     rows => {
                         let batch = match &self.lock_rows(rows).await? {
                             Stored::Found(rows) => {
@@ -419,7 +416,7 @@ impl Operator for ScanOp<'_> {
                 }
                 return Ok(Some(match &self.partial {
                     Some(partial) => partial.apply(self.ctx.scope(), &batch)?,
-                    None => self.counted(batch),
+                    None => self.apply_limit(batch),
                 }));
             }
             self.state = State::Done;

@@ -1,38 +1,38 @@
-//! The indexes that a table's rows have entries in: its own, and while its rows move, all of its successor's.
+//! The indexes that a table's rows have entries in: its own and, during an online rewrite, those of its successor.
 
 use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc};
 use meridian_datum::Result;
 
-use super::successor::{Heir, Occasion};
+use super::successor::{Occasion, RowConverter};
 use super::writer::IndexWriter;
 
-/// What rows of a table have in an index, be it the table's own or its successor's.
+/// An index of a table or of its successor, with the writer of its entries.
 pub struct Entries<'a> {
-    /// Whose index it is.
+    /// The table that `index` belongs to, which may be the successor.
     pub table: &'a TableDesc,
     pub index: &'a IndexDesc,
-    /// Takes rows of the table that is written to.
+    /// Takes rows of the original table, even for an index of the successor.
     pub writer: IndexWriter,
 }
 
 impl<'a> Entries<'a> {
-    /// In an index of the table.
+    /// For one of the table's own indexes.
     pub fn new(catalog: &CatalogSnapshot, table: &'a TableDesc, index: &'a IndexDesc) -> Result<Self> {
         Ok(Entries { table, index, writer: IndexWriter::new(catalog, table, index)? })
     }
 }
 
-/// What rows have in the successor of their table, in all of its indexes.
+/// All indexes of the table's successor, or none if it has no successor.
 pub fn all_entries<'a>(
     catalog: &CatalogSnapshot,
     table: &'a TableDesc,
     occasion: Occasion,
 ) -> Result<Vec<Entries<'a>>> {
     let Some(successor) = table.successor.as_deref() else { return Ok(Vec::new()) };
-    let heir = Heir::of(catalog, table, successor)?;
+    let converter = RowConverter::of(catalog, table, successor)?;
     let entries = |index| {
         let mut entries = Entries::new(catalog, &successor.table, index)?;
-        entries.writer.heir = Some((heir.clone(), occasion));
+        entries.writer.converter = Some((converter.clone(), occasion));
         Ok(entries)
     };
     successor.table.all_indexes().map(entries).collect()

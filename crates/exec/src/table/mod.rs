@@ -1,4 +1,4 @@
-//! Tables over keys: how rows and index entries are laid out, written and read.
+//! The encoding of rows and index entries as keys and values.
 //!
 //! ```text
 //! row    key    table/1/primary key columns         (interleaved: parent's row key / table/1/further columns)
@@ -10,21 +10,17 @@
 //! token  key    table/index/token/primary key columns
 //!        value  columns by id: primary key columns that the key does not hold exactly
 //! ```
-//! A row that is older than a column lacks it, and reads as what is missing (`ColumnDesc::missing`); NULLs of such columns are
-//! in the value. Entries are made from rows as they read.
 //!
-//! An inverted index has an entry for each token of a row. All others have one for each row.
-//!
-//! A partial index has entries of the rows for which its condition is true. An expression in a key is a column like any
-//! other, with an ordinal behind those of the table; a row with the values of an index's expressions is a *full* row.
-//!
-//! While a table is on its way to another storage, what its rows become there are entries like others: each index of the successor,
-//! the primary one included, is an index of the table to whoever writes.
-//!
-//! Generated columns are in rows like others: each writer completes the rows that it makes ([`TableWriter::complete`]).
-//!
-//! A key holds a value exactly unless equal values may print differently: `1.0` and `1.00`, `-0`, blank-padded strings,
-//! intervals. Such columns are in the value too, and read from there.
+//! - A key holds a value *exactly* unless equal values can print differently: `1.0` and `1.00`, `-0`, blank-padded
+//!   strings, intervals. Such columns are also stored in the value, and read from there.
+//! - A row written before ADD COLUMN lacks the column, and reads it as `ColumnDesc::missing`. So a NULL in such a
+//!   column is stored explicitly. Index entries always hold the actual value.
+//! - An inverted index has one entry for each token of a row. Other indexes have one for each row. A partial index has
+//!   entries only for rows that satisfy its condition.
+//! - An index expression counts as a column whose ordinal follows the table's. A *full* row includes those values.
+//! - During an online rewrite, a table has a *successor* in another storage. Writers maintain each index of the
+//!   successor, the primary one included, like a secondary index of the table.
+//! - Generated columns are stored like others. Writers compute them with `TableWriter::complete`.
 
 mod columns;
 mod conflict;

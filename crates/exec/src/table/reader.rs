@@ -1,4 +1,4 @@
-//! From keys and values to columns.
+//! Decodes keys and values into columns.
 
 use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexId, TableDesc};
 use meridian_datum::{Batch, DataType, Datum, Result, RowDecoder};
@@ -16,17 +16,17 @@ use super::sketch::sketch_of;
 struct KeyPart {
     ty: DataType,
     direction: Direction,
-    /// Where it goes in the output, if it is wanted and exact in the key.
+    /// The output position, if the column is requested and the key holds it exactly.
     output: Option<usize>,
 }
 
-/// Columns of the primary key that an entry of a unique index has in its value; in its key where the entry takes no part
-/// in uniqueness, since it has a NULL.
+/// The primary key columns in an entry of a unique index. They are normally in the value. If an indexed column is NULL,
+/// uniqueness does not apply, and they are at the end of the key instead.
 #[derive(Clone, Debug)]
 struct Suffix {
-    /// Key columns before it.
+    /// The number of key columns before the suffix.
     own: usize,
-    /// What is left to be read from the value where the key has the suffix.
+    /// Decodes the value of an entry whose key has the suffix.
     values: RowDecoder,
 }
 
@@ -35,9 +35,9 @@ struct Suffix {
 pub struct IndexReader {
     layout: Layout,
     parts: SmallVec<[KeyPart; 4]>,
-    /// Key columns up to the last one that is wanted; the rest is not decoded.
+    /// The number of leading key columns to decode; later ones are not requested.
     parts_needed: usize,
-    /// Where some of what is wanted may be in the key or in the value.
+    /// `Some` if a requested column is in the suffix of a unique index.
     suffix: Option<Suffix>,
     values: RowDecoder,
     types: Vec<DataType>,
@@ -47,7 +47,7 @@ pub struct IndexReader {
     unstored_bytes: usize,
 }
 
-/// What a key turned out to be.
+/// Tells a table's own rows from interleaved ones in the same span.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Decoded {
     /// A row of the index.
@@ -56,8 +56,8 @@ pub enum Decoded {
     Foreign,
 }
 
-/// The columns of an index's keys in order: the index's own, then for a secondary index those of the primary key that
-/// are not among them. In an inverted index they come behind a token, which is no column.
+/// The columns of an index's keys in order: the index's own, and then the remaining primary key columns. An inverted
+/// index has a token in place of its own columns.
 pub(crate) fn key_columns(table: &TableDesc, index: &IndexDesc) -> Vec<(usize, Direction)> {
     let own = if index.is_inverted() { &[][..] } else { &index.columns };
     let mut columns: Vec<(usize, Direction)> =
@@ -73,24 +73,24 @@ pub(crate) fn key_columns(table: &TableDesc, index: &IndexDesc) -> Vec<(usize, D
     columns
 }
 
-/// How the rows of an index are stored, and what is wanted of them: all that a reader takes from the catalog.
+/// The storage format of an index, and the requested columns. A reader needs nothing else from the catalog.
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
     pub(crate) prefix: Prefix,
     /// The key's columns, each with its place among `columns` if it is wanted and exact in the key.
     pub(crate) key: SmallVec<[(Direction, Option<usize>); 4]>,
-    /// Where the key of a unique secondary index may end.
+    /// For a unique secondary index: the position in the key where the optional suffix starts.
     pub(crate) suffix_from: Option<usize>,
-    /// What is wanted: identifier, type, and the value of rows that are older than the column.
+    /// The requested columns: id, type, and the value for rows that predate the column.
     pub(crate) columns: Vec<(u32, DataType, Option<Datum>)>,
-    /// Children's rows may lie between the rows.
+    /// Rows of other tables may be interleaved with this one's.
     pub(crate) has_children: bool,
-    /// A sketch lies behind the columns of a value.
+    /// Values end with a sketch, the compact approximation of a vector.
     pub(crate) has_sketch: bool,
 }
 
 impl IndexReader {
-    /// A reader of `columns` (ordinals; those of expressions are the index's own).
+    /// A reader of the ordinals in `columns`, which may include this index's expressions.
     pub fn new(
         catalog: &CatalogSnapshot,
         table: &TableDesc,
@@ -105,7 +105,7 @@ impl IndexReader {
             (direction, output.filter(|_| is_exact_in_key(table.part_type(ordinal))))
         };
         let column = |&ordinal: &usize| {
-            // Entries of other indexes have what a row reads as.
+            // Only primary rows can lack a column. Secondary entries hold the actual value.
             let stored = table.columns.get(ordinal).filter(|_| is_primary);
             (
                 table.part_id(ordinal).0,
@@ -123,7 +123,7 @@ impl IndexReader {
         }))
     }
 
-    /// A reader of rows that are stored so.
+    /// Builds a reader without a catalog, as a fragment must.
     pub(crate) fn of(layout: Layout) -> IndexReader {
         let Layout { key, columns, suffix_from, .. } = &layout;
         let part = |&(direction, output): &(Direction, Option<usize>)| KeyPart {
@@ -150,7 +150,7 @@ impl IndexReader {
             .sum();
         let missing = |id: u32| columns.iter().find(|column| column.0 == id)?.2.clone();
         IndexReader {
-            // Only behind all of its own columns it shows whether a key has a suffix.
+            // Whether a key has a suffix shows only after all of the index's own columns.
             parts_needed: if suffix.is_some() { always.len() } else { last },
             suffix,
             unstored_bytes,
@@ -163,7 +163,6 @@ impl IndexReader {
         }
     }
 
-    /// What it was made of.
     pub(crate) fn layout(&self) -> &Layout {
         &self.layout
     }
@@ -185,7 +184,7 @@ impl IndexReader {
         Ok(if reader.is_at_end() { Decoded::Row } else { Decoded::Foreign })
     }
 
-    /// Whether the columns that it reads are not all in the key.
+    /// `false` if the key alone has all requested columns.
     pub(crate) fn needs_values(&self) -> bool {
         self.needs_values
     }
@@ -236,7 +235,7 @@ impl IndexReader {
         Ok(Decoded::Row)
     }
 
-    /// Appends rows; those of interleaved tables are passed over.
+    /// Appends rows to a batch, and skips those of interleaved tables.
     pub(crate) fn read_all<'r>(
         &self,
         rows: impl Iterator<Item = (&'r [u8], &'r [u8])>,
@@ -248,13 +247,13 @@ impl IndexReader {
         Ok(())
     }
 
-    /// The most rows to read at a time. The store bounds only the bytes that it holds.
+    /// The most rows to read at a time. The store limits a page's stored bytes, but decoded rows can be much larger.
     pub(crate) fn page_rows(&self) -> usize {
         (crate::ops::BATCH_BYTES / self.unstored_bytes.max(1))
             .clamp(1, meridian_types::limits::SCAN_PAGE_ROWS)
     }
 
-    /// The rows of a page of a scan.
+    /// Decodes a page of a scan. Reuses the decoded columns of a cached page.
     pub(crate) fn read_page(&self, rows: &KeyValues) -> Result<Batch> {
         let decode = |rows: &KeyValues| {
             let mut batch = self.batch(rows.len());
@@ -272,7 +271,7 @@ impl IndexReader {
         Ok(row)
     }
 
-    /// Puts the columns of one row in their places, which have NULLs.
+    /// Decodes one row into `row`, which the caller has filled with NULLs.
     pub fn read_datums(&self, key: &[u8], value: &[u8], row: &mut [Datum]) -> Result<Decoded> {
         if self.layout.has_children && self.classify(key)? == Decoded::Foreign {
             return Ok(Decoded::Foreign);

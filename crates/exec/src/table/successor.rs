@@ -14,12 +14,12 @@ use meridian_plan::{Expr, plan_successor};
 use super::writer::IndexWriter;
 use crate::eval::{Row, Scope};
 
-/// Makes successors of rows. Made once for each copy of the descriptor.
+/// Converts a table's rows to those of its successor. Built once for each copy of the descriptor.
 #[derive(Clone, Debug)]
-pub(crate) struct Heir(Arc<Making>);
+pub(crate) struct RowConverter(Arc<Conversion>);
 
 #[derive(Debug)]
-struct Making {
+struct Conversion {
     successor: Successor,
     schema: String,
     /// By ordinal of the successor, over the row.
@@ -33,7 +33,7 @@ struct Making {
     key: Option<IndexWriter>,
 }
 
-/// Whether a row is being written or was found.
+/// Why a row is converted for the successor: a statement writes it, or a backfill has read it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Occasion {
     Written,
@@ -55,18 +55,22 @@ fn digest(seed: u64, bytes: &[u8]) -> u64 {
     state
 }
 
-impl Heir {
-    pub(super) fn of(catalog: &CatalogSnapshot, table: &TableDesc, successor: &Successor) -> Result<Heir> {
-        successor.memo.get_or_make(|| Heir::bind(catalog, table, successor))
+impl RowConverter {
+    pub(super) fn of(
+        catalog: &CatalogSnapshot,
+        table: &TableDesc,
+        successor: &Successor,
+    ) -> Result<RowConverter> {
+        successor.memo.get_or_make(|| RowConverter::bind(catalog, table, successor))
     }
 
-    fn bind(catalog: &CatalogSnapshot, table: &TableDesc, successor: &Successor) -> Result<Heir> {
+    fn bind(catalog: &CatalogSnapshot, table: &TableDesc, successor: &Successor) -> Result<RowConverter> {
         let mut eval = EvalContext::new(TimeZone::parse(&successor.time_zone)?, successor.now, 0);
         eval.date_style = DateStyle::parse(&successor.date_style, DateStyle::default()).unwrap_or_default();
         let exprs = plan_successor(catalog, table, successor, &eval)?;
         let refuses = successor.table.columns.iter().enumerate().filter(|(_, c)| !c.accepts_null());
         let key = exprs.values.iter().any(Expr::is_volatile);
-        Ok(Heir(Arc::new(Making {
+        Ok(RowConverter(Arc::new(Conversion {
             successor: successor.clone(),
             schema: catalog.schema_name(table).to_owned(),
             not_null: refuses.map(|(at, _)| at).collect(),
@@ -87,7 +91,7 @@ impl Heir {
     /// # Errors
     /// Those of its expressions; 23502 and 23514 where the new table would not have the row.
     pub(super) fn make(&self, row: &[Datum], occasion: Occasion) -> Result<Vec<Datum>> {
-        let Making { values, checks, not_null, eval, key, .. } = &*self.0;
+        let Conversion { values, checks, not_null, eval, key, .. } = &*self.0;
         let own = key.as_ref().map(|key| self.chance(key, row)).transpose()?;
         let scope = Scope::of_row_in(own.as_ref().unwrap_or(eval));
         let new = values.iter().map(|e| scope.datum(e, Row::Values(row))).collect::<Result<Vec<_>>>()?;
@@ -104,7 +108,7 @@ impl Heir {
 
     /// What is random for a row.
     fn chance(&self, key: &IndexWriter, row: &[Datum]) -> Result<EvalContext> {
-        let Making { successor, eval, .. } = &*self.0;
+        let Conversion { successor, eval, .. } = &*self.0;
         let key = key.key(row)?;
         let (seed, stream) =
             (digest(successor.seed, key.as_bytes()), digest(!successor.seed, key.as_bytes()));

@@ -1,4 +1,4 @@
-//! From rows to keys and values.
+//! Encodes rows as keys and values.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -20,16 +20,16 @@ use super::key::{Prefix, is_exact_in_key, push_datum, push_token};
 use super::reader::key_columns;
 use super::sketch::{list_token, push_sketch};
 use super::stored::Stored;
-use super::successor::{Heir, Occasion};
+use super::successor::{Occasion, RowConverter};
 use crate::changes::TableLog;
 use crate::exclusion::Exclusion;
 
-/// A column of a value.
+/// A column that is stored in an entry's value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct ValuePart {
     id: u32,
     ordinal: usize,
-    /// A row without the column reads as what is missing, so that NULL is written.
+    /// NULL is stored explicitly, because an absent column would read as `ColumnDesc::missing`.
     keeps_null: bool,
 }
 
@@ -37,29 +37,32 @@ struct ValuePart {
 #[derive(Clone, Debug)]
 pub struct IndexWriter {
     prefix: Prefix,
-    /// The key: ordinals in order; for a secondary index the primary key's rest follows the first `own` ones.
+    /// Ordinals of the key columns. The first `own` are the index's; the remaining primary key columns (the suffix)
+    /// follow.
     key: Vec<(usize, Direction)>,
     own: usize,
     pub(crate) unique: bool,
     nulls_equal: bool,
     is_primary: bool,
-    /// The parts of the value, ascending by id; for a unique entry, `suffix` is merged in when the key lacks it.
+    /// The value's columns, sorted by id. A unique entry whose key omits the suffix uses `value_with_suffix` instead.
     value: Vec<ValuePart>,
     value_with_suffix: Vec<ValuePart>,
     stored: Stored,
-    /// Of an inverted index: its columns, as ordinals, with what takes their values apart. Entries have a token before `key`.
+    /// For an inverted index: each column's ordinal and the operator class that extracts its tokens. The token precedes
+    /// `key`.
     classes: Vec<(usize, &'static Class)>,
-    /// Of an index of vectors: their column, and the lists that entries are in. An entry has its list before `key`.
+    /// For a vector index: the column's ordinal and the lists that vectors are assigned to. The list number precedes
+    /// `key`.
     lists: Option<(usize, Lists)>,
-    /// The index is one of the table's successor: rows are made into theirs first. All other ordinals are of those then.
-    pub(super) heir: Option<(Heir, Occasion)>,
+    /// For an index of the table's successor: converts rows first. All other ordinals then refer to the converted row.
+    pub(super) converter: Option<(RowConverter, Occasion)>,
     pub(crate) state: IndexState,
-    pub(crate) name: String,
+    /// The name of the index, for error messages.
+    pub name: String,
     pub(crate) id: IndexId,
 }
 
 impl IndexWriter {
-    /// A writer of an index.
     pub fn new(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Result<IndexWriter> {
         let prefix = Prefix::of(catalog, table, index)?;
         let key = key_columns(table, index);
@@ -84,7 +87,7 @@ impl IndexWriter {
                 value_with_suffix.push(part);
             }
         }
-        // Ids of expressions and of columns that were added later may alternate.
+        // Ordinal order is not id order if a column was added after an index expression.
         value.sort_unstable();
         value_with_suffix.sort_unstable();
         Ok(IndexWriter {
@@ -102,7 +105,7 @@ impl IndexWriter {
                 .near
                 .as_ref()
                 .map(|near| (table.ordinal(index.columns[0].column), near.lists.clone())),
-            heir: None,
+            converter: None,
             state: index.state,
             name: index.name.clone(),
             id: index.id,
@@ -110,28 +113,28 @@ impl IndexWriter {
     }
 
     /// Whether it is the table's own primary index, not the one of its successor.
-    pub(crate) fn is_of_rows(&self) -> bool {
-        self.is_primary && self.heir.is_none()
+    pub(crate) fn is_table_primary(&self) -> bool {
+        self.is_primary && self.converter.is_none()
     }
 
     /// Whether it is an index of the table's successor.
     pub fn is_of_successor(&self) -> bool {
-        self.heir.is_some()
+        self.converter.is_some()
     }
 
-    /// The successor, where the index is one of it.
+    /// The successor table, if this index belongs to it.
     pub(crate) fn successor(&self) -> Option<&TableDesc> {
-        self.heir.as_ref().map(|(heir, _)| heir.table())
+        self.converter.as_ref().map(|(converter, _)| converter.table())
     }
 
-    /// The row as the index sees it.
+    /// Converts the row for an index of the successor. Other indexes take it unchanged.
     ///
     /// # Errors
-    /// Those of making it: such a row cannot be written.
-    pub fn seen<'r>(&self, row: &'r [Datum]) -> Result<Cow<'r, [Datum]>> {
-        match &self.heir {
+    /// The conversion fails, so the row cannot be written.
+    pub fn convert<'r>(&self, row: &'r [Datum]) -> Result<Cow<'r, [Datum]>> {
+        match &self.converter {
             None => Ok(Cow::Borrowed(row)),
-            Some((heir, occasion)) => heir.make(row, *occasion).map(Cow::Owned),
+            Some((converter, occasion)) => converter.make(row, *occasion).map(Cow::Owned),
         }
     }
 
@@ -140,17 +143,17 @@ impl IndexWriter {
         self.key[..self.own].iter().map(|(o, _)| *o)
     }
 
-    /// Whether an update of these ordinals may bring rows into conflict: of the index's own columns, and those that its
-    /// condition and its expressions read.
+    /// `true` if updating these ordinals can cause a conflict in this index: they include one of its own columns, or a
+    /// column that its condition or expressions read.
     pub(crate) fn is_constrained_by(&self, changed: &[usize]) -> bool {
         let changed = self.changed(changed);
         self.own_columns().chain(self.stored_reads()).any(|o| changed.contains(&o))
     }
 
     fn changed<'c>(&self, changed: &'c [usize]) -> Cow<'c, [usize]> {
-        match &self.heir {
+        match &self.converter {
             None => Cow::Borrowed(changed),
-            Some((heir, _)) => Cow::Owned(heir.changed(changed)),
+            Some((converter, _)) => Cow::Owned(converter.changed(changed)),
         }
     }
 
@@ -161,16 +164,18 @@ impl IndexWriter {
     /// Whether the row gets an entry.
     ///
     /// # Errors
-    /// Those of the index's condition: such a row cannot be written.
+    /// The index's condition raises an error, so the row cannot be written.
     fn covers(&self, row: &[Datum]) -> Result<bool> {
         self.stored.covers(row)
     }
 
-    /// The keys of the entries of a row that is there, in order. A row on which the condition or an expression fails has
-    /// none: it is older than the index, which will not become readable while the row is there.
+    /// The sorted keys of a stored row's entries.
+    ///
+    /// A row for which the condition or an expression raises an error has no entries. It predates the index, whose
+    /// build cannot succeed while the row exists. It must still be possible to update or delete that row.
     pub(crate) fn existing_keys(&self, row: &[Datum]) -> Result<SmallVec<[Key; 1]>> {
         let mut keys = SmallVec::new();
-        let Ok(row) = unchecked(|| self.seen(row)) else { return Ok(keys) };
+        let Ok(row) = unchecked(|| self.convert(row)) else { return Ok(keys) };
         if !unchecked(|| self.covers(&row)).unwrap_or(false) {
             return Ok(keys);
         }
@@ -198,44 +203,44 @@ impl IndexWriter {
         tokens.finish().iter().try_for_each(|token| f(Some(token.as_slice())))
     }
 
-    /// The row, as the index sees it, with the values of the index's expressions, by ordinal.
+    /// Appends the values of the index's expressions to a converted row.
     ///
     /// # Errors
-    /// Those of the expressions: such a row cannot be written.
+    /// An expression raises an error, so the row cannot be written.
     pub(crate) fn full<'r>(&self, row: &'r [Datum]) -> Result<Cow<'r, [Datum]>> {
         self.stored.full(row)
     }
 
-    /// Whether the key of a full row is its alone: the index is unique, and the row has no NULL in its columns or those are
-    /// equal, too.
-    fn is_whole(&self, full: &[Datum]) -> bool {
+    /// `true` if uniqueness applies to the row, so that its key needs no suffix: the index is unique, and either it is
+    /// NULLS NOT DISTINCT or none of its columns is NULL.
+    fn has_unique_key(&self, full: &[Datum]) -> bool {
         self.unique && (self.nulls_equal || self.own_columns().all(|o| !full[o].is_null()))
     }
 
-    /// The key of a row that takes part in uniqueness.
+    /// The key to check for duplicates, or `None` if uniqueness does not apply to the row.
     ///
     /// # Errors
-    /// Those of the index's condition and expressions.
+    /// The index's condition or an expression raises an error.
     pub fn constrained_key(&self, row: &[Datum]) -> Result<Option<Key>> {
         if !self.unique {
             return Ok(None);
         }
-        let row = self.seen(row)?;
+        let row = self.convert(row)?;
         if !self.covers(&row)? {
             return Ok(None);
         }
         let full = self.full(&row)?;
-        if self.is_whole(&full) { self.key_of_full(&full, None).map(Some) } else { Ok(None) }
+        if self.has_unique_key(&full) { self.key_of_full(&full, None).map(Some) } else { Ok(None) }
     }
 
-    /// The same of a row that is there; `None` where the condition or an expression fails.
+    /// Like `constrained_key`, for a stored row. An error means that the row has no entry; see `existing_keys`.
     pub(crate) fn existing_constrained_key(&self, row: &[Datum]) -> Option<Key> {
         unchecked(|| self.constrained_key(row)).unwrap_or(None)
     }
 
-    /// The key of a row's entry, which is its only one.
+    /// The key of a row's entry. Not for inverted or vector indexes.
     pub fn key(&self, row: &[Datum]) -> Result<Key> {
-        self.key_of_full(&self.full(&self.seen(row)?)?, None)
+        self.key_of_full(&self.full(&self.convert(row)?)?, None)
     }
 
     fn key_of_full(&self, full: &[Datum], token: Option<&[u8]>) -> Result<Key> {
@@ -254,7 +259,7 @@ impl IndexWriter {
         if let Some(token) = token {
             push_token(key, token);
         }
-        let columns = if self.is_primary || self.is_whole(full) { self.own } else { self.key.len() };
+        let columns = if self.is_primary || self.has_unique_key(full) { self.own } else { self.key.len() };
         for (position, (ordinal, direction)) in self.key[..columns].iter().enumerate() {
             self.prefix.before_column(key, position);
             push_datum(key, &full[*ordinal], *direction);
@@ -262,10 +267,10 @@ impl IndexWriter {
         Ok(())
     }
 
-    /// The key of a row given its own columns' values in key order.
+    /// Encodes a key, or a key prefix, from values in key order.
     ///
     /// # Errors
-    /// 0A000 for some of the columns of an index with buckets: rows that begin with them lie in all of these.
+    /// 0A000 for a prefix of a hash-sharded key, because the bucket depends on all columns.
     pub(crate) fn key_of_values(&self, values: &[Datum]) -> Result<Key> {
         let mut key = self.prefix.start();
         if self.prefix.buckets() > 0 {
@@ -281,7 +286,7 @@ impl IndexWriter {
         Ok(key.finish())
     }
 
-    /// The same of values in columns.
+    /// Like `key_of_values`, for one row of a batch.
     pub(crate) fn key_of_row(&self, columns: &[&Column], row: usize) -> Result<Key> {
         self.key_of_values(&columns.iter().map(|column| column.get(row)).collect::<SmallVec<[Datum; 4]>>())
     }
@@ -295,19 +300,19 @@ impl IndexWriter {
 
     fn push_value(&self, out: &mut Vec<u8>, full: &[Datum]) {
         let columns =
-            if !self.is_primary && self.is_whole(full) { &self.value_with_suffix } else { &self.value };
+            if !self.is_primary && self.has_unique_key(full) { &self.value_with_suffix } else { &self.value };
         encode_row_with_nulls(columns.iter().map(|p| (p.id, &full[p.ordinal], p.keeps_null)), out);
         if let Some((ordinal, _)) = self.lists.as_ref().filter(|(ordinal, _)| !full[*ordinal].is_null()) {
             push_sketch(&full[*ordinal], out);
         }
     }
 
-    /// Adds the writes of a row's entries, in the order of their keys.
+    /// Appends the writes of a row's entries, in key order.
     ///
     /// # Errors
-    /// Those of the index's condition and expressions.
+    /// The index's condition or an expression raises an error.
     pub fn entries(&self, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
-        let row = self.seen(row)?;
+        let row = self.convert(row)?;
         if !self.covers(&row)? {
             return Ok(());
         }
@@ -319,7 +324,7 @@ impl IndexWriter {
         })
     }
 
-    /// Adds the writes that make the entries of a row those of another one.
+    /// Appends the writes that replace the entries of `old` with those of `new`.
     fn change(&self, old: &[Datum], new: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
         let before = self.existing_keys(old)?;
         let from = out.len();
@@ -335,16 +340,17 @@ impl IndexWriter {
         let after = out.split_off(from);
         let has = |key: &Key| after.binary_search_by(|write| write.key.cmp(key)).is_ok();
         out.extend(before.iter().filter(|key| !has(key)).cloned().map(removal));
-        // Of many tokens an update changes few. The entries of the others say the same as before, unless they have values.
+        // An update usually changes few tokens. Entries of the other tokens need no write, unless they store columns.
         let stays = |write: &KvWrite| self.value.is_empty() && before.binary_search(&write.key).is_ok();
         out.extend(after.into_iter().filter(|write| !stays(write)));
         Ok(())
     }
 
-    /// Adds the entries of a row as the index sees it, which is one for all indexes of a table.
+    /// Appends a row's entries to a bulk buffer. The caller converts the row once for all indexes, with
+    /// [`Self::convert`].
     ///
     /// # Errors
-    /// Those of the index's condition and expressions.
+    /// The index's condition or an expression raises an error.
     pub fn push_entries(&self, row: &[Datum], out: &mut EntryBuffer) -> Result<()> {
         if !self.covers(row)? {
             return Ok(());
@@ -370,7 +376,7 @@ impl IndexWriter {
     }
 }
 
-/// Entries of many rows.
+/// The entries of many rows in two contiguous buffers, so that a backfill does not allocate for each entry.
 #[derive(Default)]
 pub struct EntryBuffer {
     keys: KeyBuilder,
@@ -385,14 +391,12 @@ impl EntryBuffer {
     }
 }
 
-/// Makes all writes of a row.
+/// Encodes a row's writes to all indexes of a table.
 #[derive(Clone, Debug)]
 pub struct TableWriter {
-    /// The primary index.
     pub primary: IndexWriter,
     /// The secondary indexes, and all of the successor's.
-    pub(crate) secondary: Vec<IndexWriter>,
-    /// What rows may not be together.
+    pub secondary: Vec<IndexWriter>,
     pub(crate) exclusions: Vec<Exclusion>,
     generated: Generated,
     /// `None` unless the table is published.
@@ -400,17 +404,17 @@ pub struct TableWriter {
 }
 
 impl TableWriter {
-    /// A writer of a table.
+    /// A writer for ordinary statements.
     ///
     /// # Errors
-    /// 40001 while a schema change rewrites the table.
+    /// 40001 while a schema change has locked the table for a rewrite.
     pub fn new(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
         super::conflict::check_writable(table)?;
-        Ok(TableWriter { log: TableLog::of(catalog, table)?, ..Self::of_any(catalog, table)? })
+        Ok(TableWriter { log: TableLog::of(catalog, table)?, ..Self::ignoring_lock(catalog, table)? })
     }
 
-    /// A writer for the schema change that has locked the table. Subscribers are not sent its writes.
-    pub fn of_any(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
+    /// A writer that ignores the rewrite lock and logs nothing for subscribers. The rewrite itself uses it.
+    pub fn ignoring_lock(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
         let mut secondary: Vec<IndexWriter> =
             table.indexes.iter().map(|i| IndexWriter::new(catalog, table, i)).collect::<Result<_>>()?;
         let others = all_entries(catalog, table, Occasion::Written)?;
@@ -421,15 +425,15 @@ impl TableWriter {
         Ok(TableWriter { primary, secondary, exclusions, generated, log: None })
     }
 
-    /// Gives a row that is about to be written the values of its generated columns.
+    /// Computes the generated columns of a row before it is written.
     ///
     /// # Errors
-    /// Those of their expressions.
+    /// A generation expression raises an error.
     pub(crate) fn complete(&self, row: &mut [Datum]) -> Result<()> {
         self.generated.complete(row)
     }
 
-    /// The ordinals that an update may change which assigns to these.
+    /// The `assigned` ordinals, plus the generated columns that depend on them.
     pub(crate) fn changed(&self, assigned: Vec<usize>) -> Vec<usize> {
         self.generated.changed(assigned)
     }
@@ -440,7 +444,7 @@ impl TableWriter {
             .chain(self.secondary.iter().filter(|i| i.unique && i.state != IndexState::DeleteOnly))
     }
 
-    /// The writes of a row that did not exist. `primary_key` is the key of its primary row.
+    /// Appends the writes that insert a row. The caller has already encoded `primary_key`.
     pub fn insert(&self, primary_key: Key, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
         out.push(KvWrite { key: primary_key, value: Some(self.primary.value(row)) });
         for index in self.secondary.iter().filter(|i| i.state != IndexState::DeleteOnly) {
@@ -449,7 +453,7 @@ impl TableWriter {
         Ok(())
     }
 
-    /// The writes that remove a row.
+    /// Appends the writes that delete a row and its index entries.
     pub fn delete(&self, primary_key: Key, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
         out.push(KvWrite { key: primary_key, value: None });
         for index in &self.secondary {
@@ -458,7 +462,7 @@ impl TableWriter {
         Ok(())
     }
 
-    /// The writes that change a row; `changed` lists the ordinals that may differ.
+    /// Appends the writes that update a row. Indexes that use none of the `changed` ordinals are skipped.
     pub(crate) fn update(
         &self,
         old: &[Datum],

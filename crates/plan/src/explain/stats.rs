@@ -1,4 +1,4 @@
-//! What operators have met when a statement ran, for EXPLAIN ANALYZE.
+//! Run-time statistics of operators, for EXPLAIN ANALYZE.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -7,31 +7,31 @@ use std::time::Duration;
 use super::json::{Json, Object};
 use crate::physical::{Operator, Plan};
 
-/// What an operator has met, in all its runs together.
+/// The statistics of one operator over all its runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct OperatorStats {
-    /// How often it ran.
+    /// The number of runs.
     pub loops: u64,
-    /// Rows that it gave.
+    /// Rows returned.
     pub rows: u64,
-    /// Until its first rows, with those below it.
+    /// Time until the first batch, inputs included.
     pub first: Duration,
-    /// Until its end.
+    /// Total time, inputs included.
     pub total: Duration,
-    /// The most memory that a run of it held for its rows, in bytes.
+    /// Peak bytes of buffered rows in any run.
     pub memory: u64,
-    /// The most that a run of it wrote into temporary files, in bytes.
+    /// Most bytes that one run wrote to temporary files.
     pub disk: u64,
-    /// In how many parts a run of it has looked at its rows, at most.
+    /// Most batches that one run divided its input into.
     pub batches: u64,
-    /// Bytes that a scan has read of pages that are kept in memory.
+    /// Bytes that a scan read from cached pages.
     pub kept: u64,
-    /// And of others.
+    /// Bytes that a scan read from other pages.
     pub read: u64,
 }
 
 impl fmt::Display for OperatorStats {
-    /// As PostgreSQL has it: time and rows of one run on average.
+    /// Shows averages per run, as PostgreSQL does.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let loops = self.loops.max(1) as f64;
         let ms = |d: Duration| d.as_secs_f64() * 1e3 / loops;
@@ -54,39 +54,39 @@ impl OperatorStats {
         fields.map(|(name, value)| (name.to_owned(), value)).into()
     }
 
-    /// What the operator has needed to hold its rows, if it holds any.
+    /// The memory and disk space that the operator used, or `None` if it buffered no rows.
     pub(super) fn spent(&self, op: &Operator) -> Option<Spent> {
-        let keeper = match op {
-            Operator::Sort { .. } => Keeper::Sort("quicksort"),
-            Operator::TopN { .. } => Keeper::Sort("top-N heapsort"),
+        let kind = match op {
+            Operator::Sort { .. } => BufferKind::Sort("quicksort"),
+            Operator::TopN { .. } => BufferKind::Sort("top-N heapsort"),
             Operator::HashJoin(_)
             | Operator::NestedLoopJoin(_)
             | Operator::Aggregate(_)
             | Operator::Distinct { .. }
-            | Operator::SetOp { .. } => Keeper::Hash,
-            _ => Keeper::Store,
+            | Operator::SetOp { .. } => BufferKind::Hash,
+            _ => BufferKind::Store,
         };
         let kilobytes = |bytes: u64| bytes.div_ceil(1024);
         let (memory, disk) = (kilobytes(self.memory), kilobytes(self.disk));
-        (memory + disk > 0).then_some(Spent { keeper, memory, disk, batches: self.batches.max(1) })
+        (memory + disk > 0).then_some(Spent { kind, memory, disk, batches: self.batches.max(1) })
     }
 }
 
 /// How an operator holds rows.
 #[derive(Clone, Copy, Debug)]
-enum Keeper {
-    /// To sort them; in memory by this method.
+enum BufferKind {
+    /// For sorting. The text names the in-memory method.
     Sort(&'static str),
     /// In hash tables.
     Hash,
-    /// As they came.
+    /// In arrival order.
     Store,
 }
 
-/// What an operator has needed, in kilobytes.
+/// The space that an operator used, in kilobytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Spent {
-    keeper: Keeper,
+    kind: BufferKind,
     memory: u64,
     disk: u64,
     batches: u64,
@@ -96,13 +96,15 @@ impl fmt::Display for Spent {
     /// In PostgreSQL's words.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Spent { memory, disk, batches, .. } = self;
-        match self.keeper {
-            Keeper::Sort(method) if *disk == 0 => write!(f, "Sort Method: {method}  Memory: {memory}kB"),
-            Keeper::Sort(_) => write!(f, "Sort Method: external merge  Disk: {disk}kB"),
-            Keeper::Hash if *disk == 0 => write!(f, "Batches: {batches}  Memory Usage: {memory}kB"),
-            Keeper::Hash => write!(f, "Batches: {batches}  Memory Usage: {memory}kB  Disk Usage: {disk}kB"),
-            Keeper::Store if *disk == 0 => write!(f, "Storage: Memory  Maximum Storage: {memory}kB"),
-            Keeper::Store => write!(f, "Storage: Disk  Maximum Storage: {disk}kB"),
+        match self.kind {
+            BufferKind::Sort(method) if *disk == 0 => write!(f, "Sort Method: {method}  Memory: {memory}kB"),
+            BufferKind::Sort(_) => write!(f, "Sort Method: external merge  Disk: {disk}kB"),
+            BufferKind::Hash if *disk == 0 => write!(f, "Batches: {batches}  Memory Usage: {memory}kB"),
+            BufferKind::Hash => {
+                write!(f, "Batches: {batches}  Memory Usage: {memory}kB  Disk Usage: {disk}kB")
+            }
+            BufferKind::Store if *disk == 0 => write!(f, "Storage: Memory  Maximum Storage: {memory}kB"),
+            BufferKind::Store => write!(f, "Storage: Disk  Maximum Storage: {disk}kB"),
         }
     }
 }
@@ -110,8 +112,8 @@ impl fmt::Display for Spent {
 impl Spent {
     pub(super) fn fields(&self) -> Object {
         let (place, space) = if self.disk == 0 { ("Memory", self.memory) } else { ("Disk", self.disk) };
-        let fields = match self.keeper {
-            Keeper::Sort(method) => {
+        let fields = match self.kind {
+            BufferKind::Sort(method) => {
                 let method = if self.disk == 0 { method } else { "external merge" };
                 vec![
                     ("Sort Method", method.into()),
@@ -119,23 +121,23 @@ impl Spent {
                     ("Sort Space Type", place.into()),
                 ]
             }
-            Keeper::Hash => vec![
+            BufferKind::Hash => vec![
                 ("Batches", self.batches.into()),
                 ("Peak Memory Usage", self.memory.into()),
                 ("Disk Usage", self.disk.into()),
             ],
-            Keeper::Store => vec![("Storage", place.into()), ("Maximum Storage", space.into())],
+            BufferKind::Store => vec![("Storage", place.into()), ("Maximum Storage", space.into())],
         };
         fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 }
 
-/// What the operators of a statement have met, by their places in its plan, which do not move.
+/// The statistics of a statement's operators, keyed by the address of their plan node. A running plan does not move.
 #[derive(Clone, Debug, Default)]
 pub struct PlanStats(HashMap<usize, OperatorStats>);
 
 impl PlanStats {
-    /// An operator has met more.
+    /// Adds one run of an operator.
     pub fn add(&mut self, plan: &Plan, more: OperatorStats) {
         let stats = self.0.entry(std::ptr::from_ref(plan) as usize).or_default();
         stats.loops += more.loops;
@@ -154,7 +156,7 @@ impl PlanStats {
     }
 }
 
-/// The rows that are expected on a line, and the operator that it is about.
+/// The estimated rows for a line of EXPLAIN, and the operator on that line.
 pub(super) struct Size<'p> {
     pub(super) rows: f64,
     pub(super) plan: Option<&'p Plan>,

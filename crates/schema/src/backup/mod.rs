@@ -315,7 +315,7 @@ impl DdlServices {
         let job = Job { state, started, claim: 1, lease_end, phase, plan, ..queued };
         let id = self.put_job(&job).await?;
         let runner = self.detached();
-        let work = async move { runner.go_on(&Running::new(&runner, job)).await };
+        let work = async move { runner.drive_job(&Running::new(&runner, job)).await };
         self.follow(id, self.pace.threads().spawn(work)).await?;
         Ok(id)
     }

@@ -132,7 +132,7 @@ impl Loading {
             services.wait_until(self.settle(services).await?).await?;
             for table in &self.tables {
                 for index in table.all_indexes() {
-                    backfill::show(services, catalog, table, index).await?;
+                    backfill::touch_shards(services, catalog, table, index).await?;
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! The records of jobs: adopting what nobody runs, waiting for what somebody runs, what operators want.
+//! Operations on job records: creation, adoption, waiting, PAUSE, RESUME and CANCEL.
 
 use std::collections::BTreeMap;
 
@@ -16,17 +16,17 @@ use tokio::task::JoinHandle;
 use super::{Directive, LEASE, Running};
 use crate::{ATTEMPTS_MAX, DdlServices, backup, catalog_error, clean, constrain, index, rewrite};
 
-/// How often the state of a job that somebody waits for is looked at.
-const LOOK: std::time::Duration = std::time::Duration::from_millis(100);
-/// How often a client that waits hears how far its job is.
-const NOTICE: std::time::Duration = std::time::Duration::from_secs(2);
-/// Jobs that are over are shown for so long,
+/// How often a waiting statement checks its job.
+const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
+/// How often a waiting client gets a progress notice.
+const NOTICE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
+/// How long the records of finished jobs are kept.
 const KEEP: Duration = Duration::from_secs(24 * 3600);
-/// and no more of a kind than this, since every look at the jobs reads them all.
+/// Most finished jobs kept of each kind. Every search for a job reads all records.
 const KEEP_MAX: usize = 256;
 
 impl DdlServices {
-    /// A job that nobody runs yet.
+    /// A new job without a runner. It is not stored yet.
     pub(crate) async fn queued(
         &self,
         work: JobWork,
@@ -61,7 +61,7 @@ impl DdlServices {
         })
     }
 
-    /// Makes a job of a statement: it runs later, or at once without anybody waiting for it.
+    /// Queues the current statement as a job, to run at `start_at` or as soon as a node adopts it.
     pub async fn defer(&self, table_name: &str, start_at: Option<Timestamp>) -> Result<JobId> {
         let queued = self.queued(JobWork::Statement, None, table_name, &self.statement_text).await?;
         self.put_job(&Job { start_at, ..queued }).await
@@ -93,7 +93,7 @@ impl DdlServices {
         Ok(job.id)
     }
 
-    /// A job's record.
+    /// Reads a job's record.
     pub(crate) async fn job(&self, id: JobId) -> Result<Option<Job>> {
         let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
         Job::get(&*self.kv.begin_read_only(options), id, Locking::SHARED).await.map_err(catalog_error)
@@ -104,7 +104,8 @@ impl DdlServices {
         Job::all(&*self.kv.begin_read_only(options)).await.map_err(catalog_error)
     }
 
-    /// Changes a job's record, if it is there and `change` wants to; what was there before.
+    /// Updates a job's record in a transaction, unless `change` returns `None`. Returns the record from before the
+    /// update.
     pub(crate) async fn update_job(
         &self,
         id: JobId,
@@ -135,13 +136,13 @@ impl DdlServices {
         unreachable!("the loop returns")
     }
 
-    /// Waits for the end of a job that this node runs in a task of its own: it outlives the statement that has made it
-    /// and its client. Cancelling the statement cancels the job.
+    /// Waits for a job to end, even if another node adopts it. `task` runs the job here, and outlives the statement and
+    /// its client. Cancelling the statement cancels the job.
     pub(crate) async fn follow(&self, id: JobId, task: JoinHandle<Result<()>>) -> Result<()> {
         let mut task = Some(task);
         let mut failure = None;
         let mut interrupted = None;
-        let mut told = tokio::time::Instant::now();
+        let mut last_notice = tokio::time::Instant::now();
         loop {
             let ended = async {
                 match &mut task {
@@ -149,31 +150,31 @@ impl DdlServices {
                     None => std::future::pending().await,
                 }
             };
-            if let Ok(ended) = tokio::time::timeout(LOOK, ended).await {
+            if let Ok(ended) = tokio::time::timeout(POLL_INTERVAL, ended).await {
                 task = None;
                 failure = ended.ok().and_then(Result::err);
             }
             if interrupted.is_none()
                 && let Err(e) = self.cancel.check()
             {
-                // The wish comes too late where the job has ended meanwhile.
+                // 55000 means that the job has ended or cannot be cancelled, so keep waiting for its result.
                 match self.wish(id, JobWish::Cancel).await {
                     Err(wrong) if wrong.state != SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => return Err(e),
                     _ => interrupted = Some(e),
                 }
             }
-            let is_time = told.elapsed() >= NOTICE;
+            let is_time = last_notice.elapsed() >= NOTICE_INTERVAL;
             if task.is_some() && !is_time {
                 continue;
             }
             let job = match self.job(id).await {
                 Ok(Some(job)) => job,
                 Ok(None) => return Ok(()),
-                // Whoever goes on with the job needs the store too, and waits for it.
+                // The job survives an outage of the store, so keep waiting.
                 Err(_) => continue,
             };
             if job.state.is_over() {
-                self.see_changes().await?;
+                self.await_newest_catalog().await?;
             }
             match job.state {
                 JobState::Succeeded => return Ok(()),
@@ -189,15 +190,15 @@ impl DdlServices {
                 JobState::Queued | JobState::Running | JobState::Paused => {}
             }
             if is_time {
-                told = tokio::time::Instant::now();
+                last_notice = tokio::time::Instant::now();
                 self.note(describe(&job));
             }
         }
     }
 
-    /// Returns when everything is in force that is written in the catalog, here too: the record of a job's end is seen a
-    /// little before what it belongs to takes effect.
-    pub(crate) async fn see_changes(&self) -> Result<()> {
+    /// Waits until the newest stored catalog version is in force on this node. A job's record is visible from its
+    /// commit, which is a little before the descriptors of the same transaction take effect.
+    pub(crate) async fn await_newest_catalog(&self) -> Result<()> {
         let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
         let txn = self.kv.begin_read_only(options);
         let stored = CatalogStore::version(&*txn).await.map_err(catalog_error)?;
@@ -205,7 +206,7 @@ impl DdlServices {
         self.catalog.refresh().await.map_err(catalog_error)
     }
 
-    /// Tells the client something in between.
+    /// Sends a notice to the waiting client.
     pub(crate) fn note(&self, text: String) {
         if let Some(notices) = &self.notices {
             // A client that has gone away does not stop the change.
@@ -213,19 +214,19 @@ impl DdlServices {
         }
     }
 
-    /// Runs a job that this node has claimed, until it is over, paused, or another's.
+    /// Runs a job that this node has claimed, until it ends, is paused, or is lost to another node.
     ///
     /// # Errors
-    /// Why it failed; or why this node could not go on with it, which another one will then do.
+    /// The job has failed, or this node cannot continue it and leaves it for adoption.
     pub fn run_job(&self, job: Job) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move { self.go_on(&Running::new(self, job)).await })
+        Box::pin(async move { self.drive_job(&Running::new(self, job)).await })
     }
 
-    /// The same for a job whose record has been read, or written, by this node.
-    pub(crate) async fn go_on(&self, running: &Running) -> Result<()> {
+    /// Runs the work of a job by its kind, with heartbeats.
+    pub(crate) async fn drive_job(&self, running: &Running) -> Result<()> {
         let work = async {
-            // The job is seen a little before the descriptors that it is about take effect.
-            self.see_changes().await?;
+            // The job's record is visible a little before its descriptors take effect.
+            self.await_newest_catalog().await?;
             match running.job().work {
                 JobWork::AddIndexes { first, count } => {
                     let ids: Vec<IndexId> = (first.0..first.0 + count).map(IndexId).collect();
@@ -280,7 +281,7 @@ impl DdlServices {
                     let at = self.timestamp().ok()?;
                     return Some(Job { wish, ..job.ended(at, why.as_ref()) });
                 }
-                // Undoing does not wait for the time that the change was to begin at.
+                // A rollback does not wait for the scheduled start.
                 let start_at = if wish == JobWish::Cancel { None } else { job.start_at };
                 Some(Job { state, wish, start_at, ..job.clone() })
             })
@@ -294,18 +295,18 @@ impl DdlServices {
         }
     }
 
-    /// Changes of one table take turns: waits for the jobs on these tables. What was planned before they ended is then
-    /// planned again.
+    /// Waits for the jobs on these tables, because only one change of a table runs at a time. Fails with 40001 if it
+    /// had to wait, so that the statement is planned on the new descriptor.
     pub(crate) async fn wait_turn(&self, tables: &[TableId]) -> Result<()> {
         let mut waited = false;
         while self.job_on(tables).await?.is_some() {
             waited = true;
-            self.cancel.guard(tokio::time::sleep(LOOK)).await?;
+            self.cancel.guard(tokio::time::sleep(POLL_INTERVAL)).await?;
         }
         if waited { Err(outdated_plan()) } else { Ok(()) }
     }
 
-    /// The same in a transaction block, which waits for no job: that might wait for the block.
+    /// Replaces `wait_turn` in a transaction block. A block must not wait for a job, which may need the block's locks.
     ///
     /// # Errors
     /// 55006 while there is a job on one of the tables.
@@ -316,7 +317,7 @@ impl DdlServices {
             .with_hint("Try again when meridian.schema_changes shows that the job is over."))
     }
 
-    /// A job that has not ended and has one of the tables for itself.
+    /// An unfinished job that changes one of the tables. Clean-up jobs do not count.
     async fn job_on(&self, tables: &[TableId]) -> Result<Option<Job>> {
         if tables.is_empty() {
             return Ok(None);
@@ -328,14 +329,14 @@ impl DdlServices {
         Ok(self.jobs().await?.into_iter().find(concerns))
     }
 
-    /// Takes over jobs that nobody runs, of those that clean at most `room`, and forgets what is over for long. Called now and then on every
-    /// node, which then runs them.
+    /// Claims jobs that have no runner, with at most `room` clean-up jobs among them, and deletes old records. Every
+    /// node calls this periodically and runs the returned jobs.
     pub async fn adopt_jobs(&self, room: usize) -> Result<Vec<Job>> {
         let now = self.kv.now().map_err(sql_error)?;
         let jobs = self.jobs().await?;
         let mut over: Vec<&Job> = jobs.iter().filter(|j| j.state.is_over()).collect();
         over.sort_by_key(|job| std::cmp::Reverse(job.finished));
-        // By kind, so that backups that are made every minute don't push out what UNDROP TABLE looks for.
+        // The limit is per kind, so that frequent backups do not push out the records that UNDROP TABLE needs.
         let mut kept: BTreeMap<&str, usize> = BTreeMap::new();
         for job in over {
             let of_kind = kept.entry(job.work.name()).or_default();
@@ -382,13 +383,13 @@ impl DdlServices {
         committed.map(drop).map_err(sql_error)
     }
 
-    /// Whether rows of other tables lie among a table's.
+    /// `true` if other tables are interleaved in this one.
     pub(crate) async fn has_children(&self, table: TableId) -> Result<bool> {
         let guard = self.catalog.acquire().await.map_err(sql_error)?;
         Ok(guard.snapshot().children(table).next().is_some())
     }
 
-    /// A table as it is by now.
+    /// The table's current descriptor, or `None` if it was dropped.
     pub(crate) async fn current(&self, table: Option<TableId>) -> Result<Option<TableRef>> {
         let guard = self.catalog.acquire().await.map_err(sql_error)?;
         Ok(table.and_then(|id| guard.snapshot().table(id).cloned()))
@@ -410,7 +411,7 @@ impl Running {
     }
 }
 
-/// Whether an error means that the store could not be asked, so that somebody should go on with the job later.
+/// `true` for transient errors, after which a job is continued later instead of failed.
 pub fn is_outage(e: &SqlError) -> bool {
     is_retry(e)
         || e.state == SqlState::CANNOT_CONNECT_NOW
@@ -425,7 +426,7 @@ fn past(state: JobState) -> &'static str {
     }
 }
 
-/// How far a job is, in words.
+/// The text of a progress notice.
 fn describe(job: &Job) -> String {
     let (id, done) = (job.id, job.rows_done);
     match (job.state, job.rows_total) {

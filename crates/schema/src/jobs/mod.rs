@@ -1,26 +1,24 @@
-//! What a schema change has still to do after its first step, whoever does it.
+//! Jobs: the stored state of long operations, so that they survive the failure of a node.
 //!
-//! A change of several steps writes a job with its first one, and ends it with its last one, in the same transactions as
-//! the descriptors. In between the node that runs it keeps a lease. Where that node dies, another one finds the lease run
-//! out and takes the job over:
+//! A schema change of several steps creates its job in the transaction of its first step, and ends it in that of its
+//! last. In between, the node that runs the job (the *runner*) renews a lease. If the lease expires, another node
+//! adopts the job:
 //!
 //! ```text
-//!   statement    is planned and run again: nothing has come of it yet
-//!   add index    goes on from the last checkpoint
-//!   alter table  likewise
-//!   rewrite      is undone: the table is unlocked as it was, the statement has failed
-//!   clean        begins again: what is removed already costs nothing
-//!   backup       goes on behind the last file that is whole
-//!   restore      begins again, and removes what the dead node has loaded
+//! statement     is planned and run again, because it has had no effect yet
+//! add index     continues from the last checkpoint
+//! alter table   continues from the last checkpoint
+//! rewrite       is rolled back: the table is unlocked, and the statement fails
+//! clean         starts again; data that is already deleted costs nothing
+//! backup        continues after the last complete file
+//! restore       starts again, and deletes what the dead node had loaded
 //! ```
-//! Every write of a runner is bounded: descriptors by the record's claim, rows by the end of the lease, which the store
-//! compares with the commit timestamp. So nothing of a runner that was thought dead takes effect once another one has
-//! begun, and two runners never both end a job.
 //!
-//! | file | subject |
-//! |---|---|
-//! | `mod.rs` | a job that this node runs: lease, progress, what operators want |
-//! | `control.rs` | the records: adopting, waiting, PAUSE, RESUME, CANCEL |
+//! A runner that was wrongly taken for dead can do no harm. Its descriptor changes require its claim number in the
+//! job's record, and the store refuses its row writes above the end of its lease. So two runners never both end a job.
+//!
+//! This file has the runner's side: lease, progress and end. `control` has the operations on job records: adoption,
+//! waiting, PAUSE, RESUME and CANCEL.
 
 mod control;
 
@@ -40,20 +38,20 @@ use parking_lot::Mutex;
 
 use crate::{DdlServices, catalog_error};
 
-/// How long a runner has a job without a heartbeat: so long that a change of leadership of the system's shard (3 s) does
-/// not cost it, and that nobody waits much longer for a dead node's job than for its shards.
+/// How long a runner keeps a job without a heartbeat. It outlasts a change of leader of the system shard (3 s), but is
+/// short enough for a dead node's jobs to resume soon after its shards.
 pub(crate) const LEASE: Duration = Duration::from_secs(8);
 /// Time between heartbeats. Each is a small transaction; a cancelled job stops within this time.
 const HEARTBEAT: std::time::Duration = std::time::Duration::from_millis(500);
 
-/// What a runner is to do.
+/// The user's request to a runner, from PAUSE, RESUME or CANCEL JOB.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Directive {
-    /// To go on.
+    /// Continue.
     Go,
-    /// To stop; somebody goes on later.
+    /// Stop at a checkpoint, to be resumed later.
     Pause,
-    /// To undo what it did.
+    /// Roll the change back.
     Cancel,
 }
 
@@ -61,7 +59,7 @@ pub enum Directive {
 pub struct Running {
     services: DdlServices,
     state: Mutex<State>,
-    /// Heartbeats come one after the other, so that a later one never loses to an earlier one.
+    /// Serialises heartbeats, so that an old checkpoint never overwrites a newer one.
     beat: tokio::sync::Mutex<()>,
 }
 
@@ -71,7 +69,7 @@ struct State {
 }
 
 impl Running {
-    /// A job that this node has begun with a change that has taken effect at `at`.
+    /// A job that this node has just created in a change that took effect at `at`.
     pub(crate) fn begun(services: &DdlServices, job: Job, at: Timestamp) -> Arc<Self> {
         let lease_end = job.lease_end.max(at + LEASE);
         Running::new(services, Job { lease_end, ..job })
@@ -84,7 +82,7 @@ impl Running {
         Arc::new(Running { services, state, beat: Default::default() })
     }
 
-    /// The job as this node knows it.
+    /// The local copy of the job, which may be ahead of its record.
     pub fn job(&self) -> Job {
         self.state.lock().job.clone()
     }
@@ -97,47 +95,47 @@ impl Running {
         self.state.lock().job.table
     }
 
-    /// What operators want, as of the last heartbeat.
+    /// The user's request as of the last heartbeat.
     pub fn directive(&self) -> Directive {
         self.state.lock().directive
     }
 
-    /// Nothing that the runner does to rows may take effect above this.
+    /// The runner's row writes must not take effect above this timestamp.
     pub(crate) fn lease_end(&self) -> Timestamp {
         self.state.lock().job.lease_end
     }
 
-    /// A phase begins, with these spans to be read.
+    /// Starts a phase that has the spans in `rest` to read. The next heartbeat stores it.
     pub(crate) fn begin_phase(&self, phase: JobPhase, rows_total: Option<u64>, rest: Vec<Span>) {
         let job = &mut self.state.lock().job;
         (job.phase, job.rows_done, job.rows_total, job.rest) = (phase, 0, rows_total, rest);
     }
 
-    /// Rows are done.
+    /// Adds to the number of finished rows.
     pub(crate) fn count(&self, rows: u64) {
         self.state.lock().job.rows_done += rows;
     }
 
-    /// The job as it is in its next phase, to be written together with what makes that the next one.
+    /// A catalog change that moves the job to `phase`, to commit together with a descriptor.
     pub(crate) fn in_phase(&self, phase: JobPhase) -> CatalogChange {
         let job = Job { phase, rows_done: 0, rest: Vec::new(), ..self.job() };
         CatalogChange::SetJob(Box::new(job))
     }
 
-    /// Rows are done, and this is left.
+    /// Counts finished rows, and sets the checkpoint to the spans in `rest`.
     pub(crate) fn advance(&self, rows: u64, rest: Vec<Span>) {
         let job = &mut self.state.lock().job;
         job.rows_done += rows;
         job.rest = rest;
     }
 
-    /// Rows are done. Then rests, as the node's load and its operators want.
+    /// Counts finished rows, and then pauses as the node's load and the settings require.
     pub(crate) async fn progress(&self, rows: u64) {
         self.count(rows);
         self.services.pace.rest().await;
     }
 
-    /// Keeps the lease and writes the checkpoints. Returns only when the job is another's, or cannot be kept.
+    /// Sends heartbeats. Returns only if another node has adopted the job, or if the lease expires during an outage.
     pub async fn keep(&self) -> SqlError {
         loop {
             tokio::time::sleep(HEARTBEAT).await;
@@ -154,7 +152,7 @@ impl Running {
         }
     }
 
-    /// False when the job is another's by now.
+    /// Renews the lease, stores the checkpoint and reads the user's request. Returns `false` if the job is lost.
     async fn heartbeat(&self) -> Result<bool> {
         let _alone = self.beat.lock().await;
         let mine = self.job();
@@ -169,7 +167,7 @@ impl Running {
                 })
             })
             .await?;
-        // Where it is over, the runner has yet to see that its last step is in force.
+        // A job that this runner has ended is not lost: the runner is still waiting for the last activation.
         let is_over = |stored: &Job| stored.claim == mine.claim && stored.state.is_over();
         let Some(stored) = stored.filter(|stored| is_ours(stored) || is_over(stored)) else {
             return Ok(false);
@@ -181,19 +179,19 @@ impl Running {
         Ok(true)
     }
 
-    /// Notes what the next runner has to know, and returns once it is written.
+    /// Stores the state that a later runner would need, and waits for the commit.
     pub(crate) async fn set_plan(&self, plan: Bytes) -> Result<()> {
         self.state.lock().job.plan = plan;
         if self.heartbeat().await? { Ok(()) } else { Err(lost()) }
     }
 
-    /// The job's end, to be written together with what ends it.
+    /// A catalog change that ends the job, to commit together with its last descriptor change.
     pub(crate) fn over(&self, error: Option<&SqlError>) -> Result<CatalogChange> {
         let at = self.services.timestamp()?;
         Ok(CatalogChange::SetJob(Box::new(self.job().ended(at, error))))
     }
 
-    /// Whether a step that was refused may be tried again: only the descriptor was another.
+    /// `true` if a step has failed by a conflict and this node still has the job. Refreshes the catalog for the retry.
     pub(crate) async fn may_retry(&self, e: &SqlError) -> Result<bool> {
         if !is_retry(e) {
             return Ok(false);
@@ -204,13 +202,13 @@ impl Running {
         Ok(stored.is_some_and(|s| s.claim == claim && s.state == JobState::Running))
     }
 
-    /// Stops; whoever finds the job once it is resumed goes on from here.
+    /// Stores the checkpoint and releases the job. Any node can adopt it after RESUME.
     async fn pause(&self) -> Result<()> {
         let mine = self.job();
         self.services
             .update_job(mine.id, |stored| {
                 let is_ours = stored.claim == mine.claim && stored.state == JobState::Running;
-                // It may have been resumed since.
+                // The user may have resumed the job since the last heartbeat.
                 let state = if stored.wish == JobWish::Pause { JobState::Paused } else { JobState::Queued };
                 is_ours.then(|| Job { state, wish: stored.wish, ..mine.clone() })
             })
@@ -218,11 +216,11 @@ impl Running {
             .map(drop)
     }
 
-    /// Ends a job that changes no descriptor any more.
+    /// Ends the job without a descriptor change.
     pub async fn end(&self, error: Option<&SqlError>) -> Result<()> {
         let ended = self.job().ended(self.services.timestamp()?, error);
         let is_ours = |stored: &Job| stored.claim == ended.claim && stored.state == JobState::Running;
-        // A statement that has become another job ends as that.
+        // A deferred statement may have turned into another kind of job, whose own runner ends it.
         self.services
             .update_job(ended.id, |stored| {
                 (is_ours(stored) && stored.work == ended.work).then(|| ended.clone())
@@ -231,7 +229,7 @@ impl Running {
             .map(drop)
     }
 
-    /// Ends a job about a table or index that is gone.
+    /// Fails the job because its table or index was dropped.
     pub(crate) async fn abandon(&self) -> Result<Directive> {
         let name = self.state.lock().job.table_name.clone();
         let e = SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" was dropped"));
@@ -253,22 +251,21 @@ fn lost() -> SqlError {
     SqlError::new(SqlState::SYSTEM_ERROR, "another node has taken over the schema change")
 }
 
-/// 57014, for a job that an operator has cancelled.
+/// 57014, for a cancelled job.
 #[cold]
 pub(crate) fn cancelled() -> SqlError {
     SqlError::new(SqlState::QUERY_CANCELED, "the schema change was cancelled")
 }
 
 impl DdlServices {
-    /// The same services for work that no statement can cancel, and that is nobody's but its own job's.
+    /// A copy for background work, without the statement's cancellation, notices, schedule and catalog version.
     pub(crate) fn detached(&self) -> DdlServices {
         let cancel = Default::default();
         let (statement_job, activate_at, planned_on) = (None, None, None);
         DdlServices { cancel, notices: None, statement_job, activate_at, planned_on, ..self.clone() }
     }
 
-    /// A job of this node for a change that is about to be made. Where the change is itself a job's statement, it is that
-    /// job.
+    /// A job claimed by this node, to store with the first step of a change. A deferred statement reuses its own job.
     pub(crate) async fn new_job(&self, work: JobWork, phase: JobPhase, table: &TableDesc) -> Result<Job> {
         let now = self.timestamp()?;
         let job = match self.statement_job.as_ref().and_then(|job| job.lock().clone()) {
@@ -284,8 +281,8 @@ impl DdlServices {
         Ok(Job { phase, lease_end: now + LEASE, runner: self.cluster.local_node(), ..job })
     }
 
-    /// The removal of what a job leaves behind, for whichever node finds it first. It is `unread` where the job's change was
-    /// undone, so that nobody has ever read it.
+    /// Queues a job that deletes a storage or an index that `job` leaves unused. `unread` says that the change was
+    /// rolled back, so no query has ever read the data.
     pub(crate) async fn clean_later(
         &self,
         job: &Job,
@@ -298,7 +295,7 @@ impl DdlServices {
         Ok(CatalogChange::SetJob(Box::new(clean)))
     }
 
-    /// The removal of a dropped table, or of a dropped index of one.
+    /// Queues a job that deletes the data of a dropped table, or of one dropped index.
     pub(crate) async fn clean_table_later(
         &self,
         table: &TableDesc,
@@ -307,7 +304,7 @@ impl DdlServices {
         self.clean_of(table, index, index.is_none()).await
     }
 
-    /// The removal of a storage that a table gives up.
+    /// Queues a job that deletes the old storage of a table that has got a new one.
     pub(crate) async fn clean_storage_later(&self, table: &TableDesc) -> Result<CatalogChange> {
         self.clean_of(table, None, false).await
     }

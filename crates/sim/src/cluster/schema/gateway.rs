@@ -1,6 +1,6 @@
 //! A gateway's schema lease: looks at the store again and again, and answers announcements.
 
-use meridian_catalog::{CatalogGuard, CatalogState, CatalogVersion, CommitPermit, Look, SchemaLease};
+use meridian_catalog::{CatalogGuard, CatalogState, CatalogVersion, CommitPermit, Refresh, SchemaLease};
 use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response, ShardError};
 use meridian_types::{Duration, Timestamp};
 
@@ -104,13 +104,13 @@ impl Gateway {
             };
             let fence = value(1).map(|bytes| Timestamp::from_nanos(word(bytes, 0)));
             let is_new = record.version != self.lease.newest_version();
-            let look = Look {
+            let look = Refresh {
                 found: CatalogState { stored, fence },
                 next: is_new.then(|| record.snapshot(looking.at)),
                 read_at: looking.at,
                 lease_end: Some(looking.earliest + LEASE),
             };
-            self.lease.take_in(look, tt);
+            self.lease.apply_refresh(look, tt);
             self.seen = self.looks;
         } else {
             // Soon again, at whoever leads by then.
