@@ -268,6 +268,9 @@ pub(crate) async fn write(
     }
     let stmt = target.ctx.stmt;
     target.note_rows(Written::Updated(old, new)).await?;
+    // A row may take over a unique key that a row of a later chunk gives up. That removal would delete the new entry,
+    // so additions wait even if their own chunk removes nothing, as when a row enters a partial index.
+    let may_trade_keys = old.len() > WRITE_ROWS && !keys_stay(target, changed);
     let mut additions: Vec<KvWrite> = Vec::new();
     for (old, new) in old.chunks(WRITE_ROWS).zip(new.chunks(WRITE_ROWS)) {
         stmt.checkpoint().await?;
@@ -276,8 +279,7 @@ pub(crate) async fn write(
             target.writer.update(old, new, changed, &mut writes)?;
         }
         let (removals, puts): (Vec<_>, Vec<_>) = writes.into_iter().partition(|w| w.value.is_none());
-        if removals.is_empty() && additions.is_empty() {
-            // No key moves, so nothing can be removed after it was added.
+        if !may_trade_keys && removals.is_empty() && additions.is_empty() {
             stmt.write(puts).await?;
         } else {
             stmt.write(removals).await?;
