@@ -21,7 +21,7 @@ use crate::table::{Entries, IndexReader, IndexWriter};
 
 /// The exclusion constraint of an index.
 #[derive(Clone, Debug)]
-pub(crate) struct Exclusion {
+pub struct Exclusion {
     excluded: Excluded,
     /// The oid of its constraint.
     oid: u32,
@@ -32,7 +32,7 @@ pub(crate) struct Exclusion {
 
 impl Exclusion {
     /// Those of some indexes.
-    pub(crate) fn of<'a>(
+    pub fn of<'a>(
         catalog: &CatalogSnapshot,
         indexes: impl IntoIterator<Item = &'a Entries<'a>>,
     ) -> Result<Vec<Exclusion>> {
@@ -116,7 +116,7 @@ impl Exclusion {
     /// The values of a row, and the key of its entry, if it has one and may conflict with others.
     fn entry(&self, row: &[Datum]) -> Result<Option<(Vec<Datum>, Key)>> {
         let Some(key) = self.writer.existing_keys(row)?.pop() else { return Ok(None) };
-        let seen = self.writer.seen(row)?;
+        let seen = self.writer.convert(row)?;
         let full = self.writer.full(&seen)?;
         let values: Vec<Datum> = self.writer.own_columns().map(|o| full[o].clone()).collect();
         Ok(self.takes_part(&values).then_some((values, key)))
@@ -169,12 +169,12 @@ impl Exclusion {
     ///
     /// # Errors
     /// 23P01 for the first two that may not be together.
-    pub(crate) async fn check_all(
+    pub async fn check_all(
         &self,
         stmt: &Statement,
         txn: &dyn KvTxn,
         table: &TableDesc,
-        heed: &mut (dyn FnMut(u64) -> Result<()> + Send),
+        on_page: &mut (dyn FnMut(u64) -> Result<()> + Send),
     ) -> Result<()> {
         let mut before: Option<Vec<Datum>> = None;
         let mut rest = Some(Span::prefix(&self.writer.key_of_values(&[])?));
@@ -182,7 +182,7 @@ impl Exclusion {
             stmt.checkpoint().await?;
             let (limit, locking) = (limits::SCAN_PAGE_ROWS, Locking::SHARED);
             let page = stmt.wait(txn.scan(ScanRequest { span, reverse: false, limit, locking })).await?;
-            heed(page.rows.len() as u64)?;
+            on_page(page.rows.len() as u64)?;
             for (key, value) in page.rows.iter() {
                 let values = self.reader.read_row(key, value)?;
                 if !self.takes_part(&values) {

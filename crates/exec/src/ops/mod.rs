@@ -53,7 +53,8 @@ use crate::context::Ctx;
 use crate::dml;
 use crate::spill::Spent;
 
-pub(crate) use cluster::{timestamptz, virtual_rows};
+pub use cluster::timestamptz;
+pub(crate) use cluster::virtual_rows;
 pub(crate) use filter::{keep, project};
 pub(crate) use join_filter::{JoinFilter, Keys as JoinKeys};
 pub(crate) use source::cte_rows;
@@ -116,9 +117,9 @@ impl Operator for Nothing {
 /// Starts an operator.
 pub(crate) fn build<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
     let op = make(ctx, plan)?;
-    Ok(match &ctx.stmt.met {
+    Ok(match &ctx.stmt.stats {
         None => op,
-        Some(met) => Box::new(measured::MeasuredOp::new(op, plan, met)),
+        Some(stats) => Box::new(measured::MeasuredOp::new(op, plan, stats)),
     })
 }
 

@@ -13,7 +13,7 @@ use crate::logical::{ColId, ColSet, Get, Rel};
 use crate::optimize::{cost, looked_up};
 use crate::physical::{Apply, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
 use crate::same::same_expr;
-use crate::steering::Way;
+use crate::steering::PlanMethod;
 
 /// An equality between the sides: left expression, right expression.
 pub(super) type Pair = (Expr, Expr);
@@ -57,7 +57,7 @@ impl Lowerer<'_> {
             ways.reverse();
         }
         let ways = &ways[..if kind == JoinKind::Inner { 2 } else { 1 }];
-        let off = self.est.guide.off_for(left, right);
+        let enabled = self.est.guide.enabled_for(left, right);
         // Rows that are looked up come in the order of those that look for them.
         let order_of = |outer: &Rel, inner: &Rel| {
             let cols = outer.col_set();
@@ -65,9 +65,9 @@ impl Lowerer<'_> {
                 is_plain(outer) && is_plain(inner) && demand.order.iter().all(|o| cols.contains(o.col));
             keeps.then(|| demand.order.clone())
         };
-        if let Some(wanted) =
-            demand.wanted().filter(|_| !off.has(Way::NestLoop) && !self.est.guide.off.has(Way::EarlyRows))
-        {
+        if let Some(wanted) = demand.wanted().filter(|_| {
+            enabled.has(PlanMethod::NestLoop) && self.est.guide.enabled.has(PlanMethod::EarlyRows)
+        }) {
             for (outer, inner, pairs) in ways {
                 let Some(order) = order_of(outer, inner) else { continue };
                 // Twice of what is expected: rows that match may lie together, and late.
@@ -82,9 +82,11 @@ impl Lowerer<'_> {
                 }
             }
         }
-        let is_forced = off.has(Way::HashJoin) && off.has(Way::MergeJoin) && !off.has(Way::NestLoop);
+        let is_forced = !enabled.has(PlanMethod::HashJoin)
+            && !enabled.has(PlanMethod::MergeJoin)
+            && enabled.has(PlanMethod::NestLoop);
         // Rows that are locked as they are read are better few, whatever is off.
-        if !off.has(Way::NestLoop) || !is_plain(left) || !is_plain(right) {
+        if enabled.has(PlanMethod::NestLoop) || !is_plain(left) || !is_plain(right) {
             for (outer, inner, pairs) in ways {
                 let of_left =
                     Demand { order: order_of(outer, inner).unwrap_or_default(), ..Demand::default() };
@@ -112,7 +114,7 @@ impl Lowerer<'_> {
                 return self.apply(kind, right, &left, &rest, needed);
             }
         }
-        let merging = self.merging(kind, (left, right), &pairs, off);
+        let merging = self.merging(kind, (left, right), &pairs, enabled);
         let (left_order, right_order) = merging.as_ref().map(Merging::orders).unwrap_or_default();
         let must_sort = merging.as_ref().is_some_and(|merging| merging.is_forced);
         let l = self.rel(left, Demand { order: left_order, must_sort, ..Demand::columns(needed.clone()) })?;
@@ -153,7 +155,8 @@ impl Lowerer<'_> {
         let on = self.conjunction(rest, &both)?;
         let (types, cols) = output(kind, &l, &r);
         let drops = matches!(kind, JoinKind::Inner | JoinKind::Semi | JoinKind::Right);
-        let filters = drops && l.plan.rows > r.plan.rows && !self.est.guide.off.has(Way::JoinFilter);
+        let filters =
+            drops && l.plan.rows > r.plan.rows && self.est.guide.enabled.has(PlanMethod::JoinFilter);
         let node = HashJoin { kind, left: l.plan, right: r.plan, left_keys, right_keys, on, filters };
         Ok(Lowered { plan: plan(Operator::HashJoin(Box::new(node)), types, rows), cols, ordered: false })
     }

@@ -1,0 +1,357 @@
+//! Commits descriptor changes and brings the new catalog version into force (docs/decisions/0014).
+//!
+//! ```text
+//!   nothing conflicts (new tables):  commit -> published
+//!   otherwise:   announce T -> every node bounds its commits by T -> commit below T -> published -> T has passed
+//! ```
+//!
+//! `T` is far enough ahead for all these steps, so no statement has to wait at `T`. If the commit is too late, the
+//! store refuses it, the announcement lapses, and the next attempt doubles the lead time. If the outcome of the commit
+//! is unknown, a read of the catalog at `T - 1` settles it.
+
+use meridian_catalog::{CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, JobState};
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_exec::{is_retry, sql_error};
+use meridian_kv_api::{KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, RetryReason};
+use meridian_types::{Duration, Timestamp};
+
+use crate::pace::Activation;
+use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
+
+/// Least lead time for a transaction block, whose whole commit must fit in before the activation.
+const AHEAD_OF_BLOCK: Duration = Duration::from_millis(150);
+/// Greatest lead time for a block's commit. Schema leases and leader leases always have this much time left.
+const AHEAD_OF_BLOCK_MAX: Duration = Duration::from_millis(1_200);
+/// A cautious estimate of how fast a block's writes replicate: a fifth of what three nodes reach on two cores. A slower
+/// block is retried with more time.
+const BLOCK_BYTES_PER_MILLISECOND: u64 = 4_000;
+/// Lead time if a node is unreachable, so that its schema lease (3 s) expires first.
+const AHEAD_OF_LEASE: Duration = Duration::from_millis(3_600);
+/// No activation is announced further ahead than this.
+const AHEAD_MAX: Duration = Duration::from_secs(10);
+
+/// Whether a plan that was made before the change could go wrong after it.
+pub(crate) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -> bool {
+    match change {
+        // Writers must log their changes from one timestamp on.
+        CatalogChange::CreateObject(meridian_catalog::Object::Publication(_))
+        | CatalogChange::BeginChangeLog => true,
+        CatalogChange::CreateDatabase(_)
+        | CatalogChange::CreateSchema(_)
+        | CatalogChange::CreateObject(_)
+        | CatalogChange::SetStatistics(..)
+        | CatalogChange::SetJob(_)
+        | CatalogChange::RemoveTable(_) => false,
+        // A DELETE on the parent that was planned earlier would ignore the new child table.
+        CatalogChange::CreateTable(table) => table.interleave.is_some(),
+        CatalogChange::ReplaceTable(table) => before.table(table.id).is_some_and(|old| {
+            old.meaning() != table.meaning() || old.is_publishable() != table.is_publishable()
+        }),
+        CatalogChange::ReplaceObject(object) => {
+            before.object(object.id()).is_some_and(|old| !old.means_the_same(object))
+        }
+        CatalogChange::DropObject(id) => before.object(*id).is_some(),
+        CatalogChange::ReplaceDatabase(next) => {
+            before.database_by_id(next.id).is_none_or(|old| old.name != next.name)
+        }
+        CatalogChange::ReplaceSchema(next) => {
+            before.schema_by_id(next.id).is_none_or(|old| old.name != next.name)
+        }
+        CatalogChange::DropDatabase(_) | CatalogChange::DropSchema(_) => true,
+        CatalogChange::CreateRole(_) => false,
+        CatalogChange::ReplaceRole(next) => {
+            before.roles().get(next.id).is_none_or(|old| old.may_more_than(next))
+        }
+        CatalogChange::DropRole(_) => true,
+    }
+}
+
+fn kv_cause(error: &CatalogError) -> Option<&KvError> {
+    match error {
+        CatalogError::Kv(error) => Some(error),
+        _ => None,
+    }
+}
+
+impl DdlServices {
+    /// Turns on the change log for all transactions from one timestamp on. Does nothing if it is on already.
+    ///
+    /// # Errors
+    /// As for any schema change.
+    pub fn begin_change_log(&self) -> futures::future::BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if !self.catalog.acquire().await.map_err(sql_error)?.snapshot().logs_changes() {
+                self.change(vec![CatalogChange::BeginChangeLog]).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Commits descriptor changes in a transaction of their own. Waits until they are in force on every node, and
+    /// returns the activation time.
+    pub(crate) async fn change(&self, changes: Vec<CatalogChange>) -> Result<Timestamp> {
+        crate::check_changes(&changes)?;
+        let before = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+        let changes = crate::roles::with_default_privileges(changes, &before);
+        let changes = self.with_statement_job(changes)?;
+        let at = if changes.iter().any(|c| concerns_plans(c, &before)) {
+            self.change_at(changes).await?
+        } else {
+            if let Some(at) = self.activate_at {
+                self.wait_until(at).await?;
+            }
+            self.change_at_commit(changes).await?
+        };
+        if let Some(job) = &self.statement_job {
+            *job.lock() = None;
+        }
+        Ok(at)
+    }
+
+    /// For a deferred statement, ends its job in the same transaction, unless `changes` gives that job more work.
+    fn with_statement_job(&self, mut changes: Vec<CatalogChange>) -> Result<Vec<CatalogChange>> {
+        if let Some(job) = self.statement_job.as_ref().and_then(|job| job.lock().clone()) {
+            let goes_on = |c: &CatalogChange| matches!(c, CatalogChange::SetJob(j) if j.id == job.id);
+            if !changes.iter().any(goes_on) {
+                let ended = job.ended(self.timestamp()?, None);
+                changes.push(CatalogChange::SetJob(Box::new(ended)));
+            }
+        }
+        Ok(changes)
+    }
+
+    async fn change_at_commit(&self, changes: Vec<CatalogChange>) -> Result<Timestamp> {
+        let mut retry_of = None;
+        for attempt in 1.. {
+            self.cancel.check()?;
+            let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
+            let outcome = async {
+                let stored = CatalogStore::apply_planned(&*txn, self.planned_on, changes.clone()).await?;
+                let at = txn.commit().await?;
+                Ok::<_, CatalogError>((stored, at.unwrap_or(Timestamp::ZERO)))
+            };
+            let error = match outcome.await {
+                Ok((stored, at)) => {
+                    // If the previous version is still pending, this one takes effect together with it.
+                    self.in_force(stored.version, stored.valid_from).await.map_err(not_retryable)?;
+                    return Ok(at.max(stored.valid_from));
+                }
+                Err(error) => error,
+            };
+            retry_of = txn.id();
+            txn.rollback().await;
+            if attempt == ATTEMPTS_MAX || !matches!(kv_cause(&error), Some(KvError::Retry { .. })) {
+                return Err(self.refused(error).await);
+            }
+        }
+        unreachable!("the loop returns")
+    }
+
+    /// The SQL error of a failed change. After a conflict with another change it first refreshes the catalog, so that
+    /// the retry is planned on the new version.
+    async fn refused(&self, error: CatalogError) -> SqlError {
+        if matches!(error, CatalogError::Outdated { .. } | CatalogError::Overtaken { .. })
+            && let Err(unseen) = self.await_newest_catalog().await
+        {
+            return unseen;
+        }
+        catalog_error(error)
+    }
+
+    async fn change_at(&self, changes: Vec<CatalogChange>) -> Result<Timestamp> {
+        let mut ahead = self.pace.ahead();
+        for _ in 0..ATTEMPTS_MAX {
+            let activation = self.fence(&mut ahead).await?;
+            let at = activation.at;
+            if let Some(version) = self.commit_below(at, &changes).await? {
+                self.pace.note(activation, self.kv.now().map_err(sql_error)?.latest());
+                self.in_force(version, at).await.map_err(not_retryable)?;
+                return Ok(at);
+            }
+            ahead = (ahead + ahead).min(AHEAD_MAX);
+        }
+        Err(too_busy())
+    }
+
+    /// How long before its activation a block's commit begins. It is short, because leases must reach the activation
+    /// and prepared writes block readers. It doubles with each retry of the block.
+    pub(crate) fn block_lead_time(&self, attempts: u32) -> Duration {
+        let at_first = self.pace.ahead().max(AHEAD_OF_BLOCK);
+        Duration::from_nanos(at_first.as_nanos() << attempts.min(8)).min(AHEAD_OF_BLOCK_MAX)
+    }
+
+    /// Announces the activation of a block's change. The lead time is `needs`, plus the time to send `bytes` to the
+    /// shards.
+    pub(crate) async fn fence_block(&self, needs: Duration, bytes: usize) -> Result<Timestamp> {
+        let sending = Duration::from_millis(bytes as u64 / BLOCK_BYTES_PER_MILLISECOND);
+        Ok(self.fence(&mut (needs + sending)).await?.at)
+    }
+
+    /// Announces an activation `ahead` of now, and doubles `ahead` until the announcement is in time. On return the
+    /// activation is still in the future, and every node either limits its commits by it or loses its lease before it.
+    pub(crate) async fn fence(&self, ahead: &mut Duration) -> Result<Activation> {
+        let nodes = self.cluster.nodes().await.map_err(sql_error)?;
+        let silent: Vec<String> =
+            nodes.iter().filter(|n| !n.is_live).map(|n| n.node.get().to_string()).collect();
+        if !silent.is_empty() {
+            *ahead = (*ahead).max(AHEAD_OF_LEASE);
+            let (nodes, lease) = (silent.join(", "), std::time::Duration::from(AHEAD_OF_LEASE));
+            self.note(format!(
+                "node {nodes} does not answer: the change takes effect when its schema lease is over, in {lease:?}"
+            ));
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            self.cancel.check()?;
+            let now = self.kv.now().map_err(sql_error)?;
+            let soonest = now.latest() + *ahead;
+            let at = self.activate_at.filter(|at| *at > soonest).unwrap_or(soonest);
+            match self.announce(at, now.earliest()).await {
+                Ok(()) => {}
+                Err(CatalogError::Fenced { until }) => {
+                    self.wait_until(until).await?;
+                    continue;
+                }
+                Err(error)
+                    if matches!(kv_cause(&error), Some(KvError::Retry { .. } | KvError::Ambiguous)) =>
+                {
+                    continue;
+                }
+                Err(error) => return Err(catalog_error(error)),
+            }
+            // No node has this version, so every node refreshes and finds the fence.
+            self.publish(u64::MAX).await?;
+            if self.kv.now().map_err(sql_error)?.latest() < at {
+                let tells_need = at == soonest && silent.is_empty();
+                return Ok(Activation { at, ahead: *ahead, tells_need });
+            }
+            *ahead = (*ahead + *ahead).min(AHEAD_MAX);
+        }
+        Err(too_busy())
+    }
+
+    async fn announce(&self, at: Timestamp, now: Timestamp) -> std::result::Result<(), CatalogError> {
+        let txn = self.kv.begin(ReadWriteOptions::default());
+        let outcome = async {
+            CatalogStore::announce(&*txn, at, now).await?;
+            txn.commit().await?;
+            Ok(())
+        };
+        let outcome = outcome.await;
+        if outcome.is_err() {
+            txn.rollback().await;
+        }
+        outcome
+    }
+
+    /// Commits the changes below their activation. Returns the new version, or `None` if it was too late.
+    async fn commit_below(&self, at: Timestamp, changes: &[CatalogChange]) -> Result<Option<u64>> {
+        let mut retry_of = None;
+        loop {
+            let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
+            let outcome = async {
+                let changes = changes.iter().cloned().map(|change| valid_from(change, at));
+                let stored = CatalogStore::apply_planned(&*txn, self.planned_on, changes).await?;
+                self.stamp(&*txn, at).await?;
+                txn.commit().await?;
+                Ok::<u64, CatalogError>(stored.version)
+            };
+            let error = match outcome.await {
+                Ok(version) => return Ok(Some(version)),
+                Err(error) => error,
+            };
+            match kv_cause(&error) {
+                Some(KvError::Retry { reason }) => {
+                    retry_of = txn.id();
+                    txn.rollback().await;
+                    let is_late = self.kv.now().map_err(sql_error)?.latest() >= at;
+                    if is_late || *reason == RetryReason::NoTimestamp {
+                        return Ok(None);
+                    }
+                }
+                Some(KvError::Ambiguous) => return self.find_change(at).await,
+                _ => {
+                    txn.rollback().await;
+                    if matches!(error, CatalogError::Fenced { .. }) {
+                        return Ok(None);
+                    }
+                    return Err(self.refused(error).await);
+                }
+            }
+        }
+    }
+
+    /// Sets the activation time of the transaction's catalog version, and limits its commit to timestamps below that.
+    pub(crate) async fn stamp(
+        &self,
+        txn: &dyn KvTxn,
+        at: Timestamp,
+    ) -> std::result::Result<(), CatalogError> {
+        let before = self.kv.now()?.earliest();
+        CatalogStore::activate_at(txn, at, before).await?;
+        txn.limit_commit_timestamp(at.prev());
+        Ok(())
+    }
+
+    /// Resolves an ambiguous commit: waits until `at`, and returns the version that took effect then, if any.
+    pub(crate) async fn find_change(&self, at: Timestamp) -> Result<Option<u64>> {
+        self.wait_until(at).await?;
+        let options = ReadOnlyOptions { bound: ReadBound::At(at.prev()), single_operation: false };
+        let txn = self.kv.begin_read_only(options);
+        let stored = CatalogStore::version(&*txn).await.map_err(catalog_error)?;
+        Ok((stored.valid_from == at).then_some(stored.version))
+    }
+
+    /// Makes a version known to all nodes, and returns once it has taken effect.
+    pub(crate) async fn in_force(&self, version: u64, at: Timestamp) -> Result<()> {
+        // The change is committed, so these waits ignore cancellation.
+        self.cluster.publish_catalog(version).await.map_err(sql_error)?;
+        self.catalog.publish(version).await.map_err(catalog_error)?;
+        // Nodes load the newest version. One that has found a later version skips this one, and shows the change only
+        // when the later one takes effect.
+        let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
+        let newest =
+            CatalogStore::version(&*self.kv.begin_read_only(options)).await.map_err(catalog_error)?;
+        self.wait_until(at.max(newest.valid_from)).await
+    }
+
+    pub(crate) async fn wait_until(&self, at: Timestamp) -> Result<()> {
+        loop {
+            let now = self.kv.now().map_err(sql_error)?.earliest();
+            if now > at {
+                return Ok(());
+            }
+            tokio::time::sleep((at.since(now) + Duration::from_nanos(1_000)).into()).await;
+        }
+    }
+}
+
+/// Fills in the fields that depend on the activation time. A running job's lease is counted from `at`: the announcement
+/// may have taken longer than a lease, and another node would then adopt the job at once.
+fn valid_from(mut change: CatalogChange, at: Timestamp) -> CatalogChange {
+    match &mut change {
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => table.valid_from = at,
+        CatalogChange::SetJob(job) if job.state == JobState::Running => {
+            job.lease_end = job.lease_end.max(at + crate::jobs::LEASE);
+        }
+        CatalogChange::SetJob(job) if job.state.is_over() => job.finished = Some(at),
+        _ => {}
+    }
+    change
+}
+
+/// Makes an error after the commit non-retryable, so that the session does not apply the change twice.
+#[cold]
+pub(crate) fn not_retryable(e: SqlError) -> SqlError {
+    if !is_retry(&e) {
+        return e;
+    }
+    SqlError::new(
+        SqlState::STATEMENT_COMPLETION_UNKNOWN,
+        "the schema change is committed, and nodes may learn of it a little later",
+    )
+}
+
+#[cold]
+fn too_busy() -> SqlError {
+    SqlError::conflict("the schema change could not be committed before the time announced for it")
+}

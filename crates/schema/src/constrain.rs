@@ -1,0 +1,242 @@
+//! Online ALTER TABLE that validates existing rows against new constraints.
+//!
+//! ```text
+//!            T1                                                 T2
+//! before ────┼── enforced: writers check the new constraints ───┼── after
+//!            │   rows are validated, new indexes backfilled     └── or before
+//! ```
+//!
+//! Every transaction that commits above `T1` enforces the new constraints (docs/decisions/0014). So any violating row
+//! version is older than `T1`, and it is enough to read each key once, at any snapshot above `T1`. Different rows may
+//! be read at different snapshots. That lets a job run for longer than old versions are kept, and lets another node
+//! continue it. No plan relies on a constraint before `T2`.
+//!
+//! The first page of rows is checked before `T1`, so that an obviously wrong constraint never makes a writer fail.
+
+use std::sync::Arc;
+
+use std::time::Duration;
+
+use crate::alter::{Alteration, has_nulls, is_violated};
+use crate::foreign_key::Parents;
+use crate::jobs::{Directive, Running, cancelled, is_outage};
+use crate::rows::RowPages;
+use crate::{DdlServices, backfill, index, replace, rewrite};
+use meridian_catalog::{CatalogChange, Job, JobPhase, JobWork, TableRef, Transition};
+use meridian_datum::{Batch, Result, SqlError};
+use meridian_exec::table::{Decoded, IndexReader};
+use meridian_exec::{Statement, contained, sql_error};
+use meridian_kv_api::{Locking, ScanRequest};
+use meridian_plan::{Expr, PlanContext, PlannedStatement, plan_check};
+use meridian_types::Span;
+
+/// Rows that are read at a time: about a millisecond's work.
+const PAGE_ROWS: usize = 1_024;
+/// A snapshot is replaced at this age, long before garbage collection can reach it.
+const SNAPSHOT_AGE: Duration = Duration::from_secs(1);
+
+/// Activates the intermediate version together with its job, and waits for the job.
+pub(crate) async fn online(
+    services: &DdlServices,
+    old: &TableRef,
+    alteration: Alteration,
+    planned: &Arc<PlannedStatement>,
+) -> Result<()> {
+    check_first_page(&services.reading(planned).await?, old, &alteration).await?;
+    let transition = Transition { before: old.as_ref().clone(), after: alteration.table };
+    crate::refuse_fault(old, transition.fault())?;
+    let enforced = CatalogChange::ReplaceTable(Box::new(transition.enforced()));
+    let job = services.new_job(JobWork::Alter, JobPhase::Waiting, old).await?;
+    let job = Job { transition: Some(Box::new(transition)), ..job };
+    let set = CatalogChange::SetJob(Box::new(job.clone()));
+    let changes = [enforced, set].into_iter().chain(alteration.related).collect();
+    let at = services.change(changes).await?;
+    let (id, runner) = (job.id, services.detached());
+    // The task outlives the statement. It ends when the job ends or its lease is lost.
+    let job = async move { runner.drive_job(&Running::begun(&runner, job, at)).await };
+    services.follow(id, services.pace.threads().spawn(job)).await
+}
+
+async fn check_first_page(statement: &Statement, old: &TableRef, alteration: &Alteration) -> Result<()> {
+    if let Some((_, batch)) = RowPages::new(statement, old, Locking::SHARED)?.next().await? {
+        alteration.map(statement.ctx(), batch).await?;
+    }
+    Ok(())
+}
+
+/// Runs the job: validates the rows, and then activates the new descriptor or restores the old one.
+pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Directive> {
+    let transition = running.job().transition;
+    let transition = transition.ok_or_else(|| SqlError::internal("a change of a table has no aim"))?;
+    let validated = match running.directive() {
+        Directive::Cancel => Ok(Directive::Cancel),
+        Directive::Go | Directive::Pause if transition.moves() => {
+            contained(replace::validate(services, running)).await
+        }
+        Directive::Go | Directive::Pause => contained(validate(services, running, &transition)).await,
+    };
+    let mut error = match validated {
+        Ok(Directive::Go) => None,
+        Ok(Directive::Cancel) => Some(cancelled()),
+        Ok(Directive::Pause) => return Ok(Directive::Pause),
+        // Leave the job unfinished. A node will adopt it when its lease expires.
+        Err(e) if is_outage(&e) => return Err(e),
+        Err(e) => Some(e),
+    };
+    loop {
+        let Some(table) = services.current(running.table()).await? else { return running.abandon().await };
+        if transition.moves() && services.has_children(table.id).await? {
+            error.get_or_insert_with(rewrite::interleaved);
+        }
+        let unused = transition.unused(error.is_none());
+        let end = transition.end(&table, error.is_none());
+        let gone = |c: &&meridian_catalog::ColumnDesc| end.columns.iter().all(|kept| kept.id != c.id);
+        let gone: Vec<_> = table.columns.iter().filter(gone).map(|c| c.id).collect();
+        let catalog = services.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+        let mut changes: Vec<CatalogChange> =
+            crate::sequence::dropped_with(&catalog, table.id, &gone).collect();
+        changes.extend([CatalogChange::ReplaceTable(Box::new(end)), running.over(error.as_ref())?]);
+        for (storage, id) in &unused {
+            changes.push(services.clean_later(&running.job(), *storage, *id, error.is_some()).await?);
+        }
+        match services.change(changes).await {
+            Ok(_) => return error.map_or(Ok(Directive::Go), Err),
+            Err(e) if running.may_retry(&e).await? => {}
+            Err(e) => return Err(e),
+        }
+    }
+}
+
+/// Validates the constraints, and then builds the new indexes, starting from the job's checkpoint. Between the two the
+/// phase is `Waiting` again, so a node that adopts the job just then repeats the validation.
+async fn validate(services: &DdlServices, running: &Running, transition: &Transition) -> Result<Directive> {
+    let new_indexes = transition.new_indexes();
+    if matches!(running.job().phase, JobPhase::Waiting | JobPhase::Constraints) {
+        let checked = check_rows(services, running, transition).await?;
+        if checked != Directive::Go || new_indexes.is_empty() {
+            return Ok(checked);
+        }
+        running.begin_phase(JobPhase::Waiting, None, Vec::new());
+    }
+    index::fill(services, running, &new_indexes).await
+}
+
+/// Checks the rows after the job's checkpoint.
+async fn check_rows(services: &DdlServices, running: &Running, transition: &Transition) -> Result<Directive> {
+    let planned = Arc::new(crate::placeholder());
+    let mut statement = services.reading(&planned).await?;
+    let Some(table) = services.current(running.table()).await? else { return running.abandon().await };
+    let conditions = Conditions::new(services, &statement, &table, transition)?;
+    if conditions.is_empty() {
+        return Ok(running.directive());
+    }
+    if running.job().phase == JobPhase::Waiting {
+        let spans = backfill::spans(services, &statement.catalog, &table).await?;
+        let total = statement.catalog.statistics(table.id).map(|known| known.rows as u64);
+        running.begin_phase(JobPhase::Constraints, total, spans);
+    }
+    let all: Vec<usize> = (0..table.columns.len()).collect();
+    let reader = IndexReader::new(&statement.catalog, &table, &table.primary, &all)?;
+    let mut since = tokio::time::Instant::now();
+    let mut rest = running.job().rest;
+    while !rest.is_empty() {
+        if running.directive() != Directive::Go {
+            return Ok(running.directive());
+        }
+        if since.elapsed() > SNAPSHOT_AGE {
+            statement = services.reading(&planned).await?;
+            since = tokio::time::Instant::now();
+        }
+        let (batch, left) = read(&statement, &table, &reader, rest[0].clone()).await?;
+        conditions.check(&statement, &batch).await?;
+        conditions.parents.check(&statement, &batch).await?;
+        match left {
+            Some(left) => rest[0] = left,
+            None => drop(rest.remove(0)),
+        }
+        running.advance(batch.len() as u64, rest.clone());
+        services.pace.rest().await;
+    }
+    Ok(running.directive())
+}
+
+/// Reads one page. Returns its rows and the rest of the span.
+async fn read(
+    statement: &Statement,
+    table: &TableRef,
+    reader: &IndexReader,
+    span: Span,
+) -> Result<(Batch, Option<Span>)> {
+    statement.checkpoint().await?;
+    let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS, locking: Locking::SHARED };
+    let page = statement.wait(statement.txn.scan(request)).await?;
+    let at = statement.txn.read_timestamp().expect("a snapshot that was read has a timestamp");
+    assert!(at >= table.valid_from, "rows are looked at above the time from which on writers check theirs");
+    let mut batch = reader.batch(page.rows.len());
+    for (key, value) in page.rows.iter() {
+        let _: Decoded = reader.read(key, value, &mut batch)?;
+    }
+    Ok((batch, page.resume))
+}
+
+/// The constraints to validate, with their expressions planned.
+struct Conditions<'a> {
+    table: &'a TableRef,
+    /// Columns that must not be NULL.
+    not_null: Vec<usize>,
+    checks: Vec<(String, Expr)>,
+    parents: Parents,
+}
+
+impl<'a> Conditions<'a> {
+    fn new(
+        services: &DdlServices,
+        statement: &Statement,
+        table: &'a TableRef,
+        transition: &Transition,
+    ) -> Result<Self> {
+        let ctx = PlanContext {
+            snapshot: &statement.catalog,
+            database: &services.job_session.database,
+            user: &services.job_session.user,
+            session_user: &services.job_session.user,
+            row_security: true,
+            search_path: &services.session.search_path(),
+            param_types: &[],
+            eval: &statement.eval,
+            variables: &meridian_plan::NO_VARIABLES,
+            random_serials: false,
+            checks_bodies: false,
+            steering: Default::default(),
+        };
+        let refused = table.columns.iter().enumerate().filter(|(_, c)| c.refuses_null);
+        let check = |c: &meridian_catalog::CheckDesc| Ok((c.name.clone(), plan_check(&ctx, table, &c.expr)?));
+        let keys: Vec<u32> = transition.foreign_keys().map(|k| k.oid).collect();
+        Ok(Conditions {
+            table,
+            not_null: refused.map(|(at, _)| at).collect(),
+            checks: transition.checks().map(check).collect::<Result<_>>()?,
+            parents: Parents::new(&statement.catalog, table.id, &keys)?,
+        })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.not_null.is_empty() && self.checks.is_empty() && self.parents.is_empty()
+    }
+
+    async fn check(&self, statement: &Statement, rows: &Batch) -> Result<()> {
+        for &at in &self.not_null {
+            let column = rows.column(at);
+            if (0..rows.len()).any(|r| column.is_null(r)) {
+                return Err(has_nulls(statement, self.table, &self.table.columns[at].name));
+            }
+        }
+        for (name, condition) in &self.checks {
+            let result = statement.ctx().column(condition, rows).await?;
+            if (0..rows.len()).any(|r| result.get(r).as_bool() == Some(false)) {
+                return Err(is_violated(statement, self.table, name));
+            }
+        }
+        Ok(())
+    }
+}

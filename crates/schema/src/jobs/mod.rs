@@ -1,0 +1,322 @@
+//! Jobs: the stored state of long operations, so that they survive the failure of a node.
+//!
+//! A schema change of several steps creates its job in the transaction of its first step, and ends it in that of its
+//! last. In between, the node that runs the job (the *runner*) renews a lease. If the lease expires, another node
+//! adopts the job:
+//!
+//! ```text
+//! statement     is planned and run again, because it has had no effect yet
+//! add index     continues from the last checkpoint
+//! alter table   continues from the last checkpoint
+//! rewrite       is rolled back: the table is unlocked, and the statement fails
+//! clean         starts again; data that is already deleted costs nothing
+//! backup        continues after the last complete file
+//! restore       starts again, and deletes what the dead node had loaded
+//! ```
+//!
+//! A runner that was wrongly taken for dead can do no harm. Its descriptor changes require its claim number in the
+//! job's record, and the store refuses its row writes above the end of its lease. So two runners never both end a job.
+//!
+//! This file has the runner's side: lease, progress and end. `control` has the operations on job records: adoption,
+//! waiting, PAUSE, RESUME and CANCEL.
+
+mod control;
+
+pub use control::is_outage;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use meridian_catalog::{
+    CatalogChange, IndexId, Job, JobPhase, JobState, JobWish, JobWork, TableDesc, TableId,
+};
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_exec::is_retry;
+use meridian_keys::JobId;
+use meridian_types::{Duration, Span, Timestamp};
+use parking_lot::Mutex;
+
+use crate::{DdlServices, catalog_error};
+
+/// How long a runner keeps a job without a heartbeat. It outlasts a change of leader of the system shard (3 s), but is
+/// short enough for a dead node's jobs to resume soon after its shards.
+pub(crate) const LEASE: Duration = Duration::from_secs(8);
+/// Time between heartbeats. Each is a small transaction; a cancelled job stops within this time.
+const HEARTBEAT: std::time::Duration = std::time::Duration::from_millis(500);
+
+/// The user's request to a runner, from PAUSE, RESUME or CANCEL JOB.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Directive {
+    /// Continue.
+    Go,
+    /// Stop at a checkpoint, to be resumed later.
+    Pause,
+    /// Roll the change back.
+    Cancel,
+}
+
+/// A job that this node runs.
+pub struct Running {
+    services: DdlServices,
+    state: Mutex<State>,
+    /// Serialises heartbeats, so that an old checkpoint never overwrites a newer one.
+    beat: tokio::sync::Mutex<()>,
+}
+
+struct State {
+    job: Job,
+    directive: Directive,
+}
+
+impl Running {
+    /// A job that this node has just created in a change that took effect at `at`.
+    pub(crate) fn begun(services: &DdlServices, job: Job, at: Timestamp) -> Arc<Self> {
+        let lease_end = job.lease_end.max(at + LEASE);
+        Running::new(services, Job { lease_end, ..job })
+    }
+
+    /// A job that this node has claimed.
+    pub fn new(services: &DdlServices, job: Job) -> Arc<Self> {
+        let directive = directive(job.wish);
+        let (services, state) = (services.detached(), Mutex::new(State { job, directive }));
+        Arc::new(Running { services, state, beat: Default::default() })
+    }
+
+    /// The local copy of the job, which may be ahead of its record.
+    pub fn job(&self) -> Job {
+        self.state.lock().job.clone()
+    }
+
+    pub(crate) fn id(&self) -> JobId {
+        self.state.lock().job.id
+    }
+
+    pub(crate) fn table(&self) -> Option<TableId> {
+        self.state.lock().job.table
+    }
+
+    /// The user's request as of the last heartbeat.
+    pub fn directive(&self) -> Directive {
+        self.state.lock().directive
+    }
+
+    /// The runner's row writes must not take effect above this timestamp.
+    pub(crate) fn lease_end(&self) -> Timestamp {
+        self.state.lock().job.lease_end
+    }
+
+    /// Starts a phase that has the spans in `rest` to read. The next heartbeat stores it.
+    pub(crate) fn begin_phase(&self, phase: JobPhase, rows_total: Option<u64>, rest: Vec<Span>) {
+        let job = &mut self.state.lock().job;
+        (job.phase, job.rows_done, job.rows_total, job.rest) = (phase, 0, rows_total, rest);
+    }
+
+    /// Adds to the number of finished rows.
+    pub(crate) fn count(&self, rows: u64) {
+        self.state.lock().job.rows_done += rows;
+    }
+
+    /// A catalog change that moves the job to `phase`, to commit together with a descriptor.
+    pub(crate) fn in_phase(&self, phase: JobPhase) -> CatalogChange {
+        let job = Job { phase, rows_done: 0, rest: Vec::new(), ..self.job() };
+        CatalogChange::SetJob(Box::new(job))
+    }
+
+    /// Counts finished rows, and sets the checkpoint to the spans in `rest`.
+    pub(crate) fn advance(&self, rows: u64, rest: Vec<Span>) {
+        let job = &mut self.state.lock().job;
+        job.rows_done += rows;
+        job.rest = rest;
+    }
+
+    /// Counts finished rows, and then pauses as the node's load and the settings require.
+    pub(crate) async fn progress(&self, rows: u64) {
+        self.count(rows);
+        self.services.pace.rest().await;
+    }
+
+    /// Sends heartbeats. Returns only if another node has adopted the job, or if the lease expires during an outage.
+    pub async fn keep(&self) -> SqlError {
+        loop {
+            tokio::time::sleep(HEARTBEAT).await;
+            match self.heartbeat().await {
+                Ok(true) => {}
+                Ok(false) => return lost(),
+                Err(error) => {
+                    let now = self.services.kv.now().map(|now| now.latest());
+                    if now.is_ok_and(|now| now > self.lease_end()) {
+                        return error;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Renews the lease, stores the checkpoint and reads the user's request. Returns `false` if the job is lost.
+    async fn heartbeat(&self) -> Result<bool> {
+        let _alone = self.beat.lock().await;
+        let mine = self.job();
+        let lease_end = self.services.timestamp()? + LEASE;
+        let is_ours = |stored: &Job| stored.claim == mine.claim && stored.state == JobState::Running;
+        let stored = self
+            .services
+            .update_job(mine.id, |stored| {
+                is_ours(stored).then(|| {
+                    let known = if stored.work == mine.work { &mine } else { stored };
+                    Job { wish: stored.wish, lease_end, ..known.clone() }
+                })
+            })
+            .await?;
+        // A job that this runner has ended is not lost: the runner is still waiting for the last activation.
+        let is_over = |stored: &Job| stored.claim == mine.claim && stored.state.is_over();
+        let Some(stored) = stored.filter(|stored| is_ours(stored) || is_over(stored)) else {
+            return Ok(false);
+        };
+        let mut state = self.state.lock();
+        state.job.lease_end = lease_end;
+        state.job.wish = stored.wish;
+        state.directive = directive(stored.wish);
+        Ok(true)
+    }
+
+    /// Stores the state that a later runner would need, and waits for the commit.
+    pub(crate) async fn set_plan(&self, plan: Bytes) -> Result<()> {
+        self.state.lock().job.plan = plan;
+        if self.heartbeat().await? { Ok(()) } else { Err(lost()) }
+    }
+
+    /// A catalog change that ends the job, to commit together with its last descriptor change.
+    pub(crate) fn over(&self, error: Option<&SqlError>) -> Result<CatalogChange> {
+        let at = self.services.timestamp()?;
+        Ok(CatalogChange::SetJob(Box::new(self.job().ended(at, error))))
+    }
+
+    /// `true` if a step has failed by a conflict and this node still has the job. Refreshes the catalog for the retry.
+    pub(crate) async fn may_retry(&self, e: &SqlError) -> Result<bool> {
+        if !is_retry(e) {
+            return Ok(false);
+        }
+        self.services.catalog.refresh().await.map_err(catalog_error)?;
+        let claim = self.job().claim;
+        let stored = self.services.job(self.id()).await?;
+        Ok(stored.is_some_and(|s| s.claim == claim && s.state == JobState::Running))
+    }
+
+    /// Stores the checkpoint and releases the job. Any node can adopt it after RESUME.
+    async fn pause(&self) -> Result<()> {
+        let mine = self.job();
+        self.services
+            .update_job(mine.id, |stored| {
+                let is_ours = stored.claim == mine.claim && stored.state == JobState::Running;
+                // The user may have resumed the job since the last heartbeat.
+                let state = if stored.wish == JobWish::Pause { JobState::Paused } else { JobState::Queued };
+                is_ours.then(|| Job { state, wish: stored.wish, ..mine.clone() })
+            })
+            .await
+            .map(drop)
+    }
+
+    /// Ends the job without a descriptor change.
+    pub async fn end(&self, error: Option<&SqlError>) -> Result<()> {
+        let ended = self.job().ended(self.services.timestamp()?, error);
+        let is_ours = |stored: &Job| stored.claim == ended.claim && stored.state == JobState::Running;
+        // A deferred statement may have turned into another kind of job, whose own runner ends it.
+        self.services
+            .update_job(ended.id, |stored| {
+                (is_ours(stored) && stored.work == ended.work).then(|| ended.clone())
+            })
+            .await
+            .map(drop)
+    }
+
+    /// Fails the job because its table or index was dropped.
+    pub(crate) async fn abandon(&self) -> Result<Directive> {
+        let name = self.state.lock().job.table_name.clone();
+        let e = SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" was dropped"));
+        self.end(Some(&e)).await?;
+        Err(e)
+    }
+}
+
+fn directive(wish: JobWish) -> Directive {
+    match wish {
+        JobWish::Run => Directive::Go,
+        JobWish::Pause => Directive::Pause,
+        JobWish::Cancel => Directive::Cancel,
+    }
+}
+
+#[cold]
+fn lost() -> SqlError {
+    SqlError::new(SqlState::SYSTEM_ERROR, "another node has taken over the schema change")
+}
+
+/// 57014, for a cancelled job.
+#[cold]
+pub(crate) fn cancelled() -> SqlError {
+    SqlError::new(SqlState::QUERY_CANCELED, "the schema change was cancelled")
+}
+
+impl DdlServices {
+    /// A copy for background work, without the statement's cancellation, notices, schedule and catalog version.
+    pub(crate) fn detached(&self) -> DdlServices {
+        let cancel = Default::default();
+        let (statement_job, activate_at, planned_on) = (None, None, None);
+        DdlServices { cancel, notices: None, statement_job, activate_at, planned_on, ..self.clone() }
+    }
+
+    /// A job claimed by this node, to store with the first step of a change. A deferred statement reuses its own job.
+    pub(crate) async fn new_job(&self, work: JobWork, phase: JobPhase, table: &TableDesc) -> Result<Job> {
+        let now = self.timestamp()?;
+        let job = match self.statement_job.as_ref().and_then(|job| job.lock().clone()) {
+            Some(job) => {
+                let (table, table_name) = (Some(table.id), table.name.clone());
+                Job { work, table, table_name, ..job }
+            }
+            None => {
+                let job = self.queued(work, Some(table.id), &table.name, &self.statement_text).await?;
+                Job { state: JobState::Running, started: Some(now), claim: 1, ..job }
+            }
+        };
+        Ok(Job { phase, lease_end: now + LEASE, runner: self.cluster.local_node(), ..job })
+    }
+
+    /// Queues a job that deletes a storage or an index that `job` leaves unused. `unread` says that the change was
+    /// rolled back, so no query has ever read the data.
+    pub(crate) async fn clean_later(
+        &self,
+        job: &Job,
+        storage: TableId,
+        index: Option<IndexId>,
+        unread: bool,
+    ) -> Result<CatalogChange> {
+        let work = JobWork::Clean { storage, index, forget: false, unread };
+        let clean = self.queued(work, job.table, &job.table_name, &job.statement).await?;
+        Ok(CatalogChange::SetJob(Box::new(clean)))
+    }
+
+    /// Queues a job that deletes the data of a dropped table, or of one dropped index.
+    pub(crate) async fn clean_table_later(
+        &self,
+        table: &TableDesc,
+        index: Option<IndexId>,
+    ) -> Result<CatalogChange> {
+        self.clean_of(table, index, index.is_none()).await
+    }
+
+    /// Queues a job that deletes the old storage of a table that has got a new one.
+    pub(crate) async fn clean_storage_later(&self, table: &TableDesc) -> Result<CatalogChange> {
+        self.clean_of(table, None, false).await
+    }
+
+    async fn clean_of(
+        &self,
+        table: &TableDesc,
+        index: Option<IndexId>,
+        forget: bool,
+    ) -> Result<CatalogChange> {
+        let work = JobWork::Clean { storage: table.storage, index, forget, unread: false };
+        let clean = self.queued(work, Some(table.id), &table.name, &self.statement_text).await?;
+        Ok(CatalogChange::SetJob(Box::new(clean)))
+    }
+}

@@ -1,0 +1,452 @@
+//! Schema changes and their jobs, ANALYZE, BACKUP and RESTORE. The entry point is [`DdlServices`].
+//!
+//! A change of descriptors is a catalog transaction that takes effect at an announced timestamp, its *activation*
+//! (`activate`, docs/decisions/0014). Transactions planned on the old version commit below that timestamp, and those
+//! planned on the new version above it.
+//!
+//! # Online changes
+//! A change that must read or rewrite rows takes several activations. The steps after the first belong to a job
+//! (`jobs`), which another node continues if this one dies.
+//!
+//! - `index`, `backfill`: CREATE INDEX adds a write-only index, backfills it, validates it if it is unique, and then
+//!   makes it public.
+//! - `constrain`: SET NOT NULL, CHECK and foreign keys are first enforced on writes, and then validated on existing
+//!   rows.
+//! - `replace`: ADD PRIMARY KEY, ALTER TYPE and ADD COLUMN with a volatile default build a *successor* table. Writers
+//!   maintain it, a backfill converts the existing rows, and then it replaces the table.
+//! - `rewrite`: if other sessions could not compute the successor's rows, or the statement also renames something, the
+//!   table is locked while its rows are copied. The lock is a storage parameter in the descriptor. Writes fail with
+//!   40001 meanwhile, so single statements wait by retrying.
+//! - `clean`: a dropped table or index disappears at once, and a job deletes its data.
+//!
+//! # Changes in one transaction
+//! In a transaction block (`block`), a change is part of the block's transaction, and later statements are planned on a
+//! catalog that includes it. The change reads the table under shared locks, which the block holds until just below the
+//! activation (docs/decisions/0022). Writers need exclusive locks, so none can write with the old schema after that
+//! read.
+//!
+//! A small table is changed the same way even outside a block, because that is quicker than a job (`small`).
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod activate;
+mod alter;
+mod analyze;
+mod backfill;
+mod backup;
+mod block;
+mod clean;
+mod constrain;
+mod create;
+mod descriptors;
+mod domain;
+mod foreign_key;
+mod index;
+mod jobs;
+mod near;
+mod pace;
+mod partition;
+mod regions;
+mod replace;
+mod rewrite;
+mod roles;
+mod rows;
+mod sequence;
+mod small;
+
+pub use backup::Names;
+pub use jobs::{Directive, Running, is_outage};
+pub use pace::Pace;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use meridian_catalog::{
+    CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, IndexId, Job, JobSession,
+    Object, ObjectId, Part, SchemaId, TableDesc, TableId, TableRef, Temporary,
+};
+use meridian_datum::{DateStyle, EvalContext, Result, SqlError, SqlState, TimeZone};
+use meridian_exec::{
+    CancelHandle, Deferred, Environment, MemoryAccount, MemoryLimits, SessionView, Slots, Statement,
+    sql_error,
+};
+use meridian_kv_api::{Cluster, Kv, KvTxn, ReadBound, ReadOnlyOptions};
+use meridian_plan::ddl::{AlterAction, Ddl, NewIndex};
+use meridian_plan::planned::CommandTag;
+use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_types::Timestamp;
+use parking_lot::Mutex;
+use tokio::sync::mpsc::UnboundedSender;
+
+/// Most attempts of one step of a change. A step can conflict with other schema changes and with writers.
+const ATTEMPTS_MAX: u32 = 100;
+
+/// The node's services and the session's settings for one schema change.
+#[derive(Clone)]
+pub struct DdlServices {
+    /// Begins the change's own transactions, and has the clock.
+    pub kv: Arc<dyn Kv>,
+    /// Allocates ids, announces catalog versions and splits shards.
+    pub cluster: Arc<dyn Cluster>,
+    /// This node's catalog.
+    pub catalog: Arc<CatalogCache>,
+    /// Cancellation of the statement.
+    pub cancel: CancelHandle,
+    /// The role that will own new objects.
+    pub owner: Arc<str>,
+    /// Shards that a table begins with; 0 and 1 mean that it is not split.
+    pub shards_per_table: usize,
+    /// The session that the change's expressions are evaluated in.
+    pub session: Arc<dyn SessionView>,
+    /// The session's time zone, for casts.
+    pub time_zone: TimeZone,
+    /// The session's `DateStyle`, for casts.
+    pub date_style: DateStyle,
+    /// The statement's time, in microseconds of the PostgreSQL epoch.
+    pub now: i64,
+    /// The seed of volatile functions in the change's expressions.
+    pub random: u64,
+    /// The statement's memory limits.
+    pub memory: MemoryLimits,
+    /// Throttles jobs, and estimates how far ahead to announce activations.
+    pub pace: Pace,
+    /// The SQL text to store in job records.
+    pub statement_text: Arc<str>,
+    /// The database, role and settings that another node needs to plan a job's statement.
+    pub job_session: JobSession,
+    /// Sends progress notices to the waiting client.
+    pub notices: Option<UnboundedSender<String>>,
+    /// The job that runs this statement, if it was deferred. Emptied once the first change is in force.
+    pub statement_job: Option<Arc<Mutex<Option<Job>>>>,
+    /// The time at which the user wants the first change to take effect.
+    pub activate_at: Option<Timestamp>,
+    /// The session's temporary objects, if it has had any.
+    pub temporary: Option<Arc<Mutex<Temporary>>>,
+    /// The catalog version that the statement was planned on. If a later one conflicts, it is planned again.
+    pub planned_on: Option<u64>,
+}
+
+/// The uncommitted catalog change of a transaction block.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BlockChange {
+    /// The catalog version that the commit will create.
+    pub version: u64,
+    /// `true` if the change can invalidate plans of other sessions, so that it needs an announced activation.
+    pub concerns_plans: bool,
+}
+
+/// The result of a schema change, for the session.
+#[derive(Clone, Debug, Default)]
+pub struct DdlOutcome {
+    /// The number of rows written by CREATE TABLE AS.
+    pub rows: u64,
+    /// Notices to send to the client.
+    pub notices: Vec<String>,
+    /// Inside a transaction: the change to activate at commit, and the catalog that later statements see.
+    pub changed: Option<(BlockChange, Arc<CatalogSnapshot>)>,
+    /// The catalog that later statements see, if only temporary objects were changed.
+    pub temporary: Option<Arc<CatalogSnapshot>>,
+    /// Inside a transaction: the table that was created, which may have to be split after the commit.
+    pub made: Option<Box<TableDesc>>,
+}
+
+impl DdlOutcome {
+    /// The catalog after this statement.
+    fn catalog(&self) -> Arc<CatalogSnapshot> {
+        let changed = self.changed.as_ref().map(|(_, catalog)| catalog).or(self.temporary.as_ref());
+        changed.expect("the catalog was changed").clone()
+    }
+}
+
+pub(crate) fn catalog_error(e: CatalogError) -> SqlError {
+    e.into_sql(sql_error)
+}
+
+/// Refuses an inconsistent table descriptor. The binder should reject actions that cannot be combined; if it misses a
+/// case, this check fails the statement before the table is damaged.
+fn check_sound(table: &TableDesc) -> Result<()> {
+    refuse_fault(table, table.fault().or_else(|| name_taken_twice(table)))
+}
+
+fn refuse_fault(table: &TableDesc, fault: Option<String>) -> Result<()> {
+    let Some(fault) = fault else { return Ok(()) };
+    let message = format!("table \"{}\" can't be changed like this in one statement", table.name);
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_detail(format!("It would break a rule of its descriptor: {fault}."))
+        .with_hint("Make the changes one by one."))
+}
+
+fn name_taken_twice(table: &TableDesc) -> Option<String> {
+    let mut columns = BTreeSet::new();
+    let mut relations = BTreeSet::from([&table.name]);
+    let column = table.columns.iter().map(|c| &c.name).find(|name| !columns.insert(*name));
+    let mut indexes = table.all_indexes().filter(|i| table.is_named(i)).map(|i| &i.name);
+    let taken = column.or_else(|| indexes.find(|name| !relations.insert(*name)));
+    taken.map(|name| format!("{name} is one thing"))
+}
+
+/// The last check of all descriptors before they are stored.
+fn check_changes(changes: &[CatalogChange]) -> Result<()> {
+    changes.iter().try_for_each(|change| match change {
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
+            refuse_temporary(&table.references())?;
+            refuse_fault(table, table.fault())
+        }
+        CatalogChange::CreateObject(object) | CatalogChange::ReplaceObject(object) => {
+            refuse_temporary(&object.references())
+        }
+        _ => Ok(()),
+    })
+}
+
+/// Refuses a permanent object that depends on a temporary one. It would outlive that object, and the same temporary id
+/// means something else in other sessions.
+fn refuse_temporary(references: &[meridian_catalog::Reference]) -> Result<()> {
+    match references.iter().all(meridian_catalog::Reference::holds) {
+        true => Ok(()),
+        false => Err(SqlError::unsupported("a permanent object that depends on a temporary one")),
+    }
+}
+
+/// Removes dropped tables and schemas from their publications. Parts of other kinds of object are ignored.
+fn without_members(catalog: &CatalogSnapshot, parts: &[(ObjectId, Part)]) -> Vec<CatalogChange> {
+    let ids: BTreeSet<ObjectId> = parts.iter().map(|(id, _)| *id).collect();
+    let without = |id: ObjectId| {
+        let Some(Object::Publication(publication)) = catalog.object(id) else { return None };
+        let mut next = publication.clone();
+        let own = parts.iter().filter(|(of, _)| *of == id);
+        own.for_each(|(_, part)| Arc::make_mut(&mut next).remove(*part));
+        Some(CatalogChange::ReplaceObject(Object::Publication(next)))
+    };
+    ids.into_iter().filter_map(without).collect()
+}
+
+impl DdlServices {
+    /// Makes all nodes refresh their catalog. Returns when each has applied the new version or fence to its commits.
+    async fn publish(&self, version: u64) -> Result<()> {
+        let others = async { self.cluster.publish_catalog(version).await.map_err(sql_error) };
+        let own = async { self.catalog.publish(version).await.map_err(catalog_error) };
+        self.cancel.guard(futures::future::try_join(others, own)).await??;
+        Ok(())
+    }
+
+    /// An id for a new table, or for the new storage of a rewritten one.
+    async fn allocate_table(&self, schema: SchemaId) -> Result<TableId> {
+        match &self.temporary {
+            Some(objects) if schema == SchemaId::TEMPORARY => Ok(TableId(objects.lock().allocate())),
+            _ => Ok(TableId(self.allocate().await?)),
+        }
+    }
+
+    async fn allocate(&self) -> Result<u32> {
+        CatalogStore::allocate_oid(&*self.cluster).await.map_err(catalog_error)
+    }
+
+    fn timestamp(&self) -> Result<Timestamp> {
+        Ok(self.kv.now().map_err(sql_error)?.latest())
+    }
+
+    /// An executor context for evaluating the change's expressions and for reading rows in `txn`.
+    fn statement(
+        &self,
+        txn: Arc<dyn KvTxn>,
+        catalog: Arc<CatalogSnapshot>,
+        planned: &Arc<PlannedStatement>,
+    ) -> Statement {
+        let mut eval = EvalContext::new(self.time_zone.clone(), self.now, self.random);
+        eval.date_style = self.date_style;
+        let environment = Environment {
+            txn,
+            kv: self.kv.clone(),
+            cluster: self.cluster.clone(),
+            catalog,
+            session: self.session.clone(),
+            cancel: self.cancel.clone(),
+            memory: MemoryAccount::new(self.memory.clone()),
+            eval,
+            params: Vec::new(),
+            deferred: Deferred::default(),
+        };
+        Statement::new(planned.clone(), environment)
+    }
+
+    /// An executor context on the current catalog and a fresh read-only snapshot.
+    async fn reading(&self, planned: &Arc<PlannedStatement>) -> Result<Statement> {
+        let guard = self.catalog.acquire().await.map_err(sql_error)?;
+        let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
+        let txn = Arc::from(self.kv.begin_read_only(options));
+        Ok(self.statement(txn, guard.snapshot().clone(), planned))
+    }
+
+    /// Splits a new table into `shards_per_table` shards. Call it after the table's creation has committed.
+    ///
+    /// # Errors
+    /// A shard cannot be split now. The table is usable all the same.
+    pub async fn split(&self, table: &TableDesc) -> Result<()> {
+        create::split(self, table).await
+    }
+
+    /// Runs a change outside of transaction blocks.
+    pub fn run<'a>(
+        &'a self,
+        ddl: &'a Ddl,
+        planned: &'a Arc<PlannedStatement>,
+    ) -> BoxFuture<'a, Result<DdlOutcome>> {
+        Box::pin(async move {
+            let mut outcome = DdlOutcome::default();
+            self.wait_turn(&self.tables_of(ddl).await?).await?;
+            if Box::pin(self.change_small_table(ddl, planned)).await? {
+                return Ok(outcome);
+            }
+            match ddl {
+                Ddl::Nothing => {}
+                Ddl::CreateTable(table) => {
+                    let (desc, sequences) = create::table(self, table).await?;
+                    let guard = self.catalog.acquire().await.map_err(sql_error)?;
+                    let mut changes = create::changes(guard.snapshot(), desc.clone())?;
+                    changes.extend(sequences);
+                    drop(guard);
+                    self.change(changes).await?;
+                    create::split(self, &desc).await?;
+                }
+                Ddl::CreateIndex { table, index, more, .. } => {
+                    let indexes: Vec<&NewIndex> = std::iter::once(index).chain(more).collect();
+                    index::create(self, table, &indexes).await?;
+                }
+                Ddl::DropIndex { indexes } => {
+                    let (others, indexes) = split_by_need_of_replacement(indexes);
+                    for (table, index) in others {
+                        // ALTER TABLE builds the replacement index that the foreign key needs.
+                        alter::online(self, &table, &[AlterAction::DropUnique { index }], planned).await?;
+                    }
+                    if !indexes.is_empty() {
+                        let changes = index::remove(self, &indexes).await?;
+                        self.change(changes).await?;
+                    }
+                }
+                Ddl::AlterTable { table, actions } => {
+                    alter::online(self, table, actions, planned).await?;
+                }
+                Ddl::AlterDomain(altered) => domain::online(self, altered, planned).await?,
+                Ddl::Several(changes) => partition::in_steps(self, changes, planned).await?,
+                Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => {
+                    return Err(SqlError::internal("statements with rows run in the session's transaction"));
+                }
+                Ddl::DropDatabase { database, .. } => {
+                    let slots = Slots::new(self.kv.clone(), self.session.retention());
+                    let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+                    if let Some(database) = catalog.database_by_id(*database) {
+                        slots.check_idle(database).await?;
+                    }
+                    let changes = self.simple_changes(ddl, &catalog).await?;
+                    self.change(changes).await?;
+                    slots.drop_all_of(*database).await?;
+                }
+                _ => {
+                    let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+                    let changes = self.simple_changes(ddl, &catalog).await?;
+                    self.change(changes).await?;
+                }
+            }
+            outcome.notices.clear();
+            Ok(outcome)
+        })
+    }
+
+    /// Waits until no job is changing a table that `ddl` affects.
+    ///
+    /// # Errors
+    /// 40001 if it had to wait, because the statement must then be planned again.
+    pub async fn wait_for(&self, ddl: &Ddl) -> Result<()> {
+        self.wait_turn(&self.tables_of(ddl).await?).await
+    }
+
+    /// The tables on which no job may be running when the change starts.
+    async fn tables_of(&self, ddl: &Ddl) -> Result<Vec<TableId>> {
+        Ok(match ddl {
+            Ddl::CreateIndex { table, .. }
+            | Ddl::Refresh { table, .. }
+            | Ddl::RenameIndex { table, .. }
+            | Ddl::AlterTable { table, .. } => vec![table.id],
+            Ddl::DropIndex { indexes } => indexes.iter().map(|(table, _)| table.id).collect(),
+            Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } => {
+                let parts = dropped.parts.iter().map(|(id, _)| TableId(id.0));
+                dropped.tables.iter().map(|table| table.id).chain(parts).collect()
+            }
+            Ddl::DropDatabase { database, .. } => {
+                let guard = self.catalog.acquire().await.map_err(sql_error)?;
+                let snapshot = guard.snapshot();
+                let is_in = |t: &&TableRef| {
+                    snapshot.schema_by_id(t.schema).is_some_and(|schema| schema.database == *database)
+                };
+                snapshot.tables().filter(is_in).map(|table| table.id).collect()
+            }
+            Ddl::Several(changes) => {
+                let mut tables = Vec::new();
+                for change in changes {
+                    tables.extend(Box::pin(self.tables_of(change)).await?);
+                }
+                tables
+            }
+            Ddl::Nothing
+            | Ddl::ChangeOwner { .. }
+            | Ddl::Comment { .. }
+            | Ddl::Grant(_)
+            | Ddl::Roles(_)
+            | Ddl::Secure { .. }
+            | Ddl::Triggers { .. }
+            | Ddl::Extensions { .. }
+            | Ddl::Hint { .. }
+            | Ddl::Locality { .. }
+            | Ddl::Placement { .. }
+            | Ddl::Regions { .. }
+            | Ddl::CreateDatabase { .. }
+            | Ddl::CreateSchema { .. }
+            | Ddl::RenameSchema { .. }
+            | Ddl::AlterSequence { .. }
+            | Ddl::CreateObject(_)
+            | Ddl::ReplaceObject(_)
+            | Ddl::AlterDomain(_)
+            | Ddl::CreateTableAs { .. }
+            | Ddl::Truncate { .. } => Vec::new(),
+            // A job could move or change the table that the new one is interleaved in, refers to, or is a partition of.
+            Ddl::CreateTable(table) => {
+                let referenced = table.foreign_keys.iter().filter_map(|k| Some(k.parent.as_ref()?.id));
+                let whole = table.partition.iter().map(|(parent, _)| *parent);
+                table.interleave.iter().map(|i| i.parent).chain(referenced).chain(whole).collect()
+            }
+        })
+    }
+}
+
+type Indexes = Vec<(TableRef, IndexId)>;
+
+/// Divides the indexes to drop into those that a foreign key needs a replacement for, and the rest.
+fn split_by_need_of_replacement(indexes: &[(TableRef, IndexId)]) -> (Indexes, Indexes) {
+    indexes.iter().cloned().partition(|(table, id)| foreign_key::needs_another(table, *id))
+}
+
+/// An empty plan, for jobs that need an executor context but have no statement.
+fn placeholder() -> PlannedStatement {
+    PlannedStatement {
+        plan: StatementPlan::Ddl(Box::new(Ddl::Nothing)),
+        param_types: Vec::new(),
+        columns: None,
+        tag: CommandTag::Plain(""),
+        ctes: Vec::new(),
+        uses: Vec::new(),
+        needs: Default::default(),
+        is_read_only: true,
+        single_operation: false,
+        writes_apart: false,
+        locks_for_session: false,
+        has_effects: false,
+        writes_by_calls: false,
+        is_costly: false,
+        cacheable: false,
+        as_of: None,
+        notices: Vec::new(),
+        probes: Vec::new(),
+    }
+}
