@@ -250,7 +250,12 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
         _ => Signal::Terminate,
     };
     let patience = match args.get(1).and_then(Datum::as_int) {
-        Some(..0) => return Err(SqlError::invalid_parameter("\"timeout\" must not be negative")),
+        Some(..0) => {
+            return Err(SqlError::new(
+                SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+                "\"timeout\" must not be negative",
+            ));
+        }
         patience => Duration::from_millis(patience.unwrap_or_default().unsigned_abs()),
     };
     let Some(session) = session else {
