@@ -148,6 +148,10 @@ fn position(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
             "searching for elements in multidimensional arrays is not supported",
         ));
     }
+    // PostgreSQL answers these cases before it checks the initial position.
+    if x.elements().is_empty() || (a[1].is_null() && !x.elements().iter().any(Datum::is_null)) {
+        return Ok(Datum::Null);
+    }
     let lower = x.dimensions().first().map_or(1, |d| i64::from(d.lower));
     let from = match a.get(2) {
         None => lower,

@@ -289,10 +289,10 @@ fn unit(name: &str, type_name: &str) -> Result<Field> {
 
 /// The start of the unit that a local timestamp lies in.
 fn truncated(name: &str, us: i64, type_name: &str) -> Result<i64> {
-    let field = unit(name, type_name)?;
     if is_infinite(us) {
         return Ok(us);
     }
+    let field = unit(name, type_name)?;
     let (day, time) = split(us);
     let c = civil(day);
     let midnight = |y: i64, m: i64, d: i64| days(y, m, d) * US_PER_DAY;

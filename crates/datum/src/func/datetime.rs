@@ -312,12 +312,12 @@ fn make_interval(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let part = |i: usize| a.get(i).map_or(0, int);
     let months = part(0) * 12 + part(1);
     let day = part(2) * 7 + part(3);
-    let seconds = a.get(6).map_or(0.0, f8);
-    if !seconds.is_finite() {
+    let micros = (a.get(6).map_or(0.0, f8) * 1e6).round_ties_even();
+    // The cast below would saturate.
+    if !(i64::MIN as f64..i64::MAX as f64).contains(&micros) {
         return Err(interval_overflow());
     }
-    let us = (part(4) * US_PER_HOUR + part(5) * US_PER_MINUTE)
-        .checked_add((seconds * 1e6).round_ties_even() as i64);
+    let us = (part(4) * US_PER_HOUR + part(5) * US_PER_MINUTE).checked_add(micros as i64);
     span(i32::try_from(months).ok(), i32::try_from(day).ok(), us).map(Datum::Interval)
 }
 
@@ -419,17 +419,17 @@ fn justify(s: Span) -> Result<Span> {
 }
 
 fn date_bin(stride: Span, source: i64, origin: i64) -> Result<i64> {
-    if stride.months != 0 {
-        return Err(SqlError::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            "timestamps cannot be binned into intervals containing months or years",
-        ));
-    }
     if is_infinite(source) {
         return Ok(source);
     }
     if is_infinite(origin) {
         return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "origin out of range"));
+    }
+    if stride.months != 0 {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "timestamps cannot be binned into intervals containing months or years",
+        ));
     }
     let width = i64::from(stride.days).checked_mul(US_PER_DAY).and_then(|d| d.checked_add(stride.us));
     let width = width.ok_or_else(interval_overflow)?;

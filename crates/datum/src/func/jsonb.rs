@@ -128,9 +128,7 @@ fn changed<'a>(
             match found {
                 Some(at) if !is_last => {
                     let old = document.member(step).expect("it was found");
-                    if !old.kind().is_scalar() {
-                        members[at].1 = changed(old, path, level + 1, change, new)?;
-                    }
+                    members[at].1 = changed(old, path, level + 1, change, new)?;
                 }
                 Some(at) => match change {
                     Change::Replace { .. } => members[at].1 = value(),
@@ -154,9 +152,7 @@ fn changed<'a>(
             match usize::try_from(at).ok().filter(|at| *at < items.len()) {
                 Some(at) if !is_last => {
                     let old = document.item(at);
-                    if !old.kind().is_scalar() {
-                        items[at] = changed(old, path, level + 1, change, new)?;
-                    }
+                    items[at] = changed(old, path, level + 1, change, new)?;
                 }
                 Some(at) => match change {
                     Change::Replace { .. } => items[at] = value(),

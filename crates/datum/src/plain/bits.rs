@@ -191,6 +191,9 @@ fn overlaid(a: &[Datum]) -> Result<Datum> {
         let message = "negative substring length not allowed";
         return Err(SqlError::new(SqlState::SUBSTRING_ERROR, message));
     }
+    if i32::try_from(from + length).is_err() {
+        return Err(SqlError::out_of_range("integer"));
+    }
     let clip = |place: i64| place.clamp(0, all.len() as i64) as usize;
     Ok(like(&a[0], [&all[..clip(from - 1)], new, &all[clip(from - 1 + length)..]].concat()))
 }
