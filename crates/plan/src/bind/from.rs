@@ -163,16 +163,18 @@ impl Binder<'_> {
             l.0.expr.collect_cols(&mut self.read);
             r.0.expr.collect_cols(&mut self.read);
             pairs.push((l.0.expr.clone(), r.0.expr.clone()));
-            let expr = match kind {
-                JoinKind::Right => r.0.expr.clone(),
-                JoinKind::Full => {
-                    let mut both = [(l.0.expr.clone(), *at), (r.0.expr.clone(), *at)];
-                    let ty = self.unify("JOIN/USING", &mut both)?;
-                    Expr::Coalesce { args: both.into_iter().map(|(e, _)| e).collect(), ty }
-                }
-                _ => l.0.expr.clone(),
+            let mut both = [(l.0.expr.clone(), *at), (r.0.expr.clone(), *at)];
+            let ty = self.unify("JOIN/USING", &mut both)?;
+            let [(left_value, _), (right_value, _)] = both;
+            let is_cast = |side: &ScopeColumn| !side.expr.ty().same_type(&ty);
+            let origin = |side: &ScopeColumn| if is_cast(side) { (0, 0) } else { side.origin };
+            let (expr, origin) = match kind {
+                JoinKind::Full => (Expr::Coalesce { args: vec![left_value, right_value], ty }, (0, 0)),
+                JoinKind::Right => (right_value, origin(&r.0)),
+                // Both sides are equal here. Like PostgreSQL, prefer the one that needs no cast.
+                JoinKind::Inner if is_cast(&l.0) && !is_cast(&r.0) => (right_value, r.0.origin),
+                _ => (left_value, origin(&l.0)),
             };
-            let origin = if kind == JoinKind::Full { (0, 0) } else { l.0.origin };
             merged.push((ScopeColumn { name: l.0.name.clone(), expr, hidden: false, origin }, l.1));
         }
         let condition = self.equal_pairs(pairs, names.first().map_or(0, |n| n.1))?;

@@ -186,6 +186,9 @@ impl Binder<'_> {
             let name = name_of(i);
             let here = Scope { parent: None, from: scope.from.clone(), ..Scope::default() };
             if let Some(found) = self.find_column(&here, &name, pos(i.span))? {
+                if let Some(findings) = &mut self.findings {
+                    findings.note_expr(e, &found);
+                }
                 return Ok((found, None));
             }
             let mut matches = items.iter().enumerate().filter(|(_, item)| item.named.name == name);

@@ -29,7 +29,7 @@ pub(crate) struct ScopeTable {
 #[derive(Clone, Debug)]
 pub(crate) struct ScopeColumn {
     pub(crate) name: Arc<str>,
-    /// The value: a column, or for the merged column of a full join an expression.
+    /// The value: a column, or an expression for a merged column that is cast or comes from a full join.
     pub(crate) expr: Expr,
     /// Left out of `*`.
     pub(crate) hidden: bool,

@@ -25,22 +25,31 @@ impl<'q> Writer<'_, 'q> {
         Ok(())
     }
 
-    /// Gives names to the columns that full joins merge: their values are those of neither side.
+    /// Names the columns that joins merge. In a full join, or after a cast, such a column belongs to neither side.
     pub(super) fn note_merged(&mut self, item: &'q ast::TableWithJoins) -> Result<()> {
+        use JoinOperator as J;
+        // Nested joins come first, so that the outermost join decides the name.
+        for factor in item.joins.iter().map(|join| &join.relation).chain([&item.relation]) {
+            if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
+                self.note_merged(table_with_joins)?;
+            }
+        }
         let mut left = Vec::new();
         factors(&item.relation, &mut left);
         for join in &item.joins {
-            if let JoinOperator::FullOuter(constraint) = &join.join_operator {
-                for name in self.joined_by(constraint, &join.relation, &left)? {
+            if let J::Join(c)
+            | J::Inner(c)
+            | J::Left(c)
+            | J::LeftOuter(c)
+            | J::Right(c)
+            | J::RightOuter(c)
+            | J::FullOuter(c) = &join.join_operator
+            {
+                for name in self.joined_by(c, &join.relation, &left)? {
                     self.merged_name(&name, &left, &join.relation, true);
                 }
             }
             factors(&join.relation, &mut left);
-        }
-        for factor in left {
-            if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
-                self.note_merged(table_with_joins)?;
-            }
         }
         Ok(())
     }

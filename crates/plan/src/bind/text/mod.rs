@@ -558,9 +558,9 @@ impl<'q> Writer<'_, 'q> {
         }
         if !names_first
             && let ast::Expr::Identifier(i) = e
-            && let Some(node) = self.own_column(i)
+            && self.own_column(i).is_some()
         {
-            return Ok(node);
+            return self.column(e, std::slice::from_ref(i));
         }
         self.settled(e)
     }

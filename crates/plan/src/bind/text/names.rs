@@ -192,11 +192,13 @@ impl<'q> Writer<'_, 'q> {
                 // `t.f` is a call of `f(t)`.
                 let computed =
                     || SqlError::unsupported(format!("the call {name}(row) written as a column in a view"));
-                self.whole_row(&name).filter(|_| parts.len() == 1).ok_or_else(computed)
+                let row = self.whole_row(&name).filter(|_| parts.len() == 1);
+                // A join with an alias has its merged columns under that alias.
+                row.or_else(|| self.find(parts, None)).ok_or_else(computed)
             }
             // Rows of a partitioned table have it among their columns.
             Some(f) => self.find(parts, f.col).or_else(|| self.table_oid(&name, parts)).ok_or_else(missing),
-            // A name alone in GROUP BY or ORDER BY is looked up without being noted.
+            // A name alone in ORDER BY is looked up without being noted.
             None => {
                 let column = self.find(parts, None);
                 column.or_else(|| self.whole_row(&name).filter(|_| parts.len() == 1)).ok_or_else(missing)
@@ -286,7 +288,7 @@ impl<'q> Writer<'_, 'q> {
         name: &str,
         left: &[&'q TableFactor],
         right: &'q TableFactor,
-        is_full: bool,
+        is_declared: bool,
     ) -> String {
         let mut right_factors = Vec::new();
         factors(right, &mut right_factors);
@@ -308,7 +310,7 @@ impl<'q> Writer<'_, 'q> {
                 format!("\"{}\"", text.replace('"', "\"\""))
             }
         };
-        if is_full && let Some(level) = self.levels.last_mut() {
+        if is_declared && let Some(level) = self.levels.last_mut() {
             level.merged.insert(name.to_owned(), text.clone());
         }
         text
