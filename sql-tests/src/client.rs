@@ -125,7 +125,8 @@ const FAILURES_MAX: usize = 100;
 /// Runs one file to its end and returns how many records it had.
 ///
 /// # Errors
-/// The records that failed, with their places in the file, at most a hundred.
+/// The records that failed, with their places in the file, at most a hundred. A file below `sql-tests` is refused if
+/// an expected error lacks its SQLSTATE. Other projects' suites are taken as they are.
 pub async fn run_file(url: &str, path: &Path) -> Result<usize, String> {
     let records = read_file(path)?;
     let url = url.to_string();
@@ -135,6 +136,9 @@ pub async fn run_file(url: &str, path: &Path) -> Result<usize, String> {
     });
     if path.extension().is_some_and(|e| e == "test") {
         sqlite_format(&mut runner).await.map_err(|e| e.display(false).to_string())?;
+    }
+    if path.canonicalize().is_ok_and(|path| path.iter().any(|part| part == "sql-tests")) {
+        crate::records::require_sqlstates(&records)?;
     }
     let mut count = 0;
     let mut failures = Vec::new();

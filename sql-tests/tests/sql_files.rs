@@ -16,6 +16,8 @@ mod locks;
 mod messages;
 #[path = "sql_files/plans.rs"]
 mod plans;
+#[path = "sql_files/records.rs"]
+mod records;
 #[path = "sql_files/reference.rs"]
 mod reference;
 #[path = "sql_files/regions.rs"]

@@ -13,16 +13,14 @@
 //! with `HIDDEN_RETRIES` set, the server is left to run transactions again that lose a conflict.
 //! `score` gives each file a database of its own, goes on after failures, and ends with their most frequent causes;
 //! `failures` prints each of them as well. `record` is how the files in `sql-tests/sql` got their answers: from PostgreSQL 15.
-
-#![allow(clippy::unwrap_used, reason = "a developer's tool")]
+//! `demo` and `run` refuse a file below `sql-tests` that expects an error without naming its SQLSTATE.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
 use meridian_sql_tests::isolation::{Conflicts, Spec, Verdict, run_spec};
-use meridian_sql_tests::{Cluster, ClusterKind, Score, SltClient, run_file, score_file};
-use sqllogictest::Runner;
+use meridian_sql_tests::{Cluster, ClusterKind, Score, record_file, run_file, score_file};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
@@ -45,21 +43,10 @@ async fn main() -> ExitCode {
     let mut failed = 0;
     for file in files.iter().map(PathBuf::from) {
         if mode == "record" {
-            let url = url.clone();
-            let mut runner = Runner::new(move || {
-                let url = url.clone();
-                async move { SltClient::connect(&url).await }
-            });
-            runner
-                .update_test_file(
-                    &file,
-                    " ",
-                    sqllogictest::default_validator,
-                    sqllogictest::default_normalizer,
-                    sqllogictest::default_column_validator,
-                )
-                .await
-                .unwrap();
+            if let Err(error) = record_file(url, &file).await {
+                println!("{}: NOT RECORDED\n{error}", file.display());
+                failed += 1;
+            }
             continue;
         }
         failed += usize::from(!passes(url, &file).await);
