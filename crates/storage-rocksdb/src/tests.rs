@@ -489,3 +489,43 @@ fn the_history_of_a_short_key_with_many_versions_is_read() {
     let (page, _) = mvcc::history(&store.engine, &options).unwrap();
     assert_eq!(page.changes.iter().map(|change| change.at).collect::<Vec<_>>(), [at(40)]);
 }
+
+fn bytes_in_files(folder: &Folder, extension: &str) -> u64 {
+    let files = std::fs::read_dir(&folder.0).unwrap().map(|entry| entry.unwrap().path());
+    let files = files.filter(|path| path.extension().is_some_and(|e| e == extension));
+    // RocksDB may delete an obsolete file after it was listed.
+    files.map(|path| path.metadata().map_or(0, |file| file.len())).sum()
+}
+
+/// Stores a snapshot chunk of incompressible bytes, and flushes it to level 0.
+fn flush_snapshot_chunk(engine: &RocksEngine, number: u8) -> bytes::Bytes {
+    let mut rng = SeededRng::new(number.into());
+    let chunk: bytes::Bytes = (0..8 << 10).flat_map(|_| rng.next_u64().to_le_bytes()).collect();
+    let mut batch = WriteBatch::new();
+    batch.put(Family::Node, vec![number], chunk.clone());
+    engine.write(batch, Durability::Buffered).unwrap();
+    engine.db().flush_cf(engine.handle(Family::Node)).unwrap();
+    chunk
+}
+
+#[test]
+fn snapshot_chunks_go_to_blob_files_that_are_freed_with_them() {
+    let folder = Folder::new();
+    let engine = open(&folder.0);
+    let chunks = [0, 1, 2].map(|number| flush_snapshot_chunk(&engine, number));
+    let bytes: u64 = chunks.iter().map(|chunk| chunk.len() as u64).sum();
+    assert!(bytes_in_files(&folder, "sst") < bytes / 10, "compactions would rewrite the chunks");
+    assert!(bytes_in_files(&folder, "blob") >= bytes);
+
+    drop(engine);
+    let engine = open(&folder.0);
+    for (number, chunk) in (0..).zip(chunks) {
+        assert_eq!(engine.get(Family::Node, &[number]).unwrap(), Some(chunk));
+    }
+    let mut batch = WriteBatch::new();
+    batch.delete_span(Family::Node, Span::ALL);
+    engine.write(batch, Durability::Buffered).unwrap();
+    engine.compact(Family::Node, &Span::ALL);
+    let live = engine.db().property_int_value_cf(engine.handle(Family::Node), "rocksdb.num-blob-files");
+    assert_eq!(live.unwrap(), Some(0));
+}

@@ -164,3 +164,39 @@ async fn explain_tells_where_reads_have_gone() {
         assert!(told.contains(traffic) && told.contains("Lock Time"), "{told}");
     }
 }
+
+/// TPC-H query 20 compares a few rows of one table with a correlated sum over a much larger one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tpch_query_20_aggregates_once_and_only_the_joined_keys() {
+    let cluster = Cluster::start(ClusterKind::Demo, "query-20").await;
+    let client = connect(&cluster.url(0)).await.unwrap();
+    let tables = "
+        CREATE TABLE part (id int PRIMARY KEY, name text);
+        CREATE TABLE stock (part int, supplier int, available int, PRIMARY KEY (part, supplier));
+        CREATE TABLE line (id int PRIMARY KEY, part int, supplier int, quantity int);
+        CREATE INDEX ON line (part, supplier);
+        INSERT INTO part SELECT i, CASE i % 100 WHEN 0 THEN 'forest' ELSE 'navy' END FROM generate_series(1, 4000) i;
+        INSERT INTO stock SELECT p, s, p * s % 17 FROM generate_series(1, 4000) p, generate_series(1, 4) s;
+        INSERT INTO line SELECT i, i % 4000 + 1, i / 4000 % 4 + 1, i % 23 FROM generate_series(1, 28000) i";
+    client.batch_execute(tables).await.unwrap();
+    client.batch_execute("ANALYZE").await.unwrap();
+    let query = "
+        SELECT count(*) FROM stock s
+        WHERE part IN (SELECT id FROM part WHERE name LIKE 'forest%')
+          AND available > (SELECT 0.5 * sum(quantity) FROM line l WHERE l.part = s.part AND l.supplier = s.supplier)";
+    let groups = async || -> u32 {
+        assert_eq!(rows(&client, query).await, ["65"]);
+        let plan = plan(&client, &format!("(ANALYZE, COSTS off) {query}")).await;
+        assert!(!plan.contains("SubPlan"), "the subquery runs once per row:\n{plan}");
+        let aggregate = plan.lines().find(|line| line.contains("HashAggregate")).expect(&plan);
+        aggregate.split(' ').find_map(|word| word.strip_prefix("rows=")).expect(&plan).parse().unwrap()
+    };
+    // The join needs 160 groups. Its filter may let a few other keys through.
+    let filtered = groups().await;
+    assert!((160..800).contains(&filtered), "{filtered} groups were computed");
+    client.batch_execute("SET enable_join_filter = off").await.unwrap();
+    assert_eq!(groups().await, 16_000);
+
+    let one_part = plan(&client, &format!("{query} AND part = 100")).await;
+    assert!(one_part.contains("SubPlan"), "four lookups cost less than a scan:\n{one_part}");
+}

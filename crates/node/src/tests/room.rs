@@ -2,8 +2,9 @@
 
 use futures::executor::block_on;
 use meridian_rpc::{CallError, ShardClient};
-use meridian_shard::{Response, ShardError, UnfitReason, Write};
+use meridian_shard::{Request, Response, ShardError, UnfitReason, Write};
 use meridian_storage::Room;
+use meridian_types::{Span, Timestamp};
 
 use super::cluster::*;
 use super::resting::introduce;
@@ -52,6 +53,28 @@ fn without_room_anywhere_new_rows_are_refused_and_deletions_pass() {
     });
     (0..3).for_each(|i| set_room(&cluster, i, Room::Ample));
     eventually("rows are taken again", || try_commit(&mut cluster, vec![write("l", "x")]).ok());
+}
+
+#[test]
+fn chunks_of_loads_are_refused_on_short_disks_unless_they_only_delete() {
+    let mut cluster = cluster();
+    cluster.commit(0, GROUP, &[write("k", "x")]);
+    let (txn, deleter) = (cluster.txn(0), cluster.txn(0));
+    let chunk = |txn, write| Request::Hide { txn, chunk: 0, layer: 0, writes: vec![write], into_void: false };
+    let send = |request| block_on(cluster.node(0).call(node_id(cluster.leader(GROUP)), GROUP, request));
+    (0..3).for_each(|i| set_room(&cluster, i, Room::Scarce));
+
+    let full = Err(CallError::Shard(ShardError::Unfit { reason: UnfitReason::Disk }));
+    let file = bytes::Bytes::new();
+    for request in [
+        chunk(txn, write("l", "x")),
+        Request::OpenMark { txn, chunk: 1, layer: 0, keys: Span::ALL },
+        Request::HideFile { txn, chunk: 1, mark: Timestamp::ZERO, keys: Span::ALL, file },
+    ] {
+        eventually("the chunk is refused", || (send(request.clone()) == full).then_some(()));
+    }
+    eventually("the load ends", || send(Request::Rollback { id: txn.id }).ok());
+    eventually("a deletion is taken", || send(chunk(deleter, Write { key: key("k"), value: None })).ok());
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod hot_rows;
 mod loads;
 mod one_round;
 mod plain_reads;
+mod skip_locked;
 mod splits;
 
 use std::collections::BTreeMap;
