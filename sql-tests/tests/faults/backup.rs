@@ -111,6 +111,7 @@ async fn backups_have_the_rows_of_their_moment() {
         assert_eq!(refused.code().code(), "XX001");
         assert_eq!(refused.message(), format!("\"{}\" is damaged", damaged.display()));
     }
-    assert!(client.batch_execute("SELECT * FROM other").await.is_err());
+    let missing = client.batch_execute("SELECT * FROM other").await.unwrap_err();
+    assert_eq!(missing.code().unwrap().code(), "42P01");
     std::fs::remove_dir_all(&place).unwrap();
 }

@@ -58,7 +58,8 @@ async fn schema_changes_survive_their_node() {
             }
         };
         cluster.kill(1);
-        assert!(change.await.unwrap().is_err(), "the node is gone");
+        let lost = change.await.unwrap().unwrap_err();
+        assert!(lost.is_closed(), "{statement} failed before its node was killed: {lost:?}");
         eventually("the throttle is taken back", Duration::from_secs(30), || async {
             client.batch_execute("SET CLUSTER SETTING schema_changes.rest = DEFAULT").await.is_ok()
         })

@@ -32,6 +32,12 @@ fn send(client: &Arc<Client>, sql: &'static str) -> JoinHandle<Result<(), Error>
     tokio::spawn(async move { client.batch_execute(sql).await })
 }
 
+/// The client reports 57P01 only if it sends the statement before it reads the server's last message.
+async fn assert_terminated(client: &Client, sql: &str) {
+    let error = client.batch_execute(sql).await.unwrap_err();
+    assert!(error.is_closed() || error.code().is_some_and(|code| code.code() == "57P01"), "{error:?}");
+}
+
 async fn waits_for(admin: &Client, waiter: i32, holder: i32) {
     let blocked = "SELECT pg_blocking_pids($1) = ARRAY[$2::int] AND pg_isolation_test_session_is_blocked($1, ARRAY[$2])";
     eventually("one waits for the other", PATIENCE, || async {
@@ -98,7 +104,7 @@ async fn a_third_node_shows_who_waits_for_whom_and_ends_it() {
     waits_for(&admin, writer_pid, holder_pid).await;
     admin.execute("SELECT pg_terminate_backend($1)", &[&holder_pid]).await.unwrap();
     writing.await.unwrap().unwrap();
-    assert!(holder.batch_execute("COMMIT").await.is_err());
+    assert_terminated(&holder, "COMMIT").await;
 }
 
 /// Takes jobs until none is free, and returns them. It keeps its first one until all workers have one.
@@ -151,5 +157,5 @@ async fn a_database_is_dropped_by_force_under_the_sessions_of_all_nodes() {
     assert!(refusal("ann", "DROP DATABASE shop (FORCE)").await.contains("must be a superuser"));
     inside.batch_execute("SELECT 1").await.unwrap();
     client.batch_execute("DROP DATABASE IF EXISTS shop WITH (FORCE)").await.unwrap();
-    assert!(inside.batch_execute("SELECT 1").await.is_err());
+    assert_terminated(&inside, "SELECT 1").await;
 }

@@ -130,7 +130,7 @@ async fn long_transactions_end_their_sessions() {
         let client = connect(&url).await.unwrap();
         client.batch_execute("SET transaction_timeout = '200ms'").await.unwrap();
         assert_eq!(code(&client.batch_execute(endless).await.unwrap_err()), "25P04");
-        assert!(client.batch_execute("SELECT 1").await.is_err(), "the connection is closed");
+        assert!(client.batch_execute("SELECT 1").await.unwrap_err().is_closed());
     }
     let client = connect(&url).await.unwrap();
     assert_eq!(
@@ -149,13 +149,13 @@ async fn idle_sessions_are_ended() {
     let (error, client) = end_of(&url, idle).await;
     let said = "terminating connection due to idle-in-transaction timeout";
     assert_eq!((code(&error), message(&error)), ("25P03", said));
-    assert!(client.batch_execute("COMMIT").await.is_err(), "the connection is closed");
+    assert!(client.batch_execute("COMMIT").await.unwrap_err().is_closed());
     // A failed block is idle in a transaction, too.
     let (error, _client) = {
         let (client, connection) = tokio_postgres::connect(&url, NoTls).await.unwrap();
         let connection = tokio::spawn(connection);
         client.batch_execute("SET idle_in_transaction_session_timeout = '200ms'; BEGIN").await.unwrap();
-        client.batch_execute("SELECT 1/0").await.unwrap_err();
+        assert_eq!(code(&client.batch_execute("SELECT 1/0").await.unwrap_err()), "22012");
         (connection.await.unwrap().unwrap_err(), client)
     };
     assert_eq!(code(&error), "25P03");
