@@ -29,8 +29,10 @@ async fn main() -> ExitCode {
     let report = pair.run(number(1).unwrap_or_else(new), number(2).unwrap_or(u64::MAX), within).await;
     let refused = show("refused by both", &report.refused_by_both);
     let missing = show("missing", &report.missing);
+    let explained = show("explained", &report.explained);
     println!(
-        "{} statements: {} equal, {refused} refused by both, {missing} need what is not there, {} differ",
+        "{} statements: {} equal, {refused} refused by both, {missing} need what is not there, \
+         {explained} differ for a known reason, {} unexplained",
         report.statements,
         report.equal,
         report.differences.len()

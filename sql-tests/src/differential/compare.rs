@@ -4,6 +4,8 @@ use std::fmt;
 
 use tokio_postgres::{Client, SimpleQueryMessage};
 
+use super::reason::Reason;
+
 /// Rows of an answer that are printed.
 const ROWS_SHOWN: usize = 4;
 
@@ -31,11 +33,21 @@ impl fmt::Display for Answer {
     }
 }
 
+/// Moves the rows that only one answer has to the front, where they are printed.
+pub(super) fn differing_rows_first(expected: &mut Answer, found: &mut Answer) {
+    if let (Answer::Rows(_, expected), Answer::Rows(_, found)) = (expected, found) {
+        expected.sort_by_cached_key(|row| found.contains(row));
+        found.sort_by_cached_key(|row| expected.contains(row));
+    }
+}
+
 pub(super) enum Verdict {
     Equal,
     RefusedByBoth(String),
     /// Meridian says that it does not have something.
     Missing(String),
+    /// The answers differ for this legitimate reason.
+    Explained(Reason),
     Differs,
 }
 
@@ -72,7 +84,7 @@ pub(super) async fn ask(client: &Client, sql: &str) -> Answer {
 
 /// Which of several errors is met, and whether one is met at all, depends on the order in which a server computes: PostgreSQL
 /// promises none. These are the classes of errors that data cause, and limits.
-fn depends_on_order(code: &str, message: &str) -> bool {
+pub(super) fn depends_on_order(code: &str, message: &str) -> bool {
     ["22", "23", "54"].iter().any(|class| code.starts_with(class))
         || matches!(code, "21000" | "57014")
         || ["invalid range bound flags", "invalid Unicode escape"].contains(&message)
@@ -96,17 +108,6 @@ pub(super) fn judge(sql: &str, expected: &Answer, found: &Answer) -> Verdict {
         (Answer::Error(code, message), Answer::Error(other, _)) => {
             let is_like = code == other || depends_on_order(code, message) || is_missing(other);
             if is_like { refused(message) } else { Verdict::Differs }
-        }
-        // PostgreSQL computes constants although no row needs them.
-        (Answer::Error(code, message), Answer::Rows(_, rows))
-            if depends_on_order(code, message) && (rows.is_empty() || has_choices(sql)) =>
-        {
-            refused(message)
-        }
-        (Answer::Rows(..), Answer::Error(code, message))
-            if depends_on_order(code, message) && has_choices(sql) =>
-        {
-            refused(message)
         }
         _ => Verdict::Differs,
     }
@@ -141,25 +142,4 @@ fn merges(sql: &str) -> bool {
 /// Errors that are never right.
 fn is_fault(code: &str) -> bool {
     code.starts_with("XX") || code.starts_with("08")
-}
-
-/// True where some rows or values need not be computed. PostgreSQL computes no argument beside one that is NULL for good, and of
-/// infinite times and of too long intervals version 15 makes some value where later ones refuse.
-fn has_choices(sql: &str) -> bool {
-    [
-        "infinity",
-        "make_interval",
-        "NULL",
-        "WHERE",
-        "JOIN",
-        "CASE",
-        "coalesce",
-        "AND",
-        "OR",
-        "LIMIT",
-        "EXISTS",
-        " IN ",
-    ]
-    .iter()
-    .any(|word| sql.contains(word))
 }

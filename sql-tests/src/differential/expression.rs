@@ -170,7 +170,7 @@ impl Scope<'_> {
         self.leave(before);
         match self.rng.random_range(0..4) {
             0 => all![format!("EXISTS (SELECT FROM {from}"), filter, ")"],
-            1 => all![format!("NOT EXISTS (SELECT FROM {from}"), filter, ")"],
+            1 => all![format!("(NOT EXISTS (SELECT FROM {from}"), filter, "))"],
             2 => all!["(", outer, " IN (SELECT ", inner, format!(" FROM {from}"), filter, "))"],
             _ => all!["(", outer, " NOT IN (SELECT ", inner, format!(" FROM {from}"), filter, "))"],
         }

@@ -9,10 +9,14 @@
 //! ```
 //! Functions and operators are those of PostgreSQL's own catalogue, so that nobody has to think of them. What Meridian refuses
 //! by name is counted and is no difference. The same seed gives the same statements for the same oracle.
+//!
+//! A difference with a legitimate reason (`reason.rs`) is counted under it. Any other is printed and fails the run.
 
 mod catalogue;
 mod compare;
 mod expression;
+mod probe;
+mod reason;
 mod schema;
 mod statement;
 mod tree;
@@ -26,7 +30,7 @@ use rand::rngs::SmallRng;
 use tokio_postgres::Client;
 
 use self::catalogue::Catalogue;
-use self::compare::{Answer, Verdict, ask, judge};
+use self::compare::{Answer, Verdict, ask, differing_rows_first, judge};
 use self::schema::Schema;
 use self::tree::Tree;
 use crate::connect;
@@ -61,7 +65,9 @@ pub struct Report {
     pub refused_by_both: BTreeMap<String, u64>,
     /// What Meridian does not have, by its message, and how often it was met.
     pub missing: BTreeMap<String, u64>,
-    /// The differences, ready to be printed.
+    /// Legitimate differences, counted by reason.
+    pub explained: BTreeMap<String, u64>,
+    /// Unexplained differences, ready to be printed.
     pub differences: Vec<String>,
 }
 
@@ -83,6 +89,7 @@ impl Pair {
                 "SET timezone = 'UTC'; SET statement_timeout = '5s'; SET client_min_messages = error";
             client.batch_execute(settings).await.expect("settings are taken");
         }
+        oracle.batch_execute(&reason::clamped_width_bucket()).await.expect("the functions are created");
         let catalogue = Catalogue::read(&oracle).await;
         Pair { oracle, subject, catalogue }
     }
@@ -125,6 +132,7 @@ impl Pair {
                 Verdict::Equal => report.equal += 1,
                 Verdict::RefusedByBoth(why) => *report.refused_by_both.entry(why).or_default() += 1,
                 Verdict::Missing(what) => *report.missing.entry(what).or_default() += 1,
+                Verdict::Explained(why) => *report.explained.entry(why.text().to_owned()).or_default() += 1,
                 Verdict::Differs => {
                     let small = self.shrink(tree).await;
                     let found = self.describe(&small, &schema).await;
@@ -140,14 +148,20 @@ impl Pair {
         }
     }
 
-    async fn answers(&self, tree: &Tree) -> (Answer, Answer) {
-        let sql = tree.to_string();
-        tokio::join!(ask(&self.oracle, &sql), ask(&self.subject, &sql))
+    async fn answers(&self, to_oracle: &str, to_subject: &str) -> (Answer, Answer) {
+        tokio::join!(ask(&self.oracle, to_oracle), ask(&self.subject, to_subject))
     }
 
     async fn try_one(&self, tree: &Tree) -> Verdict {
-        let (expected, found) = self.answers(tree).await;
-        judge(&tree.to_string(), &expected, &found)
+        let sql = tree.to_string();
+        let (expected, found) = self.answers(&sql, &sql).await;
+        match judge(&sql, &expected, &found) {
+            Verdict::Differs => {
+                let reason = reason::explain(tree, &expected, &found, async |a, b| self.answers(a, b).await);
+                reason.await.map_or(Verdict::Differs, Verdict::Explained)
+            }
+            verdict => verdict,
+        }
     }
 
     /// A smaller statement that still differs.
@@ -170,7 +184,8 @@ impl Pair {
 
     async fn describe(&self, tree: &Tree, schema: &Schema) -> String {
         let sql = tree.to_string();
-        let (expected, found) = self.answers(tree).await;
+        let (mut expected, mut found) = self.answers(&sql, &sql).await;
+        differing_rows_first(&mut expected, &mut found);
         format!("{}{sql};\n-- PostgreSQL: {expected}\n-- Meridian:   {found}\n", schema.create_used(&sql))
     }
 }

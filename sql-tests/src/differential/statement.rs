@@ -279,7 +279,7 @@ fn lateral(scope: &mut Scope<'_>) -> Tree {
             let document = scope.value("jsonb", 1);
             scope.columns.push(("b.v".to_owned(), "jsonb"));
             let path = if name == "jsonb_path_query" { ", '$.**'" } else { "" };
-            all![format!("{name}("), document, format!("{path}) AS b(v)")]
+            all![value("setof jsonb", all![format!("{name}("), document, format!("{path})")]), " AS b(v)"]
         }
         _ => {
             let table = table(scope);

@@ -82,6 +82,20 @@ impl Tree {
         found
     }
 
+    /// The text of each expression that is more than a column or a literal. Operands come before their operator.
+    pub(super) fn expressions(&self) -> Vec<String> {
+        match self {
+            Tree::Text(_) => Vec::new(),
+            Tree::Value { tree, .. } if matches!(**tree, Tree::All(_)) => {
+                tree.expressions().into_iter().chain([tree.to_string()]).collect()
+            }
+            Tree::Value { tree, .. } | Tree::Maybe(tree) => tree.expressions(),
+            Tree::All(parts) | Tree::List { items: parts, .. } => {
+                parts.iter().flat_map(Tree::expressions).collect()
+            }
+        }
+    }
+
     fn steps(&self, take: &mut dyn FnMut(Tree)) {
         match self {
             Tree::Text(_) => {}
