@@ -15,6 +15,8 @@ pub(super) enum Reason {
     InfiniteAge,
     IntervalOverflow,
     BucketRounding,
+    SubstringEscape,
+    TrailingEscape,
     EquivalentOperand,
 }
 
@@ -29,6 +31,10 @@ impl Reason {
             Reason::InfiniteAge => "PostgreSQL 15 computes a finite age() of an infinite timestamp",
             Reason::IntervalOverflow => "PostgreSQL 15 overflows silently in make_interval()",
             Reason::BucketRounding => "PostgreSQL 15 rounds a value out of the last bucket in width_bucket()",
+            Reason::SubstringEscape => "PostgreSQL checks the escape of substring() even for a NULL string",
+            Reason::TrailingEscape => {
+                "PostgreSQL refuses a LIKE pattern's last backslash only on reaching it"
+            }
             Reason::EquivalentOperand => {
                 "an operand differs in a float's last digit, or is another of equal values"
             }
@@ -73,6 +79,10 @@ fn has_code(answer: &Answer, wanted: &str) -> bool {
     matches!(answer, Answer::Error(code, _) if code == wanted)
 }
 
+fn is_null(answer: &Answer) -> bool {
+    matches!(answer, Answer::Rows(_, rows) if rows.iter().flatten().all(Option::is_none))
+}
+
 /// Explains an error that only one server raised, by the innermost expression that fails.
 async fn explain_error(
     tree: &Tree,
@@ -95,6 +105,12 @@ async fn explain_error(
                 _ if has_code(&expected, "57014") || has_code(&found, "57014") => Some(Reason::Timeout),
                 Some(("age", _)) if has_code(&found, "22008") => Some(Reason::InfiniteAge),
                 Some(("make_interval", _)) if has_code(&found, "22008") => Some(Reason::IntervalOverflow),
+                Some(("\"substring\"", _)) if has_code(&expected, "22025") && is_null(&found) => {
+                    Some(Reason::SubstringEscape)
+                }
+                _ if matches!(&found, Answer::Error(_, text) if text.starts_with("LIKE pattern must not end")) => {
+                    Some(Reason::TrailingEscape)
+                }
                 _ => None,
             };
         }
