@@ -200,6 +200,10 @@ impl DdlBinder<'_> {
                 }
                 TableAction::RenameTable { .. } => false,
                 TableAction::AlterColumn {
+                    change: ColumnChange::Identity(IdentityChange::DropExpression { .. }),
+                    ..
+                } => true,
+                TableAction::AlterColumn {
                     change: ColumnChange::AddIdentity(..) | ColumnChange::Identity(_),
                     ..
                 } => false,
@@ -376,6 +380,13 @@ fn refuse_only(op: &TableAction) -> Result<()> {
             constraint: Constraint { kind: ConstraintKind::Check { .. }, .. },
             ..
         } => "constraint must be added to child tables too",
+        TableAction::AlterColumn {
+            change: ColumnChange::Identity(IdentityChange::DropExpression { .. }),
+            ..
+        } => {
+            let message = "ALTER TABLE / DROP EXPRESSION must be applied to child tables too";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         _ => return Ok(()),
     };
     Err(wrong_definition(message.to_owned()))
