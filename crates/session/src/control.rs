@@ -128,6 +128,7 @@ impl Session {
             }
             SessionStatement::Reset(name) => self.reset(name.as_deref())?,
             SessionStatement::Prepare { name, types, statement } => {
+                self.load_past_catalog(statement).await?;
                 self.prepare(name, types, statement.clone())?
             }
             SessionStatement::Deallocate(name) => self.deallocate(name.as_deref())?,

@@ -181,3 +181,14 @@ async fn a_statement_is_cancelled_and_times_out() {
     let out = simple(&mut s, "select count(*) from generate_series(1, 100000000)").await;
     assert!(out.contains("ERROR 57014: canceling statement due to statement timeout"), "{out}");
 }
+
+#[tokio::test]
+async fn prepare_keeps_as_of_system_time() {
+    let world = World::new().await;
+    let mut s = table(&world).await;
+    let before = world.factory.shared.kv.now().unwrap().latest().as_nanos();
+    let prepare = format!("prepare past as select count(*) from t as of system time {before}");
+    assert_eq!(simple(&mut s, &prepare).await, "PREPARE\n");
+    simple(&mut s, "delete from t").await;
+    assert_eq!(simple(&mut s, "execute past").await, "[count]\n10\nSELECT 1\n");
+}

@@ -82,6 +82,10 @@ pub(super) fn statement(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result
         at_timestamp: time::take_at_timestamp(tokens),
         ..ExtraClauses::default()
     };
+    // The clause belongs to the prepared statement, which is parsed by itself.
+    if is_at(tokens, 0, "PREPARE") {
+        return Ok(clauses);
+    }
     let mut at = 0;
     while at < tokens.len() {
         if words(tokens, at, &["AS", "OF", "SYSTEM", "TIME"]) {
