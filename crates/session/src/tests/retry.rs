@@ -171,10 +171,12 @@ async fn a_lone_execute_is_retried() {
 #[tokio::test]
 async fn a_retry_keeps_a_listen_that_came_before_the_same_sync() {
     let (world, mut session) = world().await;
+    // A first LISTEN registers the node in a commit of its own, which would take the injected conflict.
+    run_block(&mut session, "listen first").await;
     execute(&mut session, "listen orders", &mut TextSink::default()).await;
     run_prepared(&mut session, "update t set b = 7 where a = 1", failing_commits(&world, 1)).await;
     let out = run_block(&mut session, "select pg_listening_channels() as name").await;
-    assert_eq!((&*out, retries(&world)), ("[name]\norders\nSELECT 1\n", 1));
+    assert_eq!((&*out, retries(&world)), ("[name]\nfirst\norders\nSELECT 2\n", 1));
 }
 
 #[tokio::test]
