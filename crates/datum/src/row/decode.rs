@@ -312,7 +312,8 @@ fn read_natural(cursor: &mut Cursor<'_>) -> Result<Vec<Datum>> {
 
 /// Decodes a list of values of the given types; the inverse of `encode_values`.
 pub fn decode_values(bytes: &[u8], types: &[DataType]) -> Result<Vec<Datum>> {
-    let values = read_list(&mut Cursor { rest: bytes }, |i| types.get(i).cloned().unwrap_or(DataType::Text))?;
+    let values =
+        read_list(&mut Cursor { rest: bytes }, |i| types.get(i).map_or(DataType::Text, DataType::base))?;
     if values.len() == types.len() {
         Ok(values)
     } else {
