@@ -11,7 +11,7 @@ use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, TableFactor};
 
 use super::Writer;
-use super::node::Node;
+use super::node::{By, Node};
 use crate::bind::scope::{ScopeColumn, ScopeTable};
 use crate::bind::system_column::is_system_column;
 use crate::bind::{name_of, names_of};
@@ -271,8 +271,29 @@ impl<'q> Writer<'_, 'q> {
         self.starred_row(&[ast::Ident::with_quote('"', name), whole_row()])
     }
 
+    /// `true` if more items have a column of this name than the two sides of a join, and no join's alias hides them.
+    fn is_ambiguous(&self, name: &str) -> bool {
+        let items = self.levels.last().into_iter().flat_map(|level| &level.items);
+        let mut named = items.filter(|item| item.columns.iter().any(|c| *c.name == *name));
+        named.clone().count() > 2
+            && !named.any(|item| matches!(item.factor, Some(TableFactor::NestedJoin { .. })))
+    }
+
     /// A column that `*` stands for.
     pub(super) fn star_column(&mut self, column: &ScopeColumn) -> Result<Node<'q>> {
+        // The name of a merged column may be ambiguous. If the column is a cast of one side, that side has a qualified name.
+        if let Expr::Cast { input, to, .. } = &column.expr
+            && matches!(**input, Expr::Column { .. })
+            && self.is_ambiguous(&column.name)
+        {
+            let side = self.star_column(&ScopeColumn { expr: (**input).clone(), ..column.clone() })?;
+            return Ok(Node::Cast {
+                input: Box::new(side),
+                to: to.clone(),
+                implicit: false,
+                by: By::Function,
+            });
+        }
         let Expr::Column { index, .. } = column.expr else {
             let merged = self.levels.last().and_then(|level| level.merged.get(&*column.name).cloned());
             let name = merged.unwrap_or_else(|| quote_ident(&column.name));
