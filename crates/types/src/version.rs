@@ -40,26 +40,33 @@ impl fmt::Display for Version {
     }
 }
 
-/// Something that builds before it do not understand. The numbers are stored and sent: they never change.
+/// Something that earlier releases do not understand. The gates of one release share its version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[repr(u32)]
 pub enum Gate {
     /// Nodes tell each other their versions. All that came with it needs no gate of its own.
-    Versions = 2,
+    Versions,
     /// Transactions on published tables write the change log, and streams read it.
-    ChangeLog = 3,
+    ChangeLog,
+    /// The additions of version 3 to locks and transactions. docs/upgrades.md lists them.
+    Transactions3,
+    /// The additions of version 3 to the catalog: kinds of objects, types, and fields of descriptors.
+    Catalog3,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
     /// to nodes that do not, with each step of an upgrade in any order.
-    Rehearsal = 1_000_000,
+    Rehearsal,
 }
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 3] = [Gate::Versions, Gate::ChangeLog, Gate::Rehearsal];
+    pub const ALL: [Gate; 5] = [Gate::Versions, Gate::ChangeLog, Gate::Transactions3, Gate::Catalog3, Gate::Rehearsal];
 
-    /// The version that opens it.
+    /// The version that opens it. The numbers are stored and sent: they never change.
     pub const fn version(self) -> Version {
-        Version(self as u32)
+        Version(match self {
+            Gate::Versions => 2,
+            Gate::ChangeLog | Gate::Transactions3 | Gate::Catalog3 => 3,
+            Gate::Rehearsal => 1_000_000,
+        })
     }
 }
 
@@ -181,7 +188,7 @@ mod tests {
 
     #[test]
     fn numbers_are_frozen() {
-        assert_eq!(Gate::ALL.map(|gate| gate.version().get()), [2, 3, 1_000_000]);
+        assert_eq!(Gate::ALL.map(|gate| gate.version().get()), [2, 3, 3, 3, 1_000_000]);
         assert!(Gate::ALL.is_sorted_by_key(|gate| gate.version()), "a new gate comes before the rehearsal");
         assert!(Spoken::BUILD.newest < Gate::Rehearsal.version(), "no real node knows the rehearsal");
     }
