@@ -78,6 +78,11 @@ pub trait NodeAdmin: Send + Sync {
     /// [`Gateway::local_transactions`].
     async fn transactions(&self, node: NodeId, limit: usize) -> Result<Vec<(TxnId, u64)>, KvError>;
 
+    /// The edges of the waits-for graph at a node's leaders.
+    async fn waits_for(&self, _node: NodeId) -> Result<Vec<(TxnId, TxnId)>, KvError> {
+        Err(KvError::Unavailable { detail: "nodes do not report waits here".into() })
+    }
+
     /// The SQL sessions of a node.
     async fn sessions(&self, node: NodeId) -> Result<Vec<SessionStatus>, KvError>;
 

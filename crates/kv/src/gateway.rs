@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 
 use crate::admin::NodeAdmin;
 use crate::ahead::Splitter;
+use crate::deadlock::Detector;
 use crate::heartbeat::Live;
 use crate::hedge::Hedging;
 use crate::ids::IdSource;
@@ -47,6 +48,7 @@ pub(crate) struct Core {
     pub(crate) router: Router,
     pub(crate) live: Live,
     pub(crate) hedging: Hedging,
+    pub(crate) deadlocks: Detector,
     pub(crate) admin: OnceLock<Arc<dyn NodeAdmin>>,
     pub(crate) splitter: Mutex<Option<Splitter>>,
     ids: IdSource,
@@ -70,6 +72,7 @@ impl Gateway {
             router: Router::new(&config.bootstrap),
             live: Live::default(),
             hedging: Hedging::default(),
+            deadlocks: Detector::default(),
             admin: OnceLock::new(),
             splitter: Mutex::default(),
             ids: IdSource::new(node),

@@ -40,6 +40,7 @@ mod annotations;
 mod call;
 mod changes;
 mod commit;
+mod deadlock;
 mod departure;
 mod fill;
 mod fragment;

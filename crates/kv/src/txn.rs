@@ -14,6 +14,7 @@ mod locking;
 mod operations;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use meridian_kv_api::{KvError, KvTxn, ReadWriteOptions, Reads, RetryReason, View, WriteBuffer};
@@ -123,6 +124,10 @@ pub(crate) struct Txn {
     /// [`Phase::Dead`].
     id: Option<TxnId>,
     live: Arc<LiveTxn>,
+    /// Below SERIALIZABLE a transaction waits for younger lock holders, because clients there seldom retry.
+    is_patient: bool,
+    /// The current statement has met a deadlock, and wounds after all.
+    is_deadlocked: AtomicBool,
 }
 
 impl Txn {
@@ -144,7 +149,8 @@ impl Txn {
         if let Some(id) = id.filter(|_| options.retry_of.is_some() || options.reads == Reads::Locked) {
             live.aged.get_or_init(|| id);
         }
-        Txn { core, id, live }
+        let is_patient = matches!(options.reads, Reads::Snapshot | Reads::Statement);
+        Txn { core, id, live, is_patient, is_deadlocked: AtomicBool::new(false) }
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {

@@ -32,6 +32,9 @@
 //! Only the finitely many older transactions can pass an exclusive waiter, so a stream of shared locks cannot starve
 //! it.
 //!
+//! [`Discipline::Patient`] is `WoundWait` without the wound. Its waits for younger holders can close a cycle, which the
+//! requester finds through [`LockTable::waits_for`].
+//!
 //! A younger holder is wounded only when nothing else stands in the way, since a wound that does not let the requester
 //! proceed is wasted work.
 //!

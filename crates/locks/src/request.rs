@@ -61,6 +61,8 @@ impl Need {
 pub enum Discipline {
     /// Wounds the younger, waits for the older.
     WoundWait,
+    /// Waits for the younger too. The requester must detect deadlocks, and then ask again under `WoundWait`.
+    Patient,
     /// Neither waits nor wounds.
     NoWait,
     /// Never waits for an unpinned holder, because the requester may already be prepared at another shard. A grant pins

@@ -2,6 +2,7 @@
 
 mod conflicts;
 mod queues;
+mod waits_for;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

@@ -10,7 +10,7 @@ use meridian_rpc::peer::{PeerHandler, Transport};
 use meridian_rpc::{Call, ShardClient, SortedFile};
 use meridian_shard::{Input, LockStatus, ReplicaStatus, Request, ShardDescriptor, Write};
 use meridian_storage::{Durability, Engine, Family, Reader, Space, StorageError};
-use meridian_types::{Duration, GroupId, Key, NodeId, SortedKeyValues, Span, Timestamp};
+use meridian_types::{Duration, GroupId, Key, NodeId, SortedKeyValues, Span, Timestamp, TxnId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
@@ -306,6 +306,11 @@ impl Node {
         }
         all.truncate(limit);
         all
+    }
+
+    /// The edges of the waits-for graph at the leaders here.
+    pub fn waits_for(&self) -> Vec<(TxnId, TxnId)> {
+        self.inner.leading_cells().iter().flat_map(|cell| cell.core.lock().replica.waits_for()).collect()
     }
 
     /// Groups that are led from here.

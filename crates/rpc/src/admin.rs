@@ -270,6 +270,11 @@ pub trait AdminHandler: Send + Sync + 'static {
     /// The SQL sessions of this node.
     async fn sessions(&self) -> Result<Vec<SessionStatus>, AdminError>;
 
+    /// The edges of the waits-for graph at this node's leaders.
+    fn waits_for(&self) -> Vec<(TxnId, TxnId)> {
+        Vec::new()
+    }
+
     /// What this node has counted of tables: nothing, where it serves no SQL.
     fn usage(&self) -> Vec<Usage> {
         Vec::new()

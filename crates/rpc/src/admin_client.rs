@@ -4,7 +4,7 @@ use meridian_kv_api::{FragmentPage, FragmentRequest};
 use std::time::Duration;
 
 use meridian_shard::LockStatus;
-use meridian_types::{NodeId, Span};
+use meridian_types::{NodeId, Span, TxnId};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -158,6 +158,13 @@ impl AdminClient {
     pub async fn sessions(&self) -> Result<Vec<SessionStatus>, AdminError> {
         let reply = self.ask(self.client.clone().sessions(proto::SessionsRequest {})).await?;
         reply.sessions.into_iter().map(TryInto::try_into).collect::<Result<_, _>>().map_err(malformed)
+    }
+
+    /// The edges of the waits-for graph at the node's leaders.
+    pub async fn waits_for(&self) -> Result<Vec<(TxnId, TxnId)>, AdminError> {
+        let reply = self.ask(self.client.clone().waits_for(proto::WaitsForRequest {})).await?;
+        let edges = reply.edges.into_iter().filter_map(|edge| edge.waiter.zip(edge.blocker));
+        Ok(edges.map(|(waiter, blocker)| (waiter.into(), blocker.into())).collect())
     }
 
     /// What the node has counted of tables.

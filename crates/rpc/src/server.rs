@@ -233,6 +233,14 @@ impl Admin for AdminService {
         Ok(Response::new(proto::SessionsReply { sessions: sessions.into_iter().map(Into::into).collect() }))
     }
 
+    async fn waits_for(&self, _: Request<proto::WaitsForRequest>) -> Answer<proto::WaitsForReply> {
+        let edges = self.0.waits_for().into_iter().map(|(waiter, blocker)| proto::waits_for_reply::Edge {
+            waiter: Some(waiter.into()),
+            blocker: Some(blocker.into()),
+        });
+        Ok(Response::new(proto::WaitsForReply { edges: edges.collect() }))
+    }
+
     async fn usage(&self, _: Request<proto::UsageRequest>) -> Answer<proto::UsageReply> {
         let entry = |u: crate::admin::Usage| proto::usage_reply::Entry {
             table: u.table,

@@ -19,7 +19,7 @@ use meridian_rpc::admin::{
     NodeStatus, SessionStatus, Signal, TransactionStatus, Usage,
 };
 use meridian_shard::LockStatus;
-use meridian_types::{ClusterId, FolderId, NodeId, Span};
+use meridian_types::{ClusterId, FolderId, NodeId, Span, TxnId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -42,6 +42,7 @@ pub(crate) trait Running: Send + Sync {
     fn cancel(&self, pid: i32, secret: i32);
     fn sessions(&self) -> Vec<SessionStatus>;
     fn usage(&self) -> Vec<Usage>;
+    fn waits_for(&self) -> Vec<(TxnId, TxnId)>;
     async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError>;
     fn signal_session(&self, session: u64, signal: Signal) -> bool;
     async fn decommission(&self, node: NodeId) -> Result<Departure, AdminError>;
@@ -303,6 +304,10 @@ impl AdminHandler for Admin {
 
     async fn sessions(&self) -> Result<Vec<SessionStatus>, AdminError> {
         Ok(self.running()?.sessions())
+    }
+
+    fn waits_for(&self) -> Vec<(TxnId, TxnId)> {
+        self.running().map(|running| running.waits_for()).unwrap_or_default()
     }
 
     fn usage(&self) -> Vec<Usage> {

@@ -17,7 +17,7 @@ use meridian_rpc::peer::Transport;
 use meridian_session::SessionFactory;
 use meridian_shard::LockStatus;
 use meridian_storage::Space;
-use meridian_types::{NodeId, Span};
+use meridian_types::{NodeId, Span, TxnId};
 use tokio_util::sync::CancellationToken;
 
 use crate::admin::{Admin, Membership, Running};
@@ -321,6 +321,10 @@ impl Running for RunningMember {
 
     fn sessions(&self) -> Vec<SessionStatus> {
         self.sessions.get().map(SessionFactory::sessions).unwrap_or_default()
+    }
+
+    fn waits_for(&self) -> Vec<(TxnId, TxnId)> {
+        self.store.node.waits_for()
     }
 
     fn usage(&self) -> Vec<Usage> {

@@ -91,6 +91,10 @@ impl NodeAdmin for PeerNodes {
         self.peer(node)?.sessions().await.map_err(unavailable)
     }
 
+    async fn waits_for(&self, node: NodeId) -> Result<Vec<(TxnId, TxnId)>, KvError> {
+        self.peer(node)?.waits_for().await.map_err(unavailable)
+    }
+
     async fn usage(&self, node: NodeId) -> Result<Vec<Usage>, KvError> {
         self.peer(node)?.usage().await.map_err(unavailable)
     }

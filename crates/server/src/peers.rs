@@ -8,7 +8,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use meridian_rpc::admin::{AdminError, AdminHandler, NodeAddress, NodeStatus, SessionStatus, Signal, Usage};
 use meridian_rpc::{AdminClient, Security};
-use meridian_types::{NodeId, Span};
+use meridian_types::{NodeId, Span, TxnId};
 use parking_lot::RwLock;
 
 use crate::http::Seen;
@@ -176,6 +176,13 @@ impl Peer {
         match self {
             Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.sessions().await,
             Peer::Remote(client) => client.sessions().await,
+        }
+    }
+
+    pub(crate) async fn waits_for(&self) -> Result<Vec<(TxnId, TxnId)>, AdminError> {
+        match self {
+            Peer::Local(handler) => Ok(handler.upgrade().ok_or_else(gone)?.waits_for()),
+            Peer::Remote(client) => client.waits_for().await,
         }
     }
 

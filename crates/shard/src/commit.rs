@@ -214,6 +214,7 @@ impl Replica {
                 let mode = Mode::from(*mode);
                 let discipline = match wait {
                     WaitPolicy::Wait => Discipline::WoundWait,
+                    WaitPolicy::Patient => Discipline::Patient,
                     WaitPolicy::NoWait => Discipline::NoWait,
                     WaitPolicy::SkipLocked { .. } => return None,
                 };

@@ -309,7 +309,8 @@ impl Replica {
         let leader = self.leader_mut();
         let is_pinned =
             leader.txns.get(&load).is_some_and(|t| t.phase != Phase::Active) || leader.locks.is_pinned(&load);
-        if !is_pinned && me.is_older_than(&load) {
+        let is_patient = matches!(work, Work::Read { wait: WaitPolicy::Patient, .. });
+        if !is_pinned && !is_patient && me.is_older_than(&load) {
             self.drop_txn_for(load, AbortReason::Wounded { by: me, key: None }, cx);
             return self.restart(id, work, deadline, cx);
         }

@@ -1,7 +1,7 @@
 //! What operators see, and the checks that tests run after every step.
 
 use meridian_locks::Mode;
-use meridian_types::{NodeId, Slot, Span, Timestamp};
+use meridian_types::{NodeId, Slot, Span, Timestamp, TxnId};
 
 use crate::replica::Replica;
 use crate::{LockMode, LockStatus, Now, ReplicaStatus};
@@ -53,6 +53,14 @@ impl Replica {
             granted: v.granted,
         };
         views.map(status).collect()
+    }
+
+    /// Edges from the transactions that wait here to those that they wait for.
+    pub fn waits_for(&self) -> Vec<(TxnId, TxnId)> {
+        let Some(leader) = &self.leader else { return Vec::new() };
+        let mut edges = leader.locks.waits_for();
+        edges.extend(leader.behind_loads.iter().map(|(load, _, work)| (work.txn().id, *load)));
+        edges
     }
 
     /// Who leads, as far as this replica knows.

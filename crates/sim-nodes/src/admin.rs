@@ -97,6 +97,10 @@ impl NodeAdmin for WorldAdmin {
         Ok(reports)
     }
 
+    async fn waits_for(&self, node: NodeId) -> Result<Vec<(TxnId, TxnId)>, KvError> {
+        self.ask(node, move |member| Box::pin(async move { member.node.waits_for() })).await
+    }
+
     async fn locks(&self, node: NodeId, limit: usize) -> Result<Vec<LockStatus>, KvError> {
         self.ask(node, move |member| Box::pin(async move { member.node.locks(limit) })).await
     }

@@ -26,11 +26,23 @@ impl Txn {
             ReadLock::Exclusive => LockMode::Exclusive,
         };
         let wait = match locking.wait {
+            LockWait::Wait if self.is_patient && !self.is_deadlocked.load(Ordering::Relaxed) => {
+                WaitPolicy::Patient
+            }
             LockWait::Wait => WaitPolicy::Wait,
             LockWait::NoWait => WaitPolicy::NoWait,
             LockWait::SkipLocked => WaitPolicy::SKIP_LOCKED,
         };
         ReadMode::Locking { txn: TxnRef { id: self.open_id(), registration }, mode, wait }
+    }
+
+    /// Resolves if a read in `mode` is part of a deadlock. The caller then sends it again, and it wounds.
+    async fn deadlock(&self, mode: ReadMode) {
+        let ReadMode::Locking { txn, wait: WaitPolicy::Patient, .. } = mode else {
+            return std::future::pending().await;
+        };
+        self.core.deadlock_of(txn.id).await;
+        self.is_deadlocked.store(true, Ordering::Relaxed);
     }
 
     /// Records the registration in a reply to a locking read. Returns the results and an upper bound of their
@@ -64,9 +76,13 @@ impl Txn {
         let mode = self.mode(locking, registration);
         let request = Request::Read { mode, ops: vec![ReadOp::Get(key.clone())] };
         let asked = Instant::now();
-        let answer = self.core.call(node, shard.group(), request, &wait_limits).await;
+        let answer = tokio::select! {
+            biased;
+            answer = self.core.call(node, shard.group(), request, &wait_limits) => Some(answer),
+            () = self.deadlock(mode) => None,
+        };
         self.live.waited.note_locks(asked.elapsed());
-        let response = match answer.expect("nothing stops a read but its caller") {
+        let response = match answer?.expect("nothing stops a read but its caller") {
             Ok(response) => response,
             Err(CallError::Shard(error)) if is_final(&error) => return Some(Err(error_of(error))),
             Err(_) => return None,
@@ -150,14 +166,20 @@ impl Reader for LockingReader<'_> {
             };
             state.touch(shard)
         };
-        let mut mode = self.txn.mode(self.locking, registration);
-        if let (Some((most, since)), ReadMode::Locking { wait, .. }) = (self.free, &mut mode) {
-            *wait = WaitPolicy::SkipLocked { most, since };
-        }
-        // Resending is safe: locking under the same registration is idempotent.
-        let make = || Request::Read { mode, ops: ops.clone() };
         let asked = Instant::now();
-        let response = self.txn.core.ask(shard, tries, Resend::Always, &make).await;
+        let response = loop {
+            let mut mode = self.txn.mode(self.locking, registration);
+            if let (Some((most, since)), ReadMode::Locking { wait, .. }) = (self.free, &mut mode) {
+                *wait = WaitPolicy::SkipLocked { most, since };
+            }
+            // Resending is safe: locking under the same registration is idempotent.
+            let make = || Request::Read { mode, ops: ops.clone() };
+            tokio::select! {
+                biased;
+                response = self.txn.core.ask(shard, tries, Resend::Always, &make) => break response,
+                () = self.txn.deadlock(mode) => {}
+            }
+        };
         // Validation counts as commit time, not as lock wait.
         if !self.is_validation {
             self.txn.live.waited.note_locks(asked.elapsed());

@@ -1,6 +1,7 @@
 //! The operations of [`KvTxn`] for read-write transactions: reads under the write buffer, writes, and commit.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -65,6 +66,7 @@ impl KvTxn for Txn {
     }
 
     fn begin_statement(&self) {
+        self.is_deadlocked.store(false, Ordering::Relaxed);
         self.live.state.lock().view.begin_statement();
     }
 

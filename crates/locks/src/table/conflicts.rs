@@ -77,7 +77,7 @@ impl LockTable {
                 continue;
             }
             let pinned = self.owners.get(holder).is_some_and(|o| o.pinned);
-            if pinned || verdict.discipline == Discipline::NoWait {
+            if pinned || matches!(verdict.discipline, Discipline::NoWait | Discipline::Patient) {
                 verdict.wait = true;
             } else if verdict.requester.is_older_than(holder) {
                 if !verdict.wounds.contains(holder) {

@@ -11,6 +11,10 @@ struct Created(Mutex<Vec<GroupId>>);
 impl Running for Created {
     fn status(&self, _: &mut NodeStatus, _: &Span) {}
 
+    fn waits_for(&self) -> Vec<(TxnId, TxnId)> {
+        Vec::new()
+    }
+
     fn locks(&self, _: usize) -> Vec<LockStatus> {
         Vec::new()
     }

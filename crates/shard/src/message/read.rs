@@ -20,6 +20,8 @@ pub enum WaitPolicy {
     /// Wound-wait: wound younger holders, wait for older ones.
     #[default]
     Wait,
+    /// Wait for younger holders too. The gateway detects deadlocks (docs/decisions/0068).
+    Patient,
     /// Answer [`ShardError::WouldBlock`](super::ShardError::WouldBlock) (SELECT ... FOR UPDATE NOWAIT).
     NoWait,
     /// Leave locked rows out of the result (SKIP LOCKED).

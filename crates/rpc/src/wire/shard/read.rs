@@ -29,7 +29,7 @@ impl TryFrom<proto::LockMode> for LockMode {
 impl From<WaitPolicy> for proto::WaitPolicy {
     fn from(w: WaitPolicy) -> Self {
         match w {
-            WaitPolicy::Wait => proto::WaitPolicy::Wait,
+            WaitPolicy::Wait | WaitPolicy::Patient => proto::WaitPolicy::Wait,
             WaitPolicy::NoWait => proto::WaitPolicy::NoWait,
             WaitPolicy::SkipLocked { .. } => proto::WaitPolicy::SkipLocked,
         }
@@ -38,6 +38,7 @@ impl From<WaitPolicy> for proto::WaitPolicy {
 
 fn wait_policy(l: &proto::read_mode::Locking) -> Result<WaitPolicy, WireError> {
     match l.wait() {
+        proto::WaitPolicy::Wait if l.is_patient => Ok(WaitPolicy::Patient),
         proto::WaitPolicy::Wait => Ok(WaitPolicy::Wait),
         proto::WaitPolicy::NoWait => Ok(WaitPolicy::NoWait),
         proto::WaitPolicy::SkipLocked => Ok(WaitPolicy::SkipLocked {
@@ -57,12 +58,13 @@ impl From<ReadMode> for proto::ReadMode {
                     WaitPolicy::SkipLocked { most, since } => {
                         (Some(most).filter(|most| *most < u32::MAX), unless_present(since))
                     }
-                    WaitPolicy::Wait | WaitPolicy::NoWait => (None, None),
+                    WaitPolicy::Wait | WaitPolicy::Patient | WaitPolicy::NoWait => (None, None),
                 };
                 K::Locking(Locking {
                     txn: Some(txn.into()),
                     mode: proto::LockMode::from(mode).into(),
                     wait: proto::WaitPolicy::from(wait).into(),
+                    is_patient: wait == WaitPolicy::Patient,
                     most,
                     since,
                 })
