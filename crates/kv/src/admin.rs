@@ -21,6 +21,7 @@ use crate::call::{Failure, Resend, Tries};
 use crate::gateway::Gateway;
 use crate::limits::{ID_BLOCK, META_PAGE_ROWS, PAUSE_MAX, SCRUB_RATE, STATUS_ROWS};
 use crate::meta::{Wanted, decode_descriptor};
+use crate::urgency::Urgency;
 use crate::{moves, nodes};
 
 /// What the placement of replicas has to know of a node.
@@ -253,15 +254,16 @@ impl ClusterAdmin {
     /// Gives the leadership of a shard to a node's replica, if that may lead.
     ///
     /// # Errors
-    /// It may not or does not answer, it has no voter, or the shard's leader is not found.
+    /// It may not or does not answer, it has no voter, the leader is not found, or a transaction would lose its locks.
     pub async fn lead_from(&self, group: GroupId, node: NodeId) -> Result<(), KvError> {
         if !self.nodes.may_lead(node).await? {
             return Err(KvError::Unavailable { detail: format!("node {node} is not fit to lead") });
         }
-        self.transfer(group.get(), node).await
+        self.transfer(group.get(), node, Urgency::Optional).await
     }
 
-    pub(crate) async fn transfer(&self, group: u64, node: NodeId) -> Result<(), KvError> {
+    /// Hands the leadership of a shard to one of its voters.
+    pub async fn transfer(&self, group: u64, node: NodeId, urgency: Urgency) -> Result<(), KvError> {
         let shard = self.shard_of(group).await?;
         if shard.voters().all(|voter| voter != node) {
             return Err(KvError::Unavailable {
@@ -270,7 +272,7 @@ impl ClusterAdmin {
         }
         let core = &self.gateway.core;
         let make = || Request::TransferLeader { to: node };
-        match core.ask(&shard, &mut Tries::new(), Resend::Always, &make).await {
+        match core.ask_when_quiet(&shard, urgency, &mut Tries::new(), Resend::Always, &make).await {
             Ok(_) => Ok(()),
             Err(Failure::Moved) => Err(KvError::Unavailable { detail: format!("group {group} has moved") }),
             Err(failure) => Err(failure.into()),
@@ -452,7 +454,7 @@ impl Cluster for ClusterAdmin {
     }
 
     async fn merge_at(&self, key: Key) -> Result<(), KvError> {
-        self.merge(&key).await
+        self.merge(&key, Urgency::commanded()).await
     }
 
     async fn scrubs(&self) -> Result<Vec<ScrubInfo>, KvError> {
@@ -464,7 +466,7 @@ impl Cluster for ClusterAdmin {
     }
 
     async fn transfer_leader(&self, group: u64, node: NodeId) -> Result<(), KvError> {
-        self.transfer(group, node).await
+        self.transfer(group, node, Urgency::commanded()).await
     }
 
     async fn move_replica(&self, group: u64, from: NodeId, to: NodeId) -> Result<(), KvError> {

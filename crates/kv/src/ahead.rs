@@ -74,7 +74,7 @@ impl Txn {
         for Part { shard, writes, .. } in parts {
             let border = self.live().state.lock().load.fills.border(shard.group(), writes, splitter.bytes);
             let Some(border) = border else { continue };
-            match cluster.split_by_itself(border).await {
+            match cluster.split_by_itself(border, crate::Urgency::Optional).await {
                 Ok(()) => is_split = true,
                 Err(error) => {
                     tracing::info!(group = shard.group().get(), %error, "a load fills a shard further")

@@ -73,6 +73,7 @@ mod tests;
 mod traffic;
 mod two_phase;
 mod txn;
+mod urgency;
 mod wait_limits;
 mod waits;
 
@@ -83,3 +84,4 @@ pub use meta::{ROOT_GROUP, decode_descriptor, encode_descriptor};
 pub use planted::Planted;
 pub use recovery::Recoverer;
 pub use rescue::VOTERS;
+pub use urgency::Urgency;

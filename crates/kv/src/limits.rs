@@ -100,3 +100,6 @@ const _: () = assert!(PAUSE_MIN.as_nanos() <= PAUSE_MAX.as_nanos());
 const _: () = assert!(CHUNK_BYTES <= limits::ENTRY_BYTES_MAX);
 const _: () = assert!(HELD_BYTES_MAX >= limits::VALUE_BYTES_MAX);
 const _: () = assert!(FILL_BYTES <= limits::ENTRY_BYTES_MAX);
+
+/// How long the move of a leading replica waits for transactions to end. Other moves queue behind it.
+pub(crate) const MOVE_PATIENCE: Duration = Duration::from_secs(60);

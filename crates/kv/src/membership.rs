@@ -19,6 +19,7 @@ use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::rescue::VOTERS;
 use crate::router::Shard;
 use crate::shard_update::ShardUpdate;
+use crate::urgency::Urgency;
 
 /// How long a new voter may take to get the data. Whoever asked for it may give up earlier, and ask again.
 pub(crate) const CATCH_UP_WITHIN: Duration = Duration::from_secs(3_600);
@@ -176,7 +177,7 @@ impl ClusterAdmin {
                     return refuse(format!("the members of group {group} can't be changed so"));
                 };
                 *hand_overs += 1;
-                self.transfer(group.get(), successor).await?;
+                self.transfer(group.get(), successor, Urgency::within(crate::limits::MOVE_PATIENCE)).await?;
             }
             Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
                 // The author of an earlier change did not get to the map.

@@ -24,6 +24,7 @@ use crate::membership::votes;
 use crate::meta::ROOT_GROUP;
 use crate::router::Shard;
 use crate::shard_update::ShardUpdate;
+use crate::urgency::Urgency;
 
 /// A merge that was refused so often is given up. Each attempt holds up the right shard's clients.
 const ATTEMPTS_MAX: u32 = 3;
@@ -68,7 +69,7 @@ impl Gateway {
 
 impl ClusterAdmin {
     /// Merges the shard that begins at `key` into the one before it. No error where none begins there.
-    pub(crate) async fn merge(&self, key: &Key) -> Result<(), KvError> {
+    pub async fn merge(&self, key: &Key, urgency: Urgency) -> Result<(), KvError> {
         let (core, mut tries) = (&self.gateway.core, Tries::new());
         let (mut attempts, mut sealed) = (0, None);
         loop {
@@ -99,7 +100,7 @@ impl ClusterAdmin {
             }
             let generation = right.descriptor.generation;
             let make = || Request::Seal { left: left.clone(), generation };
-            match core.ask(&right, &mut tries, Resend::Always, &make).await {
+            match core.ask_when_quiet(&right, urgency, &mut tries, Resend::Always, &make).await {
                 Ok(_) => {
                     (attempts, sealed) = (attempts + 1, Some(right.group()));
                     self.await_decision(&right.descriptor).await?;
@@ -176,18 +177,18 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where the shard or the shard map does not answer in time.
-    pub async fn split_by_itself(&self, key: Key) -> Result<(), KvError> {
+    pub async fn split_by_itself(&self, key: Key, urgency: Urgency) -> Result<(), KvError> {
         let group = async {
             let group = self.new_group().await?;
             annotations::put(&self.gateway, Annotation::Automatic, group, &true.into()).await?;
             Ok(group)
         };
-        self.gateway.split_at(key, group).await.map(drop)
+        self.gateway.split_at(key, urgency, group).await.map(drop)
     }
 
     /// Splits a shard for a user. The border stays, also where the cluster had made it before.
     pub(crate) async fn split_for_good(&self, key: Key) -> Result<(), KvError> {
-        match self.gateway.split_at(key, self.new_group()).await? {
+        match self.gateway.split_at(key, Urgency::commanded(), self.new_group()).await? {
             Some(existing) => annotations::remove(&self.gateway, Annotation::Automatic, existing).await,
             None => Ok(()),
         }

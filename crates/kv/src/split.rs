@@ -18,6 +18,7 @@ use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Gateway;
 use crate::router::Shard;
 use crate::shard_update::ShardUpdate;
+use crate::urgency::Urgency;
 
 impl Gateway {
     /// Makes `key` the first key of a shard. Where it was so already, returns that shard's group. `new_group` is called once,
@@ -25,6 +26,7 @@ impl Gateway {
     pub(crate) async fn split_at(
         &self,
         key: Key,
+        urgency: Urgency,
         new_group: impl Future<Output = Result<GroupId, KvError>>,
     ) -> Result<Option<GroupId>, KvError> {
         if meta_span().end.is_none_or(|end| key < end) {
@@ -44,7 +46,7 @@ impl Gateway {
             }
             let generation = Some(shard.descriptor.generation);
             let make = || Request::Split { at: key.clone(), new_group, generation };
-            match self.core.ask(&shard, &mut tries, Resend::IfRefused, &make).await {
+            match self.core.ask_when_quiet(&shard, urgency, &mut tries, Resend::IfRefused, &make).await {
                 Ok(response @ Response::Split { .. }) => {
                     let halves = ShardUpdate::of_response(response);
                     self.core.router.learn_all(&halves);

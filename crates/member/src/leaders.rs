@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_catalog::CatalogCache;
-use meridian_kv::{ClusterAdmin, NodeAdmin};
+use meridian_kv::{ClusterAdmin, NodeAdmin, Urgency};
 use meridian_kv_api::{Cluster, KvError};
 use meridian_node::Node;
 use meridian_session::ClusterSettings;
@@ -43,7 +43,7 @@ impl Leading {
             let overloaded = self.node.overloaded(self.settings.shard_requests_max());
             if !overloaded.is_empty() && self.has_another_machine().await.unwrap_or(false) {
                 for (group, key) in overloaded {
-                    match self.cluster.split_by_itself(key).await {
+                    match self.cluster.split_by_itself(key, Urgency::Optional).await {
                         Ok(()) => tracing::info!(
                             group = group.get(),
                             "a shard was asked for too much and was split"

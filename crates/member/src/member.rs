@@ -9,7 +9,7 @@ use meridian_catalog::CatalogCache;
 use meridian_catalog::Licence;
 use meridian_keys::SystemKey;
 use meridian_kv::nodes;
-use meridian_kv::{Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer};
+use meridian_kv::{Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, Urgency};
 use meridian_kv_api::{Cluster, KvError};
 use meridian_node::{DiskModel, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
 use meridian_rpc::admin::{BootstrapRequest, NodeAddress};
@@ -308,11 +308,12 @@ impl Member {
     /// their clients to this node any more, until it starts again.
     pub async fn drain(&self) -> u64 {
         self.drained.store(true, Ordering::Release);
+        let urgency = Urgency::commanded();
         let led: BTreeSet<GroupId> = self.node.led_groups().into_iter().collect();
         for descriptor in self.node.descriptors().iter().filter(|shard| led.contains(&shard.group)) {
             let successors = descriptor.replicas.iter().map(|(node, _)| *node).filter(|n| *n != self.me.node);
             for successor in successors {
-                if self.cluster.transfer_leader(descriptor.group.get(), successor).await.is_ok() {
+                if self.cluster.transfer(descriptor.group.get(), successor, urgency).await.is_ok() {
                     break;
                 }
             }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_catalog::CatalogSnapshot;
 use meridian_keys::{IndexKey, user_span};
-use meridian_kv::ClusterAdmin;
+use meridian_kv::{ClusterAdmin, Urgency};
 use meridian_kv_api::{Cluster, KvError};
 use meridian_types::{Duration, GroupId, Key, Span, Timestamp};
 
@@ -95,7 +95,7 @@ pub(crate) async fn merge(
     if !is_of_no_table(&right.span.start, tables) && !cluster.is_automatic(right.group).await? {
         return Ok(false);
     }
-    cluster.merge_at(right.span.start.clone()).await.map(|()| true)
+    cluster.merge(&right.span.start, Urgency::Optional).await.map(|()| true)
 }
 
 #[cfg(test)]

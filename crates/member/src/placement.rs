@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_catalog::CatalogCache;
-use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, NodeReport, ROOT_GROUP, moves};
+use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, NodeReport, ROOT_GROUP, Urgency, moves};
 use meridian_kv_api::{Cluster as _, Kv, KvError, MoveInfo, ReplicaChange};
 use meridian_node::Node;
 use meridian_paxos::MemberKind;
@@ -64,8 +64,17 @@ pub(crate) async fn split_large(node: Arc<Node>, cluster: Arc<ClusterAdmin>, set
     loop {
         cluster.split_ahead_of_loads(settings.shard_bytes_max());
         tokio::time::sleep(SPLIT_EVERY).await;
-        for (group, key) in node.oversized(settings.shard_bytes_max()) {
-            match cluster.split_by_itself(key).await {
+        let large = node.oversized(settings.shard_bytes_max());
+        let huge = if large.is_empty() {
+            Vec::new()
+        } else {
+            node.oversized(settings.shard_bytes_max().saturating_mul(2))
+        };
+        for (group, key) in large {
+            // A shard that never has a quiet moment must not grow without end.
+            let is_huge = huge.iter().any(|(other, _)| *other == group);
+            let urgency = if is_huge { Urgency::commanded() } else { Urgency::Optional };
+            match cluster.split_by_itself(key, urgency).await {
                 Ok(()) => tracing::info!(group = group.get(), "a shard has grown too large and was split"),
                 Err(error) => tracing::info!(group = group.get(), %error, "a large shard is not split yet"),
             }
@@ -288,7 +297,7 @@ impl Placing {
             });
         }
         for border in borders.into_iter().take(SPLITS_MAX) {
-            if let Err(error) = self.cluster.split_by_itself(border).await {
+            if let Err(error) = self.cluster.split_by_itself(border, Urgency::Optional).await {
                 tracing::info!(%error, "tables with other localities are not parted yet");
             }
         }

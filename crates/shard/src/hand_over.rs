@@ -1,8 +1,8 @@
 //! Giving leadership away: the shard's half of Paxos' hand-over.
 //!
 //! The leader stops assigning, lets what is in flight be applied, and tells Paxos the floor: the greatest timestamp that
-//! it used or promised, above which the successor starts. Votes that rest on read locks are let go first. Volatile locks are not moved; their transactions find that
-//! their registration is of another ballot, and retry.
+//! it used or promised, above which the successor starts. Votes that rest on read locks are let go first. Volatile
+//! locks are not moved: their transactions retry. A hand-over that can wait avoids this (`quiet.rs`).
 
 use meridian_paxos as paxos;
 use meridian_types::NodeId;

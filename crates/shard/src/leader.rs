@@ -23,6 +23,7 @@ use crate::load_files::FileStep;
 use crate::loads::{Hiding, Load};
 use crate::merge::Merging;
 use crate::overlay::{Dependant, Overlay};
+use crate::quiet::Quieting;
 use crate::recent::Recent;
 use crate::{Outcome, ReadOp, ReadSet, Registration, Request, RequestId, TxnRef, Vote, WaitPolicy, Write};
 
@@ -44,6 +45,8 @@ pub(crate) enum Phase {
 #[derive(Clone, Debug)]
 pub(crate) struct Txn {
     pub(crate) number: u64,
+    /// When it registered, by the monotonic clock.
+    pub(crate) registered: Timestamp,
     pub(crate) last_heard: Timestamp,
     pub(crate) phase: Phase,
     /// It holds read locks, which last only as long as this leader's lease.
@@ -279,7 +282,7 @@ pub(crate) struct Leader {
     pub(crate) lock_waits: BTreeMap<Ticket, Work>,
     /// Work that holds its locks (or needs none) but can't be proposed at the moment.
     pub(crate) retry: Vec<(RequestId, Work, Timestamp)>,
-    /// Requests that arrived before the leader was ready.
+    /// Requests that arrived before the leader was ready, or that it holds back for a quiet moment.
     pub(crate) stalled: Vec<(RequestId, Request, Timestamp)>,
     pub(crate) awaits: BTreeMap<TxnId, Replies>,
     /// Abort records in flight.
@@ -291,6 +294,7 @@ pub(crate) struct Leader {
     /// Staged chunks to be dropped as soon as something can be proposed.
     pub(crate) orphans: Vec<TxnId>,
     pub(crate) recovery: BTreeMap<TxnId, Timer>,
+    pub(crate) quieting: Option<Quieting>,
     pub(crate) splitting: Option<Splitting>,
     pub(crate) merging: Option<Merging>,
     pub(crate) handing_over: Option<HandingOver>,
@@ -337,6 +341,7 @@ impl Leader {
             forgetting: BTreeMap::new(),
             orphans: Vec::new(),
             recovery: BTreeMap::new(),
+            quieting: None,
             splitting: None,
             merging: None,
             handing_over: None,
@@ -358,6 +363,7 @@ impl Leader {
     pub(crate) fn is_idle(&self) -> bool {
         self.serving
             && !self.is_draining()
+            && self.quieting.is_none()
             && self.frozen.is_none()
             && self.changing.is_none()
             && self.txns.is_empty()
@@ -390,6 +396,7 @@ impl Leader {
         self.next_number += 1;
         let fresh = Txn {
             number,
+            registered: mono,
             last_heard: mono,
             phase,
             has_reads: false,

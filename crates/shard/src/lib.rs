@@ -63,6 +63,7 @@ mod message;
 mod overlay;
 mod participant;
 mod planted;
+mod quiet;
 mod reads;
 mod recent;
 mod replica;

@@ -367,6 +367,9 @@ pub enum Request {
     },
     /// Hands leadership to a voter.
     TransferLeader { to: NodeId },
+    /// Runs a `TransferLeader`, `Split` or `Seal` at a moment when it costs no transaction its locks. Fails with
+    /// [`ShardError::WouldBlock`] if no such moment comes soon.
+    WhenQuiet(Box<Request>),
 }
 
 /// An answer of a shard.

@@ -216,6 +216,7 @@ impl Replica {
             self.become_ready(cx);
             self.retry(cx);
             self.erase_dropped(cx);
+            self.advance_quieting(cx);
             self.advance_split(cx);
             self.advance_merge(cx);
             self.advance_hand_over(cx);
@@ -283,6 +284,9 @@ impl Replica {
         for (id, what) in leader.awaits.values().flatten() {
             let answer = if what.is_doubtful() { ShardError::OutcomeUnknown } else { refused.clone() };
             cx.reply(*id, Err(answer));
+        }
+        if let Some(quieting) = &leader.quieting {
+            cx.reply(quieting.id, Err(refused.clone()));
         }
         if let Some(changing) = leader.changing {
             cx.reply(changing.id, Err(ShardError::OutcomeUnknown));
@@ -444,7 +448,10 @@ impl Replica {
             let leader = Some(handing_over.to);
             return cx.reply(id, Err(ShardError::NotLeader { group: self.state.group, leader }));
         }
-        if !leader.serving || matches!(leader.merging, Some(Merging::Deciding { .. })) {
+        if !leader.serving
+            || matches!(leader.merging, Some(Merging::Deciding { .. }))
+            || leader.holds_back(&request)
+        {
             if leader.stalled.len() >= self.config.waiters_max {
                 return cx.reply(id, Err(ShardError::Overloaded));
             }
@@ -536,6 +543,7 @@ impl Replica {
             Request::Unseal { left_generation } => self.unseal(id, left_generation, cx),
             Request::Rebuild => unreachable!("any replica deals with it, leader or not"),
             Request::Survive { generation, .. } => self.outrank(id, generation, cx),
+            Request::WhenQuiet(request) => self.when_quiet(id, *request, cx),
             Request::TransferLeader { to } => self.transfer_leader(id, to, cx),
         }
     }
@@ -612,6 +620,7 @@ impl Replica {
                 || !leader.retry.is_empty()
                 || !leader.orphans.is_empty()
                 || (leader.erasing.is_none() && self.state.marks.dropped().is_some())
+                || leader.quieting.is_some()
                 || leader.is_draining();
             let retry = busy.then_some(mono + RETRY_PAUSE);
             let watches = !leader.txns.is_empty() || !leader.recovery.is_empty();

@@ -216,6 +216,10 @@ impl ShardClient for Fake {
     }
 
     fn call(&self, to: NodeId, g: GroupId, request: Request) -> Call {
+        // The fake keeps no locks, so it is always quiet.
+        if let Request::WhenQuiet(request) = request {
+            return self.call(to, g, *request);
+        }
         let mut state = self.state.lock();
         let text = format!("{to:?} {g:?} {}", state.render(&request));
         state.log.push(text.clone());
@@ -488,6 +492,7 @@ impl State {
             | Request::Absorb { .. }
             | Request::Unseal { .. }
             | Request::Rebuild
+            | Request::WhenQuiet(_)
             | Request::Survive { .. } => panic!("whole nodes are tested with these, not the fake"),
             Request::TransferLeader { to } => {
                 self.leaders.insert(g, to);
@@ -674,6 +679,7 @@ impl State {
             | Request::Absorb { .. }
             | Request::Unseal { .. }
             | Request::Rebuild
+            | Request::WhenQuiet(_)
             | Request::Survive { .. } => format!("{request:?}"),
             Request::TransferLeader { to } => format!("TransferLeader to {to:?}"),
         }
@@ -723,6 +729,7 @@ fn keys_of(request: &Request) -> Vec<Span> {
         | Request::Absorb { .. }
         | Request::Unseal { .. }
         | Request::Rebuild
+        | Request::WhenQuiet(_)
         | Request::Survive { .. }
         | Request::TransferLeader { .. } => Vec::new(),
     }

@@ -195,9 +195,10 @@ impl From<Request> for proto::Request {
             Request::Survive { lost, generation } => {
                 K::Survive(q::Survive { lost: lost.into_iter().map(NodeId::get).collect(), generation })
             }
+            Request::WhenQuiet(request) => return proto::Request { when_quiet: true, ..(*request).into() },
             Request::TransferLeader { to } => K::TransferLeader(q::TransferLeader { to: to.get() }),
         };
-        proto::Request { kind: Some(kind) }
+        proto::Request { kind: Some(kind), when_quiet: false }
     }
 }
 
@@ -205,6 +206,10 @@ impl TryFrom<proto::Request> for Request {
     type Error = WireError;
     fn try_from(request: proto::Request) -> Result<Self, WireError> {
         use q::Kind as K;
+        if request.when_quiet {
+            let inner = proto::Request { when_quiet: false, ..request };
+            return Ok(Request::WhenQuiet(Box::new(inner.try_into()?)));
+        }
         Ok(match need(request.kind, "request.kind")? {
             K::Read(m) => Request::Read { mode: need(m.mode, "read.mode")?.try_into()?, ops: all(m.ops)? },
             K::Stage(m) => Request::Stage {

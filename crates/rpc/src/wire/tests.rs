@@ -98,6 +98,8 @@ fn requests() -> Vec<Request> {
         read(ReadMode::Strong),
         read(ReadMode::At(ts(77))),
         read(locking(LockMode::Shared, WaitPolicy::Wait)),
+        read(locking(LockMode::Exclusive, WaitPolicy::Patient)),
+        Request::WhenQuiet(Box::new(Request::TransferLeader { to: NodeId::new(2) })),
         read(locking(LockMode::Exclusive, WaitPolicy::NoWait)),
         read(locking(LockMode::Exclusive, WaitPolicy::SKIP_LOCKED)),
         read(locking(LockMode::Exclusive, WaitPolicy::SkipLocked { most: 3, since: ts(5) })),

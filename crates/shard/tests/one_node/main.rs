@@ -8,6 +8,7 @@ mod done_before;
 mod hot_rows;
 mod loads;
 mod one_round;
+mod patience;
 mod plain_reads;
 mod skip_locked;
 mod splits;
