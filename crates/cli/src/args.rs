@@ -42,7 +42,7 @@ pub(crate) enum Command {
     /// Run one node.
     Start(StartArgs),
     /// Initialise a new cluster, once.
-    Init(HostArgs),
+    Init(InitArgs),
     /// Run a time master.
     TimeMaster(TimeMasterArgs),
     /// Show nodes, shards, leaders and clocks.
@@ -84,6 +84,10 @@ pub(crate) struct DemoArgs {
     /// How many nodes.
     #[arg(long, env = "MERIDIAN_NODES", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
+    /// The isolation level of clients that name none: `serializable` in a new cluster, `repeatable-read`, or
+    /// `read-committed` as in PostgreSQL.
+    #[arg(long, env = "MERIDIAN_ISOLATION", value_name = "LEVEL", value_parser = isolation_level)]
+    isolation: Option<&'static str>,
     /// The nodes' regions, dealt out in turn.
     #[arg(long, env = "MERIDIAN_REGIONS", value_delimiter = ',')]
     regions: Vec<String>,
@@ -107,6 +111,23 @@ pub(crate) struct DemoArgs {
     otlp: Option<Collector>,
 }
 
+#[derive(Args, Debug)]
+pub(crate) struct InitArgs {
+    #[command(flatten)]
+    pub(crate) host: HostArgs,
+    /// The isolation level of clients that name none: `serializable` in a new cluster, `repeatable-read`, or
+    /// `read-committed` as in PostgreSQL.
+    #[arg(long, env = "MERIDIAN_ISOLATION", value_name = "LEVEL", value_parser = isolation_level)]
+    pub(crate) isolation: Option<&'static str>,
+}
+
+fn isolation_level(name: &str) -> Result<&'static str, &'static str> {
+    let name = name.to_ascii_lowercase().replace(['-', '_'], " ");
+    let level =
+        ["serializable", "repeatable read", "read committed"].into_iter().find(|level| *level == name);
+    level.ok_or("use serializable, repeatable-read or read-committed")
+}
+
 fn machine_name(name: &str) -> Result<String, &'static str> {
     if name.is_empty() || name.contains(':') {
         Err("a machine has a name, without a colon")
@@ -119,6 +140,7 @@ impl From<DemoArgs> for DemoOptions {
     fn from(args: DemoArgs) -> Self {
         DemoOptions {
             nodes: usize::from(args.nodes),
+            isolation: args.isolation,
             regions: args.regions,
             latency: args.latency,
             data: args.data,

@@ -115,7 +115,7 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
     match command {
         Command::Demo(args) => meridian_server::demo(args.into(), runtimes).await,
         Command::Start(args) => meridian_server::start(args.try_into()?, runtimes).await,
-        Command::Init(args) => meridian_server::init(&args.into()).await,
+        Command::Init(args) => meridian_server::init(&args.host.into(), args.isolation).await,
         Command::TimeMaster(args) => meridian_server::time_master(args.into()).await,
         Command::Upgrade(UpgradeCommand::Check(args)) => meridian_server::upgrade_check(&args.into()).await,
         Command::Node(NodeCommand::List(args)) => meridian_server::node_list(&args.into()).await,

@@ -29,6 +29,7 @@
 //! | `08 14 database name` | [`SystemKey::Subscription`]: changes of another server that are followed | its record | CREATE SUBSCRIPTION, who follows |
 //! | `08 15 subscription` | [`SystemKey::Followed`]: how far they are followed | places of all tables | the transactions that apply them |
 //! | `08 0e folder` | [`SystemKey::Folder`]: the node that a data folder belongs to | node id | the node that admits it |
+//! | `08 30 hash` | [`SystemKey::Turn`]: a lock for a contended read | none | nobody |
 //! | `80 01 01 columns` | the [`change_log`] | records of changes | transactions on published tables |
 //! | `80 table index columns` | [`IndexKey`]: a row or an index entry | encoded columns | SQL |
 //! | `80 table index bucket columns` | the same of an index with buckets; see [`bucket()`] | encoded columns | SQL |

@@ -28,6 +28,7 @@ const SLOT: u8 = 0x12;
 const TRUNCATION: u8 = 0x13;
 const SUBSCRIPTION: u8 = 0x14;
 const FOLLOWED: u8 = 0x15;
+const TURN: u8 = 0x30;
 
 /// The state of a queue of notifications.
 const QUEUE_STATE: u8 = 0x01;
@@ -120,6 +121,8 @@ pub enum SystemKey {
     CatalogFence,
     /// The node that a data folder belongs to.
     Folder(FolderId),
+    /// Locked by transactions that take turns at a contended read; never written.
+    Turn(u32),
     /// Who has an advisory lock, and who waits for it.
     AdvisoryLock(AdvisoryKey),
     /// Until when an incarnation of a node has its sessions' advisory locks.
@@ -188,6 +191,9 @@ impl SystemKey {
             }
             SystemKey::Meta { end: None } => key.push_raw(&[META_INFINITE]),
             SystemKey::Node(id) => key.push_id(u64::from(id.get())),
+            SystemKey::Turn(hash) => {
+                key.push_id(u64::from(*hash));
+            }
             SystemKey::Descriptor(id) | SystemKey::Sequence(id) | SystemKey::Followed(id) => {
                 key.push_id(id.get());
             }
@@ -276,6 +282,7 @@ impl SystemKey {
                 name: read_text(&mut r)?,
             },
             FOLLOWED => SystemKey::Followed(DescriptorId::new(r.read_id()?)),
+            TURN => SystemKey::Turn(read_u32(&mut r)?),
             JOB => SystemKey::Job(JobId::new(r.read_id()?)),
             SETTING => SystemKey::Setting(read_text(&mut r)?),
             COUNTER => SystemKey::Counter(read_counter(&mut r)?),
@@ -418,6 +425,7 @@ impl SystemKey {
             SystemKey::Sequence(_) => SEQUENCE,
             SystemKey::CatalogFence => CATALOG_FENCE,
             SystemKey::Folder(_) => FOLDER,
+            SystemKey::Turn(_) => TURN,
             SystemKey::AdvisoryLock(_) => ADVISORY_LOCK,
             SystemKey::LockHolder { .. } => LOCK_HOLDER,
             SystemKey::NotificationQueue(_) | SystemKey::Notification { .. } => NOTIFICATIONS,

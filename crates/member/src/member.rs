@@ -10,7 +10,7 @@ use meridian_catalog::Licence;
 use meridian_keys::SystemKey;
 use meridian_kv::nodes;
 use meridian_kv::{Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, Urgency};
-use meridian_kv_api::{Cluster, KvError};
+use meridian_kv_api::KvError;
 use meridian_node::{DiskModel, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
 use meridian_rpc::admin::{BootstrapRequest, NodeAddress};
 use meridian_rpc::peer::Transport;

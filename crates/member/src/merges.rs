@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_catalog::CatalogSnapshot;
 use meridian_keys::{IndexKey, user_span};
 use meridian_kv::{ClusterAdmin, Urgency};
-use meridian_kv_api::{Cluster, KvError};
+use meridian_kv_api::KvError;
 use meridian_types::{Duration, GroupId, Key, Span, Timestamp};
 
 use crate::policy::{Found, Policies};

@@ -275,6 +275,11 @@ pub trait AdminHandler: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Sets the cluster's default isolation level.
+    async fn set_isolation(&self, _level: &str) -> Result<(), AdminError> {
+        Err(AdminError::Failed { detail: "this node serves no SQL".into() })
+    }
+
     /// What this node has counted of tables: nothing, where it serves no SQL.
     fn usage(&self) -> Vec<Usage> {
         Vec::new()

@@ -99,6 +99,12 @@ impl AdminClient {
         reply.try_into().map_err(malformed)
     }
 
+    /// Sets the cluster's default isolation level.
+    pub async fn set_isolation(&self, level: &str) -> Result<(), AdminError> {
+        let request = proto::SetIsolationRequest { level: level.to_owned() };
+        self.ask(self.client.clone().set_isolation(request)).await.map(drop)
+    }
+
     /// Makes this node known there.
     pub async fn join(&self, request: JoinRequest) -> Result<JoinReply, AdminError> {
         let request = proto::JoinRequest::from(request);

@@ -241,6 +241,14 @@ impl Admin for AdminService {
         Ok(Response::new(proto::WaitsForReply { edges: edges.collect() }))
     }
 
+    async fn set_isolation(
+        &self,
+        request: Request<proto::SetIsolationRequest>,
+    ) -> Answer<proto::SetIsolationReply> {
+        self.0.set_isolation(&request.into_inner().level).await.map_err(status_of)?;
+        Ok(Response::new(proto::SetIsolationReply {}))
+    }
+
     async fn usage(&self, _: Request<proto::UsageRequest>) -> Answer<proto::UsageReply> {
         let entry = |u: crate::admin::Usage| proto::usage_reply::Entry {
             table: u.table,

@@ -42,6 +42,7 @@ pub(crate) trait Running: Send + Sync {
     fn cancel(&self, pid: i32, secret: i32);
     fn sessions(&self) -> Vec<SessionStatus>;
     fn usage(&self) -> Vec<Usage>;
+    async fn set_isolation(&self, level: &str) -> Result<(), AdminError>;
     fn waits_for(&self) -> Vec<(TxnId, TxnId)>;
     async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError>;
     fn signal_session(&self, session: u64, signal: Signal) -> bool;
@@ -308,6 +309,10 @@ impl AdminHandler for Admin {
 
     fn waits_for(&self) -> Vec<(TxnId, TxnId)> {
         self.running().map(|running| running.waits_for()).unwrap_or_default()
+    }
+
+    async fn set_isolation(&self, level: &str) -> Result<(), AdminError> {
+        self.running()?.set_isolation(level).await
     }
 
     fn usage(&self) -> Vec<Usage> {

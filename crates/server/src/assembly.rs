@@ -327,6 +327,12 @@ impl Running for RunningMember {
         self.store.node.waits_for()
     }
 
+    async fn set_isolation(&self, level: &str) -> Result<(), AdminError> {
+        let sessions = self.sessions.get().ok_or(AdminError::NotInitialised)?;
+        let statement = format!("SET CLUSTER SETTING isolation.default = '{}'", level.replace('\'', "''"));
+        sessions.ask(&statement).await.map(drop).map_err(|e| AdminError::Failed { detail: e.to_string() })
+    }
+
     fn usage(&self) -> Vec<Usage> {
         self.sessions.get().map(SessionFactory::usage).unwrap_or_default()
     }

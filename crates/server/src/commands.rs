@@ -19,6 +19,9 @@ use crate::clocks::run_master;
 use crate::http::{Seen, cluster_json};
 use crate::{MasterOptions, ServerError, certificates, shutdown};
 
+/// The time in which a changed cluster setting reaches all nodes.
+const SETTINGS_SPREAD: Duration = Duration::from_secs(3);
+
 /// Initialising waits for nodes that are still starting.
 const INIT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -56,7 +59,7 @@ impl Target {
 ///
 /// # Errors
 /// The node is not there, is a member already, or lacks peers.
-pub async fn init(target: &Target) -> Result<(), ServerError> {
+pub async fn init(target: &Target, isolation: Option<&str>) -> Result<(), ServerError> {
     let client = target.client(INIT_TIMEOUT)?;
     let until = Instant::now() + START_WITHIN;
     // Asked again, a node goes on where it was interrupted.
@@ -69,6 +72,23 @@ pub async fn init(target: &Target) -> Result<(), ServerError> {
         }
     };
     println!("cluster {:032x} with {} nodes", reply.cluster.get(), reply.nodes.len());
+    if let Some(level) = isolation {
+        set_isolation(&client, level).await?;
+        println!("default isolation level: {level}");
+    }
+    Ok(())
+}
+
+/// Sets the default level as soon as the node serves SQL, and gives the other nodes time to read it.
+async fn set_isolation(client: &AdminClient, level: &str) -> Result<(), AdminError> {
+    let until = Instant::now() + INIT_TIMEOUT;
+    loop {
+        match client.set_isolation(level).await {
+            Err(AdminError::NotInitialised) if Instant::now() < until => tokio::time::sleep(ASK_AGAIN).await,
+            result => break result?,
+        }
+    }
+    tokio::time::sleep(SETTINGS_SPREAD).await;
     Ok(())
 }
 

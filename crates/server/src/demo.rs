@@ -87,6 +87,7 @@ async fn run(
         nodes.push(prepare(options, data, &regions[i % regions.len()], i, &shutdown).await?);
     }
     form_cluster(&nodes)?;
+    let admins: Vec<_> = nodes.iter().map(|node| node.admin.clone()).collect();
     let network = LocalNetwork::new(latency);
     let mut guards = Vec::new();
     let starting = nodes.into_iter().enumerate().map(|(i, prepared)| {
@@ -110,6 +111,12 @@ async fn run(
         members = starting => members?,
         () = stop.cancelled() => return Ok(()),
     };
+    if let Some(level) = options.isolation {
+        // Set at each node, so that all have it before the first client comes.
+        for admin in admins {
+            meridian_rpc::admin::AdminHandler::set_isolation(&*admin, level).await?;
+        }
+    }
     println!(
         "ready: postgresql://root@127.0.0.1:{}/defaultdb console: http://127.0.0.1:{}",
         options.pg_port, options.http_port

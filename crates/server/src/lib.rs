@@ -66,6 +66,8 @@ pub struct Runtimes {
 /// Options of `meridian demo`.
 #[derive(Clone, Debug)]
 pub struct DemoOptions {
+    /// A new default isolation level for the cluster.
+    pub isolation: Option<&'static str>,
     /// How many nodes, 1 to 9.
     pub nodes: usize,
     /// Regions dealt out to the nodes in turn; empty for those of the latency table, or `local`.

@@ -496,7 +496,7 @@ impl Session {
         }
         self.report_settings(sink);
         self.note_idle();
-        result.map_err(|e| self.with_wound(e))
+        result.map_err(|e| self.for_client(e))
     }
 
     /// Fails the transaction because the caller could not decode a message, such as text that is not UTF-8.
@@ -522,6 +522,6 @@ impl Session {
             Box::pin(self.fail()).await;
         }
         self.pause_watch();
-        result.map_err(|e| self.with_wound(e))
+        result.map_err(|e| self.for_client(e))
     }
 }

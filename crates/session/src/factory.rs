@@ -9,6 +9,7 @@ use meridian_catalog::{CatalogCache, CursorPlace, RoleDesc};
 use meridian_datum::{DataType, SqlError, SqlState};
 use meridian_exec::{CancelHandle, MemoryLimits, TemporaryFiles, sql_error};
 use meridian_kv_api::{Awaited, Cluster, Kv, SHOWN_BYTES, SessionStatus, Signal, txn_name};
+use meridian_plan::session::Isolation;
 use meridian_types::{NodeId, TxnId};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -26,9 +27,10 @@ use crate::session::Session;
 use crate::settings::{Effective, Setter, Settings};
 use crate::statistics::{Distribution, Statistics};
 use crate::txn::copied::CopyBudget;
-use crate::txn::modes::Modes;
+use crate::txn::modes::{Modes, isolation_name};
 use crate::txn::retry::RetryCounters;
 use crate::wall_clock::WallClock;
+use crate::watch::conflicts::Conflicts;
 use crate::written::Written;
 
 /// Settings of the server that are the defaults of its sessions.
@@ -68,6 +70,7 @@ pub(crate) struct Shared {
     pub(crate) notifications: Arc<NodeNotifications>,
     pub(crate) sessions: Mutex<BTreeMap<u64, Arc<Mutex<SessionInfo>>>>,
     pub(crate) retries: RetryCounters,
+    pub(crate) conflicts: Conflicts,
     pub(crate) copied: CopyBudget,
     pub(crate) statistics: Statistics,
     pub(crate) written: Written,
@@ -246,6 +249,7 @@ impl SessionFactory {
                 server,
                 sessions: Mutex::default(),
                 retries: RetryCounters::default(),
+                conflicts: Conflicts::default(),
                 copied: CopyBudget::default(),
                 statistics: Statistics::default(),
                 written: Written::default(),
@@ -292,7 +296,14 @@ impl SessionFactory {
     }
 
     /// Begins a session of a role that is let in.
-    pub(crate) fn open_as(&self, params: SessionParams, login: Login) -> Result<Session, SqlError> {
+    pub(crate) fn open_as(&self, params: SessionParams, mut login: Login) -> Result<Session, SqlError> {
+        let level = self.shared.server.cluster.default_isolation();
+        if level != Isolation::Serializable {
+            // It comes first, so that the database, the role and the client override it.
+            login
+                .settings
+                .insert(0, ("default_transaction_isolation".to_owned(), isolation_name(level).to_owned()));
+        }
         let defaults = &self.shared.server.defaults;
         let catalog = self.shared.catalog.latest();
         let setter = Setter::at_login(&catalog, &params.user, login.is_unlisted);

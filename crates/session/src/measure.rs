@@ -30,6 +30,8 @@ pub(crate) struct StatementClock {
     pub(crate) last_shape: Option<Arc<Shape>>,
     /// `Some` if the statement is traced or may be logged as slow.
     pub(crate) watch: Mutex<Option<Box<Watch>>>,
+    /// For the record of a statement that ends with 40001.
+    pub(crate) conflict: Mutex<crate::watch::conflicts::Circumstances>,
     /// Text and trace context of the last traced Parse, until that statement is executed.
     pub(crate) parsed_trace: Option<(Arc<str>, meridian_trace::Context)>,
 }

@@ -107,6 +107,10 @@ impl Session {
         };
         if is_step && self.is_journaled() {
             let (call, start) = (Call { plan: plan.clone(), params, rows, describes }, sink.position());
+            let weakest = self.shared.server.cluster.weakest_isolation();
+            if let Some(t) = self.transaction.as_mut().filter(|t| t.claims_turn(&call, weakest)) {
+                Box::pin(t.take_turn(&*self.shared.kv, &self.database, &call)).await;
+            }
             self.sequences.begin(Vec::new());
             let (conflict, call) = match self.try_step(call, sink).await {
                 Tried::Ended(result) => return result,

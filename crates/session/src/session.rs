@@ -517,7 +517,7 @@ impl Session {
             Ok(Flow::CopyBoth) => self.end_watch(),
             _ => self.note_idle(),
         }
-        result.map_err(|e| self.with_wound(e))
+        result.map_err(|e| self.for_client(e))
     }
 
     /// Updates `pg_prepared_statements` and the memory estimate after a named statement was added or removed.

@@ -32,6 +32,9 @@ impl Session {
 
     /// Publishes the transaction's modes, for `current_setting` and its like.
     pub(crate) fn note_modes(&self) {
+        if self.transaction.as_ref().is_some_and(|t| t.modes.names_level()) {
+            self.clock.conflict.lock().has_named_level = true;
+        }
         self.info.lock().modes = self.transaction.as_ref().map(|t| t.modes.clone());
     }
 
@@ -191,6 +194,7 @@ impl Session {
         self.clock.watch_error(e);
         if is_retry(e) {
             self.shared.retries.note_shown();
+            self.note_conflict(e);
         }
     }
 

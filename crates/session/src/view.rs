@@ -368,6 +368,7 @@ impl SessionView for View {
                 let all = self.shared.server.cluster.all().into_iter();
                 all.map(|row| row.iter().map(|s| text(s)).collect()).collect()
             }
+            ClusterTable::Conflicts => self.shared.conflicts.rows(),
             ClusterTable::Statements => self.shared.statistics.rows(),
             ClusterTable::StatStatements => self.shared.statistics.pg_rows(),
             _ => Vec::new(),

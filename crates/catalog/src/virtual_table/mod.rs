@@ -63,6 +63,8 @@ pub enum ClusterTable {
     Transactions,
     /// `meridian.sessions`
     Sessions,
+    /// `meridian.conflicts`
+    Conflicts,
     /// `meridian.statements`
     Statements,
     /// `meridian.schema_changes`
@@ -267,6 +269,7 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("meridian", "locks") => Cluster(C::Locks),
         ("meridian", "transactions") => Cluster(C::Transactions),
         ("meridian", "sessions") => Cluster(C::Sessions),
+        ("meridian", "conflicts") => Cluster(C::Conflicts),
         ("meridian", "statements") => Cluster(C::Statements),
         ("meridian", "schema_changes") => Cluster(C::SchemaChanges),
         ("meridian", "jobs") => Cluster(C::Jobs),

@@ -224,7 +224,9 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         ClusterTable::Subscriptions => super::subscriptions::rows(stmt).await?,
         ClusterTable::SubscribedTables => super::subscriptions::table_rows(stmt).await?,
         ClusterTable::SubscriptionStates => super::subscriptions::state_rows(stmt).await?,
-        ClusterTable::Statements | ClusterTable::Settings => stmt.session.cluster_table(table),
+        ClusterTable::Statements | ClusterTable::Conflicts | ClusterTable::Settings => {
+            stmt.session.cluster_table(table)
+        }
     })
 }
 

@@ -15,6 +15,10 @@ impl Running for Created {
         Vec::new()
     }
 
+    async fn set_isolation(&self, _: &str) -> Result<(), AdminError> {
+        Err(AdminError::NotInitialised)
+    }
+
     fn locks(&self, _: usize) -> Vec<LockStatus> {
         Vec::new()
     }

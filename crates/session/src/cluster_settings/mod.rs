@@ -22,9 +22,10 @@ use tokio::runtime::Handle;
 
 use crate::system_rows::{self, Change};
 use table::{
-    AUDIT_LOG, BACKUP_RATE, CACHE_PERCENT, COPY_RATE, DEFINITIONS, DROPPED_TTL, Definition, FOLLOW_CLIENTS,
-    GC_TTL, GLOBAL_AHEAD, LOST_AFTER, MERGE_AFTER, PLACEMENT, REST, SCRUB_EVERY, SCRUB_RATE, SHARD_BYTES_MAX,
-    SHARD_REQUESTS_MAX, SLOW_AFTER, SMALL_TABLE_ROWS, TRANSACTION_BYTES_MAX, Value, WEAKEST, known,
+    AUDIT_LOG, BACKUP_RATE, CACHE_PERCENT, COPY_RATE, DEFAULT_ISOLATION, DEFINITIONS, DROPPED_TTL,
+    Definition, FOLLOW_CLIENTS, GC_TTL, GLOBAL_AHEAD, LOST_AFTER, MERGE_AFTER, PLACEMENT, REST, SCRUB_EVERY,
+    SCRUB_RATE, SHARD_BYTES_MAX, SHARD_REQUESTS_MAX, SLOW_AFTER, SMALL_TABLE_ROWS, TRANSACTION_BYTES_MAX,
+    Value, WEAKEST, known,
 };
 pub use table::{VERSION, VERSION_TARGET};
 
@@ -112,6 +113,14 @@ impl ClusterSettings {
     /// The weakest isolation level that transactions get.
     pub(crate) fn weakest_isolation(&self) -> Isolation {
         LEVELS[self.weakest.load(Ordering::Relaxed)]
+    }
+
+    /// The isolation level of sessions that name none.
+    pub(crate) fn default_isolation(&self) -> Isolation {
+        match self.parsed(DEFAULT_ISOLATION) {
+            Value::Level(level) => level,
+            _ => panic!("{DEFAULT_ISOLATION} is no level"),
+        }
     }
 
     /// The threshold of the slow-statement log.

@@ -53,6 +53,7 @@ pub(super) const DROPPED_TTL: &str = "gc.dropped_ttl";
 pub(super) const FOLLOW_CLIENTS: &str = "leaders.follow_clients";
 pub(super) const REST: &str = "schema_changes.rest";
 pub(super) const SMALL_TABLE_ROWS: &str = "schema_changes.small_table_rows";
+pub(super) const DEFAULT_ISOLATION: &str = "isolation.default";
 pub(super) const WEAKEST: &str = "isolation.weakest";
 
 /// The cluster's version (`meridian_types::version`).
@@ -105,6 +106,12 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         range: Range::Durations(Duration::from_secs(10), Duration::from_secs(10 * 366 * 86_400)),
         description: "For how long dropped tables and indexes take room, if that is shorter than gc.ttl. Older versions of \
                       the other rows in their shards can't be read any more, either.",
+    },
+    Definition {
+        name: DEFAULT_ISOLATION,
+        default: "serializable",
+        range: Range::Levels,
+        description: "The isolation level of new sessions whose client, role and database name none.",
     },
     Definition {
         name: WEAKEST,

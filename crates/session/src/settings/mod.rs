@@ -248,6 +248,11 @@ impl Settings {
         &self.effective
     }
 
+    /// `true` if the client, its role, its database or the server has given the setting a value.
+    pub(crate) fn is_given(&self, name: &str) -> bool {
+        self.lookup(name).is_some()
+    }
+
     fn lookup(&self, name: &str) -> Option<&Arc<str>> {
         self.local.get(name).or_else(|| self.session.get(name)).or_else(|| self.defaults.get(name))
     }

@@ -45,6 +45,7 @@ pub(crate) struct Shape {
     spent: [AtomicU64; Part::ALL.len()],
     /// How often it was planned.
     plans: AtomicU64,
+    pub(crate) contention: crate::txn::turns::Contention,
     /// Of all statements of its class.
     class: Arc<Parts>,
 }
@@ -266,7 +267,7 @@ const PG_ZEROS: [bool; 25] = {
 const PG_WAL_BYTES: usize = 34;
 
 /// The text of a statement with `_` for its literals.
-fn shape_text(statement: &str) -> String {
+pub(crate) fn shape_text(statement: &str) -> String {
     let text = match Template::of(statement) {
         Some(template) => template.text.replace(|c: char| c.is_control() && !c.is_whitespace(), "_"),
         None => statement.to_owned(),

@@ -20,6 +20,7 @@ pub(crate) mod journal;
 pub(crate) mod modes;
 pub(crate) mod retry;
 pub(crate) mod store;
+pub(crate) mod turns;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,6 +86,8 @@ pub(crate) struct Txn {
     pub(crate) deferred: Deferred,
     /// An earlier attempt, whose wound-wait age the next one inherits.
     retry_of: Option<TxnId>,
+    /// Holds the lock of its [turn](turns), through all attempts.
+    turn: Option<Box<dyn KvTxn>>,
     pub(crate) beginning: Beginning,
     pub(crate) journal: Journal,
     /// The number of attempts before the current one.
@@ -152,6 +155,7 @@ impl Txn {
             temporary,
             new_tables: Vec::new(),
             deferred: Deferred::default(),
+            turn: None,
             retry_of: None,
             beginning,
             journal: if is_explicit { Journal::default() } else { Journal::none(Lost::NoBlock) },

@@ -53,6 +53,11 @@ impl Modes {
         }
     }
 
+    /// `true` if the client has chosen the isolation level.
+    pub(crate) fn names_level(&self) -> bool {
+        self.requested.is_some()
+    }
+
     /// Overrides the modes that the statement names.
     pub(crate) fn apply(&mut self, requested: &TransactionModes) {
         if let Some(v) = requested.read_only {

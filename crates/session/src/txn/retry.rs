@@ -166,6 +166,10 @@ async fn compare_steps(
             }
             let is_same = answer == step.answer || txn.may_differ(step, context.weakest_isolation);
             if ending != step.ending || !is_same {
+                if let Action::Run(call) = &step.action {
+                    txn.note_stale(call, context.clock.started);
+                    context.clock.conflict.lock().stale = Some(call.clone());
+                }
                 return Ok(false);
             }
         }

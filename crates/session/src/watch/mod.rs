@@ -5,6 +5,7 @@
 //! messages does not count. A statement that is neither traced nor under a threshold has no watch.
 
 mod comment;
+pub(crate) mod conflicts;
 mod wounds;
 
 use std::sync::Arc;

@@ -8,8 +8,8 @@ use meridian_keys::{IndexKey, Pretty};
 use crate::session::Session;
 
 impl Session {
-    /// The error as the client gets it.
-    pub(crate) fn with_wound(&self, error: SqlError) -> SqlError {
+    /// Adds the older transaction to the detail of a wound.
+    pub(super) fn with_wound(&self, error: SqlError) -> SqlError {
         if error.wounder.is_none() {
             return error;
         }

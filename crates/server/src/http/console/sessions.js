@@ -1,4 +1,4 @@
-// Who is connected, and who waits for whom.
+// Who is connected, who waits for whom, and whose transactions fail over conflicts.
 
 import { h, section, shown, statement, table } from './dom.js';
 import { lasts } from './format.js';
@@ -41,14 +41,32 @@ const SESSIONS = [
   { name: 'last statement', of: session => statement(session.query ?? ''), kind: 'wide' },
 ];
 
+const CONFLICTS = [
+  { name: 'application', of: conflict => conflict.application_name || 'unnamed' },
+  { name: 'database', of: conflict => conflict.database },
+  { name: 'failures', of: conflict => conflict.failures, kind: 'num' },
+  { name: 'last', of: conflict => `${lasts(conflict.last_failure)} ago`, kind: 'num' },
+  { name: 'rows that changed', of: conflict => conflict.statement && statement(conflict.statement), kind: 'wide' },
+  { name: 'last values', of: conflict => conflict.last_values && statement(conflict.last_values) },
+  { name: 'last cause', of: conflict => conflict.last_cause, kind: 'wide' },
+];
+
+function failures(rows) {
+  const advice = [...new Set(rows.map(conflict => conflict.advice).filter(Boolean))];
+  return h('div', null, table(CONFLICTS, rows, 'No client of this node has got one.'),
+    advice.map(line => h('p', { class: 'note' }, 'An application named no isolation level. If it does not retry: ', h('code', null, line))));
+}
+
 const rank = session => ['active', 'idle in transaction', 'idle in transaction (aborted)'].indexOf(session.state) + 1 || 9;
 
 export const sessions = {
   title: 'Sessions',
-  views: ['sessions'],
-  show: ({ sessions }) => [
+  views: ['sessions', 'conflicts'],
+  show: ({ sessions, conflicts }) => [
     section('Who waits for whom', 'Under each session are those that wait for its locks. SELECT pg_cancel_backend(pid) ends what a session runs.',
       shown(sessions, 'Waits', tree)),
+    section('Serialization failures', 'The errors 40001 that clients of this node have got, with the statement whose rows had changed.',
+      shown(conflicts, 'Failures', failures)),
     section('Sessions of all nodes', null,
       shown(sessions, 'Sessions', rows => table(SESSIONS, [...rows].sort((a, b) => rank(a) - rank(b)), 'Nobody is connected.'))),
   ],
