@@ -20,6 +20,7 @@ mod access_method;
 pub mod advisory;
 mod cache;
 mod descriptor;
+mod directory;
 mod extensions;
 #[cfg(test)]
 mod fixture;
@@ -93,7 +94,9 @@ pub use partition::{
     Bound, Edge, PartitionKey, PartitionMap, PartitionOf, Partitioning, Reader, Strategy, ValueBound,
     is_empty_range,
 };
-pub use pg_catalog::{Rows, SEQUENCE_COLUMNS, operator_class, sequence_rows, virtual_rows};
+pub use pg_catalog::{
+    Rows, SEQUENCE_COLUMNS, operator_class, sequence_rows, virtual_rows, virtual_rows_with,
+};
 pub use placement::Placement;
 pub use policy::{PolicyCommand, PolicyDesc, RowSecurity};
 pub use privilege::Outdated;

@@ -97,7 +97,7 @@ pub(crate) fn identity_sequence(
     snapshot: &CatalogSnapshot,
     oid: u32,
 ) -> Option<(&TableRef, IdentitySequence<'_>)> {
-    snapshot.tables().find_map(|t| identity_sequences(t).find(|s| s.oid == oid).map(|s| (t, s)))
+    snapshot.tables_with(oid).find_map(|t| identity_sequences(t).find(|s| s.oid == oid).map(|s| (t, s)))
 }
 
 /// An oid for what the catalog derives from a descriptor and numbers nowhere (a column's default, a role): a hash in

@@ -1,6 +1,7 @@
 //! Functions as `pg_proc` lists them: the registry of scalar functions, aggregates, the catalog's functions, and those
 //! input and output functions that drivers ask for by name.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::OnceLock;
 
 use meridian_datum::func::{all_functions, all_operators};
@@ -25,6 +26,8 @@ pub(crate) struct Proc {
     pub(crate) kind: &'static str,
     /// The type of a repeated last argument, or 0.
     pub(crate) variadic: u32,
+    /// The extension that it comes with, where no type of its signature tells.
+    extension: Option<u32>,
 }
 
 /// An operator.
@@ -37,6 +40,11 @@ pub(crate) struct Operator {
 }
 
 impl Proc {
+    /// The number of the extension that it comes with.
+    pub(crate) fn extension(&self) -> Option<u32> {
+        extension_of_types(self.args.iter().copied().chain([self.result])).or(self.extension)
+    }
+
     /// The types of the arguments, as `\df` shows them.
     pub(crate) fn arguments(&self) -> String {
         self.args.iter().map(|t| type_text(*t)).collect::<Vec<_>>().join(", ")
@@ -80,7 +88,17 @@ pub(crate) fn operators() -> impl Iterator<Item = Operator> {
 }
 
 fn plain(name: &'static str, args: Vec<u32>) -> Proc {
-    Proc { oid: 0, name, args, result: 0, volatility: "i", strict: true, kind: "f", variadic: 0 }
+    Proc {
+        oid: 0,
+        name,
+        args,
+        result: 0,
+        volatility: "i",
+        strict: true,
+        kind: "f",
+        variadic: 0,
+        extension: None,
+    }
 }
 
 fn type_oid(ty: Ty) -> u32 {
@@ -106,7 +124,16 @@ fn scalar(def: &'static FunctionDef) -> Proc {
         Volatility::Volatile => "v",
     };
     let result = type_oid(def.result);
-    derived(Proc { result, volatility, strict: def.strict, variadic, ..plain(def.name, args) })
+    let extension =
+        crate::EXTENSIONS.iter().find(|e| e.name == def.extension || e.functions.contains(&def.name));
+    derived(Proc {
+        result,
+        volatility,
+        strict: def.strict,
+        variadic,
+        extension: extension.map(|e| e.object),
+        ..plain(def.name, args)
+    })
 }
 
 /// `anyarray`
@@ -172,7 +199,25 @@ pub(crate) fn extension_of_types(types: impl IntoIterator<Item = u32>) -> Option
 
 /// The function with this oid.
 pub(crate) fn by_oid(oid: u32) -> Option<&'static Proc> {
-    all().iter().find(|p| p.oid == oid)
+    static BY_OID: OnceLock<HashMap<u32, &'static Proc>> = OnceLock::new();
+    BY_OID.get_or_init(|| all().iter().map(|p| (p.oid, p)).collect()).get(&oid).copied()
+}
+
+/// The functions of the extension with this number, or those that belong to none.
+pub(crate) fn of_extension(extension: Option<u32>) -> impl Iterator<Item = &'static Proc> {
+    static GROUPS: OnceLock<HashMap<Option<u32>, Vec<&'static Proc>>> = OnceLock::new();
+    let groups = GROUPS.get_or_init(|| {
+        let mut groups: HashMap<_, Vec<_>> = HashMap::new();
+        all().iter().for_each(|p| groups.entry(p.extension()).or_default().push(p));
+        groups
+    });
+    groups.get(&extension).into_iter().flatten().copied()
+}
+
+/// Whether there is a built-in operator between exactly these types.
+pub(crate) fn has_operator(name: &str, args: [u32; 2]) -> bool {
+    static ALL: OnceLock<HashSet<(&'static str, Vec<u32>)>> = OnceLock::new();
+    ALL.get_or_init(|| operators().map(|o| (o.name, o.args)).collect()).contains(&(name, args.to_vec()))
 }
 
 /// The functions of this name.

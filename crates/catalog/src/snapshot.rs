@@ -14,6 +14,7 @@ use meridian_types::Timestamp;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::descriptor::{DatabaseDesc, IndexDesc, SchemaDesc, TableDesc, TableRef};
+use crate::directory::{self, Directory};
 use crate::ids::{ColumnId, DatabaseId, IndexId, ObjectId, SchemaId, TableId};
 use crate::notes::Part;
 use crate::object::{Object, PublicationDesc, RoutineDesc, SequenceDesc, Space};
@@ -85,6 +86,7 @@ pub struct CatalogSnapshot {
     /// What users' types are. Wherever a table or a view names one, it is one of these.
     types: Types,
     names: HashMap<SchemaId, Arc<Names>>,
+    pub(crate) directory: Directory,
     statistics: HashTrieMapSync<TableId, Arc<TableStatistics>>,
     roles: Arc<Roles>,
     /// Who needs whom, once that was asked.
@@ -222,6 +224,7 @@ impl CatalogSnapshot {
             Descriptor::Table(t) => {
                 t.assert_invariants();
                 if t.dropped_at.is_none() {
+                    self.directory.insert(t.id.0, directory::of_table(&t));
                     let names = &mut self.names_in(t.schema).relations;
                     names_of(&t).for_each(|(name, named)| names.insert_mut(name.to_owned(), named));
                 }
@@ -254,6 +257,7 @@ impl CatalogSnapshot {
                     }
                     Space::Publications | Space::Operators | Space::Casts | Space::Statistics => {}
                 }
+                self.directory.insert(o.id().0, directory::of_object(&o));
                 self.objects.insert_mut(o.id(), o);
             }
         }
@@ -269,6 +273,7 @@ impl CatalogSnapshot {
                 self.interleaved.remove_mut(&(interleave.parent, table.id));
             }
             if table.dropped_at.is_none() {
+                self.directory.remove(id, directory::of_table(&table));
                 let names = &mut self.names_in(table.schema).relations;
                 for (name, _) in names_of(&table) {
                     names.remove_mut(name);
@@ -277,6 +282,7 @@ impl CatalogSnapshot {
         }
         if let Some(object) = self.object(ObjectId(id)).cloned() {
             self.objects.remove_mut(&object.id());
+            self.directory.remove(id, directory::of_object(&object));
             let names = self.names_in(object.head().schema);
             match object.space() {
                 Space::Relations => {
@@ -617,7 +623,7 @@ impl CatalogSnapshot {
 
     /// The index with this oid and its table.
     pub fn index_by_oid(&self, oid: u32) -> Option<(&TableRef, &IndexDesc)> {
-        self.tables().find_map(|t| t.all_indexes().find(|i| i.oid == oid).map(|i| (t, i)))
+        self.tables_with(oid).find_map(|t| t.all_indexes().find(|i| i.oid == oid).map(|i| (t, i)))
     }
 }
 

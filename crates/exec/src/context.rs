@@ -61,6 +61,7 @@ pub struct Statement {
     pub(crate) subqueries: SubqueryCache,
     pub(crate) ctes: Vec<OnceCell<StoredRows>>,
     pub(crate) twins: crate::ops::TwinRows,
+    pub(crate) catalog_rows: crate::ops::CatalogRows,
     /// Rows written by the statement's own operator (not by those in its WITH list).
     affected: AtomicU64,
     /// The number of rows known to follow the current one; see `expect_rows`.
@@ -112,6 +113,7 @@ impl Statement {
             subqueries: SubqueryCache::default(),
             ctes,
             twins: crate::ops::TwinRows::default(),
+            catalog_rows: crate::ops::CatalogRows::default(),
             affected: AtomicU64::new(0),
             rows_to_come: AtomicU64::new(0),
             new_sequences: Mutex::default(),

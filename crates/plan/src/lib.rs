@@ -20,6 +20,7 @@ mod bind;
 pub mod ddl;
 mod explain;
 pub mod expr;
+mod fixed;
 mod foreign_keys;
 mod logical;
 mod lower;

@@ -13,7 +13,7 @@ use crate::notes::Part;
 use crate::object::Object;
 use crate::objects::{self, RelationRef};
 use crate::pg_catalog::maker::texts;
-use crate::pg_catalog::{role_name, role_names, schema_oid};
+use crate::pg_catalog::{mentioned_roles, role_name, schema_oid};
 use crate::privilege::{Authority, Privileges, Securable};
 use crate::role::RoleId;
 use crate::snapshot::VIRTUAL_SCHEMAS;
@@ -56,7 +56,7 @@ fn authority(role: Option<&Datum>, scope: Scope<'_>) -> Result<Authority> {
         }
         Some(name) => match name.as_str().unwrap_or_default() {
             "public" => Ok(Authority::of(scope.snapshot, "", "", false)),
-            name if role_names(scope).iter().any(|known| known == name) => Ok(of(name)),
+            name if mentioned_roles(scope).any(|known| known == name) => Ok(of(name)),
             name => Err(undefined_role(name)),
         },
     }
@@ -192,7 +192,7 @@ fn has_role(role: Option<&Datum>, of: &Datum, text: &str, scope: Scope<'_>) -> R
         Datum::Int(oid) => RoleId(*oid as u32),
         name => {
             let name = name.as_str().unwrap_or_default();
-            if !role_names(scope).iter().any(|known| known == name) {
+            if !mentioned_roles(scope).any(|known| known == name) {
                 return Err(undefined_role(name));
             }
             scope.snapshot.roles().id_of(name)

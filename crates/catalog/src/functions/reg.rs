@@ -307,10 +307,13 @@ impl Names<'_> {
         let mut parts = split_name(text)?;
         let name = parts.pop().unwrap_or_default();
         let qualified = parts.pop();
-        let mut found = match qualified.as_deref() {
-            None | Some("pg_catalog") => procs::by_name(&name).map(|p| (p.oid, p.args.clone())).collect(),
-            Some(_) => Vec::new(),
-        };
+        let is_found =
+            |p: &&procs::Proc| match crate::EXTENSIONS.iter().find(|e| Some(e.object) == p.extension()) {
+                Some(extension) => self.has_extension(extension, qualified.as_deref()),
+                None => matches!(qualified.as_deref(), None | Some("pg_catalog")),
+            };
+        let mut found: Vec<_> =
+            procs::by_name(&name).filter(is_found).map(|p| (p.oid, p.args.clone())).collect();
         if let Some(database) = self.snapshot.database(self.database) {
             let path = self.search_path.iter().map(|s| if s == "$user" { self.user } else { s.as_str() });
             let schemas: Vec<&str> = qualified.as_deref().map_or_else(|| path.collect(), |s| vec![s]);
@@ -364,7 +367,10 @@ impl Names<'_> {
     /// Whether the session's database has a built-in type: those of extensions have to be made, in the schema that is named or in
     /// one of the search path.
     fn has_type(&self, ty: &DataType, schema: Option<&str>) -> bool {
-        let Some(extension) = extension_of_type(ty) else { return true };
+        extension_of_type(ty).is_none_or(|extension| self.has_extension(extension, schema))
+    }
+
+    fn has_extension(&self, extension: &crate::Extension, schema: Option<&str>) -> bool {
         let made = self.snapshot.extension_schema(self.database, extension);
         let Some(own) = made.and_then(|id| self.snapshot.schema_by_id(id)) else { return false };
         schema.map_or_else(|| self.search_path.contains(&own.name), |schema| own.name == schema)
@@ -417,7 +423,8 @@ impl Names<'_> {
         let schemas: Vec<&str> = schema.map_or_else(|| path.collect(), |s| vec![s]);
         schemas.into_iter().find_map(|s| {
             let schema = self.snapshot.schema(database, s)?.id;
-            let mut tables = self.snapshot.tables().filter(|t| t.schema == schema);
+            let mut tables =
+                self.snapshot.tables_with(crate::directory::of_name(name)).filter(|t| t.schema == schema);
             tables.find_map(|t| objects::identity_sequences(t).find(|q| q.name == name).map(|q| q.oid))
         })
     }
@@ -453,6 +460,7 @@ pub(crate) fn split_name(text: &str) -> Result<Vec<String>> {
     let mut chars = text.trim().chars().peekable();
     loop {
         let mut part = String::new();
+        while chars.next_if(char::is_ascii_whitespace).is_some() {}
         if chars.next_if_eq(&'"').is_some() {
             loop {
                 match chars.next() {
@@ -472,6 +480,7 @@ pub(crate) fn split_name(text: &str) -> Result<Vec<String>> {
             return Err(invalid());
         }
         parts.push(part);
+        while chars.next_if(char::is_ascii_whitespace).is_some() {}
         match chars.next() {
             None => return Ok(parts),
             Some('.') => {}

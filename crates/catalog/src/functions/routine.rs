@@ -179,9 +179,11 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
                 Object::View(view) if !view.head.notes.triggers.is_empty() => find(&view.as_table().into()),
                 _ => None,
             };
-            scope.snapshot.objects().find_map(object)
+            scope.snapshot.objects_with(oid).find_map(object)
         };
-        return scope.snapshot.tables().find_map(find).or_else(views).into();
+        // A partition's copy of its parent's trigger is in no descriptor.
+        let copies = || scope.snapshot.tables().filter(|t| t.partition.is_some()).find_map(find);
+        return scope.snapshot.tables_with(oid).find_map(find).or_else(views).or_else(copies).into();
     }
     let Some(r) = routine(scope, oid) else {
         let known = procs::by_oid(oid);

@@ -23,7 +23,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     let is_pretty = args.get(1).is_some_and(|a| !matches!(a, Datum::Bool(false)));
     if function == CatalogFunction::GetRuledef {
         let oid = args[0].as_int().unwrap_or_default() as u32;
-        let mut objects = scope.snapshot.objects();
+        let mut objects = scope.snapshot.objects_with(oid);
         let view = objects.find_map(|o| as_view(o).filter(|v| rule_oid(v.head.id) == oid));
         return Ok(view.map(|v| rule_def(v, scope, is_pretty)).into());
     }

@@ -121,7 +121,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             let is_of = |o: &&Object| matches!(o, Object::Type(t) if t.relation() == Some(relation));
             match objects::relation(snapshot, relation) {
                 Some(found) => Datum::Bool(is_visible(&found, scope)),
-                None => snapshot.objects().find(is_of).map(|o| is_visible_type(o, scope)).into(),
+                None => snapshot.objects_with(relation).find(is_of).map(|o| is_visible_type(o, scope)).into(),
             }
         }
         F::TypeIsVisible => {

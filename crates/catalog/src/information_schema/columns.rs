@@ -13,7 +13,7 @@ use crate::object::{Object, SequenceDesc};
 use crate::pg_catalog::maker::{Maker, int, text, yes_no};
 use crate::pg_catalog::relations::{columns, shown_default};
 use crate::pg_catalog::{Context, Rows, views};
-use crate::virtual_table::{VirtualTable, virtual_tables};
+use crate::virtual_table::VirtualTable;
 
 /// A column of any relation, as this view sees it.
 struct Column<'a> {
@@ -77,7 +77,7 @@ pub(super) fn all_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             push_column(&mut rows, ctx, &column);
         }
     }
-    for v in virtual_tables() {
+    for v in ctx.virtual_tables() {
         for (at, c) in v.columns.iter().enumerate() {
             let number = at as i64 + 1;
             let (schema, table) = (v.schema, v.name);

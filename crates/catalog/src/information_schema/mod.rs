@@ -107,7 +107,7 @@ fn tables(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         let is_updatable = yes_no(views::is_updatable(ctx.scope.snapshot, v));
         rows.push([catalog(ctx), schema, name, text("VIEW"), is_updatable, yes_no(false)]);
     }
-    for v in virtual_tables() {
+    for v in ctx.virtual_tables() {
         let kind = text(if v.is_view { "VIEW" } else { "BASE TABLE" });
         rows.push([catalog(ctx), text(v.schema), text(v.name), kind, yes_no(false), yes_no(false)]);
     }

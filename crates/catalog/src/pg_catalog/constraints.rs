@@ -6,7 +6,7 @@ use meridian_datum::{DataType, Datum};
 
 use super::maker::{Maker, flag, ints, oid, text};
 use super::{Context, Rows};
-use crate::descriptor::{CheckDesc, Excluded, IndexDesc, Interleave, TableRef};
+use crate::descriptor::{CheckDesc, Excluded, IndexDesc, Interleave, TableDesc, TableRef};
 use crate::foreign_key::{ForeignKeyDesc, KeyAction, Matching, Timing};
 use crate::ids::ColumnId;
 use crate::objects::{derived_oid, is_listed};
@@ -77,7 +77,7 @@ pub(crate) fn of<'a>(snapshot: &'a CatalogSnapshot, table: &'a TableRef) -> Vec<
         let primary = table.is_key(index);
         let oid = match (index.constraint_oid, primary) {
             (Some(oid), _) => oid,
-            (None, true) => derived_oid("primary key", &[&table.id.0.to_be_bytes()]),
+            (None, true) => primary_key_oid(table),
             (None, false) => continue,
         };
         let kind = match index.excluded {
@@ -115,12 +115,25 @@ impl CatalogSnapshot {
     }
 }
 
+/// The oid of a primary key that has no number of its own.
+pub(crate) fn primary_key_oid(table: &TableDesc) -> u32 {
+    derived_oid("primary key", &[&table.id.0.to_be_bytes()])
+}
+
+pub(crate) fn interleave_oid(table: &TableDesc) -> u32 {
+    derived_oid("interleave", &[&table.id.0.to_be_bytes()])
+}
+
+pub(crate) fn interleave_name(table: &TableDesc) -> String {
+    format!("{}_parent_fkey", table.name)
+}
+
 /// Interleaving in the words of a foreign key.
 fn of_interleave(table: &TableRef, parent: &TableRef, i: Interleave) -> ForeignKeyDesc {
     let key = |t: &TableRef| t.primary.columns.iter().take(i.shared_columns).map(|c| c.column).collect();
     ForeignKeyDesc {
-        oid: derived_oid("interleave", &[&table.id.0.to_be_bytes()]),
-        name: format!("{}_parent_fkey", table.name),
+        oid: interleave_oid(table),
+        name: interleave_name(table),
         columns: key(table),
         parent: parent.id,
         referenced: key(parent),
@@ -151,7 +164,7 @@ fn equality(left: &DataType, right: &DataType) -> i64 {
 
 fn operator_of(name: &str, left: &DataType, right: &DataType) -> i64 {
     let (left, right) = (left.without_modifier().oid(), right.without_modifier().oid());
-    let is_listed = procs::operators().any(|o| o.name == name && o.args == [left, right]);
+    let is_listed = procs::has_operator(name, [left, right]);
     let right = if is_listed { right } else { left };
     let key = [name.as_bytes(), &left.to_be_bytes(), &right.to_be_bytes()];
     i64::from(derived_oid("operator", &key))
@@ -159,7 +172,9 @@ fn operator_of(name: &str, left: &DataType, right: &DataType) -> i64 {
 
 /// The constraint with this oid and its table.
 pub(crate) fn by_oid(snapshot: &CatalogSnapshot, oid: u32) -> Option<(&TableRef, Kind<'_>)> {
-    snapshot.tables().find_map(|t| of(snapshot, t).into_iter().find(|c| c.oid == oid).map(|c| (t, c.kind)))
+    snapshot
+        .tables_with(oid)
+        .find_map(|t| of(snapshot, t).into_iter().find(|c| c.oid == oid).map(|c| (t, c.kind)))
 }
 
 pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {

@@ -93,7 +93,7 @@ fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) -> Option<A
 
 /// What belongs to a relation, in the words of `pg_describe_object`.
 pub(crate) fn part(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<String> {
-    let mut tables = snapshot.tables();
+    let mut tables = snapshot.tables_with(id);
     Some(match class {
         CONSTRAINT => match constraints::by_oid(snapshot, id) {
             Some((t, _)) => {
@@ -112,7 +112,7 @@ pub(crate) fn part(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<St
             Some(format!("policy {} on {} {}", policy.name, t.kind(), t.name))
         })?,
         REWRITE => {
-            let view = snapshot.objects().find(|o| as_view(o).is_some() && rule_oid(o.id()) == id);
+            let view = snapshot.objects_with(id).find(|o| as_view(o).is_some() && rule_oid(o.id()) == id);
             let name = match view {
                 Some(view) => format!("view {}", view.head().name),
                 None => format!("materialized view {}", tables.find(|t| rule_oid(t.id.into()) == id)?.name),
@@ -252,10 +252,8 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     };
     for (extension, id, _) in extensions(ctx) {
         types_of(extension).for_each(|ty| belongs_to(id, TYPE, ty.oid()));
-        let is_its = |p: &&procs::Proc| {
-            procs::extension_of_types(p.args.iter().copied().chain([p.result])) == Some(extension.object)
-        };
-        procs::all().iter().filter(is_its).for_each(|p| belongs_to(id, super::descriptions::PROC, p.oid));
+        procs::of_extension(Some(extension.object))
+            .for_each(|p| belongs_to(id, super::descriptions::PROC, p.oid));
     }
     let mut belongs = |class: u32, id: u32| belongs_to(OWN, class, id);
     for (_, id) in VIRTUAL_SCHEMAS.iter().filter(|(name, _)| *name == "meridian") {

@@ -153,10 +153,10 @@ fn of_class(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<&str> {
         CONSTRAINT => match constraints::by_oid(snapshot, id) {
             Some((table, _)) => comment(&table.notes, Part::Constraint(id)),
             // That of a domain.
-            None => snapshot.objects().find_map(|o| comment(&o.head().notes, Part::Constraint(id))),
+            None => snapshot.objects_with(id).find_map(|o| comment(&o.head().notes, Part::Constraint(id))),
         },
-        TRIGGER => snapshot.tables().find_map(|t| comment(&t.notes, Part::Trigger(id))),
-        POLICY => snapshot.tables().find_map(|t| comment(&t.notes, Part::Policy(id))),
+        TRIGGER => snapshot.tables_with(id).find_map(|t| comment(&t.notes, Part::Trigger(id))),
+        POLICY => snapshot.tables_with(id).find_map(|t| comment(&t.notes, Part::Policy(id))),
         DATABASE => snapshot.database_by_id(DatabaseId(id)).and_then(|d| comment(&d.notes, Part::Whole)),
         ROLE => snapshot.roles().get(RoleId(id)).and_then(|role| role.comment.as_deref()),
         _ => text_search::comments().find(|(address, _)| *address == (class, id)).map(|(_, comment)| comment),
@@ -175,7 +175,7 @@ pub(crate) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
                 let is_composite = |o: &&Object| matches!(o, Object::Type(ty) if ty.relation() == Some(id));
                 let notes = snapshot
                     .notes(ObjectId(id))
-                    .or_else(|| Some(&snapshot.objects().find(is_composite)?.head().notes))?;
+                    .or_else(|| Some(&snapshot.objects_with(id).find(is_composite)?.head().notes))?;
                 comment(notes, Part::Column(ColumnId(column)))
             })
         }

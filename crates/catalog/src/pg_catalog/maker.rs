@@ -71,16 +71,15 @@ fn position(table: &VirtualTable, name: &str) -> usize {
 }
 
 /// Rows that depend on nothing, made once: introspection asks for them with every query.
-pub(crate) fn constant(what: &'static str, make: impl FnOnce() -> Rows) -> Rows {
+pub(crate) fn constant(what: &'static str, make: impl FnOnce() -> Rows) -> Arc<Rows> {
     static KNOWN: Mutex<BTreeMap<&'static str, Arc<Rows>>> = Mutex::new(BTreeMap::new());
     let known = KNOWN.lock().get(what).cloned();
     // Two threads may both make them; either result serves.
-    let rows = known.unwrap_or_else(|| {
+    known.unwrap_or_else(|| {
         let rows = Arc::new(make());
         KNOWN.lock().insert(what, Arc::clone(&rows));
         rows
-    });
-    rows.as_ref().clone()
+    })
 }
 
 fn zero(ty: &DataType) -> Datum {

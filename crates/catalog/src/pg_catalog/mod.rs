@@ -10,6 +10,7 @@ mod databases;
 mod defined;
 pub(crate) mod dependencies;
 pub(crate) mod descriptions;
+mod focus;
 pub(crate) mod maker;
 mod partitions;
 mod policies;
@@ -26,11 +27,14 @@ pub(crate) mod types;
 pub(crate) mod user_types;
 pub(crate) mod views;
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_datum::{DataType, Datum, Result, SqlError};
 
-use self::maker::constant;
+use self::focus::Focus;
+pub use self::focus::virtual_rows_with;
 pub use self::relations::SEQUENCE_COLUMNS;
 pub use self::sequences::sequence_rows;
 pub use self::types::operator_class;
@@ -40,6 +44,7 @@ use crate::functions::{Scope, SessionInfo, stored_text};
 use crate::ids::DatabaseId;
 use crate::information_schema;
 use crate::object::{Object, SequenceDesc};
+use crate::procs;
 use crate::role::RoleId;
 use crate::snapshot::{CatalogSnapshot, VIRTUAL_SCHEMAS};
 use crate::virtual_table::{VirtualSource, VirtualTable};
@@ -63,6 +68,8 @@ pub type Rows = Vec<Vec<Datum>>;
 pub(crate) struct Context<'a> {
     pub(crate) scope: Scope<'a>,
     database: Option<DatabaseId>,
+    /// Narrows the tables and objects to those that the wanted rows come from.
+    focus: Option<&'a Focus<'a>>,
 }
 
 impl<'a> Context<'a> {
@@ -74,7 +81,7 @@ impl<'a> Context<'a> {
     /// The tables of the session's database with their schemas.
     pub(crate) fn tables(self) -> impl Iterator<Item = (&'a TableRef, &'a Arc<SchemaDesc>)> {
         let snapshot = self.scope.snapshot;
-        snapshot.tables().filter_map(move |t| {
+        self.candidate_tables().filter_map(move |t| {
             let schema = snapshot.schema_by_id(t.schema)?;
             (Some(schema.database) == self.database).then_some((t, schema))
         })
@@ -83,7 +90,7 @@ impl<'a> Context<'a> {
     /// The sequences of the session's database with their schemas.
     pub(crate) fn sequences(self) -> impl Iterator<Item = (&'a Arc<SequenceDesc>, &'a Arc<SchemaDesc>)> {
         let snapshot = self.scope.snapshot;
-        snapshot.objects().filter_map(move |o| {
+        self.candidate_objects().filter_map(move |o| {
             let Object::Sequence(sequence) = o else { return None };
             let schema = snapshot.schema_by_id(sequence.head.schema)?;
             (Some(schema.database) == self.database).then_some((sequence, schema))
@@ -94,7 +101,7 @@ impl<'a> Context<'a> {
     pub(crate) fn objects(self) -> impl Iterator<Item = &'a Object> {
         let snapshot = self.scope.snapshot;
         let is_here = move |o: &&Object| self.database.is_some() && snapshot.database_of(o) == self.database;
-        snapshot.objects().filter(is_here)
+        self.candidate_objects().filter(is_here)
     }
 
     /// The oid of an owner.
@@ -121,13 +128,18 @@ pub fn virtual_rows(
     if table.source != VirtualSource::Catalog {
         return Err(SqlError::internal(format!("{} is not made from the catalog", table.name)));
     }
-    let database = snapshot.database(session.database()).map(|d| d.id);
-    let ctx = Context { scope: Scope { snapshot, session }, database };
+    Ok(rows_in(table, Scope { snapshot, session }, None))
+}
+
+fn rows_in(table: &VirtualTable, scope: Scope<'_>, focus: Option<&Focus<'_>>) -> Rows {
+    let database = scope.snapshot.database(scope.session.database()).map(|d| d.id);
+    let ctx = Context { scope, database, focus };
     let mut rows = if table.schema == "information_schema" {
         information_schema::rows(ctx, table)
     } else {
         rows_of(ctx, table)
     };
+    rows.retain(|row| focus.is_none_or(|focus| focus.wants(row)));
     for value in rows.iter_mut().flatten() {
         if let Datum::Text(text) = value
             && crate::types::has_marks(text)
@@ -135,7 +147,7 @@ pub fn virtual_rows(
             *value = Datum::from(stored_text(text, ctx.scope));
         }
     }
-    Ok(rows)
+    rows
 }
 
 fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
@@ -175,14 +187,18 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "pg_type" => [user_types::pg_type(ctx, table), defined::row_types(ctx, table)].concat(),
         "pg_aggregate" => defined::pg_aggregate(ctx, table),
         "pg_enum" => user_types::pg_enum(ctx, table),
-        "pg_cast" => [constant("pg_cast", || types::pg_cast(table)), defined::pg_cast(ctx, table)].concat(),
+        "pg_cast" => {
+            [ctx.constant("pg_cast", || types::pg_cast(table)), defined::pg_cast(ctx, table)].concat()
+        }
         "pg_collation" => types::pg_collation(table),
         "pg_opclass" => types::pg_opclass(table),
         "pg_opfamily" => types::pg_opfamily(table),
         "pg_proc" => {
-            let mut rows = constant("pg_proc", || routines::pg_proc(table, None));
+            let mut rows =
+                ctx.constant("pg_proc", || routines::pg_proc(table, procs::of_extension(None), PG_CATALOG));
             for (extension, _, schema) in databases::extensions(ctx) {
-                rows.extend(routines::pg_proc(table, Some((extension.object, schema))));
+                let own = procs::of_extension(Some(extension.object)).filter(|p| ctx.concerns(p.oid, p.name));
+                rows.extend(routines::pg_proc(table, own, schema));
             }
             rows.extend(routines::of_users(ctx, table));
             rows
@@ -190,7 +206,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "pg_trigger" => routines::pg_trigger(ctx, table),
         "pg_range" => [routines::pg_range(table), user_types::ranges(ctx, table)].concat(),
         "pg_operator" => {
-            let mut rows = constant("pg_operator", || routines::pg_operator(table, None));
+            let mut rows = ctx.constant("pg_operator", || routines::pg_operator(table, None));
             for (extension, _, schema) in databases::extensions(ctx) {
                 rows.extend(routines::pg_operator(table, Some((extension.object, schema))));
             }
@@ -256,16 +272,22 @@ pub(crate) fn role_oid(name: &str) -> u32 {
 /// The roles that anything is known of, sorted: those that there are, and where there are no passwords the names of the
 /// session and of owners.
 pub(crate) fn role_names(scope: Scope<'_>) -> Vec<String> {
-    let session = scope.session;
-    let mut names = vec![session.session_user().into_owned(), session.user().into_owned()];
-    names.extend(scope.snapshot.roles().iter().map(|role| role.name.clone()));
-    names.extend(scope.snapshot.databases().map(|d| d.owner.clone()));
-    names.extend(scope.snapshot.schemas().map(|s| s.owner.clone()));
-    names.extend(scope.snapshot.tables().map(|t| t.owner.clone()));
-    names.extend(scope.snapshot.objects().map(|o| o.head().owner.clone()));
-    names.sort();
-    names.dedup();
-    names
+    let mut names = BTreeSet::new();
+    names.extend(mentioned_roles(scope));
+    names.into_iter().map(Cow::into_owned).collect()
+}
+
+/// The same names with repetitions. Those that are quick to find come first.
+pub(crate) fn mentioned_roles(Scope { snapshot, session }: Scope<'_>) -> impl Iterator<Item = Cow<'_, str>> {
+    let names = snapshot
+        .roles()
+        .iter()
+        .map(|role| &role.name)
+        .chain(snapshot.databases().map(|d| &d.owner))
+        .chain(snapshot.schemas().map(|s| &s.owner))
+        .chain(snapshot.tables().map(|t| &t.owner))
+        .chain(snapshot.objects().map(|o| &o.head().owner));
+    [session.session_user(), session.user()].into_iter().chain(names.map(Cow::from))
 }
 
 /// The role with this oid.
@@ -273,7 +295,7 @@ pub(crate) fn role_name(scope: Scope<'_>, oid: u32) -> Option<String> {
     if let Some(role) = scope.snapshot.roles().get(RoleId(oid)) {
         return Some(role.name.clone());
     }
-    role_names(scope).into_iter().find(|name| role_oid(name) == oid)
+    mentioned_roles(scope).find(|name| role_oid(name) == oid).map(Cow::into_owned)
 }
 
 /// The oid of a schema of a database.
@@ -290,35 +312,15 @@ pub(crate) fn schema_name(snapshot: &CatalogSnapshot, oid: u32) -> Option<String
     if let Some((name, _)) = VIRTUAL_SCHEMAS.iter().find(|(_, o)| *o == oid) {
         return Some((*name).to_owned());
     }
-    snapshot.schemas().find(|s| s.id.oid() == oid).map(|s| s.name.clone())
+    snapshot.schema_by_id(crate::SchemaId(oid)).map(|s| s.name.clone())
 }
-
-/// Types that stand in signatures only.
-const PSEUDO_TYPES: &[(u32, &str)] = &[
-    (2275, "cstring"),
-    (2276, "\"any\""),
-    (2277, "anyarray"),
-    (2281, "internal"),
-    (2283, "anyelement"),
-    (2776, "anynonarray"),
-    (3500, "anyenum"),
-    (3831, "anyrange"),
-    (4537, "anymultirange"),
-    (4538, "anycompatiblemultirange"),
-    (5077, "anycompatible"),
-    (5078, "anycompatiblearray"),
-    (5079, "anycompatiblenonarray"),
-    (5080, "anycompatiblerange"),
-    (269, "table_am_handler"),
-    (325, "index_am_handler"),
-];
 
 /// The SQL name of a built-in type.
 pub(crate) fn type_name(oid: u32) -> Option<String> {
     if let Some(t) = DataType::from_oid(oid, -1) {
         return Some(t.to_string());
     }
-    PSEUDO_TYPES.iter().find(|(o, _)| *o == oid).map(|(_, name)| (*name).to_owned())
+    types::pseudo_type_name(oid)
 }
 
 /// The SQL name of a type that exists.

@@ -81,7 +81,7 @@ pub(super) fn pg_partitioned_table(ctx: Context<'_>, table: &VirtualTable) -> Ro
 /// Completes the rows of other tables where they are about partitions.
 pub(super) fn with_partitions(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows) -> Rows {
     let concerned = ["pg_class", "pg_index", "pg_attribute", "pg_constraint"];
-    let is_any = || ctx.scope.snapshot.tables().any(|t| t.partitioning.is_some());
+    let is_any = || ctx.tables().any(|(t, _)| t.partitioning.is_some() || t.partition.is_some());
     if !concerned.contains(&table.name) || !is_any() {
         return rows;
     }

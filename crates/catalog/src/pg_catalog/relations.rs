@@ -2,7 +2,7 @@
 
 use meridian_datum::{DataType, Datum, EvalContext, to_text};
 
-use super::maker::{Maker, constant, flag, int, oid, text, texts, vector};
+use super::maker::{Maker, flag, int, oid, text, texts, vector};
 use super::types::{collation_of, opclass_of, token_type};
 use super::user_types::composites;
 use super::{Context, Rows, role_oid};
@@ -16,7 +16,7 @@ use crate::notes::Part;
 use crate::objects::{derived_oid, is_listed};
 use crate::references::{Bond, Reference};
 use crate::snapshot::CatalogSnapshot;
-use crate::virtual_table::{VirtualTable, virtual_tables};
+use crate::virtual_table::VirtualTable;
 
 /// The access method of tables.
 pub(super) const HEAP: u32 = 2;
@@ -41,7 +41,7 @@ pub(crate) fn shown_default(column: &ColumnDesc) -> Option<&str> {
 }
 
 /// The oid of a column's default, which has no number of its own.
-pub(super) fn default_oid(relation: ObjectId, column: ColumnId) -> u32 {
+pub(crate) fn default_oid(relation: ObjectId, column: ColumnId) -> u32 {
     derived_oid("default", &[&relation.0.to_be_bytes(), &column.0.to_be_bytes()])
 }
 
@@ -143,7 +143,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             Datum::Null,
         ]);
     }
-    for v in virtual_tables() {
+    for v in ctx.virtual_tables() {
         rows.push([
             oid(v.oid),
             text(v.name),
@@ -291,7 +291,7 @@ pub(super) fn pg_attribute(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     }
     let mut rows = rows.finish();
     rows.extend(dropped_columns(ctx, table));
-    rows.extend(constant("columns of virtual tables", || virtual_attributes(table)));
+    rows.extend(virtual_attributes(ctx, table));
     rows
 }
 
@@ -310,9 +310,9 @@ fn dropped_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
-fn virtual_attributes(table: &VirtualTable) -> Rows {
+fn virtual_attributes(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, ATTRIBUTE);
-    for v in virtual_tables() {
+    for v in ctx.virtual_tables() {
         for (at, c) in v.columns.iter().enumerate() {
             let number = at as i64 + 1;
             let attribute = Attribute {
@@ -419,7 +419,7 @@ pub(super) fn pg_tables(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             flag(has_foreign_keys(ctx.scope.snapshot, t) || !ctx.scope.snapshot.triggers(t).is_empty());
         rows.push([text(&*schema.name), text(&*t.name), text(&*t.owner), has_index, no(), triggers, secured]);
     }
-    for v in virtual_tables().filter(|v| !v.is_view) {
+    for v in ctx.virtual_tables().filter(|v| !v.is_view) {
         rows.push([text(v.schema), text(v.name), text("root"), no(), no(), no(), no()]);
     }
     rows.finish()
@@ -446,7 +446,7 @@ pub(super) fn pg_stat_tables(ctx: Context<'_>, table: &VirtualTable, user: bool,
         }
     }
     if system {
-        for v in virtual_tables().filter(|v| !v.is_view) {
+        for v in ctx.virtual_tables().filter(|v| !v.is_view) {
             rows.push([oid(v.oid), text(v.schema), text(v.name), Datum::Null]);
         }
     }

@@ -17,18 +17,18 @@ const INTERNAL: u32 = 12;
 /// `heap_tableam_handler` and `bthandler`.
 const HEAP_HANDLER: u32 = 3;
 
-/// Functions that are always there, or those of an extension: its number and schema.
-pub(super) fn pg_proc(table: &VirtualTable, extension: Option<(u32, u32)>) -> Rows {
-    let (wanted, schema) = extension.map_or((None, PG_CATALOG), |(number, schema)| (Some(number), schema));
+/// Built-in functions that lie in a schema.
+pub(super) fn pg_proc(
+    table: &VirtualTable,
+    functions: impl Iterator<Item = &'static procs::Proc>,
+    schema: u32,
+) -> Rows {
     let mut rows = Maker::new(
         table,
         "oid proname pronamespace proowner prolang procost provariadic prokind proisstrict provolatile proparallel \
          pronargs prorettype proargtypes prosrc",
     );
-    for p in procs::all() {
-        if procs::extension_of_types(p.args.iter().copied().chain([p.result])) != wanted {
-            continue;
-        }
+    for p in functions {
         rows.push([
             oid(p.oid),
             text(p.name),
@@ -65,9 +65,8 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
          proallargtypes proargmodes proargnames proargdefaults prosrc proconfig",
     );
     let array = |ty: DataType, all: Vec<Datum>| Datum::Array(std::sync::Arc::new(ArrayValue::new(ty, all)));
-    for object in ctx.scope.snapshot.objects() {
+    for object in ctx.objects() {
         let Object::Routine(r) = object else { continue };
-        let Some(schema) = ctx.schemas().find(|schema| schema.id == r.head.schema) else { continue };
         let variadic = r.parameters.iter().find(|p| p.mode == Mode::Variadic);
         let variadic = variadic.and_then(|p| p.ty.element()).map_or(0, |element| element.oid());
         let only_in = r.parameters.iter().all(|p| p.mode == Mode::In);
@@ -83,7 +82,7 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         rows.push([
             oid(r.head.id.0),
             text(&*r.head.name),
-            oid(schema.id.0),
+            oid(r.head.schema.0),
             oid(ctx.scope.snapshot.roles().id_of(&r.head.owner).0),
             oid(match r.language {
                 _ if r.aggregate.is_some() => INTERNAL,
@@ -182,7 +181,7 @@ pub(super) fn pg_range(table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
-/// As [`pg_proc`], for operators.
+/// Operators that are always there, or those of an extension: its number and schema.
 pub(super) fn pg_operator(table: &VirtualTable, extension: Option<(u32, u32)>) -> Rows {
     let (wanted, schema) = extension.map_or((None, PG_CATALOG), |(number, schema)| (Some(number), schema));
     let mut rows =

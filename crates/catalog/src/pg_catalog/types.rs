@@ -93,6 +93,11 @@ pub(crate) fn pseudo_type(name: &str) -> Option<u32> {
     type_rows().iter().find(|r| r.kind == "p" && r.name.eq_ignore_ascii_case(name)).map(|r| r.oid)
 }
 
+/// The SQL name of such a type.
+pub(super) fn pseudo_type_name(oid: u32) -> Option<String> {
+    type_rows().iter().find(|r| r.kind == "p" && r.oid == oid).map(|r| crate::functions::quote_ident(r.name))
+}
+
 /// The collation of a column of this type, 0 where it has none.
 pub(super) fn collation_of(ty: &DataType) -> u32 {
     let oid = ty.base().oid();

@@ -2,7 +2,7 @@
 
 use meridian_datum::{DataType, Datum, EnumLabel};
 
-use super::maker::{Maker, constant, flag, int, oid, text};
+use super::maker::{Maker, flag, int, oid, text};
 use super::{Context, Rows, role_oid};
 use super::{databases, types};
 use crate::object::{CompositeDesc, DomainCheck, DomainDesc, Head, Object, TypeDesc, TypeKind};
@@ -23,9 +23,8 @@ pub(super) const OF_ARRAYS: Functions = [750, 751, 2400, 2401, 3816, 6179];
 
 /// The users' types of the session's database.
 fn types_of(ctx: Context<'_>) -> impl Iterator<Item = &TypeDesc> {
-    let schemas: Vec<_> = ctx.schemas().map(|s| s.id).collect();
-    ctx.scope.snapshot.objects().filter_map(move |object| match object {
-        Object::Type(desc) if schemas.contains(&desc.head.schema) => Some(&**desc),
+    ctx.objects().filter_map(move |object| match object {
+        Object::Type(desc) => Some(&**desc),
         _ => None,
     })
 }
@@ -110,7 +109,7 @@ pub(super) fn pg_type(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         push(&mut rows, own, relation);
         push(&mut rows, array, 0);
     }
-    let mut all = constant("pg_type", || types::pg_type(table));
+    let mut all = ctx.constant("pg_type", || types::pg_type(table));
     for (extension, _, schema) in databases::extensions(ctx) {
         all.extend(types::of_extension(table, extension, schema));
     }
@@ -255,7 +254,7 @@ fn domain_checks(ctx: Context<'_>) -> impl Iterator<Item = (u32, &TypeDesc, &Dom
 
 /// The check of a domain with this oid.
 pub(crate) fn domain_check(snapshot: &CatalogSnapshot, oid: u32) -> Option<&DomainCheck> {
-    snapshot.objects().find_map(|object| match object {
+    snapshot.objects_with(oid).find_map(|object| match object {
         Object::Type(desc) => desc.domain()?.checks.iter().find(|check| desc.check_oid(&check.name) == oid),
         _ => None,
     })

@@ -16,12 +16,12 @@ use crate::object::{CheckOption, ViewDesc};
 use crate::objects::{self, RelationRef};
 use crate::snapshot::CatalogSnapshot;
 use crate::trigger::{TriggerEvent, TriggerTime};
-use crate::virtual_table::{VirtualTable, virtual_tables};
+use crate::virtual_table::VirtualTable;
 
 /// The views of the session's database with their schemas.
 pub(crate) fn views(ctx: Context<'_>) -> impl Iterator<Item = (&ViewDesc, &Arc<SchemaDesc>)> {
     let snapshot = ctx.scope.snapshot;
-    snapshot.objects().filter_map(as_view).filter_map(move |view| {
+    ctx.candidate_objects().filter_map(as_view).filter_map(move |view| {
         let schema = snapshot.schema_by_id(view.head.schema)?;
         (Some(schema.database) == ctx.database).then_some((view, schema))
     })
@@ -107,7 +107,7 @@ pub(super) fn pg_views(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         let definition = text(view_def(v, ctx.scope, false));
         rows.push([text(&*schema.name), text(&*v.head.name), text(&*v.head.owner), definition]);
     }
-    for v in virtual_tables().filter(|v| v.is_view) {
+    for v in ctx.virtual_tables().filter(|v| v.is_view) {
         rows.push([text(v.schema), text(v.name), text("root"), Datum::Null]);
     }
     rows.finish()
@@ -175,7 +175,7 @@ pub(crate) fn schema_views(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             by_trigger(TriggerEvent::Insert),
         ]);
     }
-    for v in virtual_tables().filter(|v| v.is_view) {
+    for v in ctx.virtual_tables().filter(|v| v.is_view) {
         let name = text(v.name);
         rows.push([catalog(), text(v.schema), name, Datum::Null, text("NONE"), no(), no(), no(), no(), no()]);
     }

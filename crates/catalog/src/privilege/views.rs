@@ -74,12 +74,11 @@ impl<'a> Viewer<'a> {
 
     /// Tables and views with their schemas: id, schema, name, owner.
     fn tables(&self) -> Vec<(ObjectId, String, String, String)> {
-        let snapshot = self.ctx.scope.snapshot;
         let tables =
             self.ctx.tables().filter(|(t, _)| t.materialized.is_none()).map(|(t, schema)| {
                 (ObjectId::from(t.id), schema.name.clone(), t.name.clone(), t.owner.clone())
             });
-        let views = snapshot.objects().filter(|o| o.securable() == Securable::Table);
+        let views = self.ctx.objects().filter(|o| o.securable() == Securable::Table);
         let views = views.filter_map(|o| {
             let head = o.head();
             Some((head.id, self.schema(head.schema)?, head.name.clone(), head.owner.clone()))

@@ -5,6 +5,8 @@
 //! catalog alone are made by [`virtual_rows`](crate::virtual_rows), the others by whoever knows the cluster or the
 //! session.
 
+mod keys;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
@@ -17,6 +19,8 @@ pub struct VirtualColumn {
     pub name: &'static str,
     /// Its type.
     pub ty: DataType,
+    /// How its values lead to descriptors.
+    pub(crate) key: Option<keys::Key>,
 }
 
 /// Where a virtual table's rows come from.
@@ -191,7 +195,7 @@ fn parse(schema: &'static str, text: &'static str) -> Vec<VirtualTable> {
     let mut columns = String::new();
     let finish = |out: &mut Vec<VirtualTable>, columns: &mut String| {
         if let Some(table) = out.last_mut() {
-            table.columns = parse_columns(columns);
+            table.columns = parse_columns(schema, table.name, columns);
         }
         columns.clear();
     };
@@ -220,12 +224,16 @@ fn parse(schema: &'static str, text: &'static str) -> Vec<VirtualTable> {
     out
 }
 
-fn parse_columns(text: &str) -> Vec<VirtualColumn> {
+fn parse_columns(schema: &str, table: &str, text: &str) -> Vec<VirtualColumn> {
     text.split(',')
         .map(|column| {
             let (name, ty) = column.trim().split_once(' ').expect("a column has a name and a type");
             // The declarations live as long as the program, but their lines were joined; so the name is leaked once.
-            VirtualColumn { name: String::leak(name.to_owned()), ty: parse_type(ty) }
+            VirtualColumn {
+                name: String::leak(name.to_owned()),
+                ty: parse_type(ty),
+                key: keys::key(schema, table, name),
+            }
         })
         .collect()
 }

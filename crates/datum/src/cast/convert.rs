@@ -91,6 +91,14 @@ pub(super) fn convert(
             Datum::Record(r.iter().enumerate().map(cast_field).collect::<Result<Vec<_>>>()?.into())
         }
         (Datum::Array(a), D::Array(e)) => Datum::Array(convert_array(ctx, &a, e, context)?),
+        (Datum::Array(a), D::OidVector | D::Int2Vector) => {
+            if a.dimensions().len() > 1 || a.elements().iter().any(Datum::is_null) {
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, format!("array is not a valid {to}")));
+            }
+            let element = if *to == D::OidVector { D::Oid } else { D::Int2 };
+            let elements = convert_array(ctx, &a, &element, context)?.elements().to_vec();
+            Datum::Array(Arc::new(ArrayValue::vector(element, elements)))
+        }
         (Datum::Char(s), D::Text | D::Varchar(_) | D::Name) => string(s.trim_end_matches(' '), to),
         (Datum::Text(s), D::Text | D::Varchar(_)) => Datum::Text(s),
         (Datum::Text(s), D::Char(_)) => Datum::Char(s),

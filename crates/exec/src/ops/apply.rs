@@ -43,7 +43,7 @@ async fn run_row(ctx: Ctx<'_>, apply: &Apply, left: &Batch, row: usize, slot: &S
     let rows_max = (super::BATCH_BYTES / width.max(1)).max(1);
     let mut right = build(Ctx { outer: &args, ..ctx }, &apply.right)?;
     let mut has_match = false;
-    while let Some(batch) = right.next().await? {
+    'right: while let Some(batch) = right.next().await? {
         let mut pieces = super::Pieces::of(batch);
         while let Some(piece) = pieces.take(rows_max) {
             let len = piece.len();
@@ -53,9 +53,15 @@ async fn run_row(ctx: Ctx<'_>, apply: &Apply, left: &Batch, row: usize, slot: &S
             }
             if !pairs.is_empty() {
                 has_match = true;
+                if !apply.kind.emits_right() {
+                    break 'right;
+                }
                 hand_out(slot, pairs).await;
             }
         }
+    }
+    if matches!((apply.kind, has_match), (JoinKind::Semi, true) | (JoinKind::Anti, false)) {
+        hand_out(slot, beside(Vec::new(), 1)).await;
     }
     if !has_match && apply.kind == JoinKind::Left {
         let nulls = apply.right.types.iter().map(|t| Column::constant(t, &Datum::Null, 1));

@@ -41,6 +41,7 @@ mod source;
 mod subscriptions;
 mod table_function;
 mod twins;
+mod virtual_scan;
 mod window;
 
 use std::sync::Arc;
@@ -59,6 +60,7 @@ pub(crate) use filter::{keep, project};
 pub(crate) use join_filter::{JoinFilter, Keys as JoinKeys};
 pub(crate) use source::cte_rows;
 pub(crate) use twins::TwinRows;
+pub(crate) use virtual_scan::CatalogRows;
 
 /// Rows that an operator gathers before it hands them on.
 pub(crate) const BATCH_ROWS: usize = 1024;
@@ -168,7 +170,7 @@ fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
             Box::new(table_function::TableFunctionOp::new(ctx, function, &plan.types))
         }
         Op::VirtualScan { table, columns, filter } => {
-            Box::new(source::VirtualScanOp::new(ctx, table, columns, filter.as_ref()))
+            Box::new(virtual_scan::VirtualScanOp::new(ctx, table, columns, filter.as_ref()))
         }
         Op::CteScan { index } => Box::new(source::CteScanOp::new(ctx, *index)),
         Op::RecursiveUnion(union) => Box::new(recursive::RecursiveOp::new(ctx, union, &plan.types)?),

@@ -1,11 +1,9 @@
-//! Operators without input: VALUES, virtual tables, common table expressions.
+//! Operators without input: VALUES, common table expressions.
 
-use meridian_catalog::VirtualTable;
 use meridian_datum::{Batch, Column, DataType, Result};
 use meridian_plan::Expr;
 
-use super::filter::keep;
-use super::{BATCH_ROWS, BoxOperator, Next, Operator, Pieces, build, virtual_rows};
+use super::{BATCH_ROWS, BoxOperator, Next, Operator, build};
 use crate::context::Ctx;
 use crate::eval::Row;
 use crate::spill::{RowStore, Spent, StoredRows};
@@ -55,57 +53,6 @@ impl Operator for ValuesOp<'_> {
                 })?;
             }
             Ok(Some(out))
-        })
-    }
-}
-
-/// A catalog or cluster table.
-pub(super) struct VirtualScanOp<'a> {
-    ctx: Ctx<'a>,
-    table: &'a VirtualTable,
-    columns: &'a [usize],
-    filter: Option<&'a Expr>,
-    rows: Option<Pieces>,
-}
-
-impl<'a> VirtualScanOp<'a> {
-    pub(super) fn new(
-        ctx: Ctx<'a>,
-        table: &'a VirtualTable,
-        columns: &'a [usize],
-        filter: Option<&'a Expr>,
-    ) -> Self {
-        VirtualScanOp { ctx, table, columns, filter, rows: None }
-    }
-}
-
-impl Operator for VirtualScanOp<'_> {
-    fn next(&mut self) -> Next<'_> {
-        Box::pin(async move {
-            if self.rows.is_none() {
-                let rows = virtual_rows(self.ctx.stmt, self.table).await?;
-                let types = self.columns.iter().map(|&c| &self.table.columns[c].ty);
-                let mut batch = Batch::with_capacity(types, rows.len());
-                for row in &rows {
-                    if self.columns.is_empty() {
-                        batch.push_empty_row();
-                        continue;
-                    }
-                    batch.push_with(|out: &mut [Column]| {
-                        for (c, &at) in out.iter_mut().zip(self.columns) {
-                            c.push_ref(&row[at]);
-                        }
-                        Ok::<(), meridian_datum::SqlError>(())
-                    })?;
-                }
-                if let Some(filter) = self.filter
-                    && !batch.is_empty()
-                {
-                    batch = keep(self.ctx, filter, batch).await?;
-                }
-                self.rows = Some(Pieces::of(batch));
-            }
-            Ok(self.rows.as_mut().and_then(Pieces::next))
         })
     }
 }

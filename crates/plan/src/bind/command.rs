@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{ColumnId, TableRef, Timing};
+use meridian_catalog::{ColumnId, Relation, TableRef, Timing};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::expr::{Clause, Cx};
@@ -26,15 +26,18 @@ impl Binder<'_> {
                 with_snapshot(s.clone(), as_of)
             }
             Command::Maintenance { command, analyze, tables } => {
+                let verb = if *command == "VACUUM" { "vacuum" } else { "analyze" };
                 let mut named = Vec::with_capacity(tables.len());
                 let mut columns = Vec::new();
                 for t in tables {
+                    if self.is_passed_over(t, verb)? {
+                        continue;
+                    }
                     let (table, some) = self.maintained_table(t)?;
                     columns.extend((!some.is_empty()).then_some((table.id, some)));
                     named.push(table);
                 }
                 let named = self.resolver.with_partitions(named);
-                let verb = if *command == "VACUUM" { "vacuum" } else { "analyze" };
                 let own = self.maintained(named, verb);
                 // No table at all means every one.
                 let analyze = *analyze && own.is_empty() == tables.is_empty();
@@ -101,6 +104,27 @@ impl Binder<'_> {
             }
             _ => unreachable!("the planner has dispatched schema changes"),
         })
+    }
+
+    /// Whether a relation has no stored rows to maintain. `vacuumdb` names the tables of the catalog too.
+    fn is_passed_over(&mut self, t: &MaintainedTable, verb: &str) -> Result<bool> {
+        let name = t.name.parts.last().map_or("", String::as_str);
+        match self.resolver.relation(&t.name.parts, t.name.position)? {
+            Relation::Table(_) => return Ok(false),
+            Relation::Virtual(table) if !table.is_view => {
+                if let Some((column, _)) =
+                    t.columns.iter().find(|(name, _)| table.columns.iter().all(|c| c.name != name))
+                {
+                    let message = format!("column \"{column}\" of relation \"{name}\" does not exist");
+                    return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+                }
+            }
+            _ => self
+                .effects
+                .notices
+                .push(format!("skipping \"{name}\" --- cannot {verb} non-tables or special system tables")),
+        }
+        Ok(true)
     }
 
     /// The table, and its columns that are named.

@@ -388,6 +388,13 @@ impl Binder<'_> {
         if let (ast::Expr::Array(a), DataType::Array(element)) = (strip_nested(e), &to) {
             return self.typed_array(a, element, cx);
         }
+        // Only a constructor can become an `oidvector` or an `int2vector`; other arrays have no such cast.
+        if let (ast::Expr::Array(a), Some(element)) =
+            (strip_nested(e), to.element().filter(|_| to.is_array()))
+        {
+            let input = Box::new(self.typed_array(a, &element, cx)?);
+            return Ok(Expr::Cast { from: input.ty(), input, to, context: CastContext::Explicit });
+        }
         let inner = self.expr(e, cx)?;
         self.coerce(inner, &to, CastContext::Explicit, position(e))
     }

@@ -277,6 +277,13 @@ impl Binder<'_> {
                 ResolvedFunction { def: &UNIQUE_ROWID, arg_types: Vec::new(), result_type: DataType::Int8 };
             return self.call(function, args, at);
         }
+        // A type's name around a literal is a cast, although a function of that name may convert other types.
+        if let [literal @ Expr::Const(_, DataType::Unknown)] = args.as_slice()
+            && let Some(to) = DataType::from_name(name)
+                .filter(|ty| ty.pg_name() == name && self.resolver.has_type(ty, None))
+        {
+            return self.coerce(literal.clone(), &to, CastContext::Explicit, at);
+        }
         match lookup_function(name, &types) {
             Ok(function) => self.call(function, args, at),
             Err(e) => {

@@ -26,6 +26,10 @@ impl Binder<'_> {
                 };
                 self.may_rebuild(&table, "index", name)?;
             }
+            Rebuilt::Table(name) if matches!(self.resolver.find_relation(&name.parts)?, Some(Relation::Virtual(v)) if !v.is_view) =>
+            {
+                self.effects.needs.push(crate::needs::Need::Superuser("REINDEX of a system catalog"));
+            }
             Rebuilt::Table(name) => {
                 let table = self.rebuilt_table(name)?;
                 self.may_rebuild(&table, "table", name)?;

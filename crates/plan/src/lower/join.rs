@@ -58,6 +58,11 @@ impl Lowerer<'_> {
         }
         let ways = &ways[..if kind == JoinKind::Inner { 2 } else { 1 }];
         let enabled = self.est.guide.enabled_for(left, right);
+        if enabled.has(PlanMethod::NestLoop)
+            && let Some(found) = self.system_lookup(kind, (left, right), on, (&needed, rows))?
+        {
+            return Ok(found);
+        }
         // Rows that are looked up come in the order of those that look for them.
         let order_of = |outer: &Rel, inner: &Rel| {
             let cols = outer.col_set();
@@ -184,7 +189,7 @@ impl Lowerer<'_> {
         })
     }
 
-    fn apply(
+    pub(super) fn apply(
         &mut self,
         kind: JoinKind,
         left: &Rel,
@@ -408,7 +413,7 @@ fn reads_outer(conds: &[Expr], get: &Get) -> bool {
 }
 
 /// Equalities between the sides whose values hash alike, and the other conditions.
-fn equalities(on: &[Expr], left: &ColSet, right: &ColSet) -> (Vec<Pair>, Vec<Expr>) {
+pub(super) fn equalities(on: &[Expr], left: &ColSet, right: &ColSet) -> (Vec<Pair>, Vec<Expr>) {
     let mut pairs = Vec::new();
     let mut rest = Vec::new();
     for c in on {
@@ -442,7 +447,7 @@ fn hashable(types: &[DataType]) -> bool {
 }
 
 /// `a = b` again, for a pair that the key of a lookup does not cover.
-fn equal(a: &Expr, b: &Expr) -> Result<Expr> {
+pub(super) fn equal(a: &Expr, b: &Expr) -> Result<Expr> {
     let function = meridian_datum::lookup_operator("=", Some(&a.ty()), &b.ty())?;
     Ok(Expr::Call { function: std::sync::Arc::new(function), args: vec![a.clone(), b.clone()] })
 }

@@ -17,6 +17,7 @@ pub(crate) mod partial;
 mod point;
 mod rel;
 mod spans;
+mod system;
 
 use std::sync::Arc;
 

@@ -84,6 +84,16 @@ impl Lowerer<'_> {
                 return self.filter(&input.clone().filter(plain), &calls, demand);
             }
         }
+        if let Rel::Virtual { .. } = input {
+            // A filter runs its subqueries for all its rows, so the other conditions go first.
+            let own = input.col_set();
+            let is_late =
+                |c: &Expr| c.any(&mut |e| matches!(e, Expr::Unplanned(_)) && e.cols().intersects(&own));
+            let (late, early): (Vec<_>, Vec<_>) = conds.iter().cloned().partition(is_late);
+            if !late.is_empty() && !early.is_empty() {
+                return self.filter(&input.clone().filter(early), &late, demand);
+            }
+        }
         let mut needed = demand.needed.clone();
         conds.iter().for_each(|c| c.collect_cols(&mut needed));
         let lowered = self.rel(input, Demand { needed, limit: None, near: None, ..demand })?;
@@ -93,7 +103,7 @@ impl Lowerer<'_> {
         let types = lowered.plan.types.to_vec();
         let plan = match lowered.plan.op {
             // A virtual scan filters rows as it generates them.
-            Operator::VirtualScan { table, columns, filter: None } if !condition.has_subquery() => {
+            Operator::VirtualScan { table, columns, filter: None } => {
                 plan(Operator::VirtualScan { table, columns, filter: Some(condition) }, types, rows)
             }
             _ => plan(Operator::Filter { input: Box::new(lowered.plan), condition }, types, rows),
@@ -111,7 +121,7 @@ impl Lowerer<'_> {
         let types = columns.iter().map(|i| table.columns[*i].ty.clone()).collect();
         let out = columns.iter().map(|i| cols[*i]).collect();
         let op = Operator::VirtualScan { table: table.clone(), columns, filter: None };
-        Lowered { plan: plan(op, types, 100.0), cols: out, ordered: false }
+        Lowered { plan: plan(op, types, table.assumed_rows()), cols: out, ordered: false }
     }
 
     fn values(&mut self, cols: &[ColId], rows: &[Vec<Expr>], needed: &ColSet) -> Result<Lowered> {

@@ -39,7 +39,7 @@ impl Estimator<'_> {
         meridian_datum::tick(64);
         match rel {
             Rel::Get(g) => self.table_rows(&g.table),
-            Rel::Virtual { .. } => 100.0,
+            Rel::Virtual { table, .. } => table.assumed_rows(),
             Rel::Values { rows, .. } => rows.len() as f64,
             Rel::Function { .. } => 100.0,
             Rel::Cte { .. } => 1_000.0,
@@ -163,7 +163,10 @@ impl Estimator<'_> {
                 (Some((get, ordinal)), None) | (None, Some((get, ordinal))) => {
                     part /= self.distinct_together(get, &[ordinal]);
                 }
-                (None, None) => part /= UNKNOWN_DISTINCT,
+                (None, None) => {
+                    let known = [a, b].into_iter().filter_map(|col| input.system_distinct(col));
+                    part /= known.reduce(f64::max).unwrap_or(UNKNOWN_DISTINCT);
+                }
             }
         }
         for p in pairs {
@@ -202,8 +205,13 @@ impl Estimator<'_> {
                     let others = self.distinct_together(other, &[of_other]);
                     (drawn(others, r) / own).min(1.0)
                 }
-                None if equality_columns(c).is_some() => 0.5,
-                None => FURTHER,
+                None => match equality_columns(c) {
+                    Some((a, b)) => left
+                        .system_distinct(a)
+                        .or(left.system_distinct(b))
+                        .map_or(0.5, |own| (r / own).min(0.5)),
+                    None => FURTHER,
+                },
             };
         }
         let part = if kind == JoinKind::Semi { matched } else { (1.0 - matched).max(ANTI_LEAST) };

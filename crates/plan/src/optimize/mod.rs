@@ -19,6 +19,7 @@ mod push_down;
 mod scalar;
 mod search;
 mod selectivity;
+mod system;
 mod unnest;
 
 use crate::logical::Rel;

@@ -257,8 +257,12 @@ impl Estimator<'_> {
 
     /// Distinct values of an expression that is a column of a table; `None` for any other, and where nothing is known.
     fn distinct(&self, e: &Expr, input: Input<'_>) -> Option<f64> {
-        let Expr::Column { index, .. } = strip_relabel(e) else { return None };
-        let (get, ordinal) = input.origin(*index)?;
+        let Some((get, ordinal)) = (match strip_relabel(e) {
+            Expr::Column { index, .. } => input.origin(*index),
+            _ => None,
+        }) else {
+            return input.system_distinct(e.unchanged_column()?);
+        };
         let is_key = is_unique(get, &[ordinal]);
         (is_key || self.known(&get.table, ordinal).is_some()).then(|| self.distinct_together(get, &[ordinal]))
     }

@@ -105,7 +105,7 @@ pub struct NestedLoopJoin {
     pub on: Option<Expr>,
 }
 
-/// Join whose right side depends on the left row. Inner, Left.
+/// Join whose right side depends on the left row. Inner, Left, Semi, Anti.
 #[derive(Clone, Debug)]
 pub struct Apply {
     /// Which rows are yielded.

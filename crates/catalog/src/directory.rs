@@ -1,0 +1,97 @@
+//! Finds the descriptors that hold an oid or a name, such as the table of an index or of a constraint.
+//!
+//! Names are kept as hashes, so an answer may include descriptors that do not hold the name. It never lacks one.
+
+use rpds::RedBlackTreeSetSync;
+
+use crate::descriptor::{TableDesc, TableRef};
+use crate::functions::rule_oid;
+use crate::ids::{ColumnId, ObjectId, TableId};
+use crate::object::Object;
+use crate::objects::{derived_oid, identity_sequences};
+use crate::pg_catalog::constraints::{interleave_name, interleave_oid, primary_key_oid};
+use crate::pg_catalog::relations::default_oid;
+use crate::row_type;
+use crate::snapshot::CatalogSnapshot;
+
+/// Pairs of an oid or a hashed name, and the id of its descriptor.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Directory(RedBlackTreeSetSync<(u32, u32)>);
+
+impl Directory {
+    pub(crate) fn insert(&mut self, id: u32, entries: Vec<u32>) {
+        entries.into_iter().for_each(|entry| self.0.insert_mut((entry, id)));
+    }
+
+    pub(crate) fn remove(&mut self, id: u32, entries: Vec<u32>) {
+        for entry in entries {
+            self.0.remove_mut(&(entry, id));
+        }
+    }
+
+    /// The ids of the descriptors that hold an entry, ascending.
+    pub(crate) fn holders(&self, entry: u32) -> impl Iterator<Item = u32> {
+        self.0.range((entry, 0)..=(entry, u32::MAX)).map(|(_, id)| *id)
+    }
+}
+
+/// The entry of a name.
+pub(crate) fn of_name(name: &str) -> u32 {
+    derived_oid("name", &[name.as_bytes()])
+}
+
+/// The entries of a table.
+pub(crate) fn of_table(table: &TableDesc) -> Vec<u32> {
+    let mut entries =
+        vec![table.id.0, table.id.0 | row_type::ARRAY, of_name(&table.name), primary_key_oid(table)];
+    for index in table.all_indexes() {
+        entries.extend([index.oid, of_name(&index.name)].into_iter().chain(index.constraint_oid));
+    }
+    entries.extend(table.checks.iter().flat_map(|check| [check.oid, of_name(&check.name)]));
+    entries.extend(table.foreign_keys.iter().flat_map(|key| [key.oid, of_name(&key.name)]));
+    entries.extend(identity_sequences(table).flat_map(|sequence| [sequence.oid, of_name(&sequence.name)]));
+    entries.extend(table.notes.triggers.iter().map(|trigger| trigger.oid));
+    entries.extend(table.notes.security.policies.iter().map(|policy| policy.oid));
+    let with_default = table.columns.iter().filter(|column| column.default.is_some());
+    entries.extend(with_default.map(|column| default_oid(table.id.into(), column.id)));
+    if table.interleave.is_some() {
+        entries.extend([interleave_oid(table), of_name(&interleave_name(table))]);
+    }
+    if table.materialized.is_some() {
+        entries.push(rule_oid(table.id.into()));
+    }
+    entries
+}
+
+/// The entries of a view, a type or another object.
+pub(crate) fn of_object(object: &Object) -> Vec<u32> {
+    let head = object.head();
+    let mut entries = vec![head.id.0, of_name(&head.name)];
+    entries.extend(head.notes.triggers.iter().map(|trigger| trigger.oid));
+    match object {
+        Object::View(view) => {
+            entries.extend([head.id.0 | row_type::ARRAY, rule_oid(head.id)]);
+            let with_default = view.columns.iter().zip(1..).filter(|(column, _)| column.default.is_some());
+            entries.extend(with_default.map(|(_, number)| default_oid(head.id, ColumnId(number))));
+        }
+        Object::Type(ty) => {
+            entries.extend(ty.relation().into_iter().chain([ty.array_oid]));
+            let checks = ty.domain().into_iter().flat_map(|domain| &domain.checks);
+            entries.extend(checks.flat_map(|check| [ty.check_oid(&check.name), of_name(&check.name)]));
+        }
+        _ => {}
+    }
+    entries
+}
+
+impl CatalogSnapshot {
+    /// The tables that may hold an entry.
+    pub(crate) fn tables_with(&self, entry: u32) -> impl Iterator<Item = &TableRef> {
+        self.directory.holders(entry).filter_map(|id| self.table(TableId(id)))
+    }
+
+    /// The other objects that may hold an entry.
+    pub(crate) fn objects_with(&self, entry: u32) -> impl Iterator<Item = &Object> {
+        self.directory.holders(entry).filter_map(|id| self.object(ObjectId(id)))
+    }
+}
