@@ -88,12 +88,14 @@ pub use object::{
     STATISTICS_KINDS, SequenceDesc, Side, Space, Sql, StatisticsDesc, TypeDesc, TypeKind, ViewColumn,
     ViewDesc, signature,
 };
+pub use object::{DdlEvent, EventTriggerDesc};
 pub use objects::relation_name;
 pub use operator_functions::{OperatorFunction, fixed_type, operator_functions};
 pub use partition::{
     Bound, Edge, PartitionKey, PartitionMap, PartitionOf, Partitioning, Reader, Strategy, ValueBound,
     is_empty_range,
 };
+pub use pg_catalog::identity::Identified;
 pub use pg_catalog::{
     Rows, SEQUENCE_COLUMNS, operator_class, sequence_rows, virtual_rows, virtual_rows_with,
 };

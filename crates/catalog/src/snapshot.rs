@@ -6,7 +6,7 @@
 //! What grows with the number of tables lies in persistent maps. The next snapshot shares them with this one, so that a
 //! change costs what it changes.
 
-use crate::object::{CastDesc, OperatorDesc};
+use crate::object::{CastDesc, EventTriggerDesc, OperatorDesc};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
@@ -79,6 +79,8 @@ pub struct CatalogSnapshot {
     /// Parents with the tables interleaved in them, dropped ones included: each read of a table asks for them.
     interleaved: RedBlackTreeSetSync<(TableId, TableId)>,
     objects: RedBlackTreeMapSync<ObjectId, Object>,
+    /// Those that are event triggers: each schema change asks for them.
+    event_triggers: BTreeSet<ObjectId>,
     /// Those that are publications: each write asks for them.
     publications: BTreeSet<ObjectId>,
     /// Those that are operators or casts: expressions ask for them, and most catalogs have none.
@@ -246,6 +248,9 @@ impl CatalogSnapshot {
                     Space::Relations => {
                         names.relations.insert_mut(head.name.clone(), Named::Object(head.id));
                     }
+                    Space::EventTriggers => {
+                        self.event_triggers.insert(head.id);
+                    }
                     Space::Types => {
                         names.types.insert_mut(head.name.clone(), head.id);
                     }
@@ -295,6 +300,9 @@ impl CatalogSnapshot {
                     if let Some(same) = names.routines.get_mut(&object.head().name) {
                         same.retain(|other| *other != object.id());
                     }
+                }
+                Space::EventTriggers => {
+                    self.event_triggers.remove(&object.id());
                 }
                 Space::Publications => {
                     self.publications.remove(&object.id());
@@ -459,6 +467,15 @@ impl CatalogSnapshot {
     /// One of them by name.
     pub fn publication(&self, database: DatabaseId, name: &str) -> Option<&Arc<PublicationDesc>> {
         self.publications(database).find(|p| p.head.name == name)
+    }
+
+    /// The event triggers of a database, in order of id.
+    pub fn event_triggers(&self, database: &str) -> impl Iterator<Item = &Arc<EventTriggerDesc>> + use<'_> {
+        let database = self.database(database).map(|d| d.id);
+        self.event_triggers.iter().filter_map(move |id| match self.object(*id)? {
+            Object::EventTrigger(trigger) if Some(trigger.database()) == database => Some(trigger),
+            _ => None,
+        })
     }
 
     /// The database that an object lies in.

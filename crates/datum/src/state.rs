@@ -89,6 +89,7 @@ states! {
     INVALID_GRANT_OPERATION = b"0LP01", "invalid_grant_operation";
     CASE_NOT_FOUND = b"20000", "case_not_found";
     FUNCTION_EXECUTED_NO_RETURN_STATEMENT = b"2F005", "function_executed_no_return_statement";
+    INVALID_CURSOR_DEFINITION = b"42P11", "invalid_cursor_definition";
     INVALID_FUNCTION_DEFINITION = b"42P13", "invalid_function_definition";
     STACKED_DIAGNOSTICS = b"0Z002", "stacked_diagnostics_accessed_without_active_handler";
     CARDINALITY_VIOLATION = b"21000", "cardinality_violation";
@@ -161,6 +162,7 @@ states! {
     INVALID_CURSOR_NAME = b"34000", "invalid_cursor_name";
     EXTERNAL_ROUTINE_EXCEPTION = b"39000", "external_routine_exception";
     INVALID_SAVEPOINT_SPECIFICATION = b"3B001", "invalid_savepoint_specification";
+    EVENT_TRIGGER_PROTOCOL_VIOLATED = b"39P03", "event_trigger_protocol_violated";
     INVALID_CATALOG_NAME = b"3D000", "invalid_catalog_name";
     INVALID_SCHEMA_NAME = b"3F000", "invalid_schema_name";
     TRANSACTION_ROLLBACK = b"40000", "transaction_rollback";

@@ -636,6 +636,7 @@ fn function_name(f: &SetFunction) -> String {
         SetFunction::JsonRecords { name, .. } => name.to_string(),
         SetFunction::Scalar(_) => "function".into(),
         SetFunction::Routine(routine) => routine.desc.head.name.clone(),
+        SetFunction::DdlReport(report) => report.name().into(),
         SetFunction::Counter(_) => "sequence".into(),
         SetFunction::Given(_) => "given rows".into(),
         SetFunction::AccessItems => "aclexplode".into(),

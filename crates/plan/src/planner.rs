@@ -59,9 +59,7 @@ fn plan(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<PlannedSta
         None => None,
     };
     match &*statement.syntax {
-        Syntax::Command(Command::Declare { name, scroll, hold, query }) => {
-            declare(ctx, name, (*scroll, *hold), query)
-        }
+        Syntax::Command(Command::Declare { name, options, query }) => declare(ctx, name, *options, query),
         Syntax::Command(c) => {
             let mut binder = DdlBinder::new(ctx, statement);
             if let Some(bound) = binder.command(c, as_of)? {
@@ -511,7 +509,7 @@ fn has_writes(syntax: &Syntax) -> bool {
 fn declare(
     ctx: &PlanContext<'_>,
     name: &str,
-    (scroll, hold): (Option<bool>, bool),
+    options: crate::session::CursorOptions,
     query: &ParsedStatement,
 ) -> Result<PlannedStatement> {
     let inner = plan(ctx, query)?;
@@ -522,8 +520,8 @@ fn declare(
         let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    if (scroll == Some(true) || hold) && !inner.is_read_only {
-        let how = if hold {
+    if (options.scroll == Some(true) || options.hold) && !inner.is_read_only && !inner.writes_by_calls {
+        let how = if options.hold {
             "DECLARE CURSOR WITH HOLD ... FOR UPDATE/SHARE"
         } else {
             "DECLARE SCROLL CURSOR ... FOR UPDATE/SHARE"
@@ -539,7 +537,7 @@ fn declare(
         notices: inner.notices.clone(),
         ..plain(StatementPlan::Ddl(Box::new(Ddl::Nothing)), CommandTag::Plain("DECLARE CURSOR"))
     };
-    let declare = SessionStatement::Declare { name: name.to_owned(), scroll, hold, query: Arc::new(inner) };
+    let declare = SessionStatement::Declare { name: name.to_owned(), options, query: Arc::new(inner) };
     Ok(PlannedStatement { plan: StatementPlan::Session(Box::new(declare)), ..planned })
 }
 

@@ -94,10 +94,8 @@ pub enum SessionStatement {
     Declare {
         /// The cursor's name.
         name: String,
-        /// `SCROLL` or `NO SCROLL`, where one was said.
-        scroll: Option<bool>,
-        /// `WITH HOLD`: it outlives its transaction.
-        hold: bool,
+        /// What kind of cursor it is.
+        options: CursorOptions,
         /// The query.
         query: Arc<PlannedStatement>,
     },
@@ -282,4 +280,15 @@ impl std::fmt::Debug for Password {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Password(...)")
     }
+}
+
+/// The options of DECLARE.
+#[derive(Clone, Copy, Debug)]
+pub struct CursorOptions {
+    /// `SCROLL` or `NO SCROLL`, where one was said.
+    pub scroll: Option<bool>,
+    /// `WITH HOLD`: it outlives its transaction.
+    pub hold: bool,
+    /// `BINARY`
+    pub is_binary: bool,
 }

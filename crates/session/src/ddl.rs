@@ -235,6 +235,9 @@ impl Session {
         following: &[Arc<ParsedStatement>],
     ) -> (CachedPlan, usize) {
         let Some(Ddl::CreateIndex { table, .. }) = index_change(&plan) else { return (plan, 0) };
+        if index_change(&plan).is_some_and(|ddl| self.has_event_triggers(ddl, "CREATE INDEX")) {
+            return (plan, 0);
+        }
         let mut names = BTreeSet::new();
         let mut more = Vec::new();
         for next in following {

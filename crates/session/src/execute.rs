@@ -203,8 +203,8 @@ impl Session {
         if let StatementPlan::Session(s) = &planned.plan
             && !matches!(s.as_ref(), SessionStatement::Copy(_))
         {
-            if let SessionStatement::Declare { name, scroll, hold, query } = s.as_ref() {
-                Box::pin(self.declare((name, *scroll, *hold), plan.text(), query, params)).await?;
+            if let SessionStatement::Declare { name, options, query } = s.as_ref() {
+                Box::pin(self.declare(name, *options, plan.text(), query, params)).await?;
                 sink.complete(CommandTag::Plain("DECLARE CURSOR"));
                 return Ok(Flow::Done);
             }
@@ -220,7 +220,7 @@ impl Session {
         if let StatementPlan::Ddl(ddl) = &planned.plan {
             self.check_unused(ddl)?;
             self.adopt_read_only();
-            Box::pin(self.run_ddl(ddl, plan, sink)).await?;
+            Box::pin(self.run_ddl_with_triggers(ddl, plan, sink)).await?;
             return Ok(Flow::Done);
         }
         self.preserve_cursor_snapshots().await?;

@@ -11,10 +11,10 @@ use meridian_plan::{ParsedStatement, StatementPlan};
 
 use crate::api::{BindParams, CommandTag, Flow, Format, ResultSink, RowDescription, StatementDescription};
 use crate::cache::CachedPlan;
-use crate::cursor::source_of;
 use crate::execute::command_tag;
-use crate::portal::{Portal, PortalState, Running};
+use crate::portal::{Portal, PortalState};
 use crate::rerun::Work;
+use crate::running::Running;
 use crate::session::Session;
 use crate::statements::{Prepared, duplicate_statement};
 use crate::step_kind::restarts_alone;
@@ -411,8 +411,7 @@ impl Session {
         let planned = portal.plan.planned.clone();
         self.preserve_cursor_snapshots().await?;
         let statement = Arc::new(self.statement(&planned, portal.params.clone())?);
-        let source = source_of(&planned, &statement).await?;
-        let running = Running::new(source, statement, None);
+        let running = Running::start(statement, Some(false)).await?;
         portal.state = PortalState::Running(Box::new(running));
         Ok(())
     }
@@ -439,25 +438,14 @@ impl Session {
         let mut left = if max_rows == 0 { usize::MAX } else { max_rows as usize };
         let mut sent = 0u64;
         loop {
-            let batch = running.next().await?;
+            let batch = running.next(true, left as u64).await?;
             if sent == 0 {
                 self.check_read()?;
             }
             let Some(batch) = batch else { break };
-            if batch.len() > left {
-                let given = batch.slice(0..left);
-                sink.batch(&rows, &running.deliver(&given), &running.statement.eval)?;
-                running.pending = Some(batch.slice(left..batch.len()));
-                running.passed += left as u64;
-                self.clock.row_count = sent + left as u64;
-                self.send_warnings(sink);
-                sink.suspended();
-                return Ok(());
-            }
             left -= batch.len();
             sent += batch.len() as u64;
-            running.passed += batch.len() as u64;
-            sink.batch(&rows, &running.deliver(&batch), &running.statement.eval)?;
+            sink.batch(&rows, &batch, &running.statement.eval)?;
             self.drain(sink).await?;
             if left == 0 {
                 self.clock.row_count = sent;
@@ -473,7 +461,10 @@ impl Session {
             Tag::Select => CommandTag::Select(0),
             other => command_tag(other, 0, 0),
         };
-        portal.state = PortalState::Done(done);
+        // A cursor may still go back.
+        if !portal.is_scrollable() {
+            portal.state = PortalState::Done(done);
+        }
         Ok(())
     }
 

@@ -217,6 +217,7 @@ pub(crate) struct CursorInfo {
     pub(crate) name: String,
     pub(crate) statement: Arc<str>,
     pub(crate) is_holdable: bool,
+    pub(crate) is_binary: bool,
     pub(crate) is_scrollable: bool,
     /// In microseconds of the PostgreSQL epoch.
     pub(crate) created: i64,

@@ -1,21 +1,15 @@
 //! A portal is a statement with bound parameters and a position in its result. Cursors are portals too.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use meridian_catalog::{CursorPlace, TableId};
-use meridian_datum::{Batch, Datum, SqlError};
-use meridian_exec::{Execution, Statement};
+use meridian_datum::Datum;
 
-use crate::api::{CommandTag, RowDescription};
+use crate::api::{CommandTag, Format, RowDescription};
 use crate::cache::CachedPlan;
-use crate::cursor::KeyColumns;
+use crate::running::Running;
 use crate::statements::Prepared;
 use crate::step_kind::Kind;
-
-/// Batches that a suspended statement is assumed to hold: the one being fetched, and those that its scan has read
-/// ahead.
-const BATCHES_HELD: usize = 4;
 
 pub(crate) struct Portal {
     pub(crate) prepared: Arc<Prepared>,
@@ -47,73 +41,6 @@ pub(crate) enum PortalState {
     Done(CommandTag),
     /// A fetch has failed. The portal can still be named after ROLLBACK TO.
     Failed,
-}
-
-pub(crate) struct Running {
-    pub(crate) source: Source,
-    pub(crate) statement: Arc<Statement>,
-    pub(crate) pending: Option<Batch>,
-    /// The number of rows fetched so far.
-    pub(crate) passed: u64,
-    /// The hidden key columns, for `WHERE CURRENT OF`.
-    pub(crate) keys: Option<KeyColumns>,
-    /// The key of the current row, as text.
-    pub(crate) current: Option<Vec<Option<String>>>,
-    /// The rows that FETCH has passed, while they are few enough to be kept for a FETCH BACKWARD.
-    pub(crate) behind: Option<Vec<Batch>>,
-    /// An estimate for the batches that suspended operators hold.
-    pub(crate) batch_bytes: usize,
-}
-
-/// Where the rows of a portal come from.
-pub(crate) enum Source {
-    /// Computed on demand.
-    Execution(Execution),
-    /// Fully materialized, and scrollable.
-    Rows(crate::cursor::Rows),
-    /// The remaining rows, materialized before the transaction wrote or moved its snapshot.
-    Kept(crate::cursor::Kept),
-}
-
-impl Running {
-    pub(crate) fn new(source: Source, statement: Arc<Statement>, keys: Option<KeyColumns>) -> Self {
-        Running {
-            source,
-            statement,
-            pending: None,
-            passed: 0,
-            keys,
-            current: None,
-            behind: None,
-            batch_bytes: 0,
-        }
-    }
-
-    /// Moves the cursor to the last of `rows`, and returns them without the hidden key columns.
-    pub(crate) fn deliver<'r>(&mut self, rows: &'r Batch) -> Cow<'r, Batch> {
-        let Some(keys) = &self.keys else { return Cow::Borrowed(rows) };
-        if !rows.is_empty() {
-            self.current = Some(keys.at(rows, rows.len() - 1, &self.statement));
-        }
-        Cow::Owned(keys.shown(rows))
-    }
-
-    /// The next rows; `None` at the end.
-    pub(crate) async fn next(&mut self) -> Result<Option<Batch>, SqlError> {
-        if let Some(batch) = self.pending.take() {
-            return Ok(Some(batch));
-        }
-        match &mut self.source {
-            Source::Execution(execution) => {
-                let rows = execution.next().await;
-                execution.leave_place();
-                self.batch_bytes = rows.iter().flatten().map(|batch| BATCHES_HELD * batch.heap_size()).sum();
-                rows
-            }
-            Source::Rows(rows) => Ok(rows.rest()),
-            Source::Kept(kept) => kept.next(),
-        }
-    }
 }
 
 impl Portal {
@@ -161,15 +88,17 @@ impl Portal {
     /// The cursor's position, for `WHERE CURRENT OF`.
     pub(crate) fn place(&self) -> CursorPlace {
         let PortalState::Running(running) = &self.state else { return CursorPlace::Nowhere };
-        match (&running.keys, &running.current) {
-            (Some(keys), Some(key)) => CursorPlace::Row { table: keys.table, key: key.clone() },
-            (Some(_), None) => CursorPlace::Nowhere,
-            (None, _) => CursorPlace::OtherRow,
-        }
+        running.place()
+    }
+
+    /// `true` if a FETCH of the simple protocol gives its rows in the binary format.
+    pub(crate) fn is_binary(&self) -> bool {
+        let first = self.rows.as_ref().and_then(|rows| rows.fields.first());
+        self.prepared.from_sql && first.is_some_and(|field| field.format == Format::Binary)
     }
 
     pub(crate) fn is_scrollable(&self) -> bool {
-        matches!(&self.state, PortalState::Running(running) if matches!(running.source, Source::Rows(_)))
+        matches!(&self.state, PortalState::Running(running) if running.is_scrollable())
     }
 
     /// `true` if the portal keeps `table` in use. A declared cursor does so until it is closed, even after its last
@@ -198,7 +127,7 @@ impl Portal {
         // A read-only transaction has no id, and its snapshot never changes.
         let txn = &running.statement.txn;
         let is_snapshot = txn.id().is_none() && txn.read_timestamp().is_some();
-        matches!(running.source, Source::Execution(_)) && !is_snapshot
+        running.is_reading() && !is_snapshot
     }
 
     /// Applies the end of the transaction. Returns `true` if the portal stays open.
@@ -214,11 +143,6 @@ impl Portal {
             PortalState::Running(running) => Some(running),
             PortalState::New | PortalState::Done(_) | PortalState::Failed => None,
         }
-    }
-
-    /// Marks the portal as exhausted.
-    pub(crate) fn end(&mut self) {
-        self.state = PortalState::Done(CommandTag::Select(0));
     }
 
     /// `true` if the portal has outlived the transaction that created it.

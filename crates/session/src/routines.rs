@@ -87,7 +87,7 @@ impl Session {
         }
         drop(caller);
         let desc = &routine.desc;
-        let is_atomic = desc.is_definer || !desc.settings.is_empty();
+        let is_atomic = !desc.is_procedure || desc.is_definer || !desc.settings.is_empty();
         let outer = self.settings.lock().definer();
         if desc.is_definer {
             self.settings.lock().set_definer(Some(desc.head.owner.as_str().into()));
@@ -160,7 +160,7 @@ impl TopLevel<'_> {
         let plan =
             CachedPlan::new(PlannedStatement::clone(&planned), None, point, &catalog, private.as_ref());
         let rows = plan.rows.clone();
-        let mut answer = Answer { inner: self.sink, outcome: Outcome::default() };
+        let mut answer = Answer::new(self.sink);
         let plan = Arc::new(plan);
         session
             .run_in_routine(&plan, params, rows, &mut answer)
@@ -288,9 +288,16 @@ fn refuse(statement: &SessionStatement) -> Result<(), SqlError> {
 }
 
 /// A sink that keeps rows for the routine, and sends notices on.
-struct Answer<'s> {
+pub(crate) struct Answer<'s> {
     inner: &'s mut dyn ResultSink,
     outcome: Outcome,
+    pub(crate) tag: Option<CommandTag>,
+}
+
+impl<'s> Answer<'s> {
+    pub(crate) fn new(inner: &'s mut dyn ResultSink) -> Self {
+        Answer { inner, outcome: Outcome::default(), tag: None }
+    }
 }
 
 #[async_trait]
@@ -304,6 +311,7 @@ impl ResultSink for Answer<'_> {
 
     fn complete(&mut self, tag: CommandTag) {
         self.outcome.affected = tag.rows();
+        self.tag = Some(tag);
     }
 
     fn empty_query(&mut self) {}

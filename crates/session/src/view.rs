@@ -318,7 +318,7 @@ impl SessionView for View {
                             ("name", text(&c.name)),
                             ("statement", text(&c.statement)),
                             ("is_holdable", c.is_holdable.into()),
-                            ("is_binary", false.into()),
+                            ("is_binary", c.is_binary.into()),
                             ("is_scrollable", c.is_scrollable.into()),
                             ("creation_time", Datum::TimestampTz(c.created)),
                         ]

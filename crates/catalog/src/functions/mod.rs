@@ -95,6 +95,8 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::Notify
         | F::NotificationQueueUsage
         | F::TriggerDepth
+        | F::RewrittenTable
+        | F::RewriteReason
         | F::Sleep
         | F::ExportSnapshot
         | F::SleepFor

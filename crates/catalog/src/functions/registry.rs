@@ -224,6 +224,10 @@ catalog_functions! {
     RowSecurityActive -> Bool: "row_security_active"(Object);
     /// How many triggers the call is within.
     TriggerDepth -> Int4: "pg_trigger_depth"();
+    /// The table for which a `table_rewrite` trigger is called.
+    RewrittenTable -> Oid: "pg_event_trigger_table_rewrite_oid"();
+    /// Why that table is rewritten.
+    RewriteReason -> Int4: "pg_event_trigger_table_rewrite_reason"();
     /// The schema of the session's temporary objects, or 0.
     TemporarySchema -> Oid: "pg_my_temp_schema"();
     /// The sessions that another one waits for.
@@ -517,6 +521,7 @@ impl CatalogFunction {
             || matches!(self, F::BlockingPids | F::IsBlockedBy | F::CancelBackend | F::TerminateBackend)
             || matches!(self, F::Sleep | F::SleepFor | F::SleepUntil | F::ExportSnapshot)
             || matches!(self, F::Notify | F::NotificationQueueUsage | F::TriggerDepth)
+            || matches!(self, F::RewrittenTable | F::RewriteReason)
             || self.is_about_slots()
             || AdvisoryCall::of(self).is_some()
     }

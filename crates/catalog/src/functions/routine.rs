@@ -72,6 +72,7 @@ fn result(r: &RoutineDesc, scope: Scope<'_>) -> Option<String> {
     let ty = match &r.returns {
         Returns::Value(ty) => type_name(ty, scope),
         Returns::RowOf(id) => class_text(id.0, scope).unwrap_or_else(|| "record".to_owned()),
+        Returns::EventTrigger => "event_trigger".to_owned(),
         Returns::Trigger => "trigger".to_owned(),
     };
     Some(if r.returns_set { format!("SETOF {ty}") } else { ty })

@@ -64,12 +64,13 @@ pub(super) fn routines(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         let result = match &r.returns {
             Returns::Value(ty) => Some(ty.clone()),
             Returns::RowOf(relation) => ctx.scope.snapshot.user_type(relation.oid()),
-            Returns::Trigger => None,
+            Returns::Trigger | Returns::EventTrigger => None,
         };
         match result {
             Some(ty) => name_type(&mut rows, ctx, table, "type_udt", &ty),
             None => {
-                let trigger = [text("trigger"), catalog(ctx), text("pg_catalog"), text("trigger")];
+                let name = if r.returns == Returns::Trigger { "trigger" } else { "event_trigger" };
+                let trigger = [text(name), catalog(ctx), text("pg_catalog"), text(name)];
                 rows.fill(table, "data_type type_udt_catalog type_udt_schema type_udt_name", trigger);
             }
         }

@@ -7,6 +7,7 @@ mod aggregate;
 mod callee;
 mod cast;
 mod counter;
+mod event_trigger;
 mod operator;
 mod publication;
 mod range;
@@ -27,6 +28,7 @@ pub(crate) use callee::routines_in;
 pub use callee::{Callee, ROUTINE_MARK};
 pub use cast::CastDesc;
 pub use counter::{Counter, Run};
+pub use event_trigger::{DdlEvent, EventTriggerDesc};
 pub use operator::OperatorDesc;
 pub use publication::{Changes, Member, PublicationDesc, Published};
 pub use range::RangeDesc;
@@ -68,6 +70,7 @@ pub enum Object {
     Type(Arc<TypeDesc>),
     /// A function, a procedure or an aggregate.
     Routine(Arc<RoutineDesc>),
+    EventTrigger(Arc<EventTriggerDesc>),
     Publication(Arc<PublicationDesc>),
     Operator(Arc<OperatorDesc>),
     Cast(Arc<CastDesc>),
@@ -83,6 +86,8 @@ pub enum Space {
     Types,
     /// Functions and procedures, which may share a name when their arguments differ.
     Routines,
+    /// Event triggers of a database.
+    EventTriggers,
     /// Publications of a database.
     Publications,
     /// Operators, which may share a symbol when their operands differ.
@@ -100,6 +105,7 @@ impl Object {
             Object::Sequence(s) => &s.head,
             Object::Type(t) => &t.head,
             Object::Routine(r) => &r.head,
+            Object::EventTrigger(t) => &t.head,
             Object::Publication(p) => &p.head,
             Object::Operator(o) => &o.head,
             Object::Cast(c) => &c.head,
@@ -114,6 +120,7 @@ impl Object {
             Object::Sequence(s) => &mut Arc::make_mut(s).head,
             Object::Type(t) => &mut Arc::make_mut(t).head,
             Object::Routine(r) => &mut Arc::make_mut(r).head,
+            Object::EventTrigger(t) => &mut Arc::make_mut(t).head,
             Object::Publication(p) => &mut Arc::make_mut(p).head,
             Object::Operator(o) => &mut Arc::make_mut(o).head,
             Object::Cast(c) => &mut Arc::make_mut(c).head,
@@ -131,6 +138,7 @@ impl Object {
             Object::View(_) | Object::Sequence(_) => Space::Relations,
             Object::Type(_) => Space::Types,
             Object::Routine(_) => Space::Routines,
+            Object::EventTrigger(_) => Space::EventTriggers,
             Object::Publication(_) => Space::Publications,
             Object::Operator(_) => Space::Operators,
             Object::Cast(_) => Space::Casts,
@@ -146,6 +154,7 @@ impl Object {
             Object::Type(_) => "type",
             Object::Routine(r) if r.is_procedure => "procedure",
             Object::Routine(_) => "function",
+            Object::EventTrigger(_) => "event trigger",
             Object::Publication(_) => "publication",
             Object::Operator(_) => "operator",
             Object::Cast(_) => "cast",
@@ -158,6 +167,7 @@ impl Object {
         match self {
             Object::View(_) => Securable::Table,
             Object::Sequence(_) => Securable::Sequence,
+            Object::EventTrigger(_) => Securable::Publication,
             Object::Type(_) => Securable::Type,
             // Operators and casts have no privileges of their own: those of their functions count.
             Object::Routine(_) | Object::Operator(_) | Object::Cast(_) => Securable::Function,
@@ -193,6 +203,7 @@ impl Object {
             Object::Sequence(s) => s.references(),
             Object::Type(t) => t.references(),
             Object::Routine(r) => r.references(),
+            Object::EventTrigger(t) => t.references(),
             Object::Publication(p) => p.references(),
             Object::Operator(o) => o.references(),
             Object::Cast(c) => c.references(),
@@ -223,6 +234,7 @@ impl Object {
     /// The database of an object that belongs to no schema.
     pub fn database(&self) -> Option<DatabaseId> {
         match self {
+            Object::EventTrigger(t) => Some(t.database()),
             Object::Publication(p) => Some(p.database()),
             Object::Cast(c) => Some(c.database()),
             // No wildcard: RESTORE selects objects by this, so each new kind must decide.
@@ -240,6 +252,7 @@ impl Object {
         match self {
             Object::View(v) => Arc::make_mut(v).columns.iter_mut().map(|c| &mut c.ty).collect(),
             Object::Type(t) => Arc::make_mut(t).parts_mut(),
+            Object::EventTrigger(_) => Vec::new(),
             Object::Routine(r) => Arc::make_mut(r).types_mut(),
             Object::Operator(o) => {
                 let o = Arc::make_mut(o);
@@ -257,6 +270,7 @@ impl Object {
     pub(crate) fn signature_types(&self) -> Vec<u32> {
         let types: Vec<&DataType> = match self {
             Object::View(v) => v.columns.iter().map(|c| &c.ty).collect(),
+            Object::EventTrigger(_) => Vec::new(),
             Object::Routine(r) => r.types().collect(),
             Object::Operator(o) => o.operands.iter().chain([&o.result]).collect(),
             Object::Cast(c) => vec![&c.from, &c.to],
@@ -305,6 +319,8 @@ pub(crate) struct ObjectRecord {
     user_type: Option<user_type::TypeRecord>,
     #[prost(message, optional, tag = "13")]
     routine: Option<routine::RoutineRecord>,
+    #[prost(message, optional, tag = "150")]
+    event_trigger: Option<event_trigger::EventTriggerRecord>,
     #[prost(message, optional, tag = "14")]
     publication: Option<publication::PublicationRecord>,
     #[prost(message, optional, tag = "15")]
@@ -331,6 +347,7 @@ impl ObjectRecord {
             Object::Sequence(s) => record.sequence = Some(sequence::SequenceRecord::of(s)),
             Object::Type(t) => record.user_type = Some(user_type::TypeRecord::of(t)),
             Object::Routine(r) => record.routine = Some(routine::RoutineRecord::of(r)),
+            Object::EventTrigger(t) => record.event_trigger = Some(event_trigger::EventTriggerRecord::of(t)),
             Object::Publication(p) => record.publication = Some(publication::PublicationRecord::of(p)),
             Object::Operator(o) => record.operator = Some(operator::OperatorRecord::of(o)),
             Object::Cast(c) => record.cast = Some(cast::CastRecord::of(c)),
@@ -352,6 +369,7 @@ impl ObjectRecord {
             self.sequence.map(|r| r.desc(head.clone()).map(|d| Object::Sequence(Arc::new(d)))),
             self.user_type.map(|r| r.desc(head.clone()).map(|d| Object::Type(Arc::new(d)))),
             self.routine.map(|r| r.desc(head.clone()).map(|d| Object::Routine(Arc::new(d)))),
+            self.event_trigger.map(|r| r.desc(head.clone()).map(|d| Object::EventTrigger(Arc::new(d)))),
             self.publication.map(|r| r.desc(head.clone()).map(|d| Object::Publication(Arc::new(d)))),
             self.operator.map(|r| r.desc(head.clone()).map(|d| Object::Operator(Arc::new(d)))),
             self.cast.map(|r| r.desc(head.clone()).map(|d| Object::Cast(Arc::new(d)))),

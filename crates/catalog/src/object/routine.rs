@@ -84,6 +84,8 @@ pub enum Returns {
     RowOf(ObjectId),
     /// The row that a trigger writes.
     Trigger,
+    /// Nothing: only event triggers call it.
+    EventTrigger,
 }
 
 /// The language of a body.
@@ -126,6 +128,9 @@ impl Default for Planning {
 }
 
 impl Returns {
+    /// The oid of the pseudo-type `event_trigger`.
+    pub(crate) const EVENT_TRIGGER: u32 = 3838;
+
     /// Whether nothing tells what the rows consist of, but for parameters that go out.
     pub fn is_untyped_record(&self) -> bool {
         *self == Returns::Value(DataType::Record)
@@ -312,6 +317,7 @@ impl RoutineRecord {
         let (result_oid, row_of) = match &r.returns {
             Returns::Value(ty) => (ty.oid(), 0),
             Returns::RowOf(id) => (0, id.0),
+            Returns::EventTrigger => (Returns::EVENT_TRIGGER, 0),
             Returns::Trigger => (0, 0),
         };
         let setting =
@@ -350,6 +356,7 @@ impl RoutineRecord {
             })
         };
         let returns = match (self.result_oid, self.row_of) {
+            (Returns::EVENT_TRIGGER, _) => Returns::EventTrigger,
             (0, 0) => Returns::Trigger,
             (0, id) => Returns::RowOf(ObjectId(id)),
             (oid, _) => Returns::Value(data_type(oid, -1)?),

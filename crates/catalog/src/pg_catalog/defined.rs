@@ -1,4 +1,4 @@
-//! Users' aggregates, operators and casts, and the row types of their relations.
+//! Users' aggregates, operators, casts and event triggers, and the row types of their relations.
 
 use meridian_datum::{DataType, Datum};
 
@@ -13,6 +13,8 @@ use crate::{procs, row_type};
 pub(super) const OPERATOR: u32 = 2617;
 /// `pg_cast` in `pg_class`.
 pub(super) const CAST: u32 = 2605;
+/// `pg_event_trigger` in `pg_class`.
+pub(super) const EVENT_TRIGGER: u32 = 3466;
 
 /// A function's oid in `pg_proc`, where it is called with arguments of these types; 0 for none.
 fn function(callee: Option<&Callee>, args: &[&DataType]) -> Datum {
@@ -94,6 +96,22 @@ pub(super) fn pg_operator(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             related("commutator", operands.iter().rev().copied().collect()),
             related("negator", operands.clone()),
             function(Some(&o.function), &operands),
+        ]);
+    }
+    rows.finish()
+}
+
+pub(super) fn pg_event_trigger(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(table, "oid evtname evtevent evtowner evtfoid evtenabled evttags");
+    for t in ctx.scope.snapshot.event_triggers(ctx.scope.session.database()) {
+        rows.push([
+            oid(t.head.id.0),
+            text(t.head.name.as_str()),
+            text(t.event.name()),
+            ctx.role(&t.head.owner),
+            oid(t.function.0),
+            text(t.enabled.letter()),
+            if t.tags.is_empty() { Datum::Null } else { super::maker::texts(t.tags.clone()) },
         ]);
     }
     rows.finish()

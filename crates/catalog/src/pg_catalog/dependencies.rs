@@ -26,11 +26,11 @@ const DEFAULT: u32 = 2604;
 /// `pg_constraint`
 const CONSTRAINT: u32 = 2606;
 /// `pg_type`
-const TYPE: u32 = 1247;
+pub(super) const TYPE: u32 = 1247;
 /// `pg_policy`
 const POLICY: u32 = 3256;
 /// `pg_rewrite`
-const REWRITE: u32 = 2618;
+pub(super) const REWRITE: u32 = 2618;
 /// `pg_trigger`
 const TRIGGER: u32 = 2620;
 /// `pg_publication_rel`
@@ -38,7 +38,7 @@ const PUBLISHED_TABLE: u32 = 6106;
 /// `pg_publication_namespace`
 const PUBLISHED_SCHEMA: u32 = 6237;
 /// `pg_extension`
-const EXTENSION: u32 = 3079;
+pub(super) const EXTENSION: u32 = 3079;
 
 /// The catalog that lists an object, its oid there, and a column's number.
 type Address = (u32, u32, u32);
@@ -55,7 +55,7 @@ fn user(snapshot: &CatalogSnapshot, from: (ObjectId, Part)) -> Option<Address> {
     address(snapshot, from)
 }
 
-fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) -> Option<Address> {
+pub(super) fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) -> Option<Address> {
     let table = || snapshot.table(TableId(id.0));
     if DataType::from_oid(id.0, -1).is_some_and(|ty| ty.extension().is_some()) {
         return Some((TYPE, id.0, 0));
@@ -66,6 +66,7 @@ fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) -> Option<A
     let class = match snapshot.object(id).map(Object::space) {
         Some(Space::Types) => TYPE,
         Some(Space::Routines) => super::descriptions::PROC,
+        Some(Space::EventTriggers) => super::defined::EVENT_TRIGGER,
         Some(Space::Publications) => super::descriptions::PUBLICATION,
         Some(Space::Operators) => super::defined::OPERATOR,
         Some(Space::Casts) => super::defined::CAST,
@@ -324,6 +325,7 @@ pub(super) fn pg_shdepend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             Space::Relations => CLASS_OID,
             Space::Types => TYPE,
             Space::Routines => super::descriptions::PROC,
+            Space::EventTriggers => super::defined::EVENT_TRIGGER,
             Space::Publications => super::descriptions::PUBLICATION,
             Space::Operators => super::defined::OPERATOR,
             // A cast has no owner of its own.

@@ -43,6 +43,7 @@ fn address(object: &Object, part: Part) -> Option<(u32, u32, u32)> {
         Space::Relations => CLASS_OID,
         Space::Types => TYPE,
         Space::Routines => PROC,
+        Space::EventTriggers => super::defined::EVENT_TRIGGER,
         Space::Publications => PUBLICATION,
         Space::Operators => super::defined::OPERATOR,
         Space::Casts => super::defined::CAST,
@@ -149,6 +150,10 @@ fn of_class(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<&str> {
             Object::Publication(publication) => comment(&publication.head.notes, Part::Whole),
             _ => None,
         },
+        super::defined::EVENT_TRIGGER => {
+            let object = snapshot.object(ObjectId(id)).filter(|o| o.space() == Space::EventTriggers)?;
+            comment(&object.head().notes, Part::Whole)
+        }
         NAMESPACE => snapshot.schema_by_id(SchemaId(id)).and_then(|s| of_schema(&s.name, &s.notes)),
         CONSTRAINT => match constraints::by_oid(snapshot, id) {
             Some((table, _)) => comment(&table.notes, Part::Constraint(id)),

@@ -11,6 +11,7 @@ mod defined;
 pub(crate) mod dependencies;
 pub(crate) mod descriptions;
 mod focus;
+pub(crate) mod identity;
 pub(crate) mod maker;
 mod partitions;
 mod policies;
@@ -215,6 +216,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         }
         "pg_extension" => databases::pg_extension(ctx, table),
         "pg_available_extensions" => databases::pg_available_extensions(ctx, table),
+        "pg_event_trigger" => defined::pg_event_trigger(ctx, table),
         "pg_language" => routines::pg_language(table),
         "pg_am" => routines::pg_am(ctx, table),
         "pg_database" => databases::pg_database(ctx, table),

@@ -74,6 +74,7 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         let result = match &r.returns {
             Returns::Value(ty) => ty.oid(),
             Returns::RowOf(id) => id.0,
+            Returns::EventTrigger => Returns::EVENT_TRIGGER,
             Returns::Trigger => TRIGGER,
         };
         let each = |of: &dyn Fn(&Parameter) -> Datum| r.parameters.iter().map(of).collect::<Vec<_>>();

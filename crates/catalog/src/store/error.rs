@@ -21,6 +21,8 @@ pub enum ObjectKind {
     Routine,
     /// A role.
     Role,
+    /// An event trigger.
+    EventTrigger,
     /// A publication.
     Publication,
     /// An operator.
@@ -37,6 +39,7 @@ impl ObjectKind {
             Space::Relations => ObjectKind::Relation,
             Space::Types => ObjectKind::Type,
             Space::Routines => ObjectKind::Routine,
+            Space::EventTriggers => ObjectKind::EventTrigger,
             Space::Publications => ObjectKind::Publication,
             Space::Operators => ObjectKind::Operator,
             Space::Casts => ObjectKind::Cast,
@@ -50,6 +53,7 @@ impl ObjectKind {
         match self {
             ObjectKind::Type => format!("\0type {name}"),
             ObjectKind::Routine => format!("\0routine {name}"),
+            ObjectKind::EventTrigger => format!("\0event trigger {name}"),
             ObjectKind::Publication => format!("\0publication {name}"),
             ObjectKind::Operator => format!("\0operator {name}"),
             ObjectKind::Cast => format!("\0cast {name}"),
@@ -73,6 +77,7 @@ impl ObjectKind {
             ObjectKind::Type => "type",
             ObjectKind::Routine => "function",
             ObjectKind::Role => "role",
+            ObjectKind::EventTrigger => "event trigger",
             ObjectKind::Publication => "publication",
             ObjectKind::Operator => "operator",
             ObjectKind::Cast => "cast",
@@ -87,6 +92,7 @@ impl ObjectKind {
             ObjectKind::Relation => SqlState::DUPLICATE_TABLE,
             ObjectKind::Type
             | ObjectKind::Role
+            | ObjectKind::EventTrigger
             | ObjectKind::Publication
             | ObjectKind::Cast
             | ObjectKind::Statistics => SqlState::DUPLICATE_OBJECT,
@@ -101,6 +107,7 @@ impl ObjectKind {
             ObjectKind::Relation => SqlState::UNDEFINED_TABLE,
             ObjectKind::Type
             | ObjectKind::Role
+            | ObjectKind::EventTrigger
             | ObjectKind::Publication
             | ObjectKind::Cast
             | ObjectKind::Statistics => SqlState::UNDEFINED_OBJECT,

@@ -313,7 +313,9 @@ impl<'a> Chooser<'a> {
                 same.next().cloned().map(Object::Routine)
             }
             // Nothing needs one.
-            Object::Publication(_) | Object::Cast(_) | Object::Statistics(_) => None,
+            Object::EventTrigger(_) | Object::Publication(_) | Object::Cast(_) | Object::Statistics(_) => {
+                None
+            }
             Object::Operator(operator) => {
                 let types = |o: &crate::object::OperatorDesc| {
                     o.operands.iter().map(ToString::to_string).collect::<Vec<_>>()

@@ -64,6 +64,7 @@ impl CatalogSnapshot {
             | Object::Statistics(_) => is_in(object.head().schema),
             Object::Publication(publication) => databases.contains(&publication.database()),
             Object::Cast(cast) => databases.contains(&cast.database()),
+            Object::EventTrigger(trigger) => databases.contains(&trigger.database()),
         });
         let objects = objects.cloned().map(Descriptor::Object);
         own.chain(schemas).chain(tables).chain(objects).map(|d| d.encode(0)).collect()

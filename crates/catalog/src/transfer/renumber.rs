@@ -302,6 +302,11 @@ impl Renumber<'_> {
             Object::Sequence(s) => Object::Sequence(Arc::new(self.sequence(Arc::unwrap_or_clone(s)))),
             Object::Type(t) => Object::Type(Arc::new(self.user_type(Arc::unwrap_or_clone(t)))),
             Object::Routine(r) => Object::Routine(Arc::new(self.routine(Arc::unwrap_or_clone(r)))),
+            Object::EventTrigger(t) => {
+                let t = Arc::unwrap_or_clone(t);
+                let (head, function) = (self.head(t.head), self.of_object(t.function));
+                Object::EventTrigger(Arc::new(crate::object::EventTriggerDesc { head, function, ..t }))
+            }
             Object::Publication(p) => {
                 Object::Publication(Arc::new(self.publication(Arc::unwrap_or_clone(p))))
             }
@@ -426,6 +431,7 @@ impl Renumber<'_> {
         let returns = match routine.returns {
             Returns::Value(ty) => Returns::Value(self.ty(ty)),
             Returns::RowOf(id) => Returns::RowOf(self.of_object(id)),
+            Returns::EventTrigger => Returns::EventTrigger,
             Returns::Trigger => Returns::Trigger,
         };
         let mut aggregate = routine.aggregate;

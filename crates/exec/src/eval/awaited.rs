@@ -225,6 +225,8 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
         F::BlockingPids | F::IsBlockedBy | F::CancelBackend | F::TerminateBackend => {
             return sessions::call(stmt, function, args).await;
         }
+        F::RewrittenTable => return Ok(Datum::Int(crate::ddl_event::rewrite(stmt, "oid")?.0.0.into())),
+        F::RewriteReason => return Ok(Datum::Int(crate::ddl_event::rewrite(stmt, "reason")?.1)),
         F::TriggerDepth => return Ok(Datum::Int(stmt.trigger_depth.into())),
         F::NotificationQueueUsage => return stmt.session.queue_usage().await.map(Datum::Float8),
         F::ExportSnapshot => return export_snapshot(stmt).await,

@@ -16,6 +16,7 @@ use super::follow::{Cause, broken_by, violation};
 use super::link::Link;
 use crate::changes::{LogState, PendingLog, WrittenTables};
 use crate::context::Statement;
+use crate::ddl_event::Firing;
 use crate::dml::Fired;
 use crate::memory::MemoryAccount;
 use crate::notifications::PendingNotifications;
@@ -68,6 +69,7 @@ struct State {
     /// What it has to tell, and to what its session listens then.
     notifications: PendingNotifications,
     cursors: Cursors,
+    firing: Option<Arc<Firing>>,
     written: WrittenTables,
 }
 
@@ -104,6 +106,16 @@ impl Deferred {
     /// Looks at the cursors that functions have opened, or changes them.
     pub fn cursors<T>(&self, change: impl FnOnce(&mut Cursors) -> T) -> T {
         change(&mut Arc::make_mut(&mut self.0.state.lock()).cursors)
+    }
+
+    /// The innermost event whose triggers are running.
+    pub fn firing(&self) -> Option<Arc<Firing>> {
+        self.0.state.lock().firing.clone()
+    }
+
+    /// Sets [`Self::firing`].
+    pub fn set_firing(&self, firing: Option<Arc<Firing>>) {
+        Arc::make_mut(&mut self.0.state.lock()).firing = firing;
     }
 
     /// Notes entries to be looked at again.

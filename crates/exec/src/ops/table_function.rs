@@ -178,6 +178,7 @@ impl<'a> TableFunctionOp<'a> {
             SetFunction::Routine(routine) => {
                 crate::routine::rows(self.ctx.stmt, routine, args.to_vec()).await?
             }
+            SetFunction::DdlReport(report) => crate::ddl_event::rows(self.ctx.stmt, *report)?,
             SetFunction::Counter(id) => vec![sequences::row(self.ctx.stmt, *id).await?],
             SetFunction::Given(columns) => {
                 // A record is a row of its own.

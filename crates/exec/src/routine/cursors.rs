@@ -22,6 +22,8 @@ pub struct Cursor {
     read: Arc<Read>,
     /// The row that it stands on, from 1; 0 is before the first.
     pub at: usize,
+    /// It can go back.
+    pub scrolls: bool,
 }
 
 /// What its query has given.
@@ -74,7 +76,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
         };
-        let Declared::Cursor { parameters, query } = &declaration.what else {
+        let Declared::Cursor { parameters, query, .. } = &declaration.what else {
             return Err(SqlError::internal("a bound cursor has a query"));
         };
         if arguments.len() != parameters.len() {
@@ -127,7 +129,7 @@ impl<'h, 'b> Run<'h, 'b> {
         self.host.statement().deferred.cursors(change)
     }
 
-    pub(super) async fn open(&mut self, cursor: &Target, what: &Opened) -> Result<()> {
+    pub(super) async fn open(&mut self, cursor: &Target, what: &Opened, scrolls: bool) -> Result<()> {
         let place = self.frame.place(cursor)?;
         let name = match self.held_name(place) {
             Some(name) => name,
@@ -151,7 +153,9 @@ impl<'h, 'b> Run<'h, 'b> {
         let memory = self.host.statement().memory.node().holding();
         memory.set(bytes);
         self.stand(&cursor.path.join("."), keys.as_ref(), None);
-        let opened = Cursor { read: Arc::new(Read { rows, keys, bytes, _memory: memory }), at: 0 };
+        let declared = self.frame.slot(place.slot).cursor.map(|declaration| &declaration.what);
+        let scrolls = scrolls && !matches!(declared, Some(Declared::Cursor { scrolls: false, .. }));
+        let opened = Cursor { read: Arc::new(Read { rows, keys, bytes, _memory: memory }), at: 0, scrolls };
         self.cursors(|cursors| cursors.open.insert(name.clone(), opened));
         // A constant that has its name is left alone.
         if self.held_name(place).is_some() {
@@ -166,9 +170,22 @@ impl<'h, 'b> Run<'h, 'b> {
         &mut self,
         cursor: &Target,
         direction: Direction,
+        count: Option<&Sql>,
         into: Option<&Into>,
     ) -> Result<()> {
         let name = self.cursor_name(cursor)?;
+        let times = match count {
+            Some(count) => self.integer(count).await?,
+            None => Some(1),
+        };
+        let times = times.ok_or_else(|| {
+            SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "relative or absolute cursor position is null")
+        })?;
+        let direction = match direction {
+            Direction::Relative(n) => Direction::Relative(n * times),
+            Direction::Counted(n) => Direction::Counted(n * times),
+            Direction::Absolute(n) => Direction::Absolute(n * times),
+        };
         let moved = self.cursors(|cursors| {
             let open = cursors.open.get_mut(&name)?;
             let count = open.read.rows.rows.len() as i64;
@@ -177,10 +194,13 @@ impl<'h, 'b> Run<'h, 'b> {
                 Direction::Absolute(n @ 0..) => n,
                 Direction::Absolute(n) => count + 1 + n,
             };
+            if !open.scrolls && (to < open.at as i64 || matches!(direction, Direction::Absolute(..0))) {
+                return Some(Err(only_forward()));
+            }
             let from = std::mem::replace(&mut open.at, to.clamp(0, count + 1) as usize);
-            Some((from, open.clone()))
+            Some(Ok((from, open.clone())))
         });
-        let (from, Cursor { read, at }) = moved.ok_or_else(|| no_cursor(&name))?;
+        let (from, Cursor { read, at, .. }) = moved.ok_or_else(|| no_cursor(&name))??;
         let row = at.checked_sub(1).and_then(|at| read.rows.rows.get(at)).cloned();
         let fields = read.rows.fields.clone();
         let key = read.keys.as_ref().map(|keys| keys.at(row.is_some().then(|| at - 1)));
@@ -221,4 +241,10 @@ impl<'h, 'b> Run<'h, 'b> {
 
 fn no_cursor(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
+}
+
+/// The error of a cursor that cannot go back.
+pub fn only_forward() -> SqlError {
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "cursor can only scan forward")
+        .with_hint("Declare it with SCROLL option to enable backward scan.")
 }

@@ -36,7 +36,8 @@ pub(crate) use definer::AsOwner;
 pub(crate) use within::Within;
 pub use within::run_statement;
 
-pub use cursors::{Cursor, Cursors};
+pub use cursors::{Cursor, Cursors, only_forward};
+pub use stack::grown;
 pub use steps::Run;
 pub(crate) use trigger::{TriggerCall, fire, plan_context};
 
@@ -199,6 +200,7 @@ fn shown(desc: &RoutineDesc) -> String {
 /// Whether a routine gives nothing.
 fn is_void(routine: Option<&Arc<Routine>>) -> bool {
     routine.is_none_or(|r| {
-        r.desc.returns == Returns::Value(DataType::Void) || r.desc.is_procedure && r.columns.is_empty()
+        matches!(r.desc.returns, Returns::Value(DataType::Void) | Returns::EventTrigger)
+            || r.desc.is_procedure && r.columns.is_empty()
     })
 }

@@ -19,7 +19,7 @@ use meridian_plan::{
 
 use super::Outcome;
 use super::steps::Run;
-use super::variables::{Fields, RowValue};
+use super::variables::{Fields, Place, RowValue};
 use crate::eval::Row;
 
 /// Where names are looked for.
@@ -298,6 +298,33 @@ impl<'h, 'b> Run<'h, 'b> {
                 Ok((value, fields[0].1.clone()))
             }
         }
+    }
+
+    /// Adds the variables that a query names to the error of its INTO STRICT, if `print_strict_params` asks for that.
+    pub(super) fn with_parameters(&self, error: SqlError, source: &Source) -> SqlError {
+        let is_set = || {
+            self.host
+                .statement()
+                .session
+                .setting("plpgsql.print_strict_params")
+                .is_some_and(|value| matches!(&*value, "on" | "true"))
+        };
+        let (Source::Text(sql), true) = (source, self.prints_parameters.unwrap_or_else(is_set)) else {
+            return error;
+        };
+        let text = sql.text.to_ascii_lowercase();
+        let words = text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty());
+        let named: std::collections::BTreeMap<_, _> =
+            words.filter_map(|word| Some((self.frame.find(word)?, word))).collect();
+        let shown = |(slot, name)| {
+            let place = Place { slot, field: None };
+            Some(match (self.frame.value_at(place), self.frame.type_at(place)?) {
+                (Datum::Null, _) => format!("{name} = NULL"),
+                (value, ty) => format!("{name} = '{}'", self.text_of(&value, &ty).replace('\'', "''")),
+            })
+        };
+        let all: Vec<String> = named.into_iter().filter_map(shown).collect();
+        if all.is_empty() { error } else { error.with_detail(format!("parameters: {}", all.join(", "))) }
     }
 
     /// Whether a condition holds; NULL does not.

@@ -9,7 +9,7 @@ const ROOM: usize = 256 << 10;
 const SEGMENT: usize = 4 << 20;
 
 /// Awaits a future on a stack that has room for it.
-pub(super) async fn grown<F: Future>(future: F) -> F::Output {
+pub async fn grown<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     std::future::poll_fn(|cx| stacker::maybe_grow(ROOM, SEGMENT, || future.as_mut().poll(cx))).await
 }

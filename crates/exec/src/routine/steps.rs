@@ -37,6 +37,8 @@ pub struct Run<'h, 'b> {
     steps: u32,
     /// The next query is a cursor's.
     pub(super) keeps_keys: bool,
+    /// See [`Block::prints_parameters`].
+    pub(super) prints_parameters: Option<bool>,
 }
 
 /// Where the next step is.
@@ -66,6 +68,7 @@ impl<'h, 'b> Run<'h, 'b> {
             caught: Vec::new(),
             steps: 0,
             keeps_keys: false,
+            prints_parameters: None,
         }
     }
 
@@ -73,6 +76,12 @@ impl<'h, 'b> Run<'h, 'b> {
     fn parameters(&mut self) {
         let Some(routine) = self.routine.clone() else { return self.frame.enter("") };
         self.frame.enter(&routine.desc.head.name);
+        if routine.desc.returns == Returns::EventTrigger
+            && let Some(firing) = self.host.statement().deferred.firing()
+        {
+            self.frame.declare(Slot::value("tg_event", DataType::Text, firing.event.name().into()));
+            self.frame.declare(Slot::value("tg_tag", DataType::Text, firing.tag.into()));
+        }
         let mut values = std::mem::take(&mut self.arguments).into_iter();
         let mut rows = Vec::new();
         for p in routine.desc.inputs() {
@@ -185,6 +194,7 @@ impl<'h, 'b> Run<'h, 'b> {
     pub(super) fn heed_conflicts(&mut self, body: &Block) {
         let set = || Conflict::named(&self.host.statement().session.setting("plpgsql.variable_conflict")?);
         self.frame.conflict = body.conflict.or_else(set).unwrap_or(Conflict::Error);
+        self.prints_parameters = body.prints_parameters;
     }
 
     /// Warns or fails, where `plpgsql.extra_warnings` or `plpgsql.extra_errors` asks for a check.
@@ -457,9 +467,9 @@ impl<'h, 'b> Run<'h, 'b> {
             }
             Action::Sql { source, is_perform, into } => self.sql(source, *is_perform, into.as_ref()).await?,
             Action::Diagnostics { is_stacked, items } => self.diagnostics(*is_stacked, items).await?,
-            Action::Open { cursor, what } => self.open(cursor, what).await?,
-            Action::Fetch { cursor, direction, into } => {
-                self.fetch(cursor, *direction, into.as_ref()).await?
+            Action::Open { cursor, what, scrolls } => self.open(cursor, what, *scrolls).await?,
+            Action::Fetch { cursor, direction, count, into } => {
+                self.fetch(cursor, *direction, count.as_ref(), into.as_ref()).await?
             }
             Action::Close(cursor) => self.close(cursor)?,
             Action::End { commits, chain } => {
@@ -501,9 +511,14 @@ impl<'h, 'b> Run<'h, 'b> {
         };
         match rows.rows.len() {
             0 if into.is_strict => {
-                return Err(SqlError::new(SqlState::NO_DATA_FOUND, "query returned no rows"));
+                return Err(self.with_parameters(
+                    SqlError::new(SqlState::NO_DATA_FOUND, "query returned no rows"),
+                    source,
+                ));
             }
-            2.. if into.is_strict || (writes && !is_dynamic) => return Err(too_many()),
+            2.. if into.is_strict || (writes && !is_dynamic) => {
+                return Err(self.with_parameters(too_many(), source));
+            }
             2.. if !is_dynamic => self.extra_check("too_many_rows", too_many)?,
             _ => {}
         }

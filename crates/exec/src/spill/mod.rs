@@ -16,11 +16,13 @@ mod folder;
 mod order;
 mod rows;
 mod sorter;
+mod tape;
 
 pub use folder::TemporaryFiles;
 pub(crate) use order::sorted_rows;
 pub(crate) use rows::{LEVELS, Part, Partitions, RowStore, StoredRows};
 pub(crate) use sorter::{SortedRows, Sorter};
+pub use tape::Tape;
 
 /// Rows of a block, at most: operators expect batches of a few thousand.
 const BLOCK_ROWS: usize = 4096;

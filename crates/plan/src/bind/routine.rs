@@ -102,7 +102,7 @@ impl Binder<'_> {
             };
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint(hint).at(at));
         }
-        if desc.returns == Returns::Trigger {
+        if matches!(desc.returns, Returns::Trigger | Returns::EventTrigger) {
             let message = "trigger functions can only be called as triggers";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }

@@ -16,6 +16,7 @@ use super::from::{FromItem, named};
 use super::json::JsonRows;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{At, Binder, name_of, names_of, position_of};
+use crate::ddl::events::Report;
 use crate::expr::Expr;
 use crate::logical::Rel;
 use crate::parse::Category;
@@ -51,6 +52,7 @@ pub(super) fn is_set_returning(name: &str) -> bool {
             | "meridian.demote_replica"
             | "meridian.remove_replica"
     ) || is_set_function(name)
+        || Report::named(name).is_some()
 }
 
 /// The ranges of a multirange, as an array.
@@ -328,6 +330,9 @@ impl Binder<'_> {
                 )
                 .at(at)
         };
+        if let Some(report) = Report::named(name).filter(|_| args.is_empty()) {
+            return Ok((SetFunction::DdlReport(report), Vec::new(), report.columns()));
+        }
         match name {
             "generate_series" => {
                 if !(2..=3).contains(&args.len()) {

@@ -5,6 +5,7 @@
 
 mod alter;
 mod copy;
+pub mod events;
 mod table;
 
 pub use alter::{AlterAction, RenamedText, needs_transaction, only_unique, writers_wait};
@@ -355,6 +356,8 @@ pub enum GrantList {
 /// What a DROP takes away.
 #[derive(Clone, Debug, Default)]
 pub struct Dropped {
+    /// The objects that the statement names, or that lie in its schemas. The others go because these do.
+    pub roots: Vec<ObjectId>,
     /// Schemas, which are empty afterwards.
     pub schemas: Vec<SchemaId>,
     /// Tables, those before others that are interleaved in these.

@@ -42,7 +42,7 @@ pub(crate) enum Command {
     /// `PREPARE`
     Prepare { name: String, types: Vec<sqlparser::ast::DataType>, statement: Arc<ParsedStatement> },
     /// `DECLARE`
-    Declare { name: String, scroll: Option<bool>, hold: bool, query: Arc<ParsedStatement> },
+    Declare { name: String, options: crate::session::CursorOptions, query: Arc<ParsedStatement> },
     /// `EXECUTE`
     Execute { name: String, args: Vec<sqlparser::ast::Expr>, explain: Option<Arc<ParsedStatement>> },
     /// `BACKUP`, `RESTORE` and the other statements about backups

@@ -8,26 +8,22 @@ use sqlparser::tokenizer::Token;
 use super::commands::Command;
 use super::cursor::Cursor;
 use super::parse_query;
-use crate::session::{FetchDirection, SessionStatement};
+use crate::session::{CursorOptions, FetchDirection, SessionStatement};
 
 /// `DECLARE name [options] CURSOR [WITH | WITHOUT HOLD] FOR query`, after the first word.
 pub(super) fn declare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) -> Result<Command> {
     let name = c.ident()?;
-    let mut scroll = None;
-    loop {
-        let at = c.position();
-        if c.word("BINARY") {
-            return Err(SqlError::unsupported("a BINARY cursor").with_position(at));
-        } else if c.words(&["NO", "SCROLL"]) {
-            scroll = Some(false);
-        } else if c.word("ASENSITIVE") || c.word("INSENSITIVE") {
-            // All cursors are insensitive: they do not see later writes.
-        } else if c.word("SCROLL") {
-            scroll = Some(true);
-        } else {
-            break;
+    let said: Vec<_> =
+        std::iter::from_fn(|| c.one_of(&["BINARY", "NO SCROLL", "SCROLL", "ASENSITIVE", "INSENSITIVE"]))
+            .collect();
+    // The second pair changes nothing: no cursor sees later writes.
+    for (one, other) in [("SCROLL", "NO SCROLL"), ("ASENSITIVE", "INSENSITIVE")] {
+        if said.contains(&one) && said.contains(&other) {
+            let message = format!("cannot specify both {one} and {other}");
+            return Err(SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, message));
         }
     }
+    let scroll = said.iter().find(|option| option.ends_with("SCROLL")).map(|option| *option == "SCROLL");
     c.expect_word("CURSOR")?;
     let hold = c.words(&["WITH", "HOLD"]);
     let _ = !hold && c.words(&["WITHOUT", "HOLD"]);
@@ -37,7 +33,11 @@ pub(super) fn declare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usiz
         return Err(c.error());
     }
     let query = Arc::new(parse_query(rest, source, range)?.with_keys());
-    Ok(Command::Declare { name, scroll, hold, query })
+    Ok(Command::Declare {
+        name,
+        options: CursorOptions { scroll, hold, is_binary: said.contains(&"BINARY") },
+        query,
+    })
 }
 
 /// `FETCH [direction] [FROM | IN] name` or `MOVE ...`, after the first word.

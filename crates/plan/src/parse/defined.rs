@@ -14,6 +14,7 @@ use super::subject::{self, Subject};
 /// A statement about aggregates, operators or casts.
 #[derive(Debug)]
 pub(crate) enum DefinedSyntax {
+    EventTrigger(super::EventTriggerSyntax),
     Aggregate {
         name: TableName,
         or_replace: bool,

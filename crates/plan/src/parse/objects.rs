@@ -17,7 +17,6 @@ const MISSING: &[(&str, &[&str])] = &[
     ("CONVERSION", &["CREATE", "ALTER", "DROP"]),
     ("DATABASE", &["ALTER"]),
     ("DOMAIN", &["ALTER"]),
-    ("EVENT TRIGGER", &["CREATE", "ALTER", "DROP"]),
     ("FOREIGN DATA WRAPPER", &["CREATE", "ALTER", "DROP"]),
     ("FOREIGN TABLE", &["CREATE", "ALTER", "DROP"]),
     ("LANGUAGE", &["CREATE", "ALTER", "DROP"]),
@@ -53,6 +52,9 @@ pub(super) fn read(verb: &'static str, c: &mut Cursor<'_>) -> Result<Option<Comm
     }
     if let Some(command) = super::routines::read(verb, c)? {
         return Ok(Some(command));
+    }
+    if c.phrase("EVENT TRIGGER") {
+        return super::event_triggers::read(verb, c).map(Some);
     }
     if c.word("PUBLICATION") {
         return super::publications::read(verb, c).map(Some);

@@ -46,6 +46,8 @@ pub enum SetFunction {
     Scalar(Expr),
     /// A user's function.
     Routine(Arc<Routine>),
+    /// What an event trigger learns of its schema change.
+    DdlReport(crate::ddl::events::Report),
     /// What a query of a sequence yields.
     Counter(ObjectId),
     /// The rows of an array, which have columns of these types.
@@ -101,6 +103,7 @@ impl SetFunction {
             SetFunction::JsonRecords { fields, .. } => fields.iter().map(|f| f.ty.clone()).collect(),
             SetFunction::Scalar(e) => vec![e.ty()],
             SetFunction::Routine(routine) => routine.output_types(),
+            SetFunction::DdlReport(report) => report.columns().into_iter().map(|(_, ty)| ty).collect(),
             SetFunction::Counter(_) => SEQUENCE_COLUMNS.map(|(_, ty)| ty).to_vec(),
             SetFunction::Given(types) => types.to_vec(),
             SetFunction::AccessItems => ACCESS_COLUMNS.map(|(_, ty)| ty).to_vec(),

@@ -47,7 +47,7 @@ impl<'a> Checker<'a> {
                 }
                 self.steps(steps)
             }
-            Action::Open { cursor, what: Opened::Own(arguments) } if cursor.path.len() == 1 => {
+            Action::Open { cursor, what: Opened::Own(arguments), .. } if cursor.path.len() == 1 => {
                 self.cursor(&cursor.path[0], arguments)
             }
             Action::Return(value) => self.returned(value.as_ref()),
@@ -70,7 +70,7 @@ impl<'a> Checker<'a> {
             Some("RETURN cannot have a parameter in function returning set")
         } else if routine.outputs().next().is_some() {
             Some("RETURN cannot have a parameter in function with OUT parameters")
-        } else if routine.returns == Returns::Value(DataType::Void) {
+        } else if matches!(routine.returns, Returns::Value(DataType::Void) | Returns::EventTrigger) {
             Some("RETURN cannot have a parameter in function returning void")
         } else {
             None

@@ -104,7 +104,7 @@ pub struct Routine {
 
 impl Routine {
     /// A routine, with the row type of the relation whose rows it gives.
-    pub(crate) fn new(desc: Arc<RoutineDesc>, row: Option<DataType>) -> Self {
+    pub fn new(desc: Arc<RoutineDesc>, row: Option<DataType>) -> Self {
         let column = |(p, number): (&meridian_catalog::Parameter, u32)| {
             let name = if p.name.is_empty() { format!("column{number}") } else { p.name.clone() };
             (Arc::from(name), p.ty.clone())
@@ -116,7 +116,7 @@ impl Routine {
                 return Routine { desc, result: crate::bind::row_of_columns(&outputs), columns: outputs };
             }
             Returns::Value(ty) => ty.clone(),
-            Returns::Trigger => DataType::Void,
+            Returns::Trigger | Returns::EventTrigger => DataType::Void,
         };
         let columns = result.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
         Routine { desc, result, columns }

@@ -51,6 +51,8 @@ pub struct Block {
     pub handlers: Vec<Handler>,
     /// Of the outermost block: `#variable_conflict`. `None` leaves it to the setting.
     pub conflict: Option<super::Conflict>,
+    /// Of the outermost block: `#print_strict_params`. `None` leaves it to the setting.
+    pub prints_parameters: Option<bool>,
 }
 
 /// A declaration.
@@ -86,6 +88,8 @@ pub enum Declared {
     Cursor {
         /// Its parameters.
         parameters: Vec<(String, TypeName)>,
+        /// `false` for `NO SCROLL`.
+        scrolls: bool,
         /// The query.
         query: Sql,
     },
@@ -214,6 +218,8 @@ pub enum Action {
         cursor: Target,
         /// The query, or the arguments of the cursor's own.
         what: Opened,
+        /// `false` for `NO SCROLL`.
+        scrolls: bool,
     },
     /// `FETCH`, `MOVE`
     Fetch {
@@ -221,6 +227,8 @@ pub enum Action {
         cursor: Target,
         /// Which row.
         direction: Direction,
+        /// What the number in `direction` is multiplied by.
+        count: Option<Sql>,
         /// Where it goes; `None` for `MOVE`.
         into: Option<Into>,
     },

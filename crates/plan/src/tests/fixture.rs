@@ -390,7 +390,7 @@ pub(super) fn ddl(d: &Ddl) -> String {
     let mut text = match d {
         Ddl::CreateTable(t) => format!("{t:#?}"),
         Ddl::AlterTable { table, actions } => format!("AlterTable {} {actions:#?}", table.name),
-        Ddl::Drop(Dropped { schemas, tables, objects, parts })
+        Ddl::Drop(Dropped { schemas, tables, objects, parts, .. })
             if schemas.is_empty() && objects.is_empty() && parts.is_empty() =>
         {
             format!("DropTable {}", tables.iter().map(|t| t.name.as_str()).collect::<Vec<_>>().join(", "))

@@ -55,6 +55,8 @@ const STATEMENTS: &[&str] = &[
     "alter publication b{a} add table p{b}",
     "create publication of_schema{a} for tables in schema {s} with (publish = 'insert')",
     "create publication of_all for all tables with (publish = 'insert, truncate')",
+    "create function {s}.z{a}() returns event_trigger language plpgsql as 'begin end'",
+    "create event trigger z{a} on sql_drop when tag in ('DROP VIEW') execute function z{b}()",
     "create extension citext",
     "grant select, update (n) on t{a} to clerk",
     "revoke execute on function f{a} from public",
@@ -93,6 +95,7 @@ const LOOK: &[&str] = &[
     "select pg_get_statisticsobjdef(oid) from pg_statistic_ext",
     "select pubname, puballtables, pubinsert, pubtruncate, obj_description(oid, 'pg_publication') from pg_publication",
     "select * from pg_publication_tables",
+    "select evtname, evtevent, evtfoid::regproc, evtenabled, evttags from pg_event_trigger",
     "select extname from pg_extension",
     "select defaclnamespace::regnamespace, defaclobjtype, defaclacl from pg_default_acl",
     "select setrole::regrole, setconfig from pg_db_role_setting
@@ -106,13 +109,14 @@ fn kind(object: &Object) -> usize {
         Object::Sequence(_) => 1,
         Object::Type(_) => 2,
         Object::Routine(_) => 3,
+        Object::EventTrigger(_) => KINDS - 2,
         Object::Publication(_) => 4,
         Object::Operator(_) => 5,
         Object::Cast(_) => 6,
         Object::Statistics(_) => KINDS - 1,
     }
 }
-const KINDS: usize = 8;
+const KINDS: usize = 9;
 
 async fn session_in(world: &World, database: &str) -> Session {
     let mut session = in_database(world, database).await;

@@ -12,6 +12,7 @@ use crate::parse::{DefinedSyntax, Subject};
 impl DdlBinder<'_> {
     pub(super) fn defined_statement(&mut self, s: &DefinedSyntax) -> Result<BoundDdl> {
         let (ddl, tag) = match s {
+            DefinedSyntax::EventTrigger(s) => self.event_trigger_statement(s)?,
             DefinedSyntax::Aggregate { name, or_replace, parameters, options } => (
                 self.create_aggregate(name, *or_replace, parameters.as_deref(), options)?,
                 "CREATE AGGREGATE",
@@ -97,7 +98,7 @@ impl DdlBinder<'_> {
             let result = match &routine.returns {
                 Returns::Value(ty) => Some(ty.clone()),
                 Returns::RowOf(id) => self.ctx.snapshot.user_type(id.0),
-                Returns::Trigger => None,
+                Returns::Trigger | Returns::EventTrigger => None,
             };
             let result = result.ok_or_else(|| crate::bind::user_type::no_function(name, types))?;
             return Ok((Callee::Routine(routine.head.id), result));

@@ -299,6 +299,7 @@ impl DdlBinder<'_> {
         tables.dedup_by_key(|t| t.id);
         tables.sort_by_key(|t| std::cmp::Reverse(self.depth(t)));
         Ok(Dropped {
+            roots: roots.to_vec(),
             schemas: Vec::new(),
             tables,
             objects: gone.iter().filter_map(|id| snapshot.object(*id)).cloned().collect(),

@@ -23,6 +23,7 @@ mod database;
 mod defined;
 mod domain;
 mod drop;
+mod event_trigger;
 mod exclusion;
 mod extension;
 mod foreign_key;

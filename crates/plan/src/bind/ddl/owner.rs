@@ -25,6 +25,7 @@ impl DdlBinder<'_> {
                     }
                     objects.extend(self.owned_here(&from));
                 }
+                objects.iter().try_for_each(|id| self.check_event_trigger_owner(*id, &to))?;
                 Ok(changed(objects, &to.name))
             }
             OwnerSyntax::Drop { of, cascade } => self.drop_owned(of, *cascade),
@@ -46,6 +47,7 @@ impl DdlBinder<'_> {
             Err(e) => return Err(e),
         };
         let to = self.role(to)?;
+        self.check_event_trigger_owner(id, &to)?;
         self.check_new_owner(id, &to)?;
         let snapshot = self.ctx.snapshot;
         if snapshot.owned(id).is_some_and(|(.., owner)| owner == to.name) {

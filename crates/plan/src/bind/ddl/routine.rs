@@ -246,6 +246,12 @@ impl DdlBinder<'_> {
                 "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.",
             ));
         }
+        if desc.returns == Returns::EventTrigger && language == Language::Sql {
+            return Err(invalid("SQL functions cannot return type event_trigger"));
+        }
+        if desc.returns == Returns::EventTrigger && !desc.parameters.is_empty() {
+            return Err(invalid("event trigger functions cannot have declared arguments"));
+        }
         if language == Language::PlPgSql {
             let block = crate::routine::parse_body(&desc.body)?;
             crate::routine::check_body(&block, &desc)?;
@@ -374,6 +380,11 @@ impl DdlBinder<'_> {
         };
         let ty = match result {
             ResultType::Trigger => return Ok((Returns::Trigger, false)),
+            // Dumps may quote the names of these pseudo-types.
+            ResultType::Type(ty) if is_named(ty, "trigger") => return Ok((Returns::Trigger, false)),
+            ResultType::Type(ty) if is_named(ty, "event_trigger") => {
+                return Ok((Returns::EventTrigger, false));
+            }
             ResultType::Type(ast) => self.routine_type(ast)?.without_modifier(),
         };
         if let Some(id) =
@@ -387,4 +398,10 @@ impl DdlBinder<'_> {
         }
         Ok((Returns::Value(ty), *is_set))
     }
+}
+
+/// `true` if a type is written as this name of `pg_catalog`.
+fn is_named(ty: &ast::DataType, name: &str) -> bool {
+    let ast::DataType::Custom(written, _) = ty else { return false };
+    names_of(written).is_ok_and(|parts| parts == [name] || parts == ["pg_catalog", name])
 }

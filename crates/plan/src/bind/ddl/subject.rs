@@ -52,6 +52,7 @@ impl DdlBinder<'_> {
                 Some(table) => self.named_trigger(last, table),
                 None => Err(SqlError::internal("a trigger is of a table")),
             },
+            "EVENT TRIGGER" => self.named_event_trigger(last).map(|trigger| whole(trigger.head.id)),
             "PUBLICATION" => self.named_publication(last).map(whole),
             "POLICY" => match &s.of {
                 Some(table) => self.named_policy(last, table),

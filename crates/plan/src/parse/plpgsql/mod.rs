@@ -23,18 +23,18 @@ const DEPTH_MAX: usize = 200;
 
 /// Reads a body.
 pub fn body(source: &str) -> Result<Block> {
-    let (text, conflict) = options(source)?;
+    let (text, conflict, prints_parameters) = options(source)?;
     let tokens = lexer::tokens(&text).map_err(SqlError::without_position)?;
     let mut p = Parser { c: Cursor::new(&tokens, &text), depth: 0, cases: 0 };
     let block = p.block()?;
     let _ = p.c.token(&Token::SemiColon);
     p.end()?;
-    Ok(Block { conflict, ..block })
+    Ok(Block { conflict, prints_parameters, ..block })
 }
 
 /// Takes out the `#` lines at the beginning; blanks stand in their place, so that lines keep their numbers.
-fn options(source: &str) -> Result<(String, Option<Conflict>)> {
-    let (mut text, mut conflict) = (source.to_owned(), None);
+fn options(source: &str) -> Result<(String, Option<Conflict>, Option<bool>)> {
+    let (mut text, mut conflict, mut prints) = (source.to_owned(), None, None);
     let mut from = 0;
     loop {
         let start = from + (text[from..].len() - text[from..].trim_start().len());
@@ -43,7 +43,7 @@ fn options(source: &str) -> Result<(String, Option<Conflict>)> {
             continue;
         }
         if !text[start..].starts_with('#') {
-            return Ok((text, conflict));
+            return Ok((text, conflict, prints));
         }
         let end = text[start..].find('\n').map_or(text.len(), |len| start + len);
         let line = text[start..end].split("--").next().unwrap_or_default().trim().to_ascii_lowercase();
@@ -52,7 +52,7 @@ fn options(source: &str) -> Result<(String, Option<Conflict>)> {
             ["#variable_conflict", word] if Conflict::named(word).is_some() => {
                 conflict = Conflict::named(word)
             }
-            ["#print_strict_params", "off"] => {}
+            ["#print_strict_params", word @ ("on" | "off")] => prints = Some(*word == "on"),
             _ => return Err(SqlError::unsupported(format!("{line} in PL/pgSQL"))),
         }
         text.replace_range(start..end, &" ".repeat(end - start));
@@ -221,7 +221,7 @@ impl<'a> Parser<'a> {
         }
         self.expect_word("END")?;
         self.end_label(label.as_deref())?;
-        Ok(Block { label, declarations, steps, handlers, conflict: None })
+        Ok(Block { label, declarations, steps, handlers, conflict: None, prints_parameters: None })
     }
 
     /// The label behind END must be that of the beginning.
@@ -271,7 +271,7 @@ impl<'a> Parser<'a> {
             self.expect(&Token::SemiColon)?;
             return Ok(Declaration { name, line, what: Declared::Alias(of), kept: Kept::default() });
         }
-        let scrolls = self.c.words(&["NO", "SCROLL"]) || self.c.word("SCROLL");
+        let scroll = self.c.one_of(&["NO SCROLL", "SCROLL"]);
         if self.c.word("CURSOR") {
             let mut parameters = Vec::new();
             if self.c.token(&Token::LParen) {
@@ -291,11 +291,11 @@ impl<'a> Parser<'a> {
             return Ok(Declaration {
                 name,
                 line,
-                what: Declared::Cursor { parameters, query },
+                what: Declared::Cursor { parameters, scrolls: scroll != Some("NO SCROLL"), query },
                 kept: Kept::default(),
             });
         }
-        if scrolls {
+        if scroll.is_some() {
             return Err(self.error());
         }
         let is_constant = self.c.word("CONSTANT");

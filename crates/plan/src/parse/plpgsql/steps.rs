@@ -385,67 +385,64 @@ impl Parser<'_> {
 
     fn open(&mut self) -> Result<Action> {
         let cursor = self.target()?;
+        let scrolls = self.c.one_of(&["NO SCROLL", "SCROLL"]) != Some("NO SCROLL");
         let what = if self.c.token(&Token::LParen) {
             Opened::Own(self.arguments()?)
+        } else if self.c.word("FOR") {
+            Opened::Query(self.source(|t| *t == Token::SemiColon)?)
         } else {
-            let _ = self.c.words(&["NO", "SCROLL"]) || self.c.word("SCROLL");
-            if self.c.word("FOR") {
-                Opened::Query(self.source(|t| *t == Token::SemiColon)?)
-            } else {
-                Opened::Own(Vec::new())
-            }
+            Opened::Own(Vec::new())
         };
         self.expect(&Token::SemiColon)?;
-        Ok(Action::Open { cursor, what })
+        Ok(Action::Open { cursor, what, scrolls })
     }
 
     fn fetch(&mut self, takes: bool) -> Result<Action> {
-        let number = |p: &mut Self| -> Result<i64> {
-            let sign = if p.c.token(&Token::Minus) { -1 } else { 1 };
-            let Some(Token::Number(n, _)) = p.c.peek() else {
-                return Err(SqlError::unsupported("FETCH with a count that is no number in PL/pgSQL"));
-            };
-            p.c.at += 1;
-            let n: i64 = n.parse().map_err(|_| SqlError::literal_out_of_range(n, "bigint"))?;
-            Ok(sign * n)
+        use Direction::{Absolute, Counted, Relative};
+        let is_end = |t: &Token| is_word(t, "FROM") || is_word(t, "IN");
+        // A name, and then the end of the statement or INTO.
+        let is_cursor = |c: &super::Cursor<'_>| {
+            c.peek().is_some_and(is_end)
+                || c.peek_nth(1).is_none_or(|t| *t == Token::SemiColon || is_word(t, "INTO"))
         };
-        let is_cursor = |p: &Self| {
-            // A name, and then the end of the statement or INTO.
-            let next = p.c.tokens.get(p.c.at + 1).map(|t| &t.token);
-            next.is_none_or(|t| *t == Token::SemiColon || is_word(t, "INTO"))
-        };
-        // MOVE passes any number of rows, FETCH takes one.
-        let count = |p: &mut Self| match p.c.peek() {
-            Some(Token::Number(..) | Token::Minus) if !takes => number(p),
-            Some(all) if !takes && is_word(all, "ALL") => {
-                p.c.at += 1;
-                Ok(i64::MAX)
-            }
-            Some(other) if matches!(other, Token::Number(..)) || is_word(other, "ALL") => {
-                let message = "FETCH statement cannot return multiple rows";
-                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
-            }
-            _ => Ok(1),
-        };
-        let direction = if is_cursor(self) || self.c.word("NEXT") {
-            Direction::Relative(1)
-        } else if self.c.word("FORWARD") {
-            Direction::Counted(count(self)?)
-        } else if self.c.word("BACKWARD") {
-            Direction::Counted(-count(self)?)
-        } else if self.c.word("PRIOR") {
-            Direction::Relative(-1)
-        } else if self.c.word("FIRST") {
-            Direction::Absolute(1)
-        } else if self.c.word("LAST") {
-            Direction::Absolute(-1)
-        } else if self.c.word("ABSOLUTE") {
-            Direction::Absolute(number(self)?)
-        } else if self.c.word("RELATIVE") {
-            Direction::Relative(number(self)?)
+        let whole = [
+            ("NEXT", Relative(1)),
+            ("PRIOR", Relative(-1)),
+            ("FIRST", Absolute(1)),
+            ("LAST", Absolute(-1)),
+            ("ALL", Counted(i64::MAX)),
+            ("FORWARD ALL", Counted(i64::MAX)),
+            ("BACKWARD ALL", Counted(-i64::MAX)),
+        ];
+        let counted = [
+            ("ABSOLUTE", Absolute(1)),
+            ("RELATIVE", Relative(1)),
+            ("FORWARD", Counted(1)),
+            ("BACKWARD", Counted(-1)),
+        ];
+        let (direction, count) = if is_cursor(&self.c) {
+            (Relative(1), None)
+        } else if let Some(direction) = self.c.optional_choice(&whole) {
+            (direction, None)
         } else {
-            Direction::Counted(count(self)?)
+            match self.c.optional_choice(&counted).unwrap_or(Counted(1)) {
+                Counted(by) if is_cursor(&self.c) => (Relative(by), None),
+                direction => {
+                    let start = self.c.at;
+                    self.c.at = self.c.find_unnested(is_cursor);
+                    if self.c.at == start {
+                        return Err(self.error());
+                    }
+                    (direction, Some(self.sql(&self.c.tokens[start..self.c.at], self.line())))
+                }
+            }
         };
+        if takes && matches!(direction, Counted(_)) {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "FETCH statement cannot return multiple rows",
+            ));
+        }
         let _ = self.c.word("FROM") || self.c.word("IN");
         let cursor = self.target()?;
         let into = self.into()?;
@@ -453,7 +450,7 @@ impl Parser<'_> {
         if takes != into.is_some() {
             return Err(syntax(if takes { "FETCH needs INTO" } else { "MOVE cannot have INTO" }));
         }
-        Ok(Action::Fetch { cursor, direction, into })
+        Ok(Action::Fetch { cursor, direction, count, into })
     }
 }
 

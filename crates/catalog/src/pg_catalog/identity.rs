@@ -1,0 +1,228 @@
+//! Objects and their parts under the names by which event triggers know them. No name depends on the search path.
+
+use meridian_datum::DataType;
+
+use super::constraints;
+use super::databases::extension_oid;
+use super::dependencies::{EXTENSION, REWRITE, TYPE, address};
+use super::relations::{columns, listed, shown_default};
+use crate::descriptor::TableRef;
+use crate::extensions::EXTENSIONS;
+use crate::functions::{quote_ident, rule_oid};
+use crate::ids::{ColumnId, DatabaseId, ObjectId, SchemaId, TableId};
+use crate::notes::{Notes, Part};
+use crate::object::Object;
+use crate::row_type;
+use crate::snapshot::CatalogSnapshot;
+
+/// Something that has a row in a system catalog.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Identified {
+    /// The object or part. `None` for what comes with an object unasked, such as its row type.
+    pub source: Option<(ObjectId, Part)>,
+    /// The catalog's oid, the oid in it, and a column's number.
+    pub address: (u32, u32, u32),
+    /// `table`, `table column` and so on.
+    pub kind: String,
+    /// Its schema, or that of its table.
+    pub schema: Option<String>,
+    /// Its name, if that is unique in the schema.
+    pub name: Option<String>,
+    /// All that tells it from others of its kind, quoted.
+    pub identity: String,
+    /// The names in `identity`.
+    pub names: Vec<String>,
+    /// The types of the arguments in `identity`.
+    pub args: Vec<String>,
+}
+
+impl Identified {
+    fn named(address: (u32, u32, u32), kind: &str, schema: Option<String>, name: &str) -> Self {
+        let names: Vec<String> = schema.iter().cloned().chain([name.to_owned()]).collect();
+        let identity = names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(".");
+        let names = if kind == "type" { vec![identity.clone()] } else { names };
+        let (kind, name) = (kind.to_owned(), Some(name.to_owned()));
+        Identified { source: None, address, kind, schema, name, identity, names, args: Vec::new() }
+    }
+}
+
+/// Lists the parts of one object.
+struct Parts<'a> {
+    snapshot: &'a CatalogSnapshot,
+    id: ObjectId,
+    whole: Identified,
+    found: Vec<Identified>,
+}
+
+impl Parts<'_> {
+    fn push(&mut self, part: Part, kind: &str, name: &str) {
+        let Some(address) = address(self.snapshot, (self.id, part)) else { return };
+        let (whole, quoted, source) = (&self.whole, quote_ident(name), Some((self.id, part)));
+        let identity = match part {
+            Part::Index(_) => {
+                let index = Identified::named(address, kind, whole.schema.clone(), name);
+                return self.found.push(Identified { source, ..index });
+            }
+            Part::Column(_) => format!("{}.{quoted}", whole.identity),
+            Part::Default(_) => format!("for {}.{quoted}", whole.identity),
+            _ => format!("{quoted} on {}", whole.identity),
+        };
+        let names = whole.names.iter().cloned().chain([name.to_owned()]).collect();
+        let kind = kind.to_owned();
+        self.found.push(Identified { source, address, kind, name: None, identity, names, ..whole.clone() });
+    }
+
+    fn array_type(&mut self, oid: u32, name: &str) {
+        let element = Identified::named((TYPE, oid, 0), "type", self.whole.schema.clone(), name);
+        let identity = format!("{}[]", element.identity);
+        self.found.push(Identified {
+            name: Some(format!("_{name}")),
+            names: vec![identity.clone()],
+            identity,
+            ..element
+        });
+    }
+
+    /// The row type of a relation, and the rule of a view.
+    fn relation(&mut self, name: &str, is_view: bool) {
+        self.found.push(Identified::named((TYPE, self.id.0, 0), "type", self.whole.schema.clone(), name));
+        self.array_type(self.id.0 | row_type::ARRAY, name);
+        if is_view {
+            self.found.push(Identified {
+                name: None,
+                identity: format!("\"_RETURN\" on {}", self.whole.identity),
+                names: self.whole.names.iter().cloned().chain(["_RETURN".to_owned()]).collect(),
+                ..Identified::named((REWRITE, rule_oid(self.id), 0), "rule", None, "")
+            });
+        }
+    }
+
+    fn column(&mut self, id: ColumnId, name: &str, has_default: bool) {
+        self.push(Part::Column(id), &format!("{} column", self.whole.kind), name);
+        if has_default {
+            self.push(Part::Default(id), "default value", name);
+        }
+    }
+
+    fn notes(&mut self, notes: &Notes) {
+        notes.triggers.iter().for_each(|t| self.push(Part::Trigger(t.oid), "trigger", &t.name));
+        notes.security.policies.iter().for_each(|p| self.push(Part::Policy(p.oid), "policy", &p.name));
+    }
+
+    fn table(&mut self, table: &TableRef) {
+        self.relation(&table.name, table.materialized.is_some());
+        columns(table).for_each(|c| self.column(c.id, &c.name, shown_default(c).is_some()));
+        for c in constraints::of(self.snapshot, table) {
+            self.push(Part::Constraint(c.oid), "table constraint", &c.name);
+        }
+        listed(table).for_each(|i| self.push(Part::Index(i.id), "index", &i.name));
+        self.notes(&table.notes);
+    }
+
+    fn object(&mut self, object: &Object) {
+        let name = &object.head().name;
+        if let Object::View(view) = object {
+            self.relation(name, true);
+            for (c, number) in view.columns.iter().zip(1..) {
+                self.column(ColumnId(number), &c.name, c.default.is_some());
+            }
+        }
+        if let Object::Type(ty) = object {
+            if let Some(own) = self.snapshot.user_type(self.id.0) {
+                self.array_type(DataType::array(own).oid(), name);
+            }
+            for check in ty.domain().into_iter().flat_map(|domain| &domain.checks) {
+                self.push(Part::Constraint(ty.check_oid(&check.name)), "domain constraint", &check.name);
+            }
+        }
+        self.notes(&object.head().notes);
+    }
+}
+
+impl CatalogSnapshot {
+    /// An object followed by its parts; nothing if it does not exist. A database gives its extensions.
+    pub fn identified(&self, id: ObjectId) -> Vec<Identified> {
+        if let Some(database) = self.database_by_id(DatabaseId(id.0)) {
+            let installed = EXTENSIONS.iter().filter(|e| database.notes.extensions.contains_key(e.name));
+            return installed
+                .map(|e| Identified::named((EXTENSION, extension_oid(e), 0), "extension", None, e.name))
+                .collect();
+        }
+        let Some(whole) = self.identify(id) else { return Vec::new() };
+        let whole = Identified { source: Some((id, Part::Whole)), ..whole };
+        let mut parts = Parts { snapshot: self, id, found: vec![whole.clone()], whole };
+        if let Some(table) = self.table(TableId(id.0)) {
+            parts.table(table);
+        } else if let Some(object) = self.object(id) {
+            parts.object(object);
+        }
+        parts.found
+    }
+
+    fn identify(&self, id: ObjectId) -> Option<Identified> {
+        let address = address(self, (id, Part::Whole))?;
+        let schema = |id: SchemaId| match id == SchemaId::TEMPORARY {
+            true => Some("pg_temp".to_owned()),
+            false => self.schema_by_id(id).map(|schema| schema.name.clone()),
+        };
+        if let Some(table) = self.table(TableId(id.0)) {
+            return Some(Identified::named(address, table.kind(), schema(table.schema), &table.name));
+        }
+        let Some(object) = self.object(id) else {
+            return Some(Identified::named(address, "schema", None, &schema(SchemaId(id.0))?));
+        };
+        let is_aggregate = matches!(object, Object::Routine(r) if r.aggregate.is_some());
+        let kind = if is_aggregate { "aggregate" } else { object.kind() };
+        let mut found = Identified::named(address, kind, schema(object.head().schema), &object.head().name);
+        found.identity = match object {
+            Object::Routine(routine) => {
+                found.args = routine.inputs().map(|p| self.qualified_type(&p.ty)).collect();
+                format!("{}({})", found.identity, found.args.join(","))
+            }
+            Object::Operator(operator) => {
+                found.args = operator.operands.iter().map(|ty| self.qualified_type(ty)).collect();
+                let left = if found.args.len() == 1 { "NONE," } else { "" };
+                format!(
+                    "{}.{}({left}{})",
+                    quote_ident(&found.names[0]),
+                    operator.head.name,
+                    found.args.join(",")
+                )
+            }
+            Object::Cast(cast) => {
+                found.names = vec![self.qualified_type(&cast.from)];
+                found.args = vec![self.qualified_type(&cast.to)];
+                format!("({} AS {})", found.names[0], found.args[0])
+            }
+            _ => return Some(found),
+        };
+        Some(Identified { name: None, ..found })
+    }
+
+    /// A type's name with its schema, unless the SQL standard spells it.
+    fn qualified_type(&self, ty: &DataType) -> String {
+        const STANDARD: [&str; 12] = [
+            "bigint",
+            "bit",
+            "boolean",
+            "character",
+            "double",
+            "integer",
+            "interval",
+            "numeric",
+            "real",
+            "smallint",
+            "time",
+            "timestamp",
+        ];
+        if let DataType::Array(element) = ty {
+            return format!("{}[]", self.qualified_type(element));
+        }
+        let name = ty.without_modifier().to_string();
+        match ty.user_type().and_then(|own| self.identify(ObjectId(own.oid))) {
+            Some(own) => own.identity,
+            None if name.split(' ').next().is_some_and(|word| STANDARD.contains(&word)) => name,
+            None => format!("pg_catalog.{name}"),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Calls event triggers around a schema change.
+//!
+//! A trigger may refuse a change that has been made, so the change and its triggers are one transaction. Changes that
+//! have to run online (CONCURRENTLY, jobs) commit between the triggers before them and those after them.
+
+use std::sync::Arc;
+
+use meridian_catalog::{DdlEvent, Object};
+use meridian_datum::{SqlError, SqlState};
+use meridian_exec::routine::grown;
+use meridian_exec::{Firing, SessionView};
+use meridian_plan::StatementPlan;
+use meridian_plan::ddl::Ddl;
+use meridian_plan::ddl::events::Made;
+use meridian_plan::planned::CommandTag as Tag;
+use meridian_plan::routine::Routine;
+
+use crate::api::ResultSink;
+use crate::cache::CachedPlan;
+use crate::routines::Answer;
+use crate::session::{Origin, Session};
+use crate::txn::Txn;
+
+/// How deep triggers may lie in each other, each with a schema change of its own.
+const DEPTH_MAX: u32 = 32;
+
+impl Session {
+    /// Runs a schema change with its event triggers.
+    pub(crate) async fn run_ddl_with_triggers(
+        &mut self,
+        ddl: &Ddl,
+        plan: &Arc<CachedPlan>,
+        sink: &mut dyn ResultSink,
+    ) -> Result<(), SqlError> {
+        let tag = match (ddl, &plan.planned.tag) {
+            (Ddl::CreateTableAs { .. }, Tag::Plain(tag @ "CREATE MATERIALIZED VIEW")) => *tag,
+            (Ddl::CreateTableAs { .. }, _) => "CREATE TABLE AS",
+            (_, Tag::Plain(tag)) => *tag,
+            _ => "",
+        };
+        if self.open_txn().modes.read_only || !self.has_event_triggers(ddl, tag) {
+            return Box::pin(self.run_ddl(ddl, plan, sink)).await;
+        }
+        let has_more = self.open_txn().has_more;
+        let done = grown(Box::pin(self.run_between_triggers(tag, plan, sink))).await;
+        if let Some(t) = &mut self.transaction {
+            t.has_more = has_more;
+        }
+        done
+    }
+
+    fn open_txn(&mut self) -> &mut Txn {
+        self.transaction.as_mut().expect("every statement runs in a transaction of the session")
+    }
+
+    /// `true` if the change may call a trigger.
+    pub(crate) fn has_event_triggers(&self, ddl: &Ddl, tag: &str) -> bool {
+        let may_occur = |event| match event {
+            DdlEvent::Start | DdlEvent::End => true,
+            DdlEvent::Rewrite => !ddl.rewritten().is_empty(),
+            DdlEvent::Drop => tag.starts_with("DROP") || tag.starts_with("ALTER"),
+        };
+        let catalog = self.snapshot();
+        catalog
+            .event_triggers(&self.database)
+            .any(|t| t.fires(tag, self.view.is_replica()) && may_occur(t.event))
+            && ddl.calls_event_triggers(tag, &catalog)
+    }
+
+    async fn run_between_triggers(
+        &mut self,
+        tag: &'static str,
+        plan: &Arc<CachedPlan>,
+        sink: &mut dyn ResultSink,
+    ) -> Result<(), SqlError> {
+        let is_online = matches!(self.origin, Origin::Job { .. })
+            || plan.source.as_ref().is_some_and(|(parsed, _)| parsed.stands_alone().is_some());
+        let is_online = is_online && !self.open_txn().has_run;
+        self.open_txn().has_more = !is_online;
+        let depth = self.open_txn().deferred.firing().map_or(0, |outer| outer.depth + 1);
+        if depth > DEPTH_MAX {
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
+                .with_hint(format!("Event triggers may call each other {DEPTH_MAX} deep.")));
+        }
+        let firing =
+            |event| Firing { event, tag, depth, commands: Vec::new(), dropped: Vec::new(), rewrite: None };
+        self.fire(firing(DdlEvent::Start), sink).await?;
+        for rewrite in change_of(plan)?.rewritten() {
+            self.fire(Firing { rewrite: Some(rewrite), ..firing(DdlEvent::Rewrite) }, sink).await?;
+        }
+        if is_online && self.open_txn().has_run {
+            self.commit_and_go_on().await?;
+        }
+        // The triggers may have changed what the statement names.
+        let plan = self.refresh(plan)?;
+        let (ddl, before) = (change_of(&plan)?, self.snapshot());
+        // The client gets the command's tag only if the remaining triggers agree.
+        let mut answer = Answer::new(sink);
+        Box::pin(self.run_ddl(ddl, &plan, &mut answer)).await?;
+        let completion = answer.tag;
+        if is_online {
+            self.commit_and_go_on().await?;
+        }
+        let after = self.snapshot();
+        let made = Made { ddl, tag, before: &before, after: &after };
+        let (commands, dropped) = (made.commands(), made.dropped());
+        if !dropped.is_empty() {
+            self.fire(Firing { commands: commands.clone(), dropped, ..firing(DdlEvent::Drop) }, sink).await?;
+        }
+        self.fire(Firing { commands, ..firing(DdlEvent::End) }, sink).await?;
+        if let Some(tag) = completion {
+            self.complete(sink, tag);
+        }
+        Ok(())
+    }
+
+    /// Continues the statement in a new transaction. From here on it is not retried.
+    async fn commit_and_go_on(&mut self) -> Result<(), SqlError> {
+        Box::pin(self.commit()).await?;
+        self.begin(false);
+        self.open_txn().follows_commit = true;
+        self.lease().await
+    }
+
+    /// Calls the triggers of an event in the order of their names.
+    async fn fire(&mut self, firing: Firing, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
+        let catalog = self.snapshot();
+        let mut triggers: Vec<_> = catalog.event_triggers(&self.database).collect();
+        triggers.retain(|t| t.event == firing.event && t.fires(firing.tag, self.view.is_replica()));
+        triggers.sort_by(|a, b| a.head.name.cmp(&b.head.name));
+        let (deferred, firing) = (self.open_txn().deferred.clone(), Arc::new(firing));
+        let outer = deferred.firing();
+        for trigger in triggers {
+            let Some(Object::Routine(function)) = catalog.object(trigger.function) else {
+                return Err(SqlError::internal("the function of an event trigger is gone"));
+            };
+            let routine = Arc::new(Routine::new(function.clone(), None));
+            deferred.set_firing(Some(firing.clone()));
+            let done = grown(Box::pin(self.run_procedure(&routine, &[], Vec::new(), sink))).await;
+            deferred.set_firing(outer.clone());
+            done?;
+        }
+        Ok(())
+    }
+}
+
+fn change_of(plan: &CachedPlan) -> Result<&Ddl, SqlError> {
+    match &plan.planned.plan {
+        StatementPlan::Ddl(ddl) => Ok(ddl),
+        _ => Err(SqlError::internal("event triggers are called for schema changes")),
+    }
+}

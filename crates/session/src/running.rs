@@ -1,0 +1,235 @@
+//! The query of a portal that has begun, and a position among its rows.
+//!
+//! Rows are computed when they are first asked for, and go onto a [`Tape`]. A portal that only moves forward keeps just
+//! the last batch there.
+
+use std::sync::Arc;
+
+use meridian_catalog::CursorPlace;
+use meridian_datum::{Batch, DataType, Datum, SqlError, to_text};
+use meridian_exec::routine::only_forward;
+use meridian_exec::{CompiledPoint, Execution, Statement, Tape};
+use meridian_plan::routine::KEY_COLUMN;
+use meridian_plan::session::FetchDirection;
+use meridian_plan::{PlannedStatement, StatementPlan};
+
+use crate::txn::journal::is_transient;
+
+/// Batches that a suspended statement is assumed to hold: the one being fetched, and those that its scan has read
+/// ahead.
+const BATCHES_HELD: usize = 4;
+
+/// A cursor without SCROLL can go back until it has passed so many bytes of rows.
+const BEHIND_BYTES_MAX: usize = 1 << 20;
+
+/// Rows are copied for the client in pieces of this size.
+const PIECE_BYTES: usize = 1 << 20;
+const PIECE_ROWS: usize = 4096;
+
+/// The columns of a cursor's rows that are their keys in a table. They come behind those that the client sees.
+#[derive(Clone, Debug)]
+struct KeyColumns {
+    table: u32,
+    /// The number of the first.
+    first: usize,
+    types: Vec<DataType>,
+}
+
+impl KeyColumns {
+    fn of(query: &PlannedStatement) -> Option<KeyColumns> {
+        let columns = query.columns.as_deref()?;
+        let first = columns.iter().position(|c| c.name.starts_with(KEY_COLUMN))?;
+        let types = columns[first..].iter().map(|c| c.ty.clone()).collect();
+        Some(KeyColumns { table: columns[first].origin.0, first, types })
+    }
+
+    /// The key of a row, as text.
+    fn at(&self, batch: &Batch, row: usize, statement: &Statement) -> Vec<Option<String>> {
+        let columns = self.types.iter().zip(self.first..);
+        let text = |(ty, column): (&DataType, usize)| match batch.get(column, row) {
+            Datum::Null => None,
+            value => Some(to_text(&statement.eval, &value, ty)),
+        };
+        columns.map(text).collect()
+    }
+
+    /// What the client sees of rows.
+    fn shown(&self, batch: &Batch) -> Batch {
+        batch.project(&(0..self.first).collect::<Vec<_>>())
+    }
+}
+
+pub(crate) struct Running {
+    pub(crate) statement: Arc<Statement>,
+    /// Computes the rows that are not on the tape yet; `None` once there are no more.
+    execution: Option<Execution>,
+    /// An error that came up while reading ahead. It is raised when the rows before it have been fetched.
+    error: Option<SqlError>,
+    tape: Tape,
+    /// The number of the current row; 0 is before the first, and one more than there are is behind the last.
+    at: u64,
+    /// Whether it can go back; `None` if it can until [`BEHIND_BYTES_MAX`].
+    scroll: Option<bool>,
+    keys: Option<KeyColumns>,
+    /// The key of the current row, as text.
+    current: Option<Vec<Option<String>>>,
+    /// An estimate for the batches that suspended operators hold.
+    pub(crate) batch_bytes: usize,
+}
+
+impl Running {
+    fn new(statement: Arc<Statement>, scroll: Option<bool>) -> Self {
+        let (tape, keys) = (Tape::new(&statement), KeyColumns::of(&statement.planned));
+        Running {
+            statement,
+            execution: None,
+            error: None,
+            tape,
+            at: 0,
+            scroll,
+            keys,
+            current: None,
+            batch_bytes: 0,
+        }
+    }
+
+    /// Begins a query.
+    pub(crate) async fn start(statement: Arc<Statement>, scroll: Option<bool>) -> Result<Self, SqlError> {
+        if let StatementPlan::Query(_) = &statement.planned.plan {
+            let execution = Some(Execution::start(statement.clone()));
+            return Ok(Running { execution, ..Running::new(statement, scroll) });
+        }
+        let point = CompiledPoint::new(&statement.planned.plan, &statement.catalog)?;
+        let point = point.expect("a query is either run by operators or a point statement");
+        let rows = point.run(&statement).await?.0.unwrap_or_default();
+        Ok(Running::over(statement, rows, 0, scroll))
+    }
+
+    /// Stands at a place among rows that are all there.
+    pub(crate) fn over(statement: Arc<Statement>, rows: Batch, at: u64, scroll: Option<bool>) -> Self {
+        let mut running = Running { at, batch_bytes: rows.heap_size(), ..Running::new(statement, scroll) };
+        running.tape.replace(rows);
+        running
+    }
+
+    pub(crate) fn is_scrollable(&self) -> bool {
+        self.scroll != Some(false)
+    }
+
+    /// `true` if it has rows yet to compute.
+    pub(crate) fn is_reading(&self) -> bool {
+        self.execution.is_some()
+    }
+
+    pub(crate) fn is_on_row(&self) -> bool {
+        (1..=self.tape.count()).contains(&self.at)
+    }
+
+    /// The position, for `WHERE CURRENT OF`.
+    pub(crate) fn place(&self) -> CursorPlace {
+        match (&self.keys, &self.current) {
+            (Some(keys), Some(key)) if self.is_on_row() => {
+                CursorPlace::Row { table: keys.table, key: key.clone() }
+            }
+            (Some(_), _) => CursorPlace::Nowhere,
+            (None, _) => CursorPlace::OtherRow,
+        }
+    }
+
+    async fn compute(&mut self) -> Result<Option<Batch>, SqlError> {
+        let Some(execution) = &mut self.execution else { return self.error.clone().map_or(Ok(None), Err) };
+        let rows = execution.next().await;
+        execution.leave_place();
+        match &rows {
+            Ok(Some(batch)) => self.batch_bytes = BATCHES_HELD * batch.heap_size(),
+            Ok(None) => (self.execution, self.batch_bytes) = (None, self.batch_bytes / BATCHES_HELD),
+            Err(_) => {}
+        }
+        rows
+    }
+
+    /// Computes all rows that are left.
+    pub(crate) async fn finish(&mut self) -> Result<(), SqlError> {
+        while let Some(batch) = self.compute().await? {
+            self.tape.push(&self.statement, batch).await?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::finish`], but an error of the query waits for the fetch that reaches it.
+    pub(crate) async fn keep(&mut self) -> Result<(), SqlError> {
+        while self.is_reading() {
+            match self.compute().await {
+                Ok(Some(batch)) => self.tape.push(&self.statement, batch).await?,
+                Ok(None) => {}
+                Err(e) if is_transient(&e) => return Err(e),
+                Err(e) => (self.execution, self.error) = (None, Some(e)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Goes to a row, or behind the last one if there are fewer. Returns whether the row exists.
+    async fn go(&mut self, row: u64) -> Result<bool, SqlError> {
+        while self.tape.count() < row
+            && let Some(batch) = self.compute().await?
+        {
+            if self.scroll.is_none() && self.tape.bytes() > BEHIND_BYTES_MAX {
+                self.scroll = Some(false);
+            }
+            match self.is_scrollable() {
+                true => self.tape.push(&self.statement, batch).await?,
+                false => self.tape.replace(batch),
+            }
+        }
+        self.at = row.min(self.tape.count() + 1);
+        Ok(self.is_on_row())
+    }
+
+    /// Passes some rows in one direction, `most` at most, and returns them as the client sees them. `None` at the end.
+    pub(crate) async fn next(&mut self, is_forward: bool, most: u64) -> Result<Option<Batch>, SqlError> {
+        if !self.go(if is_forward { self.at + 1 } else { self.at.saturating_sub(1) }).await? {
+            return Ok(None);
+        }
+        let (batch, first) = self.tape.find(&self.statement, self.at - 1).await?;
+        let there = if is_forward { batch.len() - first } else { first + 1 };
+        let places =
+            (0..most.min(there as u64) as usize).map(|n| if is_forward { first + n } else { first - n });
+        let count = batch.rows_within(places.take(PIECE_ROWS).map(|at| Some(at as u32)), PIECE_BYTES);
+        let rows = if is_forward {
+            self.at += count as u64 - 1;
+            batch.slice(first..first + count)
+        } else {
+            self.at -= count as u64 - 1;
+            batch.gather(&(0..=first as u32).rev().take(count).collect::<Vec<_>>())
+        };
+        let Some(keys) = &self.keys else { return Ok(Some(rows)) };
+        self.current = Some(keys.at(&rows, count - 1, &self.statement));
+        Ok(Some(keys.shown(&rows)))
+    }
+
+    /// Goes to where a FETCH begins. Returns whether it then moves forward, and over how many rows.
+    pub(crate) async fn aim(&mut self, direction: FetchDirection) -> Result<(bool, u64), SqlError> {
+        use FetchDirection as D;
+        let row = match direction {
+            D::All => return Ok((true, u64::MAX)),
+            D::Forward(n @ 1..) => return Ok((true, n.unsigned_abs())),
+            D::Forward(0) | D::Relative(0) if !self.is_on_row() => return Ok((true, 0)),
+            D::Absolute(0) if self.at == 0 => return Ok((true, 0)),
+            D::Relative(n @ 1..) => self.at.saturating_add_signed(n),
+            D::Absolute(n @ 1..) if n.unsigned_abs() > self.at.min(self.tape.count()) => n.unsigned_abs(),
+            _ if !self.is_scrollable() => return Err(only_forward()),
+            D::AllBackward => return Ok((false, u64::MAX)),
+            D::Forward(0) => self.at,
+            D::Forward(n) => return Ok((false, n.unsigned_abs())),
+            D::Relative(n) => self.at.saturating_add_signed(n),
+            D::Absolute(n @ 0..) => n.unsigned_abs(),
+            D::Absolute(n) => {
+                self.finish().await?;
+                (self.tape.count() + 1).saturating_add_signed(n)
+            }
+        };
+        self.go(row.saturating_sub(1)).await?;
+        Ok((true, row.min(1)))
+    }
+}
