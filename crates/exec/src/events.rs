@@ -120,6 +120,19 @@ impl Events {
         self.0.lock().writes.retain(|write| !Arc::ptr_eq(&write.rows, rows));
     }
 
+    /// Removes the waiting events of foreign keys that `wanted` selects. Call it before an event's first write.
+    pub(crate) fn take_keys(&self, wanted: impl Fn(&KeyEvent) -> bool) -> Vec<KeyEvent> {
+        let (mut queue, mut taken) = (self.0.lock(), Vec::new());
+        for event in std::mem::take(&mut queue.waiting) {
+            match event {
+                Event::Key(event) if wanted(&event) => taken.push(event),
+                other => queue.waiting.push_back(other),
+            }
+        }
+        queue.own = queue.waiting.len();
+        taken
+    }
+
     fn next(&self) -> Option<Event> {
         let mut queue = self.0.lock();
         let next = queue.waiting.pop_front();

@@ -11,7 +11,7 @@ pub use crate::foreign_keys::Link;
 
 // Statements that change rows: TRUNCATE logs its changes and fires triggers, CREATE TABLE AS fills a table.
 pub use crate::changes::TableLog;
-pub use crate::dml::{Triggers, fill_table};
+pub use crate::dml::{Triggers, fill_table, refill_table};
 
 // Values in error messages and result rows.
 pub use crate::dml::key_text;

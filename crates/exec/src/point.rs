@@ -146,10 +146,16 @@ impl CompiledPoint {
     }
 
     /// Locks and reads the row. Returns `None` if it does not exist or fails the filter.
-    async fn old_row(&self, ctx: Ctx<'_>, key: &Key, filter: Option<&Expr>) -> Result<Option<Vec<Datum>>> {
+    async fn old_row(
+        &self,
+        ctx: Ctx<'_>,
+        key: &Key,
+        filter: Option<&Expr>,
+        locking: Locking,
+    ) -> Result<Option<Vec<Datum>>> {
         let stmt = ctx.stmt;
         stmt.nested_writes.hold_rows();
-        let Some(value) = stmt.wait(stmt.txn.get(key.clone(), Locking::ROW)).await? else {
+        let Some(value) = stmt.wait(stmt.txn.get(key.clone(), locking)).await? else {
             return Ok(None);
         };
         let old = self.reader().read_row(key.as_bytes(), &value)?;
@@ -166,7 +172,7 @@ impl CompiledPoint {
     async fn update(&self, ctx: Ctx<'_>, p: &PointUpdate) -> Result<(Option<Batch>, u64)> {
         ctx.stmt.catalog.check_replica_identity(&p.table, false)?;
         let Some(key) = self.key(ctx, &p.key).await? else { return Ok((None, 0)) };
-        let old = self.old_row(ctx, &key, p.filter.as_ref()).await?;
+        let old = self.old_row(ctx, &key, p.filter.as_ref(), Locking::UPDATE).await?;
         ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(old.is_some()));
         let Some(old) = old else { return Ok((None, 0)) };
         let row = Row::Values(&old);
@@ -197,6 +203,7 @@ impl CompiledPoint {
 
     async fn check_unique(&self, ctx: Ctx<'_>, p: &PointUpdate, old: &[Datum], new: &[Datum]) -> Result<()> {
         let stmt = ctx.stmt;
+        dml::lock_rekeyed(stmt, dml::given_up(&self.writer, old, new, &self.changed)?).await?;
         for index in self.writer.unique_indexes() {
             if !index.is_constrained_by(&self.changed) {
                 continue;
@@ -213,7 +220,7 @@ impl CompiledPoint {
     async fn delete(&self, ctx: Ctx<'_>, p: &PointDelete) -> Result<(Option<Batch>, u64)> {
         ctx.stmt.catalog.check_replica_identity(&p.table, true)?;
         let Some(key) = self.key(ctx, &p.key).await? else { return Ok((None, 0)) };
-        let old = self.old_row(ctx, &key, p.filter.as_ref()).await?;
+        let old = self.old_row(ctx, &key, p.filter.as_ref(), Locking::ROW).await?;
         ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(old.is_some()));
         let Some(old) = old else { return Ok((None, 0)) };
         ctx.stmt.nested_writes.check("deleted", [Ok(key.clone())])?;

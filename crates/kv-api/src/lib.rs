@@ -159,14 +159,19 @@ pub enum ReadBound {
     AtLeast(Timestamp),
 }
 
-/// How a read of a read-write transaction locks. Ignored by read-only transactions.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+/// How a read of a read-write transaction locks. Ignored by read-only transactions. Later variants are stronger.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum ReadLock {
     /// A plain read. The transaction's [isolation](Reads) decides whether it locks.
     None,
+    /// Keeps the key from being deleted, but lets its value change: for foreign keys and FOR KEY SHARE. Only the
+    /// existence of the value that is read may be relied on.
+    KeyShare,
     /// For FOR SHARE, and for rows that a constraint relies on.
     #[default]
     Shared,
+    /// Excludes all but [`ReadLock::KeyShare`]: the read precedes a new value for an existing key.
+    NoKeyExclusive,
     /// Exclusive: the read precedes a write, or FOR UPDATE.
     Exclusive,
 }
@@ -216,11 +221,15 @@ impl Locking {
     /// For a row that the statement names by key and is about to change.
     pub const ROW: Locking =
         Locking { lock: ReadLock::Exclusive, wait: LockWait::Wait, newer: Newer::Counts };
+    /// Like [`Locking::ROW`], for a row that keeps its keys.
+    pub const UPDATE: Locking = Locking { lock: ReadLock::NoKeyExclusive, ..Locking::ROW };
+    /// For a row that another one refers to.
+    pub const KEY_SHARE: Locking = Locking { lock: ReadLock::KeyShare, ..Locking::SHARED };
 
     /// The plain read that searches for rows, which [`Locking::found`] then locks.
     #[must_use]
     pub fn to_find(self) -> Locking {
-        let newer = if self.lock == ReadLock::Exclusive { Newer::Counts } else { Newer::Fits };
+        let newer = if self.lock >= ReadLock::NoKeyExclusive { Newer::Counts } else { Newer::Fits };
         Locking { lock: ReadLock::None, wait: self.wait, newer }
     }
 
@@ -236,7 +245,7 @@ impl Locking {
     pub fn locked(self) -> Locking {
         let lock = match (self.lock, self.newer) {
             (ReadLock::None, Newer::Fits) => ReadLock::Shared,
-            (ReadLock::None, _) => ReadLock::Exclusive,
+            (ReadLock::None, _) => ReadLock::NoKeyExclusive,
             (lock, _) => lock,
         };
         Locking { lock, ..self }
@@ -437,6 +446,11 @@ pub trait KvTxn: Send + Sync {
     /// How much the transaction has written and not sent yet, as [`write_bytes`] counts it.
     fn written_bytes(&self) -> usize {
         0
+    }
+
+    /// `false` if the transaction has certainly written no key of the span.
+    fn may_have_written(&self, _span: &Span) -> bool {
+        true
     }
 
     /// Takes back the promise of [`ReadOnlyOptions::single_operation`], before the first read.

@@ -7,7 +7,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use meridian_kv_api::{ChangesPage, ChangesRequest, Kv, KvError, KvTxn, ReadOnlyOptions, ReadWriteOptions};
 use meridian_rpc::ShardClient;
-use meridian_types::{KeyValues, NodeId, SeededRng, Span, Timestamp, TtInterval, TxnId};
+use meridian_types::{
+    ClusterVersion, Gate, KeyValues, NodeId, SeededRng, Span, Timestamp, TtInterval, TxnId,
+};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
@@ -51,6 +53,7 @@ pub(crate) struct Core {
     pub(crate) deadlocks: Detector,
     pub(crate) admin: OnceLock<Arc<dyn NodeAdmin>>,
     pub(crate) splitter: Mutex<Option<Splitter>>,
+    version: OnceLock<Arc<ClusterVersion>>,
     ids: IdSource,
     rng: Mutex<SeededRng>,
     #[cfg(feature = "planted-bugs")]
@@ -75,6 +78,7 @@ impl Gateway {
             deadlocks: Detector::default(),
             admin: OnceLock::new(),
             splitter: Mutex::default(),
+            version: OnceLock::new(),
             ids: IdSource::new(node),
             rng: Mutex::new(SeededRng::new(config.seed)),
             #[cfg(feature = "planted-bugs")]
@@ -90,6 +94,11 @@ impl Gateway {
     /// first call counts.
     pub fn set_node_admin(&self, admin: Arc<dyn NodeAdmin>) {
         let _ = self.core.admin.set(admin);
+    }
+
+    /// Tells the gateway which gates are open. Until then it sends only what the last release understands.
+    pub fn set_version(&self, version: Arc<ClusterVersion>) {
+        let _ = self.core.version.set(version);
     }
 
     /// Gives it a bug for the simulation to find. Once, at its start.
@@ -116,6 +125,11 @@ impl Gateway {
 }
 
 impl Core {
+    /// True once every node understands what is behind the gate.
+    pub(crate) fn is_open(&self, gate: Gate) -> bool {
+        self.version.get().is_some_and(|version| version.has(gate))
+    }
+
     pub(crate) fn now(&self) -> Result<TtInterval, KvError> {
         let unsure = || KvError::Unavailable { detail: "the node can't bound its clock".into() };
         self.clock.now().ok_or_else(unsure)

@@ -7,11 +7,14 @@
 //! # Modes
 //!
 //! ```text
-//!             Proof  Shared  Exclusive  Certify
-//!  Proof        +      +         +         -       a read that a commit validates
-//!  Shared       +      +         -         -       a read
-//!  Exclusive    +      -         -         -       a read or write that another write may follow
-//!  Certify      -      -         -         -       writes that take effect
+//!                  KS  P   S   NKX X   NKC C
+//!  KeyShare        +   +   +   +   -   +   -    a row that another refers to
+//!  Proof           +   +   +   +   +   -   -    a read that a commit validates
+//!  Shared          +   +   +   -   -   -   -    a read
+//!  NoKeyExclusive  +   +   -   -   -   -   -    a read that a new value may follow
+//!  Exclusive       -   +   -   -   -   -   -    a read that any write may follow
+//!  NoKeyCertify    +   -   -   -   -   -   -    a new value that takes effect
+//!  Certify         -   -   -   -   -   -   -    any write that takes effect
 //! ```
 //! A writer first locks exclusively, and upgrades to `Certify` when it commits. Read validation (`Proof`) therefore
 //! does not wait for idle holders of exclusive locks, and blocks only other commits. This is two-version two-phase

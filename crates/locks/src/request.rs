@@ -2,26 +2,47 @@
 
 use meridian_types::{Key, Span, TxnId};
 
-/// Lock modes, from weakest to strongest. Each mode includes the weaker ones.
+/// Lock modes, from weakest to strongest. A mode includes another if it has all of its conflicts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum Mode {
+    /// For a row that another refers to. Blocks its removal, but not a new value.
+    KeyShare,
     /// For read validation. Blocks commits to the keys, but not exclusive locks.
     Proof,
     /// For reads; compatible with itself.
     Shared,
+    /// For a read that precedes a new value of an existing key.
+    NoKeyExclusive,
     /// For a read that precedes a write.
     Exclusive,
+    /// For such a new value that is being committed or prepared.
+    NoKeyCertify,
     /// For a write that is being committed or prepared; conflicts with every mode.
     Certify,
 }
 
 impl Mode {
-    pub(crate) fn conflicts(self, other: Mode) -> bool {
-        match self.min(other) {
-            Mode::Proof => self.max(other) == Mode::Certify,
-            Mode::Shared => self.max(other) != Mode::Shared,
-            Mode::Exclusive | Mode::Certify => true,
+    /// The modes that this one conflicts with, one bit each. The crate documentation has the table.
+    const fn rivals(self) -> u8 {
+        match self {
+            Mode::KeyShare => 0b101_0000,
+            Mode::Proof => 0b110_0000,
+            Mode::Shared => 0b111_1000,
+            Mode::NoKeyExclusive => 0b111_1100,
+            Mode::Exclusive => 0b111_1101,
+            Mode::NoKeyCertify => 0b111_1110,
+            Mode::Certify => 0b111_1111,
         }
+    }
+
+    /// True if two transactions cannot hold these modes on one key.
+    pub fn conflicts(self, other: Mode) -> bool {
+        self.rivals() & (1 << other as u8) != 0
+    }
+
+    /// True if a holder of this mode has no need of the other.
+    pub(crate) fn includes(self, other: Mode) -> bool {
+        other.rivals() & !self.rivals() == 0
     }
 }
 
@@ -46,11 +67,11 @@ pub struct Need {
 }
 
 impl Need {
-    /// The key in whose queue this need waits. `Proof` and `Certify` needs do not queue: they can be grantable while
+    /// The key in whose queue this need waits. Needs of the other modes do not queue: they can be grantable while
     /// the front of the queue is not.
     pub(crate) fn queue(&self) -> Option<&Key> {
         match (&self.target, self.mode) {
-            (Target::Point(key), Mode::Shared | Mode::Exclusive) => Some(key),
+            (Target::Point(key), Mode::Shared | Mode::NoKeyExclusive | Mode::Exclusive) => Some(key),
             _ => None,
         }
     }

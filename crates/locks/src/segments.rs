@@ -15,26 +15,23 @@ use smallvec::SmallVec;
 
 use crate::request::Mode;
 
-/// The holders of a point or a segment, in no particular order; a transaction appears at most once.
+/// The holders of a point or a segment, in no particular order. A transaction appears twice only with modes of which
+/// neither includes the other.
 pub(crate) type Holders = SmallVec<[(TxnId, Mode); 2]>;
 
 /// Adds a holder, or strengthens what it holds.
 pub(crate) fn add_holder(holders: &mut Holders, txn: TxnId, mode: Mode) {
-    match holders.iter_mut().find(|(holder, _)| *holder == txn) {
-        Some((_, held)) => *held = (*held).max(mode),
-        None => holders.push((txn, mode)),
+    if !holders.iter().any(|(holder, held)| *holder == txn && held.includes(mode)) {
+        holders.retain(|(holder, held)| *holder != txn || !mode.includes(*held));
+        holders.push((txn, mode));
     }
 }
 
 /// Removes a holder; true when it was one.
 pub(crate) fn remove_holder(holders: &mut Holders, txn: &TxnId) -> bool {
-    match holders.iter().position(|(holder, _)| holder == txn) {
-        Some(at) => {
-            holders.swap_remove(at);
-            true
-        }
-        None => false,
-    }
+    let before = holders.len();
+    holders.retain(|(holder, _)| holder != txn);
+    holders.len() < before
 }
 
 #[derive(Clone, Debug)]
@@ -81,7 +78,7 @@ impl Segments {
         let mut reached = Some(span.start.clone());
         for (start, segment) in self.overlapping(span) {
             let Some(from) = &reached else { break };
-            if start > from || !segment.holders.iter().any(|(t, m)| t == txn && *m >= mode) {
+            if start > from || !segment.holders.iter().any(|(t, m)| t == txn && m.includes(mode)) {
                 return false;
             }
             reached = segment.end.clone();

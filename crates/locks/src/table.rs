@@ -53,7 +53,7 @@ pub struct LockTable {
     tickets: BTreeMap<Ticket, TxnId>,
     /// Per-key queues of the waiters for shared and exclusive point locks.
     waiting_points: BTreeMap<Key, BTreeSet<WaiterKey>>,
-    /// All other waiters: for spans, or in mode `Proof` or `Certify`.
+    /// All other waiters: for spans, or in another mode.
     waiting_unqueued: BTreeSet<WaiterKey>,
     /// Waiters under [`Discipline::Prepare`]. They must not wait for an unpinned transaction, so they are checked again
     /// when an older one takes or queues for an overlapping lock.
@@ -85,14 +85,14 @@ impl LockTable {
             }
             return Tried::Refused;
         }
-        let certifies = |held: Mode| mode == Mode::Certify && held == Mode::Exclusive;
+        let certifies = |held: Mode| mode >= Mode::NoKeyCertify && held >= Mode::NoKeyExclusive;
         let mut answer = Tried::Taken;
         if let Some(segment) = self.segments.at(key) {
             if segment.holders.iter().any(|(t, m)| *t != txn && m.conflicts(mode)) {
                 return Tried::Refused;
             }
             match segment.holders.iter().find(|(t, _)| *t == txn) {
-                Some((_, held)) if *held >= mode => return Tried::Held,
+                Some((_, held)) if held.includes(mode) => return Tried::Held,
                 Some((_, held)) if certifies(*held) => answer = Tried::Held,
                 _ => {}
             }
@@ -102,7 +102,7 @@ impl LockTable {
                 return Tried::Refused;
             }
             let known = holders.iter().find(|(t, _)| *t == txn).map(|(_, m)| *m);
-            if known.is_some_and(|known| known >= mode) {
+            if known.is_some_and(|known| known.includes(mode)) {
                 return Tried::Held;
             }
             add_holder(holders, txn, mode);
@@ -238,7 +238,7 @@ impl LockTable {
     pub fn holds(&self, txn: &TxnId, target: &Target, mode: Mode) -> bool {
         match target {
             Target::Point(key) => {
-                let strong = |h: &Holders| h.iter().any(|(t, m)| t == txn && *m >= mode);
+                let strong = |h: &Holders| h.iter().any(|(t, m)| t == txn && m.includes(mode));
                 self.points.get(key).is_some_and(strong)
                     || self.segments.at(key).is_some_and(|s| strong(&s.holders))
             }

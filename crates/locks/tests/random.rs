@@ -15,7 +15,15 @@ fn key(n: u64) -> Key {
 }
 
 fn need(rng: &mut SeededRng) -> Need {
-    let mode = [Mode::Proof, Mode::Shared, Mode::Exclusive, Mode::Certify][rng.below(4) as usize];
+    let mode = [
+        Mode::KeyShare,
+        Mode::Proof,
+        Mode::Shared,
+        Mode::NoKeyExclusive,
+        Mode::Exclusive,
+        Mode::NoKeyCertify,
+        Mode::Certify,
+    ][rng.below(7) as usize];
     let start = rng.below(8);
     let target = if rng.chance(2, 3) {
         Target::Point(key(start))

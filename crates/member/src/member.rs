@@ -148,6 +148,7 @@ impl Member {
         let ids: Vec<NodeId> = known.iter().map(|n| n.node).collect();
         let gateway_config = GatewayConfig { bootstrap: ids, seed: seed.rotate_left(32) };
         let gateway = Gateway::new(node.clone(), Arc::new(GatewayClock(clock)), &gateway_config);
+        gateway.set_version(config.version.clone());
         node.set_recovery_handler(Arc::new(Recovering {
             gateway: gateway.clone(),
             runtime: Handle::current(),

@@ -296,6 +296,7 @@ impl Explainer<'_> {
                 let title = format!("Top-N Sort (limit {})", show(self, limit, &[]));
                 self.sorted(&title, p, input, keys, depth)
             }
+            Operator::LockRows(lock) => self.simple("LockRows", p, &lock.input, depth),
             Operator::Limit { input, .. } => self.simple("Limit", p, input, depth),
             Operator::SetOp { appends: true, left, right, .. } => {
                 self.line(depth, "Append", p);

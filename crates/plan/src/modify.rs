@@ -126,6 +126,12 @@ pub struct OnConflict {
     pub arbiters: Option<Vec<IndexId>>,
     /// What then.
     pub action: ConflictAction,
+    /// `WITH CHECK OPTION`, over the row that is added or changed. A row that is only proposed need not pass.
+    pub view_checks: Vec<Check>,
+    /// What policies ask of the existing row before DO UPDATE changes it: 42501 unless all are true.
+    pub allowed: Vec<Expr>,
+    /// What policies ask of the changed row, in place of those for INSERT.
+    pub update_checks: Vec<Check>,
 }
 
 impl OnConflict {

@@ -9,19 +9,21 @@
 //!   InvertedScan ─ IndexJoin  one table, by tokens of its rows
 //!   LookupJoin                inner side read by keys made from outer rows, in batches
 //!   HashJoin, MergeJoin, NestedLoopJoin, Apply
-//!   Filter, Project, Aggregate, Distinct, Sort, TopN, Limit, SetOp, Window
+//!   Filter, Project, Aggregate, Distinct, Sort, TopN, LockRows, Limit, SetOp, Window
 //!   Values, TableFunction, VirtualScan, CteScan, WorkScan
 //!   Modify                    INSERT, UPDATE, DELETE, with or without RETURNING
 //! ```
 
 mod aggregate;
 mod join;
+mod lock_rows;
 mod scan;
 mod table_function;
 mod window;
 
 pub use aggregate::{Aggregate, AggregateCall, Aggregation, Folding, Twins};
 pub use join::{Apply, HashJoin, JoinKind, LookupJoin, MergeJoin, NestedLoopJoin};
+pub use lock_rows::{LockRows, RowMark};
 pub use scan::{IndexJoin, InvertedScan, Scan, Sought, SpanBound, SpanKey, SpanRange, Spans};
 pub(crate) use table_function::{ACCESS_COLUMNS, column_type};
 pub use table_function::{ClusterFunction, SetFunction, TableFunction};
@@ -120,6 +122,8 @@ pub enum Operator {
         /// How many to drop first.
         offset: Option<Expr>,
     },
+    /// Locks the rows that it passes on.
+    LockRows(Box<LockRows>),
     /// UNION, INTERSECT, EXCEPT of inputs of equal types.
     SetOp {
         /// Which.

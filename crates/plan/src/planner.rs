@@ -88,6 +88,14 @@ pub fn plan_check(ctx: &PlanContext<'_>, table: &meridian_catalog::TableRef, tex
     Binder::new(ctx, text).table_condition(table, &ast)
 }
 
+/// The routing of rows to the partitions of a table.
+pub fn plan_routing(
+    ctx: &PlanContext<'_>,
+    table: &meridian_catalog::TableRef,
+) -> Result<Box<crate::partition::Routing>> {
+    Binder::new(ctx, "").routing(table, false)
+}
+
 /// A column's default, over no row; NULL where it has none.
 pub fn plan_default(ctx: &PlanContext<'_>, column: &meridian_catalog::ColumnDesc) -> Result<Expr> {
     let text = column.default.as_deref().unwrap_or_default();
@@ -246,7 +254,7 @@ fn query_statement(
                 .collect(),
         )
     };
-    let is_read_only = !is_write && is_read(&plan) && ctes.iter().all(is_read);
+    let is_read_only = !is_write && !lowerer.has_locks && is_read(&plan) && ctes.iter().all(is_read);
     let writes_apart = ctes.iter().any(has_write) || reads_while_writing(&plan);
     // Only operator trees can leave the thread of their session.
     let plan = if binder.effects.is_costly { StatementPlan::Query(plan) } else { shorten(plan) };
@@ -295,7 +303,9 @@ fn finish(
     planned.notices = effects.notices;
     // What a function does is not known here. One that may write runs in a transaction that may.
     planned.single_operation &= !effects.calls_routine;
-    planned.writes_by_calls = planned.is_read_only && effects.calls_volatile;
+    let is_refresh =
+        matches!(&planned.plan, StatementPlan::Ddl(ddl) if matches!(**ddl, crate::ddl::Ddl::Refresh { .. }));
+    planned.writes_by_calls = (planned.is_read_only || is_refresh) && effects.calls_volatile;
     planned.is_read_only &= !effects.calls_volatile;
     planned.is_costly = effects.is_costly;
     planned.cacheable &= !effects.time_dependent;
@@ -574,7 +584,7 @@ fn is_read(p: &Plan) -> bool {
         Operator::IndexJoin(j) => !j.for_update,
         Operator::LookupJoin(j) => !j.for_update,
         Operator::TableFunction(f) => !changes(&f.function),
-        Operator::Modify(_) => false,
+        Operator::Modify(_) | Operator::LockRows(_) => false,
         _ => true,
     })
 }
@@ -605,6 +615,7 @@ fn all(p: &Plan, holds: &dyn Fn(&Operator) -> bool) -> bool {
         | Operator::TopN { input, .. }
         | Operator::Limit { input, .. } => all(input, holds),
         Operator::Aggregate(a) => all(&a.input, holds),
+        Operator::LockRows(lock) => all(&lock.input, holds),
         Operator::Window(w) => all(&w.input, holds),
         Operator::SetOp { left, right, .. } => all(left, holds) && all(right, holds),
         Operator::RecursiveUnion(u) => all(&u.base, holds) && all(&u.step, holds),

@@ -138,7 +138,9 @@ impl DdlServices {
                     if *with_data {
                         let snapshot = outcome.changed.as_ref().expect("the catalog was changed").1.clone();
                         let owner = statement.as_role(&table.owner);
-                        outcome.rows = fill_table(&owner, snapshot, table.id, query).await?;
+                        outcome.rows =
+                            meridian_exec::for_schema::refill_table(&owner, snapshot, table.id, query)
+                                .await?;
                     }
                 }
                 Ddl::CreateIndex { table, index, more, .. } => {

@@ -18,6 +18,8 @@ use crate::{
 impl From<LockMode> for Mode {
     fn from(mode: LockMode) -> Mode {
         match mode {
+            LockMode::KeyShare => Mode::KeyShare,
+            LockMode::NoKeyExclusive => Mode::NoKeyExclusive,
             LockMode::Shared => Mode::Shared,
             LockMode::Exclusive => Mode::Exclusive,
         }
@@ -270,8 +272,18 @@ impl Replica {
     fn write_needs(&mut self, txn: TxnId, writes: &[Write], needs: &mut Needs) {
         let passes_over_proofs = self.config.has(Planted::PassOverProofs);
         let mode = if passes_over_proofs { Mode::Exclusive } else { Mode::Certify };
+        // A repeated request of a pinned transaction has its locks, and must not ask for stronger ones.
+        let mode = if self.leader_mut().locks.is_pinned(&txn) { mode.min(Mode::NoKeyCertify) } else { mode };
         for write in writes {
+            let lacking = needs.lacking.len();
             self.point_need(txn, &write.key, mode, needs);
+            // A new value for a key that was locked for one need not wait for key-share locks.
+            if let Some(need) = needs.lacking.get_mut(lacking)
+                && write.value.is_some()
+                && self.leader_mut().locks.holds(&txn, &need.target, Mode::NoKeyExclusive)
+            {
+                need.mode = Mode::NoKeyCertify;
+            }
         }
     }
 

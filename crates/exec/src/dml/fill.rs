@@ -5,16 +5,47 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use meridian_catalog::{CatalogSnapshot, TableId};
 use meridian_datum::{Datum, Result, SqlError};
+use meridian_kv_api::{ReadBound, ReadOnlyOptions};
 use meridian_plan::Plan;
 use meridian_plan::modify::{InsertSource, Modify, ModifyAction};
 
 use super::{Inserter, Target};
-use crate::context::Statement;
+use crate::context::{Environment, Statement};
 use crate::ops;
 
 /// Inserts the rows of `query` into a table, and returns their number. `catalog` includes the transaction's own schema
 /// changes, because the statement's catalog may not have the table yet.
 pub fn fill_table<'a>(
+    statement: &'a Statement,
+    catalog: Arc<CatalogSnapshot>,
+    table: TableId,
+    query: &'a Plan,
+) -> BoxFuture<'a, Result<u64>> {
+    fill_from(statement, statement, catalog, table, query)
+}
+
+/// Like [`fill_table`], for REFRESH. Where it can, the query reads a snapshot outside of the transaction: the view only
+/// promises the rows of one moment, and a commit that validated them would lose against every writer.
+pub fn refill_table<'a>(
+    statement: &'a Statement,
+    catalog: Arc<CatalogSnapshot>,
+    table: TableId,
+    query: &'a Plan,
+) -> BoxFuture<'a, Result<u64>> {
+    Box::pin(async move {
+        if statement.planned.writes_by_calls || statement.txn.may_have_written(&meridian_keys::user_span()) {
+            return fill_table(statement, catalog, table, query).await;
+        }
+        let bound = statement.txn.read_timestamp().map_or(ReadBound::Strong, ReadBound::At);
+        let txn = statement.kv.begin_read_only(ReadOnlyOptions { bound, single_operation: false }).into();
+        let env = Environment { txn, ..statement.within(statement.params.clone()) };
+        let reader = statement.nested(statement.planned.clone(), env, statement.depth);
+        fill_from(&reader, statement, catalog, table, query).await
+    })
+}
+
+fn fill_from<'a>(
+    reader: &'a Statement,
     statement: &'a Statement,
     catalog: Arc<CatalogSnapshot>,
     table: TableId,
@@ -36,7 +67,7 @@ pub fn fill_table<'a>(
             has_keys: false,
             routing: None,
         };
-        let ctx = statement.ctx();
+        let ctx = reader.ctx();
         let target = Target::on(statement.ctx(), &modify, &catalog)?;
         let mut inserter = Inserter::new(&target, None);
         let mut rows = ops::build(ctx, query)?;

@@ -300,7 +300,7 @@ pub(super) async fn check_parents(target: &Target<'_>, rows: &[TableRow]) -> Res
     let mut distinct = keys.clone();
     distinct.sort_unstable();
     distinct.dedup();
-    let found = stmt.written(distinct.clone(), Locking::SHARED).await?;
+    let found = stmt.written(distinct.clone(), Locking::KEY_SHARE).await?;
     let Some(missing) = distinct.iter().zip(&found).find(|(_, v)| v.is_none()).map(|(k, _)| k) else {
         return Ok(());
     };

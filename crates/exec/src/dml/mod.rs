@@ -41,14 +41,14 @@ pub(crate) use apart::WritesApart;
 pub use constraints::key_text;
 pub(crate) use constraints::{Constraints, duplicate_key};
 pub(crate) use delete::remove;
-pub use fill::fill_table;
+pub use fill::{fill_table, refill_table};
 pub(crate) use insert::{FailedRow, Inserter};
 pub(crate) use load::{Loader, Lot};
 pub(crate) use nested_writes::NestedWrites;
 use partitioned::Parts;
 pub use triggers::Triggers;
 pub(crate) use triggers::{Fired, Trigger};
-pub(crate) use update::{assign, write};
+pub(crate) use update::{assign, change, given_up, lock_rekeyed, write};
 
 /// Rows written by one call of the store.
 pub(crate) const WRITE_ROWS: usize = 1024;
@@ -121,7 +121,7 @@ impl<'a> Target<'a> {
     }
 
     /// Refuses UPDATE and DELETE on a published table without a replica identity: subscribers could not find the rows.
-    fn check_replica_identity(&self) -> Result<()> {
+    pub(crate) fn check_replica_identity(&self) -> Result<()> {
         let catalog = &self.ctx.stmt.catalog;
         if !catalog.has_publications() {
             return Ok(());

@@ -144,6 +144,20 @@ impl<'a> Parts<'a> {
     }
 }
 
+impl Target<'_> {
+    /// A row of a partition as one of this partitioned table.
+    pub(crate) fn row_of_partition(
+        &self,
+        partition: &meridian_catalog::TableDesc,
+        own: &[Datum],
+    ) -> Result<TableRow> {
+        let parts = self.parts.as_ref().ok_or_else(|| SqlError::internal("the table has no partitions"))?;
+        let mut row = TableRow::new();
+        parts.raise(parts.home(&[Datum::Int(i64::from(partition.id.0)), Datum::Null])?, own, &mut row);
+        Ok(row)
+    }
+}
+
 /// Adds rows, each to its partition; returns them, or with ON CONFLICT those that were added or changed.
 pub(super) async fn insert(
     target: &Target<'_>,

@@ -12,10 +12,12 @@ use super::along::{keys_stay, may_write_along};
 use super::insert::check_parents;
 use super::{ROWS_AT_ONCE, TableRow, Target, WRITE_ROWS, duplicate_key, partitioned};
 use crate::changes::Written;
+use crate::context::Statement;
 use crate::eval::{Row, Scope};
 use crate::memory::Reservation;
 use crate::ops;
 use crate::spill::RowStore;
+use crate::table::TableWriter;
 
 /// Applies the assignments to a copy of `old`. Their expressions are evaluated on `row`.
 pub(crate) fn assign(
@@ -77,7 +79,7 @@ pub(super) async fn run(
 }
 
 /// Updates rows whose new values are already computed, without RETURNING. Returns how many were changed.
-pub(super) async fn change(target: &Target<'_>, old: Vec<TableRow>, new: Vec<TableRow>) -> Result<u64> {
+pub(crate) async fn change(target: &Target<'_>, old: Vec<TableRow>, new: Vec<TableRow>) -> Result<u64> {
     let (assigned, changed) = columns(target);
     let rest = vec![Vec::new(); old.len()];
     apply_all(target, &[], Changes { old, new, rest }, (&assigned, &changed), &mut Vec::new()).await
@@ -260,6 +262,13 @@ pub(crate) async fn write(
     changed: &[usize],
 ) -> Result<()> {
     target.check_unchanged("updated", old)?;
+    if !keys_stay(target, changed) {
+        let mut keys = Vec::new();
+        for (old, new) in old.iter().zip(new) {
+            keys.extend(given_up(&target.writer, old, new, changed)?);
+        }
+        lock_rekeyed(target.ctx.stmt, keys).await?;
+    }
     check_unique(target, old, new, changed).await?;
     let moves = target.writer.primary.own_columns().any(|o| changed.contains(&o));
     if moves {
@@ -298,6 +307,32 @@ pub(crate) async fn write(
     let (_, assigned) = target.events_and_columns();
     let asked = if assigned.is_empty() { changed } else { &assigned };
     Box::pin(triggers.after(stmt, TriggerEvent::Update, old, new, asked)).await
+}
+
+/// The unique keys that a changed row gives up, and with them its primary key. Others may hold key-share locks there.
+pub(crate) fn given_up(
+    writer: &TableWriter,
+    old: &[Datum],
+    new: &[Datum],
+    changed: &[usize],
+) -> Result<Vec<Key>> {
+    let mut keys = Vec::new();
+    for index in writer.unique_indexes().filter(|index| index.is_constrained_by(changed)) {
+        // A row that only leaves a partial index keeps its keys.
+        if index.own_columns().any(|at| old.get(at) != new.get(at)) {
+            keys.extend(index.existing_constrained_key(old).filter(|_| !index.is_table_primary()));
+            keys.push(writer.primary.key(old)?);
+        }
+    }
+    Ok(keys)
+}
+
+/// Strengthens the locks of an UPDATE on keys that are [given up](given_up).
+pub(crate) async fn lock_rekeyed(stmt: &Statement, keys: Vec<Key>) -> Result<()> {
+    for chunk in keys.chunks(WRITE_ROWS) {
+        stmt.wait(stmt.txn.multi_get(chunk.to_vec(), Locking::EXCLUSIVE)).await?;
+    }
+    Ok(())
 }
 
 async fn check_unique(

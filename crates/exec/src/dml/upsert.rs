@@ -7,11 +7,11 @@ use meridian_catalog::{IndexId, TriggerEvent};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
 use meridian_plan::Expr;
-use meridian_plan::modify::{ConflictAction, OnConflict};
+use meridian_plan::modify::{Check, ConflictAction, OnConflict, POLICY_CHECK};
 use meridian_types::Key;
 
 use super::insert::insert_new;
-use super::{TableRow, Target, update};
+use super::{Constraints, TableRow, Target, update};
 use crate::eval::Row;
 use crate::table::{IndexReader, IndexWriter};
 
@@ -56,7 +56,8 @@ pub(super) async fn run(
                     let conflict = conflict.expect("a row of the table conflicts");
                     // Rows added so far must be seen by the checks of the one that changes.
                     flush(target, &mut fresh).await?;
-                    let changed = change(target, conflict, &row, assignments, filter.as_ref()).await?;
+                    let changed =
+                        change(target, on_conflict, conflict, &row, assignments, filter.as_ref()).await?;
                     if let Some(mut new) = changed {
                         remember(target, &new, touched)?;
                         new.extend(tells_met.then_some(Datum::Int(1)));
@@ -66,6 +67,7 @@ pub(super) async fn run(
             }
             continue;
         }
+        check(target, &on_conflict.view_checks, &row).await?;
         remember(target, &row, touched)?;
         let mut new = row.clone();
         new.extend(tells_met.then_some(Datum::Int(0)));
@@ -137,7 +139,7 @@ async fn existing<'t>(
         return Ok(out);
     }
     // A transaction with one snapshot does not go by a row that is newer, nor write over it.
-    let values = stmt.written(keys, Locking::ROW).await?;
+    let values = stmt.written(keys, Locking::UPDATE).await?;
     for (conflict, value) in out.iter_mut().flatten().zip(values) {
         conflict.value = value;
     }
@@ -157,7 +159,7 @@ async fn existing_row(target: &Target<'_>, conflict: &Conflict<'_>) -> Result<Ta
     let index = table.index(conflict.index.id).expect("the index is the table's");
     let entry = IndexReader::new(&stmt.catalog, table, index, &table.key_ordinals())?;
     let key = target.writer.primary.key_of_values(&entry.read_row(conflict.key.as_bytes(), value)?)?;
-    let row = stmt.written_at(key.clone(), Locking::ROW).await?;
+    let row = stmt.written_at(key.clone(), Locking::UPDATE).await?;
     let Some(row) = row else {
         return Err(SqlError::new(
             SqlState::INDEX_CORRUPTED,
@@ -170,6 +172,7 @@ async fn existing_row(target: &Target<'_>, conflict: &Conflict<'_>) -> Result<Ta
 /// DO UPDATE of one row; `None` when its WHERE left the row alone.
 async fn change(
     target: &Target<'_>,
+    on_conflict: &OnConflict,
     conflict: &Conflict<'_>,
     proposed: &TableRow,
     assignments: &[(usize, Expr)],
@@ -178,14 +181,22 @@ async fn change(
     let old = existing_row(target, conflict).await?;
     let both: Vec<Datum> = old.iter().chain(proposed).cloned().collect();
     let row = Row::Values(&both);
-    let exprs = assignments.iter().map(|(_, e)| e).chain(filter);
-    let resolved = target.ctx.resolve_row(exprs, row).await?;
-    let scope = target.ctx.scope_with(&resolved);
     if let Some(filter) = filter
-        && scope.datum(filter, row)?.as_bool() != Some(true)
+        && !is_true(target, filter, row).await?
     {
         return Ok(None);
     }
+    for allowed in &on_conflict.allowed {
+        if !is_true(target, allowed, row).await? {
+            let table = &target.plan.table.name;
+            let message = format!(
+                "new row violates row-level security policy (USING expression) for table \"{table}\""
+            );
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+    }
+    let resolved = target.ctx.resolve_row(assignments.iter().map(|(_, e)| e), row).await?;
+    let scope = target.ctx.scope_with(&resolved);
     let mut new = update::assign(scope, &old, assignments, row)?;
     target.writer.complete(&mut new)?;
     let assigned: Vec<usize> = assignments.iter().map(|(o, _)| *o).collect();
@@ -197,9 +208,24 @@ async fn change(
         new = row;
         changed = (0..target.plan.table.columns.len()).collect();
     }
-    target.constraints.check(target.ctx, std::slice::from_ref(&new)).await.map_err(|(_, e)| e)?;
+    check(target, &on_conflict.update_checks, &new).await?;
+    // The policies for INSERT follow the table's constraints, and do not apply to this row.
+    let own = target.plan.checks.iter().take_while(|check| check.name != POLICY_CHECK).count();
+    let constraints = Constraints::new(&target.plan.table, &target.plan.checks[..own]);
+    constraints.check(target.ctx, std::slice::from_ref(&new)).await.map_err(|(_, e)| e)?;
+    check(target, &on_conflict.view_checks, &new).await?;
     update::write(target, std::slice::from_ref(&old), std::slice::from_ref(&new), &changed).await?;
     Ok(Some(new))
+}
+
+async fn is_true(target: &Target<'_>, condition: &Expr, row: Row<'_>) -> Result<bool> {
+    let resolved = target.ctx.resolve_row([condition], row).await?;
+    Ok(target.ctx.scope_with(&resolved).datum(condition, row)?.as_bool() == Some(true))
+}
+
+async fn check(target: &Target<'_>, checks: &[Check], row: &TableRow) -> Result<()> {
+    let checks = Constraints::of_statement(&target.plan.table, checks);
+    checks.check(target.ctx, std::slice::from_ref(row)).await.map_err(|(_, e)| e)
 }
 
 #[cold]

@@ -8,14 +8,15 @@ use meridian_datum::{CastContext, Datum, Result, SqlError, SqlState, cast};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::{Check, InsertSource, Modify, ModifyAction};
 use meridian_plan::partition::PARTITION_CHECK;
-use meridian_plan::{PlanContext, plan_check, plan_default};
+use meridian_plan::{Expr, PlanContext, plan_check, plan_default};
 
 use super::link::{Finder, Link, Side};
+use super::moving;
 use crate::context::Statement;
 use crate::dml::{self, TableRow, Target, Triggers};
 
 /// Keys that are looked for at a time.
-const LOOKS_AT_A_TIME: usize = 16;
+pub(super) const LOOKS_AT_A_TIME: usize = 16;
 
 /// Keys of a foreign key that a write has touched.
 #[derive(Debug)]
@@ -67,6 +68,13 @@ impl KeyEvent {
     /// Does what the constraint asks for.
     pub(crate) async fn follow(self, stmt: &Statement) -> Result<()> {
         let action = self.action();
+        let deletes = (action, self.cause) == (KeyAction::Cascade, Cause::Removed);
+        if self.writes()
+            && !deletes
+            && let Some(declared) = moving::declared(&stmt.catalog, &self.link)
+        {
+            return Box::pin(moving::follow(stmt, self, action, declared)).await;
+        }
         let KeyEvent { link, cause, keys } = self;
         if action == KeyAction::NoAction {
             let mut keys: Vec<Vec<Datum>> = keys.into_iter().map(|k| k.key).collect();
@@ -141,6 +149,49 @@ async fn delete(stmt: &Statement, link: &Link, rows: Vec<TableRow>) -> Result<()
     Ok(())
 }
 
+/// Computes the values that an action gives to columns of referring rows.
+pub(super) struct Setter<'a> {
+    action: KeyAction,
+    table: &'a TableRef,
+    changed: &'a [usize],
+    defaults: Vec<Expr>,
+}
+
+impl<'a> Setter<'a> {
+    pub(super) fn new(
+        stmt: &Statement,
+        action: KeyAction,
+        table: &'a TableRef,
+        changed: &'a [usize],
+    ) -> Result<Self> {
+        let default = |o: &usize| with_context(stmt, |ctx| plan_default(ctx, &table.columns[*o]));
+        let defaults = changed.iter().filter(|_| action == KeyAction::SetDefault).map(default);
+        Ok(Setter { action, table, changed, defaults: defaults.collect::<Result<_>>()? })
+    }
+
+    /// The row after the action.
+    pub(super) async fn apply(
+        &self,
+        stmt: &Statement,
+        link: &Link,
+        change: &KeyChange,
+        row: &[Datum],
+    ) -> Result<TableRow> {
+        let mut next = row.to_vec();
+        for (at, &ordinal) in self.changed.iter().enumerate() {
+            next[ordinal] = match (self.action, &change.next) {
+                (KeyAction::SetDefault, _) => stmt.ctx().constant(&self.defaults[at]).await?,
+                (KeyAction::Cascade, Some(key)) => {
+                    let (from, to) = (link.parent().part_type(link.to()[at]), self.table.part_type(ordinal));
+                    cast(&stmt.eval, key[at].clone(), from, to, CastContext::Assignment)?
+                }
+                _ => Datum::Null,
+            };
+        }
+        Ok(next)
+    }
+}
+
 /// Gives rows that refer to changed keys other values in some columns.
 async fn update(
     stmt: &Statement,
@@ -152,28 +203,12 @@ async fn update(
 ) -> Result<()> {
     let child = link.child();
     let nested = nested(stmt, child, true)?;
-    let defaults = match action {
-        KeyAction::SetDefault => {
-            let default = |o: &usize| with_context(stmt, |ctx| plan_default(ctx, &child.columns[*o]));
-            changed.iter().map(default).collect::<Result<Vec<_>>>()?
-        }
-        _ => Vec::new(),
-    };
+    let setter = Setter::new(stmt, action, child, changed)?;
     let target = Target::new(stmt.ctx(), &nested)?;
     let (mut old, mut new) = (Vec::new(), Vec::new());
     for (change, rows) in keys.iter().zip(found) {
         for row in rows {
-            let mut next = row.clone();
-            for (at, &ordinal) in changed.iter().enumerate() {
-                next[ordinal] = match (action, &change.next) {
-                    (KeyAction::SetDefault, _) => stmt.ctx().constant(&defaults[at]).await?,
-                    (KeyAction::Cascade, Some(key)) => {
-                        let (from, to) = (link.parent().part_type(link.to()[at]), child.part_type(ordinal));
-                        cast(&stmt.eval, key[at].clone(), from, to, CastContext::Assignment)?
-                    }
-                    _ => Datum::Null,
-                };
-            }
+            let mut next = setter.apply(stmt, link, change, &row).await?;
             target.writer.complete(&mut next)?;
             let Some(next) =
                 target.run_before_triggers(TriggerEvent::Update, Some(&row), Some(next), changed).await?
@@ -192,7 +227,7 @@ async fn update(
     dml::write(&target, &old, &new, &changed).await
 }
 
-fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>) -> Result<T>) -> Result<T> {
+pub(super) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>) -> Result<T>) -> Result<T> {
     f(&PlanContext {
         snapshot: &stmt.catalog,
         database: stmt.session.database(),
@@ -210,7 +245,7 @@ fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>) -> Result<
 }
 
 /// A write to a table that no statement has written.
-fn nested(stmt: &Statement, table: &TableRef, has_new_rows: bool) -> Result<Modify> {
+pub(super) fn nested(stmt: &Statement, table: &TableRef, has_new_rows: bool) -> Result<Modify> {
     let mut checks = Vec::new();
     for check in table.checks.iter().filter(|_| has_new_rows) {
         let condition = with_context(stmt, |ctx| plan_check(ctx, table, &check.expr))?;

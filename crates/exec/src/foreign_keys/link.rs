@@ -117,7 +117,7 @@ impl Link {
             let wanted: Vec<Key> = places.iter().flatten().cloned().collect();
             let mut found = Vec::new().into_iter();
             if !wanted.is_empty() {
-                found = stmt.written(wanted, Locking::SHARED).await?.into_iter();
+                found = stmt.written(wanted, Locking::KEY_SHARE).await?.into_iter();
             }
             for (values, place) in chunk.into_iter().zip(places) {
                 if place.and_then(|_| found.next().flatten()).is_none() {

@@ -1,7 +1,7 @@
 //! Foreign keys: no row without its parent.
 //!
 //! ```text
-//!   a row is added, or refers to another parent    the parent's key is looked for, under a shared lock
+//!   a row is added, or refers to another parent    the parent's key is looked for, under a key-share lock
 //!   a parent goes, or gets another key             rows that refer to it are looked for, gaps under locks, too
 //! ```
 //! Each side reads under locks what the other writes, and two-phase locking does the rest. A key breaks a constraint when some
@@ -14,6 +14,7 @@
 mod deferred;
 mod follow;
 mod link;
+mod moving;
 mod parents;
 
 use std::sync::Arc;
@@ -134,7 +135,7 @@ impl Watch {
         let mut keys: Vec<_> = wanted.iter().filter_map(|(key, ..)| key.clone()).collect();
         keys.dedup();
         let found =
-            if keys.is_empty() { Vec::new() } else { stmt.written(keys.clone(), Locking::SHARED).await? };
+            if keys.is_empty() { Vec::new() } else { stmt.written(keys.clone(), Locking::KEY_SHARE).await? };
         let is_there = |key: &Key| keys.binary_search(key).is_ok_and(|at| found[at].is_some());
         for (key, link, values) in wanted {
             if !key.as_ref().is_some_and(is_there) {
@@ -169,9 +170,8 @@ fn push(stmt: &Statement, link: &Arc<Link>, cause: Cause, keys: Vec<KeyChange>) 
     stmt.events.hold(&stmt.memory, held.sum())?;
     let event = Event::Key(KeyEvent { link: link.clone(), cause, keys });
     stmt.events.push(event, |earlier, event| {
-        let (Event::Key(earlier), Event::Key(event)) = (earlier, event) else {
-            unreachable!("keys are joined")
-        };
+        let Event::Key(earlier) = earlier else { return Some(event) };
+        let Event::Key(event) = event else { unreachable!("keys are joined") };
         if earlier.link.key().oid == event.link.key().oid && earlier.cause == event.cause {
             earlier.keys.extend(event.keys);
             return None;

@@ -77,13 +77,8 @@ impl<'a> IndexJoinOp<'a> {
 }
 
 impl IndexJoinOp<'_> {
-    /// Whether [`IndexJoinOp::find`] locks nothing.
-    pub(super) fn finds(&self) -> bool {
-        self.finds
-    }
-
     /// The next rows that match, with their keys.
-    pub(super) async fn find(&mut self) -> Result<Option<(Batch, Vec<Key>)>> {
+    async fn find(&mut self) -> Result<Option<(Batch, Vec<Key>)>> {
         let locking = if self.finds { self.plan.locking.to_find() } else { self.plan.locking };
         while let Some(batch) =
             next_piece(&mut self.input, &mut self.entries, (&self.points, &self.reader)).await?

@@ -11,7 +11,6 @@ mod calls;
 mod cluster;
 mod distinct;
 mod filter;
-mod first_locked;
 mod fold;
 mod groups;
 mod hash_join;
@@ -20,6 +19,7 @@ mod inverted;
 mod jobs;
 mod join;
 mod join_filter;
+mod lock_rows;
 mod locks;
 mod lookup;
 mod measured;
@@ -149,11 +149,9 @@ fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
         Op::DistinctOn { input, keys } => Box::new(distinct::DistinctOnOp::new(build(ctx, input)?, keys)),
         Op::Sort { input, keys } => Box::new(sort::SortOp::new(ctx, build(ctx, input)?, keys)),
         Op::TopN { input, keys, limit, offset } => {
-            match first_locked::FirstLockedOp::new(ctx, input, keys, (limit, offset.as_ref()))? {
-                Some(first) => Box::new(first),
-                None => Box::new(sort::TopNOp::new(ctx, build(ctx, input)?, keys, limit, offset.as_ref())),
-            }
+            Box::new(sort::TopNOp::new(ctx, build(ctx, input)?, keys, limit, offset.as_ref()))
         }
+        Op::LockRows(lock) => Box::new(lock_rows::LockRowsOp::new(ctx, lock)?),
         Op::Limit { input, limit, offset } => {
             Box::new(filter::LimitOp::new(ctx, build(ctx, input)?, limit.as_ref(), offset.as_ref()))
         }

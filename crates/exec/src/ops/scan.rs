@@ -273,24 +273,6 @@ impl<'a> ScanOp<'a> {
         batch
     }
 
-    /// The next rows that pass the filter, with their primary keys. They are not locked.
-    pub(super) async fn find(&mut self) -> Result<Option<(Batch, Vec<Key>)>> {
-        if matches!(self.state, State::New) {
-            self.start().await?;
-        }
-        while let Some(rows) = self.page().await? {
-            let rows = match rows {
-                Stored::Page(rows) => rows,
-                Stored::Found(rows) => rows.into_iter().collect(),
-            };
-            let (batch, keys) = self.matching(&rows).await?;
-            if !batch.is_empty() {
-                return Ok(Some((batch, keys)));
-            }
-        }
-        Ok(None)
-    }
-
     /// Decodes and filters a page. Returns the passing rows and their primary keys.
     async fn matching(&self, rows: &KeyValues) -> Result<(Batch, Vec<Key>)> {
         let mut batch = self.reader.batch(rows.len().min(4 * BATCH_ROWS));

@@ -76,7 +76,7 @@ impl Cluster for MemoryKv {
             start: span.start,
             end: span.end,
             txn: txn_name(*id),
-            mode: if mode == ReadLock::Exclusive { "exclusive" } else { "shared" },
+            mode: if mode >= ReadLock::NoKeyExclusive { "exclusive" } else { "shared" },
             granted: true,
         });
         Ok(info.collect())

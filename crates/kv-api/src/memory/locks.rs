@@ -1,4 +1,6 @@
-//! The locks of one transaction, as two sets of disjoint intervals.
+//! The locks of one transaction, as a set of disjoint intervals for each mode.
+
+use std::collections::BTreeMap;
 
 use meridian_types::Span;
 
@@ -7,28 +9,30 @@ use crate::{ReadLock, SpanSet};
 /// What one transaction has locked.
 #[derive(Debug, Default)]
 pub(super) struct LockSet {
-    shared: SpanSet,
-    exclusive: SpanSet,
+    by_mode: BTreeMap<ReadLock, SpanSet>,
 }
 
 impl LockSet {
     /// Adds a lock.
     pub(super) fn add(&mut self, span: &Span, lock: ReadLock) {
-        match lock {
-            ReadLock::None => {}
-            ReadLock::Shared => self.shared.insert(span.clone()),
-            ReadLock::Exclusive => self.exclusive.insert(span.clone()),
+        if lock != ReadLock::None {
+            self.by_mode.entry(lock).or_default().insert(span.clone());
         }
     }
 
     /// True when another transaction may not lock `span` like this.
     pub(super) fn conflicts(&self, span: &Span, lock: ReadLock) -> bool {
-        self.exclusive.overlaps(span) || (lock == ReadLock::Exclusive && self.shared.overlaps(span))
+        let weakest_rival = match lock {
+            ReadLock::None | ReadLock::KeyShare => ReadLock::Exclusive,
+            ReadLock::Shared => ReadLock::NoKeyExclusive,
+            ReadLock::NoKeyExclusive => ReadLock::Shared,
+            ReadLock::Exclusive => ReadLock::KeyShare,
+        };
+        self.by_mode.range(weakest_rival..).any(|(_, held)| held.overlaps(span))
     }
 
     /// Every locked interval.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Span, ReadLock)> {
-        let shared = self.shared.iter().map(|s| (s, ReadLock::Shared));
-        shared.chain(self.exclusive.iter().map(|s| (s, ReadLock::Exclusive)))
+        self.by_mode.iter().flat_map(|(lock, spans)| spans.iter().map(|span| (span, *lock)))
     }
 }

@@ -200,8 +200,9 @@ impl MemoryTxn {
             state.open.remove(&self.id);
             return Ok(Some(None));
         }
-        for (key, _) in local.buffer.iter() {
-            if self.acquire(state, &Span::point(key), Locking::EXCLUSIVE)?.is_none() {
+        for (key, value) in local.buffer.iter() {
+            let locking = if value.is_some() { Locking::UPDATE } else { Locking::EXCLUSIVE };
+            if self.acquire(state, &Span::point(key), locking)?.is_none() {
                 return Ok(None);
             }
         }
@@ -306,7 +307,12 @@ impl KvTxn for MemoryTxn {
         let written = self.local.lock().buffer.get(&key).cloned();
         match written {
             // A locking read of an own write still locks: FOR UPDATE NOWAIT must notice who else holds the row.
-            Some(value) if locking == Locking::SHARED || locking.lock == ReadLock::None => Ok(value),
+            Some(value)
+                if matches!(locking, Locking::SHARED | Locking::KEY_SHARE)
+                    || locking.lock == ReadLock::None =>
+            {
+                Ok(value)
+            }
             written => {
                 let stored = self.get_stored(&key, locking).await?;
                 Ok(written.unwrap_or(stored))
@@ -403,6 +409,10 @@ impl KvTxn for MemoryTxn {
     fn stop_commit(&self) {
         self.local.lock().is_stopped = true;
         self.inner.released.notify_waiters();
+    }
+
+    fn may_have_written(&self, span: &Span) -> bool {
+        self.local.lock().buffer.range(span).next().is_some()
     }
 
     fn written_bytes(&self) -> usize {

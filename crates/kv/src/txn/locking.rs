@@ -9,7 +9,7 @@ use meridian_rpc::CallError;
 use meridian_shard::{
     LockMode, ReadMode, ReadOp, ReadResult, Registration, Request, Response, TxnRef, WaitPolicy,
 };
-use meridian_types::{Key, Timestamp};
+use meridian_types::{Gate, Key, Timestamp};
 use tokio::time::Instant;
 
 use super::Txn;
@@ -22,8 +22,11 @@ use crate::wait_limits::WaitLimits;
 impl Txn {
     fn mode(&self, locking: Locking, registration: Option<Registration>) -> ReadMode {
         let mode = match locking.lock {
-            ReadLock::None | ReadLock::Shared => LockMode::Shared,
-            ReadLock::Exclusive => LockMode::Exclusive,
+            ReadLock::KeyShare if self.core.is_open(Gate::Transactions3) => LockMode::KeyShare,
+            ReadLock::NoKeyExclusive if self.core.is_open(Gate::Transactions3) => LockMode::NoKeyExclusive,
+            // Older leaders get the next stronger mode.
+            ReadLock::None | ReadLock::KeyShare | ReadLock::Shared => LockMode::Shared,
+            ReadLock::NoKeyExclusive | ReadLock::Exclusive => LockMode::Exclusive,
         };
         let wait = match locking.wait {
             LockWait::Wait if self.is_patient && !self.is_deadlocked.load(Ordering::Relaxed) => {
@@ -92,6 +95,41 @@ impl Txn {
             other => Err(unexpected("Get", &other)),
         });
         Some(value)
+    }
+
+    /// See [`KvTxn::lock_free`](meridian_kv_api::KvTxn::lock_free). Each shard counts for itself, so only a request to
+    /// one shard may name more keys than are wanted.
+    pub(super) async fn lock_first_free(
+        &self,
+        keys: &[Key],
+        locking: Locking,
+        mut wanted: usize,
+    ) -> Result<Vec<Option<Bytes>>, KvError> {
+        let since = self.live.state.lock().view.skip_locked_at();
+        let own = |key: &Key| self.live.state.lock().buffer.get(key).cloned();
+        let mut values = Vec::with_capacity(keys.len());
+        while let Some(first) = keys.get(values.len()).filter(|_| wanted > 0) {
+            // A row that this transaction has written is its own, though the shard may not have it.
+            if let Some(value) = own(first) {
+                wanted -= usize::from(value.is_some());
+                values.push(value);
+                continue;
+            }
+            let shard = self.core.router.shard(first);
+            let is_near =
+                |key: &&Key| shard.as_ref().is_some_and(|s| s.descriptor.span.contains(key.as_bytes()));
+            let rest = &keys[values.len()..];
+            let count = rest.iter().take_while(is_near).count().max(wanted);
+            let count = rest.iter().take(count).take_while(|key| own(key).is_none()).count();
+            let reader =
+                LockingReader::skipping(self, locking, u32::try_from(wanted).unwrap_or(u32::MAX), since);
+            let locked = self.note(read::points(&reader, &rest[..count]).await)?;
+            self.check_locked_read(reader.newest(), locking).await?;
+            wanted = wanted.saturating_sub(locked.iter().flatten().count());
+            values.extend(locked);
+        }
+        values.resize(keys.len(), None);
+        Ok(values)
     }
 
     /// Locks and reads one key at its leader (life of a write, step 3).

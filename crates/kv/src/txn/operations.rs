@@ -109,19 +109,7 @@ impl KvTxn for Txn {
         locking: Locking,
         most: usize,
     ) -> Result<Vec<Option<Bytes>>, KvError> {
-        let since = self.live.state.lock().view.skip_locked_at();
-        let most = u32::try_from(most).unwrap_or(u32::MAX);
-        let locking = Locking { wait: LockWait::SkipLocked, ..locking };
-        let reader = LockingReader::skipping(self, locking, most, since);
-        let mut values = self.note(read::points(&reader, &keys).await)?;
-        self.check_locked_read(reader.newest(), locking).await?;
-        let state = self.live.state.lock();
-        for (key, value) in keys.iter().zip(&mut values).filter(|(_, value)| value.is_some()) {
-            if let Some(own) = state.buffer.get(key) {
-                value.clone_from(own);
-            }
-        }
-        Ok(values)
+        self.lock_first_free(&keys, Locking { wait: LockWait::SkipLocked, ..locking }, most).await
     }
 
     async fn multi_get(&self, keys: Vec<Key>, mut locking: Locking) -> Result<Vec<Option<Bytes>>, KvError> {
@@ -261,6 +249,11 @@ impl KvTxn for Txn {
 
     fn held_bytes(&self) -> usize {
         self.live.state.lock().buffer.held_bytes()
+    }
+
+    fn may_have_written(&self, span: &Span) -> bool {
+        let state = self.live.state.lock();
+        state.load.is_begun() || state.buffer.range(span).next().is_some()
     }
 
     fn written_bytes(&self) -> usize {

@@ -68,7 +68,7 @@ impl LockTable {
     /// True if the need upgrades the transaction's own exclusive lock to `Certify`. Only `Proof` locks can block that:
     /// all other waiters are waiting for this transaction anyway.
     pub(super) fn certifies(&self, txn: &TxnId, need: &Need) -> bool {
-        need.mode == Mode::Certify && self.holds(txn, &need.target, Mode::Exclusive)
+        need.mode >= Mode::NoKeyCertify && self.holds(txn, &need.target, Mode::NoKeyExclusive)
     }
 
     fn judge(&self, holders: &Holders, mode: Mode, verdict: &mut Verdict<'_>) {

@@ -130,7 +130,7 @@ impl LockTable {
                 if exclusive.is_some_and(|txn| txn != key.0) {
                     break;
                 }
-                let is_exclusive = self.waiters[key].need().mode == Mode::Exclusive;
+                let is_exclusive = self.waiters[key].need().mode != Mode::Shared;
                 if !is_exclusive || first == Some(key.0) {
                     work.insert(*key);
                 }

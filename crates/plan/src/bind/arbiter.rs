@@ -35,13 +35,13 @@ impl Binder<'_> {
     ) -> Result<Vec<IndexId>> {
         let cols = self.draft.new_cols(table.columns.len());
         let row = Row { table, cols: &cols };
-        let scope = Scope { from: self.target_scope(table, alias, &cols), ..Scope::default() };
+        let scope = Scope { from: self.written_scope(table, alias, &cols)?.0, ..Scope::default() };
         let mut wanted = Wanted { columns: Vec::new(), expressions: Vec::new(), conds: Vec::new() };
         match self.clauses.conflict_target(names) {
             Some(target) => {
                 for e in &target.elements {
                     match super::expr::strip_nested(e) {
-                        ast::Expr::Identifier(name) => wanted.columns.push(conflict_column(table, name)?),
+                        ast::Expr::Identifier(name) => self.want_column(row, name, &scope, &mut wanted)?,
                         other => {
                             let mut cx = Cx::new(&scope, Clause::IndexExpression);
                             wanted.expressions.push(self.typed_expr(other, &mut cx)?);
@@ -59,7 +59,7 @@ impl Binder<'_> {
             }
             None => {
                 for name in names {
-                    wanted.columns.push(conflict_column(table, name)?);
+                    self.want_column(row, name, &scope, &mut wanted)?;
                 }
             }
         }
@@ -78,6 +78,28 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
         Ok(found)
+    }
+
+    /// Adds a column of the target. That of a view is a column of its table, or an expression.
+    fn want_column(
+        &mut self,
+        row: Row<'_>,
+        name: &ast::Ident,
+        scope: &Scope<'_>,
+        wanted: &mut Wanted,
+    ) -> Result<()> {
+        if self.written.is_none() {
+            wanted.columns.push(conflict_column(row.table, name)?);
+            return Ok(());
+        }
+        let column = ast::Expr::Identifier(name.clone());
+        match self.typed_expr(&column, &mut Cx::new(scope, Clause::IndexExpression))? {
+            Expr::Column { index, .. } => {
+                wanted.columns.extend(row.cols.iter().position(|col| *col == index))
+            }
+            other => wanted.expressions.push(other),
+        }
+        Ok(())
     }
 
     fn is_meant(&self, row: Row<'_>, index: &IndexDesc, wanted: &Wanted) -> Result<bool> {
@@ -99,7 +121,7 @@ impl Binder<'_> {
     }
 }
 
-fn conflict_column(table: &TableRef, name: &ast::Ident) -> Result<usize> {
+fn conflict_column(table: &meridian_catalog::TableDesc, name: &ast::Ident) -> Result<usize> {
     let text = name_of(name);
     let found = table
         .column_by_name(&text)

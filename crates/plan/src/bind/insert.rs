@@ -71,6 +71,14 @@ impl Binder<'_> {
         let reads = self.effects.accesses.reads_target(target);
         let written = |b: &mut Self| b.policy_checks(&table, &new_cols, PolicyCommand::Insert, reads);
         checks.extend(self.behind_view(written)?);
+        if let Some(update) = on_conflict.as_mut().and_then(|c| c.update.as_mut()) {
+            let cols = &update.old_cols;
+            for command in [PolicyCommand::Update].into_iter().chain(reads.then_some(PolicyCommand::Select)) {
+                update.allowed.extend(self.behind_view(|b| b.merged_rows(&table, cols, command))?);
+            }
+            update.checks =
+                self.behind_view(|b| b.policy_checks(&table, cols, PolicyCommand::Update, reads))?;
+        }
         let view_checks = self.view_checks(&table, &new_cols)?;
         let updates = on_conflict.as_ref().is_some_and(|c| c.update.is_some());
         let routing = routed.then(|| self.routing(&table, updates)).transpose()?;
@@ -271,8 +279,11 @@ impl Binder<'_> {
         c: &ast::OnConflict,
         parent: &Scope<'_>,
     ) -> Result<LogicalConflict> {
-        if self.written.is_some() {
-            return Err(SqlError::unsupported("ON CONFLICT in an INSERT into a view"));
+        if table.notes.triggers.iter().any(|trigger| trigger.time == meridian_catalog::TriggerTime::Instead)
+            && c.conflict_target.is_some()
+        {
+            let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
         let arbiters = match &c.conflict_target {
             None => None,
@@ -304,7 +315,6 @@ impl Binder<'_> {
                     let message = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
                 }
-                self.refuse_policies(table, "ON CONFLICT DO UPDATE")?;
                 Some(self.conflict_update((table, target), alias, u, parent)?)
             }
         };
@@ -333,16 +343,19 @@ impl Binder<'_> {
         let old_cols: Vec<ColId> = self.draft.new_cols(table.columns.len());
         let excluded_cols: Vec<ColId> = self.draft.new_cols(table.columns.len());
         // An unqualified name is ambiguous, since both rows have it.
-        let excluded = FromScope::of_table(ScopeTable {
+        let mut excluded = FromScope::of_table(ScopeTable {
             alias: "excluded".into(),
             schema: None,
             columns: table_columns(table, &excluded_cols),
             invisible: false,
             is_optional: false,
         });
+        if self.written.is_some() {
+            excluded = self.written_scope(table, Some("excluded".into()), &excluded_cols)?.0;
+        }
         let mut scope = Scope::child(parent);
         // A target named `excluded` is an error only if the name is referenced.
-        scope.from = self.target_scope(table, alias, &old_cols).beside(excluded);
+        scope.from = self.written_scope(table, alias, &old_cols)?.0.beside(excluded);
         self.effects.accesses.target_known_as(target, &old_cols);
         self.effects.accesses.target_known_as(target, &excluded_cols);
         let assignments = self.assignments(table, &u.assignments, &scope, &old_cols)?;
@@ -351,7 +364,15 @@ impl Binder<'_> {
             Some(w) => Some(self.condition(w, &mut Cx::new(&scope, Clause::Where))?),
             None => None,
         };
-        Ok(LogicalConflictUpdate { old_cols, excluded_cols, assignments, filter, existed: None })
+        Ok(LogicalConflictUpdate {
+            old_cols,
+            excluded_cols,
+            assignments,
+            filter,
+            allowed: Vec::new(),
+            checks: Vec::new(),
+            existed: None,
+        })
     }
 }
 

@@ -49,7 +49,7 @@ impl Binder<'_> {
         let table = self.merge_target(name)?;
         let routed = self.is_routed(&table, name);
         let alias = alias.as_ref().map(|a| name_of(&a.name));
-        let (target, old_cols) = self.locked_target(&table, routed)?;
+        let (target, old_cols) = self.locked_target(&table, routed, meridian_kv_api::Locking::ROW)?;
         let target = self.guarded(&table, target, &old_cols)?;
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);

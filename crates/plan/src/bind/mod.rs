@@ -53,6 +53,7 @@ mod insert;
 mod interval;
 mod json;
 mod literal;
+mod locking;
 mod merge;
 mod nesting;
 mod operator;

@@ -1,14 +1,13 @@
-//! ORDER BY, LIMIT and row locks.
+//! ORDER BY and LIMIT.
 
 use meridian_datum::{CastContext, Datum, Result, SqlError, SqlState};
-use meridian_kv_api::{LockWait, Locking, Newer, ReadLock};
-use sqlparser::ast::{self, LockType, NonBlock};
+use sqlparser::ast::{self, NonBlock};
 
 use super::expr::{Clause, Cx, position};
 use super::scope::Scope;
-use super::{At, Binder, COUNT, names_of, position_of};
+use super::{At, Binder, COUNT};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Rel};
+use crate::logical::{ColId, Rel};
 use crate::physical::{FrameBound, FrameExclusion, FrameUnit, WindowCall, WindowFrame, WindowFunction};
 
 /// Descending, and NULLs first; their default follows the direction.
@@ -139,8 +138,12 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
         };
         let counts = || [&limit].into_iter().chain(&offset);
-        if !q.locks.is_empty() || counts().any(Expr::is_volatile) {
-            return Err(SqlError::unsupported("WITH TIES together with a lock or a volatile count"));
+        if q.locks.iter().any(|lock| lock.nonblock == Some(NonBlock::SkipLocked)) {
+            let message = "SKIP LOCKED and WITH TIES options cannot be used together";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        if counts().any(Expr::is_volatile) {
+            return Err(SqlError::unsupported("WITH TIES together with a volatile count"));
         }
         let rank = self.draft.new_col();
         let (zero, ranked) = (Expr::Const(Datum::Int(0), COUNT), Expr::column(rank, COUNT));
@@ -195,73 +198,6 @@ impl Binder<'_> {
         }
         Ok(count)
     }
-
-    /// `FOR UPDATE`, `FOR SHARE`: the tables of the FROM clause read with locks.
-    pub(super) fn lock_rows(
-        &mut self,
-        rel: &mut Rel,
-        locks: &[ast::LockClause],
-        scope: &Scope<'_>,
-    ) -> Result<()> {
-        for l in locks {
-            let lock = match l.lock_type {
-                LockType::Update => ReadLock::Exclusive,
-                LockType::Share => ReadLock::Shared,
-            };
-            let wait = match l.nonblock {
-                None => LockWait::Wait,
-                Some(NonBlock::Nowait) => LockWait::NoWait,
-                Some(NonBlock::SkipLocked) => LockWait::SkipLocked,
-            };
-            let of = match &l.of {
-                None => None,
-                Some(name) => {
-                    let names = names_of(name)?;
-                    let alias = names.last().map_or("", String::as_str);
-                    let table = scope.from.tables.iter().find(|t| *t.alias == *alias).ok_or_else(|| {
-                        let clause = if lock == ReadLock::Exclusive { "FOR UPDATE" } else { "FOR SHARE" };
-                        let message =
-                            format!("relation \"{alias}\" in {clause} clause not found in FROM clause");
-                        SqlError::new(SqlState::UNDEFINED_TABLE, message).at(position_of(name))
-                    })?;
-                    let mut cols = ColSet::new();
-                    table.columns.iter().for_each(|c| c.expr.collect_cols(&mut cols));
-                    Some(cols)
-                }
-            };
-            self.reach_locked(rel, of.as_ref())?;
-            lock_gets(rel, Locking { lock, wait, newer: Newer::Counts }, of.as_ref());
-        }
-        Ok(())
-    }
-}
-
-fn lock_gets(rel: &mut Rel, locking: Locking, of: Option<&ColSet>) {
-    if let Rel::Get(g) = rel {
-        if of.is_none_or(|cols| g.cols.iter().any(|c| cols.contains(*c))) {
-            g.locking = locking;
-            g.for_update = true;
-        }
-        return;
-    }
-    // The rows of a partitioned table are locked in its partitions, which know them by other identities.
-    let is_named = |cols: &[ColId]| of.is_none_or(|of| cols.iter().any(|c| of.contains(*c)));
-    if let Rel::SetOp(s) = rel
-        && s.appends
-    {
-        let of = if is_named(&s.cols) { None } else { of };
-        lock_gets(&mut s.left, locking, of);
-        lock_gets(&mut s.right, locking, of);
-        return;
-    }
-    if let Rel::Project { input, exprs } = rel
-        && matches!(&**input, Rel::Get(get) if get.places.is_some())
-    {
-        let cols: Vec<ColId> = exprs.iter().map(|(c, _)| *c).collect();
-        lock_gets(input, locking, if is_named(&cols) { None } else { of });
-        return;
-    }
-    rel.for_each_input_mut(&mut |r| lock_gets(r, locking, of));
 }
 
 fn is_null(e: &Expr) -> bool {

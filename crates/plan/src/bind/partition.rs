@@ -197,7 +197,7 @@ impl Binder<'_> {
     }
 
     /// Plans the routing of rows to partitions. `updates` is `true` for ON CONFLICT DO UPDATE.
-    pub(super) fn routing(&mut self, table: &TableRef, updates: bool) -> Result<Box<Routing>> {
+    pub(crate) fn routing(&mut self, table: &TableRef, updates: bool) -> Result<Box<Routing>> {
         let mut leaves = Vec::new();
         let root = self.routing_level(table, table, updates, &mut leaves)?;
         Ok(Box::new(Routing { root, leaves }))

@@ -101,6 +101,7 @@ impl Binder<'_> {
         if let SetExpr::Select(select) = &*q.body {
             let mut bound = self.select(select, keys, &q.locks, scope, consumer)?;
             bound.rel = self.limit(bound.rel, q)?;
+            super::locking::place_lock(&mut bound.rel, !q.locks.is_empty());
             return Ok(bound);
         }
         if !q.locks.is_empty() {
@@ -378,7 +379,7 @@ impl Binder<'_> {
     /// referenced once and has no side effects. A correlated read is always inlined, because its rows vary.
     fn cte_source(&mut self, bound: BoundQuery, cte: &ast::Cte, uses: usize) -> CteSource {
         let writes = bound.rel.has_modify();
-        let mut volatile = false;
+        let mut volatile = bound.rel.any(&|rel| matches!(rel, Rel::Lock { is_limited: true, .. }));
         bound.rel.for_each_expr(&mut |e| volatile |= e.is_volatile());
         let correlated = !bound.rel.free_cols().is_empty() || super::recursive::reads_work(&bound.rel, None);
         let inline = match cte.materialized {

@@ -34,7 +34,7 @@ impl Binder<'_> {
                     takes_aggregates: cx.aggregates.is_some(),
                     aggregates: Vec::new(),
                 });
-                let result = self.query(q, cx.scope);
+                let result = self.query(q, cx.scope).map(|bound| self.once_if_locking(bound));
                 let enclosing = self.nesting.enclosing.pop().expect("pushed above");
                 if let Some(own) = &mut cx.aggregates {
                     own.calls.extend(enclosing.aggregates);

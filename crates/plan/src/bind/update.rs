@@ -28,7 +28,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error: UPDATE of a join"));
         }
         let (table, alias, routed) = self.write_target(&u.table.relation, Write::Update)?;
-        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table, routed))?;
+        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table, routed, Locking::UPDATE))?;
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);
         let (target, shown) = self.written_scope(&table, alias.clone(), &old_cols)?;
@@ -71,7 +71,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error: DELETE from a join"));
         }
         let (table, alias, routed) = self.write_target(&only.relation, Write::Delete)?;
-        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table, routed))?;
+        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table, routed, Locking::ROW))?;
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);
         self.effects.accesses.target_deletes(reached);
@@ -105,9 +105,14 @@ impl Binder<'_> {
     }
 
     /// Plans a locking read of the target's rows. The caller applies the policies.
-    pub(super) fn locked_target(&mut self, table: &TableRef, routed: bool) -> Result<(Rel, Vec<ColId>)> {
+    pub(super) fn locked_target(
+        &mut self,
+        table: &TableRef,
+        routed: bool,
+        locking: Locking,
+    ) -> Result<(Rel, Vec<ColId>)> {
         if routed {
-            return self.all_partition_rows(table, Locking::ROW, true);
+            return self.all_partition_rows(table, locking, true);
         }
         if let Some(Object::View(view)) = self.ctx.snapshot.object(table.id.into()).cloned() {
             // The view has INSTEAD OF triggers. Their own statements lock the rows that they change.
@@ -118,7 +123,7 @@ impl Binder<'_> {
             let exprs = cols.iter().copied().zip(columns.into_iter().map(|column| column.expr)).collect();
             return Ok((Rel::Project { input: Box::new(item.rel), exprs }, cols));
         }
-        let mut get = self.get(table, Locking::ROW);
+        let mut get = self.get(table, locking);
         get.for_update = true;
         let cols = get.cols.clone();
         Ok((Rel::Get(Box::new(get)), cols))

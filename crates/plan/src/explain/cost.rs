@@ -91,6 +91,7 @@ fn costs(plan: &Plan) -> (f64, f64) {
         Operator::Filter { input, .. }
         | Operator::Project { input, .. }
         | Operator::DistinctOn { input, .. } => streamed(input, COMPARE),
+        Operator::LockRows(lock) => streamed(&lock.input, COMPARE),
         Operator::Distinct { input } => streamed(input, GROUP),
         Operator::Aggregate(a) if a.input_sorted => streamed(&a.input, GROUP),
         Operator::Aggregate(a) => gathered(&a.input, GROUP),

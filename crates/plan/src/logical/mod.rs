@@ -57,6 +57,8 @@ pub(crate) enum Rel {
     DistinctOn { input: Box<Rel>, keys: Vec<ColId>, order: Vec<Order> },
     /// Sorted rows.
     Sort { input: Box<Rel>, keys: Vec<Order> },
+    /// Locks the input's rows in the tables that are read `for_update`. `is_limited`: a LIMIT takes only the first.
+    Lock { input: Box<Rel>, is_limited: bool },
     /// LIMIT and OFFSET.
     Limit { input: Box<Rel>, limit: Option<Expr>, offset: Option<Expr> },
     /// UNION, INTERSECT, EXCEPT; the inputs' columns are listed in the order of `cols`.
@@ -241,6 +243,10 @@ pub(crate) struct LogicalConflictUpdate {
     pub(crate) excluded_cols: Vec<ColId>,
     pub(crate) assignments: Vec<(usize, Expr)>,
     pub(crate) filter: Option<Expr>,
+    /// The policies' USING conditions on the existing row, over `old_cols`.
+    pub(crate) allowed: Vec<Expr>,
+    /// The policies' checks on the changed row, which also has the ids of `old_cols`.
+    pub(crate) checks: Vec<(String, Expr)>,
     /// A column that tells RETURNING whether the row already existed.
     pub(crate) existed: Option<ColId>,
 }

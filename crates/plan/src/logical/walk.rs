@@ -31,6 +31,7 @@ impl Rel {
             Rel::Filter { input, .. }
             | Rel::Distinct { input }
             | Rel::Guard { input }
+            | Rel::Lock { input, .. }
             | Rel::DistinctOn { input, .. }
             | Rel::Sort { input, .. }
             | Rel::Limit { input, .. } => input.cols(),
@@ -75,6 +76,7 @@ impl Rel {
             | Rel::Window { input, .. }
             | Rel::Distinct { input }
             | Rel::Guard { input }
+            | Rel::Lock { input, .. }
             | Rel::DistinctOn { input, .. }
             | Rel::Sort { input, .. }
             | Rel::Limit { input, .. } => f(input),
@@ -115,6 +117,7 @@ impl Rel {
             | Rel::Window { input, .. }
             | Rel::Distinct { input }
             | Rel::Guard { input }
+            | Rel::Lock { input, .. }
             | Rel::DistinctOn { input, .. }
             | Rel::Sort { input, .. }
             | Rel::Limit { input, .. } => f(input),
@@ -150,6 +153,7 @@ impl Rel {
             | Rel::Recursive(_)
             | Rel::Distinct { .. }
             | Rel::Guard { .. }
+            | Rel::Lock { .. }
             | Rel::DistinctOn { .. }
             | Rel::Sort { .. }
             | Rel::SetOp(_) => {}
@@ -189,7 +193,8 @@ impl Rel {
                         row.iter().for_each(&mut *f);
                         if let Some(u) = on_conflict.as_ref().and_then(|c| c.update.as_ref()) {
                             u.assignments.iter().for_each(|(_, e)| f(e));
-                            u.filter.iter().for_each(f);
+                            u.checks.iter().for_each(|(_, e)| f(e));
+                            u.filter.iter().chain(&u.allowed).for_each(f);
                         }
                     }
                     LogicalAction::Update { assignments, .. } => assignments.iter().for_each(|(_, e)| f(e)),
@@ -211,6 +216,7 @@ impl Rel {
             | Rel::Recursive(_)
             | Rel::Distinct { .. }
             | Rel::Guard { .. }
+            | Rel::Lock { .. }
             | Rel::DistinctOn { .. }
             | Rel::Sort { .. }
             | Rel::SetOp(_) => {}
@@ -250,7 +256,8 @@ impl Rel {
                         row.iter_mut().for_each(&mut *f);
                         if let Some(u) = on_conflict.as_mut().and_then(|c| c.update.as_mut()) {
                             u.assignments.iter_mut().for_each(|(_, e)| f(e));
-                            u.filter.iter_mut().for_each(f);
+                            u.checks.iter_mut().for_each(|(_, e)| f(e));
+                            u.filter.iter_mut().chain(&mut u.allowed).for_each(f);
                         }
                     }
                     LogicalAction::Update { assignments, .. } => {
@@ -300,6 +307,18 @@ impl Rel {
             }
         }
         self.for_each_input(&mut |r| r.gather(used, made));
+    }
+
+    /// Whether `holds` is true of an operator in the tree. Subqueries in expressions are not examined.
+    pub(crate) fn any(&self, holds: &dyn Fn(&Rel) -> bool) -> bool {
+        let mut found = holds(self);
+        self.for_each_input(&mut |r| found = found || r.any(holds));
+        found
+    }
+
+    /// Whether the tree locks rows.
+    pub(crate) fn locks(&self) -> bool {
+        self.any(&|rel| matches!(rel, Rel::Get(get) if get.for_update))
     }
 
     /// Whether there is a write in the tree.
@@ -406,6 +425,7 @@ impl Rel {
             | Rel::Join { .. }
             | Rel::Distinct { .. }
             | Rel::Guard { .. }
+            | Rel::Lock { .. }
             | Rel::Limit { .. } => {}
         }
         self.for_each_own_expr_mut(&mut |e| rename_expr(e, map));
@@ -461,6 +481,7 @@ impl Rel {
             Rel::Filter { input, .. }
             | Rel::Distinct { input }
             | Rel::Guard { input }
+            | Rel::Lock { input, .. }
             | Rel::DistinctOn { input, .. }
             | Rel::Sort { input, .. }
             | Rel::Limit { input, .. } => input.typed_cols(),

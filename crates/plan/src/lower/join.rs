@@ -2,7 +2,6 @@
 
 use meridian_catalog::{IndexDesc, IndexState};
 use meridian_datum::{DataType, Result};
-use meridian_kv_api::Locking;
 
 use super::access::types_of;
 use super::merge::Merging;
@@ -10,7 +9,7 @@ use super::partial::{self, Row, all_implied};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Rel};
-use crate::optimize::{cost, looked_up};
+use crate::optimize::{cost, looked_up, said_by_all_arms};
 use crate::physical::{Apply, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
 use crate::same::same_expr;
 use crate::steering::PlanMethod;
@@ -108,6 +107,8 @@ impl Lowerer<'_> {
             }
         }
         // Few rows look for theirs in the partitions where these lie.
+        let l_rows = if self.is_claim_of(left, right) { 0.0 } else { l_rows };
+        let r_rows = if self.is_claim_of(right, left) { 0.0 } else { r_rows };
         if matches!(kind, JoinKind::Inner | JoinKind::Left) {
             let equal = pairs.iter().map(|(l, r)| equal(l, r)).collect::<Result<Vec<Expr>>>()?;
             if let Some(right) = looked_up(right, &equal, l_rows, &self.est) {
@@ -233,7 +234,7 @@ impl Lowerer<'_> {
                 keys.push((*index, r.clone()));
             }
         }
-        if self.est.rows(right) * 2.0 > self.est.rows(left) {
+        if self.est.rows(right) * 2.0 > self.est.rows(left) && !self.is_claim_of(right, left) {
             return Ok(None);
         }
         let project = Rel::Project { input: Box::new(right.clone()), exprs: keys };
@@ -268,7 +269,11 @@ impl Lowerer<'_> {
         if conds.iter().any(Expr::has_subquery) || !self.frames.is_empty() && reads_outer(conds, get) {
             return Ok(None);
         }
-        let Some((index, key)) = self.best_index(get, pairs, conds)? else { return Ok(None) };
+        // The join's condition may imply the predicate of a partial index.
+        let own = right.col_set();
+        let mut known = conds.to_vec();
+        known.extend(rest.iter().filter_map(|c| said_by_all_arms(c, &own)));
+        let Some((index, key)) = self.best_index(get, pairs, &known)? else { return Ok(None) };
         let left_rows = self.est.rows(left);
         let is_point = index.unique && key.len() == index.columns.len();
         let ordinals = get.table.index_ordinals(index);
@@ -276,7 +281,7 @@ impl Lowerer<'_> {
         let looked_up =
             self.est.lookups(get, &ordinals[..key.len()], of_left.likely.unwrap_or(left_rows), covers);
         let hashed = self.est.access(get, conds) + cost::hash(left_rows, self.est.rows(right));
-        if looked_up >= hashed && !is_forced && get.locking == Locking::PLAIN {
+        if looked_up >= hashed && !is_forced && !get.for_update {
             return Ok(None);
         }
         let (index_id, key_exprs): (_, Vec<Expr>) = (index.id, key.iter().map(|(e, _)| e.clone()).collect());
@@ -400,7 +405,7 @@ impl Lowerer<'_> {
 /// Whether rows are those of tables, or of joins of such, and are read without locks.
 pub(super) fn is_plain(rel: &Rel) -> bool {
     match rel {
-        Rel::Get(get) => get.locking == Locking::PLAIN && !get.for_update,
+        Rel::Get(get) => !get.for_update,
         Rel::Filter { input, .. } => is_plain(input),
         Rel::Join { left, right, lateral, .. } => !lateral && is_plain(left) && is_plain(right),
         _ => false,

@@ -10,6 +10,7 @@ mod append;
 mod expr;
 mod inverted;
 mod join;
+mod lock_rows;
 mod merge;
 mod modify;
 mod near;
@@ -81,6 +82,8 @@ pub(crate) struct Lowerer<'a> {
     aggregates: Vec<Aggregate>,
     /// `true` once an expression was lowered that may read from the store, such as a subquery.
     pub(crate) expressions_read: bool,
+    /// `true` once a query with a locking clause was lowered.
+    pub(crate) has_locks: bool,
 }
 
 impl<'a> Lowerer<'a> {
@@ -96,6 +99,7 @@ impl<'a> Lowerer<'a> {
             cte_rows: Vec::new(),
             aggregates: Vec::new(),
             expressions_read: false,
+            has_locks: false,
         }
     }
 

@@ -16,12 +16,9 @@ use crate::physical::{Operator, Plan};
 
 impl Lowerer<'_> {
     pub(super) fn modify(&mut self, m: &LogicalModify) -> Result<Lowered> {
-        let mut checks = Vec::with_capacity(m.checks.len());
-        for (name, c) in &m.checks {
-            checks.push(Check { name: name.clone(), condition: self.expr(c, &m.new_cols)?, of_view: false });
-        }
-        for (name, c) in &m.view_checks {
-            checks.push(Check { name: name.clone(), condition: self.expr(c, &m.new_cols)?, of_view: true });
+        let mut checks = self.checks(&m.checks, &m.new_cols, false)?;
+        if !matches!(m.action, LogicalAction::Insert { on_conflict: Some(_), .. }) {
+            checks.extend(self.checks(&m.view_checks, &m.new_cols, true)?);
         }
         // RETURNING sees the new row and the columns of other tables in the input.
         let mut visible = m.new_cols.clone();
@@ -33,7 +30,8 @@ impl Lowerer<'_> {
                     rows = input.rows;
                 }
                 visible.extend(on_conflict.iter().filter_map(|c| c.update.as_ref()?.existed));
-                let on_conflict = on_conflict.as_ref().map(|c| self.conflict(c)).transpose()?;
+                let on_conflict =
+                    on_conflict.as_ref().map(|c| self.conflict(c, m, &m.new_cols)).transpose()?;
                 ModifyAction::Insert { source, on_conflict }
             }
             LogicalAction::Update { input, old_cols, assignments } => {
@@ -128,9 +126,7 @@ impl Lowerer<'_> {
             MergeAction::Delete => Some(ModifyAction::Delete { input: no_input() }),
         };
         let mut own = checks.to_vec();
-        for (name, c) in &clause.checks {
-            own.push(Check { name: name.clone(), condition: self.expr(c, &m.new_cols)?, of_view: false });
-        }
+        own.extend(self.checks(&clause.checks, &m.new_cols, false)?);
         let write = action.map(|action| self.write(m, action, own, None, m.routing.clone()));
         Ok(MergeClause { matched: clause.matched, condition, allowed, write })
     }
@@ -142,7 +138,7 @@ impl Lowerer<'_> {
             return Ok(Some(routing));
         };
         for leaf in &mut routing.leaves {
-            let own = self.conflict_in(conflict, &m.table, leaf)?;
+            let own = self.conflict_in(conflict, m, leaf)?;
             let source = InsertSource::Rows(Vec::new());
             leaf.write.action = ModifyAction::Insert { source, on_conflict: Some(own) };
         }
@@ -150,7 +146,7 @@ impl Lowerer<'_> {
     }
 
     /// Lowers ON CONFLICT for a partition, whose columns may be in a different order.
-    fn conflict_in(&mut self, c: &LogicalConflict, root: &TableRef, leaf: &Leaf) -> Result<OnConflict> {
+    fn conflict_in(&mut self, c: &LogicalConflict, m: &LogicalModify, leaf: &Leaf) -> Result<OnConflict> {
         // Expressions never reference a column that exists only in the partition.
         let own = |cols: &[ColId]| -> Vec<ColId> {
             leaf.columns
@@ -167,14 +163,16 @@ impl Lowerer<'_> {
                 .filter_map(|(o, e)| Some((leaf.columns.iter().position(|at| *at == Some(*o))?, e.clone())))
                 .collect(),
             filter: u.filter.clone(),
+            allowed: u.allowed.clone(),
+            checks: u.checks.clone(),
             existed: None,
         });
         let table = &leaf.write.table;
         let arbiters = c
             .arbiters
             .as_ref()
-            .map(|ids| ids.iter().filter_map(|id| self.snapshot.index_below(root, *id, table)).collect());
-        self.conflict(&LogicalConflict { arbiters, update })
+            .map(|ids| ids.iter().filter_map(|id| self.snapshot.index_below(&m.table, *id, table)).collect());
+        self.conflict(&LogicalConflict { arbiters, update }, m, &own(&m.new_cols))
     }
 
     fn parent_of(&self, table: &TableRef) -> Option<TableRef> {
@@ -213,7 +211,16 @@ impl Lowerer<'_> {
         Ok(InsertSource::Query { input: lowered.plan, row })
     }
 
-    fn conflict(&mut self, c: &LogicalConflict) -> Result<OnConflict> {
+    fn checks(&mut self, checks: &[(String, Expr)], cols: &[ColId], of_view: bool) -> Result<Vec<Check>> {
+        let check = |(name, e): &(String, Expr)| {
+            Ok(Check { name: name.clone(), condition: self.expr(e, cols)?, of_view })
+        };
+        checks.iter().map(check).collect()
+    }
+
+    fn conflict(&mut self, c: &LogicalConflict, m: &LogicalModify, new_cols: &[ColId]) -> Result<OnConflict> {
+        let view_checks = self.checks(&m.view_checks, new_cols, true)?;
+        let (mut allowed, mut update_checks) = (Vec::new(), Vec::new());
         let action = match &c.update {
             None => ConflictAction::Nothing,
             Some(u) => {
@@ -223,10 +230,12 @@ impl Lowerer<'_> {
                     assignments.push((*o, self.expr(e, &cols)?));
                 }
                 let filter = u.filter.as_ref().map(|f| self.expr(f, &cols)).transpose()?;
+                allowed = self.exprs(&u.allowed, &u.old_cols)?;
+                update_checks = self.checks(&u.checks, &u.old_cols, false)?;
                 ConflictAction::Update { assignments, filter, tells_met: u.existed.is_some() }
             }
         };
-        Ok(OnConflict { arbiters: c.arbiters.clone(), action })
+        Ok(OnConflict { arbiters: c.arbiters.clone(), action, view_checks, allowed, update_checks })
     }
 
     /// Columns of other tables that RETURNING reads.

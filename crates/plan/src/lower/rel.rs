@@ -60,6 +60,7 @@ impl Lowerer<'_> {
                 let plan = plan(Operator::Distinct { input: Box::new(lowered.plan) }, types, rows);
                 Ok(Lowered { plan, cols: lowered.cols, ordered: false })
             }
+            Rel::Lock { input, is_limited } => self.lock_rows(input, *is_limited, demand),
             Rel::Guard { input } => self.rel(input, demand),
             Rel::DistinctOn { input, keys, order } => self.distinct_on(input, keys, order, demand),
             Rel::Sort { input, keys } => self.sort(input, keys, demand),
@@ -388,6 +389,7 @@ impl Lowerer<'_> {
             order: keys.to_vec(),
             must_sort: true,
             limit: demand.limit,
+            likely: demand.likely,
             ..Demand::default()
         };
         let lowered = self.rel(input, below)?;

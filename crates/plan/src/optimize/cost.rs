@@ -105,7 +105,7 @@ impl Estimator<'_> {
                 let rows = self.rows(input);
                 self.cost(input) + rows * COMPARE + self.subqueries(exprs.iter().map(|(_, e)| e), rows)
             }
-            Rel::Guard { input } | Rel::Limit { input, .. } => self.cost(input),
+            Rel::Lock { input, .. } | Rel::Guard { input } | Rel::Limit { input, .. } => self.cost(input),
             Rel::SetOp(s) => self.cost(&s.left) + self.cost(&s.right),
             Rel::Recursive(r) => self.cost(&r.base) + 10.0 * self.cost(&r.step),
             Rel::Virtual { .. }

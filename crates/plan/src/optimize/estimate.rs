@@ -62,7 +62,7 @@ impl Estimator<'_> {
                 let keys: Vec<&Expr> = a.keys.iter().map(|(_, e)| e).collect();
                 self.groups(&keys, Input::Rels(&[&a.input]), self.rows(&a.input))
             }
-            Rel::Guard { input } => self.rows(input),
+            Rel::Lock { input, .. } | Rel::Guard { input } => self.rows(input),
             Rel::Distinct { input } => {
                 let cols: Vec<Expr> =
                     input.typed_cols().into_iter().map(|(c, ty)| Expr::column(c, ty)).collect();

@@ -52,7 +52,7 @@ pub(super) fn inner_joins(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Re
 }
 
 /// `(a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)` says of `a` that `a.x = 1 OR a.x = 3`.
-pub(super) fn said_by_all_arms(c: &Expr, cols: &ColSet) -> Option<Expr> {
+pub(crate) fn said_by_all_arms(c: &Expr, cols: &ColSet) -> Option<Expr> {
     let Expr::Or(arms) = c else { return None };
     let mut said = Vec::with_capacity(arms.len());
     for arm in arms {

@@ -26,6 +26,7 @@ use crate::logical::Rel;
 
 pub(crate) use estimate::{Estimator, equalities, recursive_rows, strip_relabel};
 pub(crate) use guide::{Guide, UNGUIDED};
+pub(crate) use join_order::said_by_all_arms;
 pub use probe::Probe;
 pub(crate) use prune::{Place, foremost, looked_up};
 pub(crate) use selectivity::Input;

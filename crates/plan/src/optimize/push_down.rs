@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 
 use meridian_datum::Datum;
-use meridian_kv_api::Locking;
 
 use super::estimate::Estimator;
 use super::{hoist, join_order, prune, scalar, unnest};
@@ -68,6 +67,9 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             let input = Box::new(push_down(*input, below, est));
             filter_above(Rel::DistinctOn { input, keys, order }, above, est)
         }
+        Rel::Lock { input, is_limited } => {
+            Rel::Lock { input: Box::new(push_down(*input, conds, est)), is_limited }
+        }
         Rel::Sort { input, keys } => Rel::Sort { input: Box::new(push_down(*input, conds, est)), keys },
         Rel::SetOp(mut s) => {
             let (below, above) = split_volatile(conds);
@@ -119,7 +121,7 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             let (conds, semis) = unnest::take(conds, est);
             // What runs for each row comes after what takes rows away. Where rows are locked, only those that meet all
             // conditions may be.
-            let is_plain = get.locking == Locking::PLAIN && !get.for_update;
+            let is_plain = !get.for_update;
             let (by_row, conds): (Vec<_>, Vec<_>) =
                 conds.into_iter().partition(|c| is_plain && scalar::runs_by_row(c));
             let rel = unnest::apply(hoist::scalar_keys(get, conds), semis, est);

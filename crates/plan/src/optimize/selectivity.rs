@@ -62,6 +62,7 @@ fn origin(rel: &Rel, col: ColId) -> Option<(&Get, usize)> {
         Rel::Get(get) => column_of(get, col),
         Rel::Filter { input, .. }
         | Rel::Guard { input }
+        | Rel::Lock { input, .. }
         | Rel::Distinct { input }
         | Rel::DistinctOn { input, .. }
         | Rel::Sort { input, .. }

@@ -8,8 +8,12 @@ use super::TxnRef;
 /// How strong a lock is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum LockMode {
+    /// Keeps a key from being deleted. Needs `Gate::Transactions3`.
+    KeyShare,
     /// For reads; compatible with itself.
     Shared,
+    /// For a new value of an existing key; compatible with `KeyShare`. Needs `Gate::Transactions3`.
+    NoKeyExclusive,
     /// For writes, and for reads that precede one.
     Exclusive,
 }

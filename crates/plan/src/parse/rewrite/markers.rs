@@ -26,6 +26,14 @@ pub(super) const WHOLE_ROW: &str = "\0row *";
 pub(super) const CONFLICT_TARGET: &str = "\0target";
 pub(super) const COLUMN_PART: &str = "\0part";
 
+/// The last part of the name after OF, for the word KEY of `FOR KEY SHARE` and `FOR NO KEY UPDATE`.
+pub(super) const KEY_LOCK: &str = "\0key";
+
+/// `true` if the name marks a locking clause as the weaker one of its kind.
+pub(crate) fn is_key_lock(name: &str) -> bool {
+    name == KEY_LOCK
+}
+
 /// `true` if the item stands for an empty select list.
 pub(crate) fn is_empty_list(item: &ast::SelectItem) -> bool {
     matches!(item, ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(i)) if i.value == EMPTY_LIST)

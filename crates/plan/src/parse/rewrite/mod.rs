@@ -11,7 +11,7 @@
 //! | [`select`] | `SELECT a INTO u FROM t` | `CREATE TABLE u AS SELECT a FROM t` |
 //! | | `TABLE t` | `SELECT * FROM t` |
 //! | | `SELECT WHERE a` | `SELECT # WHERE a` |
-//! | | `FOR NO KEY UPDATE`, `FOR KEY SHARE`, `FOR READ ONLY` | `FOR UPDATE`, `FOR SHARE`, nothing |
+//! | | `FOR NO KEY UPDATE`, `FOR KEY SHARE`, `FOR READ ONLY` | `FOR UPDATE OF #`, `FOR SHARE OF #`, nothing |
 //! | | `FOR UPDATE OF a, b` | `FOR UPDATE OF a FOR UPDATE OF b` |
 //! | | `FETCH FIRST (1 + 1) ROWS ONLY` | `LIMIT (1 + 1)` |
 //! | | `RECURSIVE VIEW v (a) AS q` | `WITH RECURSIVE v (a) AS (q) SELECT a FROM v` |

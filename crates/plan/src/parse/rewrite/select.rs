@@ -3,7 +3,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::markers::EMPTY_LIST;
+use super::markers::{EMPTY_LIST, KEY_LOCK};
 use super::{has_at, is_at, is_label, is_table_name, words};
 use crate::parse::TableName;
 use crate::parse::cursor::is_word;
@@ -104,9 +104,11 @@ pub(super) fn name_empty_list(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     }
 }
 
-/// `FOR NO KEY UPDATE` becomes `FOR UPDATE`, and `FOR KEY SHARE` becomes `FOR SHARE`: Meridian has only these two
-/// row locks. `FOR READ ONLY` locks nothing and is removed.
+/// `FOR NO KEY UPDATE` becomes `FOR UPDATE OF #`, and `FOR KEY SHARE OF t` becomes `FOR SHARE OF t.#`. `FOR READ ONLY`
+/// locks nothing and is removed.
 pub(super) fn shorten_lock(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    let has_key =
+        words(tokens, at, &["FOR", "NO", "KEY", "UPDATE"]) || words(tokens, at, &["FOR", "KEY", "SHARE"]);
     if words(tokens, at, &["FOR", "NO", "KEY", "UPDATE"]) {
         tokens.drain(at + 1..at + 3);
     } else if words(tokens, at, &["FOR", "KEY", "SHARE"]) {
@@ -116,20 +118,35 @@ pub(super) fn shorten_lock(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     {
         tokens.drain(at..at + 3);
     }
-    repeat_lock(tokens, at);
+    let clauses = repeat_lock(tokens, at);
+    if !has_key {
+        return;
+    }
+    let starts: Vec<usize> =
+        (at..tokens.len()).filter(|at| is_at(tokens, *at, "FOR")).take(clauses).collect();
+    for start in starts.into_iter().rev() {
+        let span = tokens[start].span;
+        let (end, before) = match is_at(tokens, start + 2, "OF") {
+            true => (super::name_end(tokens, start + 3).unwrap_or(start + 3), Token::Period),
+            false => (start + 2, Token::make_keyword("OF")),
+        };
+        let end = end.min(tokens.len());
+        let marker = [before, Token::make_word(KEY_LOCK, Some('"'))];
+        tokens.splice(end..end, marker.map(|token| TokenWithSpan { token, span }));
+    }
 }
 
-/// `FOR UPDATE OF a, b NOWAIT` becomes `FOR UPDATE OF a NOWAIT FOR UPDATE OF b NOWAIT`.
-fn repeat_lock(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+/// `FOR UPDATE OF a, b NOWAIT` becomes `FOR UPDATE OF a NOWAIT FOR UPDATE OF b NOWAIT`. Returns the number of clauses.
+fn repeat_lock(tokens: &mut Vec<TokenWithSpan>, at: usize) -> usize {
     if !words(tokens, at, &["FOR", "UPDATE", "OF"]) && !words(tokens, at, &["FOR", "SHARE", "OF"]) {
-        return;
+        return 1;
     }
     let mut end = at + 4;
     while has_at(tokens, end, &Token::Comma) && super::name_end(tokens, end + 1) == Some(end + 2) {
         end += 2;
     }
     if end == at + 4 {
-        return;
+        return 1;
     }
     let waits = if words(tokens, end, &["SKIP", "LOCKED"]) {
         2
@@ -140,6 +157,7 @@ fn repeat_lock(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     let names = tokens[at + 5..end].iter().step_by(2);
     let clauses: Vec<_> = names.flat_map(|name| between.iter().chain([name]).cloned()).collect();
     tokens.splice(at + 4..end, clauses);
+    (end - at - 2) / 2
 }
 
 /// `FETCH FIRST (n) ROWS ONLY` becomes `LIMIT (n)`: sqlparser accepts no expression after FETCH.

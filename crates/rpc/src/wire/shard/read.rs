@@ -9,6 +9,8 @@ use crate::wire::{WireError, need, proto};
 impl From<LockMode> for proto::LockMode {
     fn from(m: LockMode) -> Self {
         match m {
+            LockMode::KeyShare => proto::LockMode::KeyShare,
+            LockMode::NoKeyExclusive => proto::LockMode::NoKeyExclusive,
             LockMode::Shared => proto::LockMode::Shared,
             LockMode::Exclusive => proto::LockMode::Exclusive,
         }
@@ -19,6 +21,8 @@ impl TryFrom<proto::LockMode> for LockMode {
     type Error = WireError;
     fn try_from(m: proto::LockMode) -> Result<Self, WireError> {
         match m {
+            proto::LockMode::KeyShare => Ok(LockMode::KeyShare),
+            proto::LockMode::NoKeyExclusive => Ok(LockMode::NoKeyExclusive),
             proto::LockMode::Shared => Ok(LockMode::Shared),
             proto::LockMode::Exclusive => Ok(LockMode::Exclusive),
             proto::LockMode::Unspecified => Err(WireError::Missing { field: "lock_mode" }),

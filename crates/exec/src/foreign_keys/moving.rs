@@ -1,0 +1,98 @@
+//! Actions of a foreign key that may move referring rows to other partitions.
+//!
+//! Each partition has its own copy of the constraint, and its own event. Their rows are all found before one moves:
+//! otherwise a moved row would meet the event of its new partition, and follow a second parent.
+
+use futures::stream::{self, StreamExt, TryStreamExt};
+use meridian_catalog::{CatalogSnapshot, ForeignKeyDesc, KeyAction, PartitionKey, TableRef};
+use meridian_datum::{Datum, Result};
+use meridian_plan::modify::{Modify, ModifyAction};
+use meridian_plan::{Expr, Operator, Plan, plan_routing};
+
+use super::follow::{Cause, KeyEvent, LOOKS_AT_A_TIME, Setter, broken_by, nested, violation, with_context};
+use super::link::Link;
+use super::parents::same_columns;
+use crate::context::Statement;
+use crate::dml::{self, TableRow, Target};
+
+/// A constraint as it was declared on a partitioned table.
+type Declared<'c> = (&'c TableRef, &'c ForeignKeyDesc);
+
+/// The origin of a partition's constraint, if its columns may decide on a row's partition.
+pub(super) fn declared<'c>(catalog: &'c CatalogSnapshot, link: &Link) -> Option<Declared<'c>> {
+    let (own, mut found) = (link.key(), None);
+    for table in catalog.partition_ancestors(link.child()) {
+        let columns = same_columns(link.child(), &own.columns, table);
+        let is_same = |key: &&ForeignKeyDesc| {
+            (key.parent, &key.referenced, &key.columns) == (own.parent, &own.referenced, &columns)
+                && (key.on_update, key.on_delete) == (own.on_update, own.on_delete)
+        };
+        found = table.foreign_keys.iter().find(is_same).map(|key| (table, key)).or(found);
+    }
+    let (root, key) = found?;
+    let decides = |table: &TableRef| {
+        table.partitioning.iter().flat_map(|p| &p.keys).any(|part| match part {
+            PartitionKey::Column(id) => same_columns(root, &key.columns, table).contains(id),
+            PartitionKey::Expression { .. } => true,
+        })
+    };
+    (decides(root) || catalog.partition_tree(root.id).into_iter().any(decides)).then_some((root, key))
+}
+
+/// Runs an action as one UPDATE of the partitioned table, for `first` and the like events of the other partitions.
+pub(super) async fn follow(
+    stmt: &Statement,
+    first: KeyEvent,
+    action: KeyAction,
+    (root, key): Declared<'_>,
+) -> Result<()> {
+    let cause = first.cause;
+    let mut events = vec![first];
+    events.extend(stmt.events.take_keys(|other| {
+        other.cause == cause
+            && declared(&stmt.catalog, &other.link).is_some_and(|(_, its)| its.oid == key.oid)
+    }));
+    let set = if cause == Cause::Removed { key.set_on_delete() } else { &key.columns[..] };
+    let changed: Vec<usize> = set.iter().map(|id| root.ordinal(*id)).collect();
+    let update = update_of(stmt, root, &changed)?;
+    let target = Target::new(stmt.ctx(), &update)?;
+    target.check_replica_identity()?;
+    target.call_statement_triggers(false).await?;
+    stmt.nested_writes.hold_rows();
+    let setter = Setter::new(stmt, action, root, &changed)?;
+    let (mut old, mut new, mut memory) = (Vec::new(), Vec::new(), stmt.memory.reservation());
+    for KeyEvent { link, keys, .. } in &events {
+        let finder = link.finder(stmt)?;
+        let looks: Vec<_> = keys.iter().map(|k| finder.rows(stmt, &k.key)).collect();
+        let found: Vec<Vec<TableRow>> = stream::iter(looks).buffered(LOOKS_AT_A_TIME).try_collect().await?;
+        for (change, rows) in keys.iter().zip(found) {
+            for row in rows {
+                memory.grow(2 * row.iter().map(|d| size_of::<Datum>() + d.heap_size()).sum::<usize>())?;
+                let row = target.row_of_partition(link.child(), &row)?;
+                new.push(setter.apply(stmt, link, change, &row).await?);
+                old.push(row);
+            }
+        }
+    }
+    dml::change(&target, old, new).await?;
+    target.call_statement_triggers(true).await?;
+    if action == KeyAction::SetDefault {
+        // A row whose default is the old key has not changed, so nobody has looked for its parent.
+        for KeyEvent { link, keys, .. } in events {
+            let keys = keys.into_iter().map(|k| k.key).collect();
+            if let Some(key) = broken_by(stmt, &link, cause, keys).await?.first() {
+                return Err(violation(stmt, &link, cause, key));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// An UPDATE without input. Its assignments only tell triggers and indexes which columns change.
+fn update_of(stmt: &Statement, root: &TableRef, changed: &[usize]) -> Result<Modify> {
+    let input = Plan { op: Operator::Values { rows: Vec::new() }, types: Vec::new().into(), rows: 0.0 };
+    let assignments = changed.iter().map(|at| (*at, Expr::Const(Datum::Null, root.part_type(*at).clone())));
+    let action = ModifyAction::Update { input, assignments: assignments.collect() };
+    let routing = Some(with_context(stmt, |ctx| plan_routing(ctx, root))?);
+    Ok(Modify { action, routing, ..nested(stmt, root, true)? })
+}

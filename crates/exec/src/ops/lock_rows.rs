@@ -1,0 +1,123 @@
+//! Locks the rows that a query returns, in their order, and no more than the LIMIT above still takes.
+
+use std::collections::{HashMap, HashSet};
+
+use meridian_datum::{Batch, Result};
+use meridian_kv_api::{LockWait, Locking};
+use meridian_plan::physical::{LockRows, RowMark};
+use meridian_types::Key;
+
+use super::filter::project;
+use super::groups::columns_of;
+use super::locks::lock_found;
+use super::scan::only;
+use super::{BoxOperator, Next, Operator, build};
+use crate::context::Ctx;
+use crate::table::IndexWriter;
+
+/// Further candidates in a SKIP LOCKED request, so that rows of other workers cost no round trip each.
+const SPARE: usize = 64;
+
+pub(super) struct LockRowsOp<'a> {
+    ctx: Ctx<'a>,
+    plan: &'a LockRows,
+    input: BoxOperator<'a>,
+    /// Encode the primary keys of the plan's tables.
+    writers: Vec<IndexWriter>,
+    /// The input's last batch, and its first row that was not tried.
+    candidates: Batch,
+    next: usize,
+    /// Rows that a LIMIT above still takes.
+    wanted: usize,
+}
+
+impl<'a> LockRowsOp<'a> {
+    pub(super) fn new(ctx: Ctx<'a>, plan: &'a LockRows) -> Result<Self> {
+        let writers =
+            plan.tables.iter().map(|table| IndexWriter::new(&ctx.stmt.catalog, table, &table.primary));
+        let (writers, input) = (writers.collect::<Result<_>>()?, build(ctx, &plan.input)?);
+        Ok(LockRowsOp {
+            ctx,
+            plan,
+            input,
+            writers,
+            candidates: Batch::default(),
+            next: 0,
+            wanted: usize::MAX,
+        })
+    }
+
+    /// The key of the marked table row behind each row; `None` where an outer join has found none.
+    async fn keys(&self, mark: &RowMark, rows: &Batch) -> Result<Vec<Option<Key>>> {
+        let values = project(self.ctx, &mark.row, rows).await?;
+        let columns = columns_of(&values);
+        let key = |row| {
+            let table = columns[0].get(row).as_int().filter(|_| !columns[1].is_null(row));
+            table.map(|table| self.writers[table as usize].key_of_row(&columns[1..], row)).transpose()
+        };
+        (0..rows.len()).map(key).collect()
+    }
+
+    /// Locks at most `most` distinct keys. Returns for each row whether it is kept.
+    async fn lock(&self, keys: &[Option<Key>], locking: Locking, most: usize) -> Result<Vec<bool>> {
+        let (mut places, mut distinct) = (HashMap::new(), Vec::new());
+        for key in keys.iter().flatten() {
+            places.entry(key).or_insert_with(|| {
+                distinct.push(key.clone());
+                distinct.len() - 1
+            });
+        }
+        let have = lock_found(self.ctx.stmt, distinct, locking, most as u64).await?;
+        Ok(keys.iter().map(|key| key.as_ref().is_none_or(|key| have[places[key]])).collect())
+    }
+
+    /// Tries the next candidates, and returns those that are now locked.
+    async fn lock_next(&mut self) -> Result<Batch> {
+        let (first, others) = self.plan.marks.split_first().expect("the operator has something to lock");
+        let spare = if first.locking.wait == LockWait::SkipLocked { SPARE } else { 0 };
+        let count = self.wanted.saturating_add(spare).min(self.candidates.len() - self.next);
+        let mut rows = self.candidates.slice(self.next..self.next + count);
+        let mut keys = self.keys(first, &rows).await?;
+        // The store counts keys and LIMIT counts rows, so spare rows must have one key each.
+        let mut seen = HashSet::new();
+        let distinct = keys.iter().take_while(|key| key.is_some() && seen.insert(*key)).count();
+        keys.truncate(distinct.max(self.wanted));
+        let mut have = self.lock(&keys, first.locking, self.wanted).await?;
+        // Rows behind the last wanted one were not tried.
+        let last = (0..have.len()).filter(|row| have[*row]).nth(self.wanted - 1);
+        have.truncate(last.map_or(usize::MAX, |last| last + 1));
+        self.next += have.len();
+        rows.truncate(have.len());
+        rows = only(rows, &have);
+        for mark in others {
+            if !rows.is_empty() {
+                let have = self.lock(&self.keys(mark, &rows).await?, mark.locking, usize::MAX).await?;
+                rows = only(rows, &have);
+            }
+        }
+        Ok(rows)
+    }
+}
+
+impl Operator for LockRowsOp<'_> {
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            loop {
+                self.ctx.stmt.checkpoint().await?;
+                if self.next == self.candidates.len() {
+                    let Some(batch) = self.input.next().await? else { return Ok(None) };
+                    (self.candidates, self.next) = (batch, 0);
+                }
+                let rows = self.lock_next().await?;
+                if !rows.is_empty() {
+                    return Ok(Some(rows));
+                }
+            }
+        })
+    }
+
+    fn limit(&mut self, rows: usize) {
+        self.wanted = rows.max(1);
+        self.input.limit(rows);
+    }
+}
