@@ -28,6 +28,8 @@ mod memory;
 mod mending;
 #[path = "faults/operators.rs"]
 mod operators;
+#[path = "faults/prepared.rs"]
+mod prepared;
 #[path = "faults/roads.rs"]
 mod roads;
 #[path = "faults/schema.rs"]

@@ -42,7 +42,7 @@ pub fn sql_error(e: KvError) -> SqlError {
         KvError::Stopped => {
             SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")
         }
-        KvError::TooLarge { .. } => SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, e.to_string()),
+KvError::TooLargeToHold |        KvError::TooLarge { .. } => SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, e.to_string()),
         KvError::SnapshotTooOld { .. } => {
             SqlError::new(SqlState::SNAPSHOT_TOO_OLD, "snapshot too old").with_detail(e.to_string())
         }

@@ -67,6 +67,7 @@ mod spill;
 mod subscriptions;
 mod supervisor;
 pub mod table;
+pub mod two_phase;
 mod usage;
 
 pub use cancel::CancelHandle;

@@ -25,6 +25,7 @@
 //! | `08 11 database 01` | [`SystemKey::NotificationQueue`]: the queue of `NOTIFY` | listeners, next number | sessions |
 //! | `08 11 database 02 number` | [`SystemKey::Notification`] | channel, payload | NOTIFY |
 //! | `08 12 name` | [`SystemKey::Slot`]: a replication slot | its record | who reads changes |
+//! | `08 69 hash` / `08 6a name` | [`SystemKey::Prepared`], [`SystemKey::PreparedWrites`] | records / writes | PREPARE TRANSACTION |
 //! | `08 13 table` | [`SystemKey::Truncation`]: a table was truncated when this was written | nothing | TRUNCATE |
 //! | `08 14 database name` | [`SystemKey::Subscription`]: changes of another server that are followed | its record | CREATE SUBSCRIPTION, who follows |
 //! | `08 15 subscription` | [`SystemKey::Followed`]: how far they are followed | places of all tables | the transactions that apply them |

@@ -24,6 +24,7 @@
 //! | State | `group 11 txn` | [`outcome`]: how a transaction ended | when applied |
 //! | State | `group 12 at span` | [`abandoned`]: keys that nobody reaches at or above a timestamp | when applied |
 //! | State | `group 13 at` | [`load_mark`]: what hides, or has hidden, versions of a load | when applied |
+//! | State | `group 14 txn` | [`hold`]: the locks of a transaction after PREPARE TRANSACTION | when applied |
 //! | Staged | `group txn chunk` | [`staged`]: writes of an undecided transaction | when applied |
 //! | Files | `group slot` | [`file`]: a sorted file of versions, until it is settled | when applied |
 //! | Node | `01` | [`NODE_IDENTITY`]: cluster id, node id | when the node joins |
@@ -65,6 +66,7 @@ const STATE_PREPARED: u8 = 0x10;
 const STATE_OUTCOME: u8 = 0x11;
 const STATE_ABANDONED: u8 = 0x12;
 const STATE_LOAD_MARK: u8 = 0x13;
+const STATE_HOLD: u8 = 0x14;
 
 /// Node: cluster id and node id.
 pub const NODE_IDENTITY: &[u8] = &[0x01];
@@ -259,6 +261,18 @@ pub fn prepared(group: GroupId, txn: &TxnId) -> Bytes {
 /// State: all prepare records of a group, in order of transaction.
 pub fn all_prepared(group: GroupId) -> Span {
     Span::prefix(&Key::new(group_kind(group, STATE_PREPARED, 0)))
+}
+
+/// State: the durable locks of a transaction.
+pub fn hold(group: GroupId, txn: &TxnId) -> Bytes {
+    let mut key = group_kind(group, STATE_HOLD, 20);
+    push_txn(&mut key, txn);
+    key.into()
+}
+
+/// State: all durable locks of a group.
+pub fn all_holds(group: GroupId) -> Span {
+    Span::prefix(&Key::new(group_kind(group, STATE_HOLD, 0)))
 }
 
 /// The group and transaction of [`prepared`].

@@ -24,6 +24,8 @@ const FOLDER: u8 = 0x0e;
 const ADVISORY_LOCK: u8 = 0x0f;
 const LOCK_HOLDER: u8 = 0x10;
 const NOTIFICATIONS: u8 = 0x11;
+const PREPARED: u8 = 0x69;
+const PREPARED_WRITES: u8 = 0x6a;
 const SLOT: u8 = 0x12;
 const TRUNCATION: u8 = 0x13;
 const SUBSCRIPTION: u8 = 0x14;
@@ -143,6 +145,10 @@ pub enum SystemKey {
     },
     /// How far a subscriber has read the changes of a database.
     Slot(String),
+    /// The records of the prepared transactions whose identifiers have this hash.
+    Prepared(u32),
+    /// The writes of a prepared transaction, by its identifier.
+    PreparedWrites(String),
     /// Each transaction that truncates a table writes this key, whose versions tell subscribers when that was.
     Truncation(TableId),
     /// What another server publishes and a database follows.
@@ -191,7 +197,7 @@ impl SystemKey {
             }
             SystemKey::Meta { end: None } => key.push_raw(&[META_INFINITE]),
             SystemKey::Node(id) => key.push_id(u64::from(id.get())),
-            SystemKey::Turn(hash) => {
+            SystemKey::Prepared(hash) | SystemKey::Turn(hash) => {
                 key.push_id(u64::from(*hash));
             }
             SystemKey::Descriptor(id) | SystemKey::Sequence(id) | SystemKey::Followed(id) => {
@@ -207,6 +213,7 @@ impl SystemKey {
             SystemKey::Setting(name)
             | SystemKey::Placement(name)
             | SystemKey::Role(name)
+            | SystemKey::PreparedWrites(name)
             | SystemKey::Slot(name) => {
                 key.push_bytes(name.as_bytes(), asc);
             }
@@ -275,6 +282,8 @@ impl SystemKey {
                 SystemKey::LockHolder { node, start: Timestamp::from_nanos(u64::from_be_bytes(raw)) }
             }
             NOTIFICATIONS => read_notification(&mut r)?,
+            PREPARED => SystemKey::Prepared(read_u32(&mut r)?),
+            PREPARED_WRITES => SystemKey::PreparedWrites(read_text(&mut r)?),
             SLOT => SystemKey::Slot(read_text(&mut r)?),
             TRUNCATION => SystemKey::Truncation(TableId::new(r.read_id()?)),
             SUBSCRIPTION => SystemKey::Subscription {
@@ -393,6 +402,11 @@ impl SystemKey {
         kind_span(SLOT)
     }
 
+    /// The span of the records of all prepared transactions.
+    pub fn all_prepared() -> Span {
+        kind_span(PREPARED)
+    }
+
     /// The span of all subscriptions.
     pub fn subscriptions() -> Span {
         kind_span(SUBSCRIPTION)
@@ -429,6 +443,8 @@ impl SystemKey {
             SystemKey::AdvisoryLock(_) => ADVISORY_LOCK,
             SystemKey::LockHolder { .. } => LOCK_HOLDER,
             SystemKey::NotificationQueue(_) | SystemKey::Notification { .. } => NOTIFICATIONS,
+            SystemKey::Prepared(_) => PREPARED,
+            SystemKey::PreparedWrites(_) => PREPARED_WRITES,
             SystemKey::Slot(_) => SLOT,
             SystemKey::Truncation(_) => TRUNCATION,
             SystemKey::Subscription { .. } => SUBSCRIPTION,
@@ -536,6 +552,8 @@ mod tests {
                 SystemKey::Notification { database: id, number: 258 },
                 b"\x08\x11\xf9\x01\x2c\x02\0\0\0\0\0\0\x01\x02",
             ),
+            (SystemKey::Prepared(5), b"\x08\x69\x05"),
+            (SystemKey::PreparedWrites("s".into()), b"\x08\x6a\x40s\x00"),
             (SystemKey::Slot("s".into()), b"\x08\x12\x40s\x00"),
             (SystemKey::Truncation(TableId::new(5)), b"\x08\x13\x05"),
             (

@@ -59,6 +59,9 @@ pub enum KvError {
     /// A key, a value or a transaction is beyond its limit: 54000.
     #[error("{what} of {size} bytes exceeds the limit of {limit} bytes")]
     TooLarge { what: &'static str, size: usize, limit: usize },
+    /// The transaction has loaded rows in bulk, or has too many locks, for PREPARE TRANSACTION: 54000.
+    #[error("the transaction is too large to be prepared")]
+    TooLargeToHold,
     /// The snapshot is below the garbage-collection horizon: 72000.
     #[error("snapshot {at} is older than the garbage-collection horizon {horizon}")]
     SnapshotTooOld {

@@ -18,6 +18,7 @@ mod buffer;
 mod cluster;
 mod error;
 mod fragment;
+mod hold;
 mod memory;
 mod session;
 mod usage;
@@ -30,6 +31,7 @@ pub use cluster::{
 };
 pub use error::{KvError, RetryReason, Wound};
 pub use fragment::{FragmentPage, FragmentRequest, Stretch};
+pub use hold::{Held, lock_writes};
 pub use memory::{MemoryClock, MemoryKv};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
 pub use usage::{Usage, Use};
@@ -88,6 +90,9 @@ pub trait Kv: Send + Sync {
     /// The caller guarantees that no current or future schema version refers to these keys. Later writes to the span
     /// are lost.
     async fn abandon(&self, span: Span, unread: bool) -> Result<(), KvError>;
+
+    /// Ends the locks that [`KvTxn::hold`] has made durable, and prevents a late call from making them. Idempotent.
+    async fn release_hold(&self, id: TxnId, spans: Vec<Span>) -> Result<(), KvError>;
 }
 
 /// Wait times of a read-write transaction, for statistics.
@@ -467,6 +472,18 @@ pub trait KvTxn: Send + Sync {
     /// timestamp, so that the bound cannot expire while the writes replicate. No reads or writes may follow.
     async fn send_ahead(&self) -> Result<(), KvError> {
         Ok(())
+    }
+
+    /// Locks all that the transaction has written, and validates and locks what it has read, as a commit would. Only
+    /// [`KvTxn::hold`] or a rollback may follow.
+    async fn lock_for_hold(&self) -> Result<Held, KvError> {
+        Err(KvError::ReadOnly)
+    }
+
+    /// Ends the transaction without its writes, and makes its locks durable until [`Kv::release_hold`], which must
+    /// follow an error too. Only a retry of [`TxnId::finisher`] can write under them.
+    async fn hold(&self) -> Result<(), KvError> {
+        Err(KvError::ReadOnly)
     }
 
     /// Commits, and returns after commit wait. The timestamp is `None` if the transaction wrote nothing.

@@ -90,6 +90,8 @@ struct State {
     abandoned: Vec<(Timestamp, Span)>,
     seq: u64,
     open: BTreeMap<TxnId, Open>,
+    /// The locks of transactions after [`KvTxn::hold`].
+    held: BTreeMap<TxnId, LockSet>,
     splits: BTreeSet<Key>,
     counters: BTreeMap<String, u64>,
     next_failure: Option<KvError>,
@@ -123,6 +125,7 @@ impl MemoryKv {
             horizon: Timestamp::ZERO,
             abandoned: Vec::new(),
             seq: 0,
+            held: BTreeMap::new(),
             open: BTreeMap::new(),
             splits: BTreeSet::new(),
             counters: BTreeMap::new(),
@@ -305,6 +308,14 @@ impl Kv for MemoryKv {
         let id = TxnId { first_start, node: NODE, seq: state.seq };
         state.open.insert(id, Open::default());
         Box::new(MemoryTxn::new(Arc::clone(&self.inner), id, options.reads))
+    }
+
+    async fn release_hold(&self, id: TxnId, _spans: Vec<Span>) -> Result<(), KvError> {
+        let mut state = self.inner.lock();
+        state.held.remove(&id);
+        state.open.remove(&id);
+        self.inner.released.notify_waiters();
+        Ok(())
     }
 
     fn begin_read_only(&self, options: ReadOnlyOptions) -> Box<dyn KvTxn> {

@@ -152,6 +152,17 @@ impl Core {
         self.ask_each(span, &|span| Request::Abandon { span, at, unread }).await.map(drop)
     }
 
+    /// See [`Kv::release_hold`](meridian_kv_api::Kv::release_hold).
+    pub(crate) async fn release_hold(
+        &self,
+        id: meridian_types::TxnId,
+        spans: Vec<Span>,
+    ) -> Result<(), KvError> {
+        let request = |keys| Request::Release { id, keys };
+        let asks: Vec<_> = spans.into_iter().map(|span| self.ask_each(span, &request)).collect();
+        join_all(asks).await.into_iter().try_for_each(|answer| answer.map(drop))
+    }
+
     /// Asks every shard of a span for what is answered with a closed timestamp, and returns the greatest.
     async fn ask_each(
         &self,

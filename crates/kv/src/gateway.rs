@@ -216,6 +216,10 @@ impl Kv for Gateway {
         self.core.changes(request).await
     }
 
+    async fn release_hold(&self, id: TxnId, spans: Vec<Span>) -> Result<(), KvError> {
+        self.core.release_hold(id, spans).await
+    }
+
     async fn abandon(&self, span: Span, unread: bool) -> Result<(), KvError> {
         self.core.abandon(span, unread).await
     }

@@ -10,6 +10,7 @@
 //! A shard is recorded before the request is sent. If the caller stops waiting, the shard may still grant the lock, and
 //! must then be told when the transaction ends.
 
+mod hold;
 mod locking;
 mod operations;
 

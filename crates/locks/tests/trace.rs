@@ -9,8 +9,15 @@ use std::fmt::Write as _;
 use meridian_locks::{Acquired, Discipline, Event, LockTable, Mode, Need, Target, Ticket};
 use meridian_types::{Key, NodeId, Span, Timestamp, TxnId};
 
-const MODES: [(&str, Mode); 4] =
-    [("p", Mode::Proof), ("s", Mode::Shared), ("x", Mode::Exclusive), ("c", Mode::Certify)];
+const MODES: [(&str, Mode); 7] = [
+    ("p", Mode::Proof),
+    ("s", Mode::Shared),
+    ("x", Mode::Exclusive),
+    ("c", Mode::Certify),
+    ("ks", Mode::KeyShare),
+    ("nx", Mode::NoKeyExclusive),
+    ("nc", Mode::NoKeyCertify),
+];
 
 fn txn(word: &str) -> TxnId {
     let age = word.trim_start_matches('t').parse().expect("a transaction is a number");

@@ -397,6 +397,9 @@ fn session_tag(s: &SessionStatement) -> CommandTag {
     use SessionStatement as S;
     CommandTag::Plain(match s {
         S::Begin(modes) => modes.tag(),
+        S::PrepareTransaction(_) => "PREPARE TRANSACTION",
+        S::CommitPrepared(_) => "COMMIT PREPARED",
+        S::RollbackPrepared(_) => "ROLLBACK PREPARED",
         S::Commit { .. } => "COMMIT",
         S::Rollback { .. } | S::RollbackTo(_) => "ROLLBACK",
         S::Savepoint(_) => "SAVEPOINT",

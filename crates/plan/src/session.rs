@@ -31,6 +31,12 @@ pub enum SessionStatement {
     },
     /// `SAVEPOINT`
     Savepoint(String),
+    /// `PREPARE TRANSACTION`
+    PrepareTransaction(String),
+    /// `COMMIT PREPARED`
+    CommitPrepared(String),
+    /// `ROLLBACK PREPARED`
+    RollbackPrepared(String),
     /// `RELEASE SAVEPOINT`
     Release(String),
     /// `ROLLBACK TO SAVEPOINT`
@@ -267,6 +273,7 @@ impl SessionStatement {
             self,
             SessionStatement::Commit { .. }
                 | SessionStatement::Rollback { .. }
+                | SessionStatement::PrepareTransaction(_)
                 | SessionStatement::RollbackTo(_)
         )
     }

@@ -103,6 +103,11 @@ impl PastCatalog {
 }
 
 impl Lease {
+    /// The objects on which the transaction's plans depend.
+    pub(crate) fn used_objects(&self) -> &[ObjectId] {
+        &self.used
+    }
+
     pub(crate) fn new(guard: CatalogGuard) -> Self {
         Lease { guard, private: None, guarded: None, used: SmallVec::new() }
     }

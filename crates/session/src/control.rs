@@ -2,6 +2,7 @@
 
 mod prepared;
 mod savepoints;
+mod two_phase;
 
 use std::sync::Arc;
 
@@ -114,6 +115,9 @@ impl Session {
             SessionStatement::Begin(modes) => self.begin_block(modes, sink)?,
             SessionStatement::Commit { chain } => self.commit_block(*chain, sink).await?,
             SessionStatement::Rollback { chain } => self.roll_back_block(*chain, sink).await?,
+            SessionStatement::PrepareTransaction(gid) => Box::pin(self.prepare_block(gid, sink)).await?,
+            SessionStatement::CommitPrepared(gid) => Box::pin(self.finish_prepared(gid, true)).await?,
+            SessionStatement::RollbackPrepared(gid) => Box::pin(self.finish_prepared(gid, false)).await?,
             SessionStatement::Savepoint(name) => self.savepoint(name)?,
             SessionStatement::Release(name) => self.release(name)?,
             SessionStatement::RollbackTo(name) => self.roll_back_to(name).await?,

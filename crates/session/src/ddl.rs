@@ -184,6 +184,7 @@ impl Session {
             // Privileges are checked before FORCE ends other sessions.
             let (role, catalog) = (self.role(), self.snapshot());
             self.authorize(&plan.planned, &role, &catalog)?;
+            self.refuse_prepared_in(*database).await?;
             self.wait_until_unused(*database, *force).await?;
         }
         // Fails if an advisory lock of this session may have passed to another.

@@ -272,6 +272,9 @@ fn refuse(statement: &SessionStatement) -> Result<(), SqlError> {
         S::Begin(_)
         | S::Commit { .. }
         | S::Rollback { .. }
+        | S::PrepareTransaction(_)
+        | S::CommitPrepared(_)
+        | S::RollbackPrepared(_)
         | S::Savepoint(_)
         | S::Release(_)
         | S::RollbackTo(_) => {

@@ -570,6 +570,7 @@ impl Session {
                 s.as_ref(),
                 SessionStatement::Commit { .. }
                     | SessionStatement::Rollback { .. }
+                    | SessionStatement::PrepareTransaction(_)
                     | SessionStatement::RollbackTo(_)
             ),
             _ => false,

@@ -175,7 +175,9 @@ impl Session {
 
     fn control_effect(&self, statement: &SessionStatement, is_read_only: bool) -> Effect {
         match statement {
-            SessionStatement::Commit { .. } | SessionStatement::Rollback { .. } => Effect::Ends,
+            SessionStatement::Commit { .. }
+            | SessionStatement::PrepareTransaction(_)
+            | SessionStatement::Rollback { .. } => Effect::Ends,
             SessionStatement::Execute { name, .. } => {
                 let found = self.statements.by_name.get(name);
                 let only_reads = found.is_some_and(|prepared| prepared.plan.lock().planned.is_read_only);

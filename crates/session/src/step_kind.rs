@@ -69,6 +69,9 @@ impl Kind {
             | SessionStatement::Begin(_)
             | SessionStatement::Commit { .. }
             | SessionStatement::Rollback { .. }
+            | SessionStatement::PrepareTransaction(_)
+            | SessionStatement::CommitPrepared(_)
+            | SessionStatement::RollbackPrepared(_)
             | SessionStatement::SetCluster { .. }
             | SessionStatement::Prepare { .. }
             | SessionStatement::Execute { .. }

@@ -110,6 +110,9 @@ impl Session {
         if !t.deferred.is_empty() {
             Box::pin(self.check_deferred(true)).await?;
         }
+        if let Some(gid) = self.transaction.as_ref().and_then(|t| t.prepares_as.clone()) {
+            Box::pin(self.prepare_store(&gid)).await?;
+        }
         let Some(t) = &self.transaction else { return Ok(()) };
         let told = match t.deferred.notifications() {
             Some(pending) => Some(Box::pin(self.announce(pending)).await?),

@@ -133,6 +133,7 @@ impl State {
         self.gc_horizon = self.gc_horizon.max(right.gc_horizon);
         self.write_horizon(self.group, batch);
         self.absorb_abandoned(right.abandoned, batch);
+        self.absorb_holds(right.holds, batch);
         self.absorb_marks(right.marks, batch);
         for family in [Family::State, Family::Staged, Family::Files] {
             batch.delete_span(family, local::group_span(right.group));

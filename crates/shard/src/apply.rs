@@ -54,6 +54,9 @@ pub(crate) enum Effect {
         chunk: u32,
     },
     Hidden,
+    Held {
+        txn: TxnId,
+    },
     Erased,
     Prepared {
         txn: TxnId,
@@ -88,6 +91,7 @@ impl Effect {
             Effect::Committed { s, .. } | Effect::Resolved { outcome: Outcome::Committed(s), .. } => *s > t,
             Effect::None
             | Effect::Prepared { .. }
+            | Effect::Held { .. }
             | Effect::Resolved { outcome: Outcome::Aborted, .. }
             | Effect::AbortRecorded { .. }
             | Effect::Forgotten { .. }
@@ -392,6 +396,11 @@ impl State {
                 self.apply_abandon(at, span, unread, batch);
                 Effect::Filled
             }
+            Command::Hold(record) => {
+                let (txn, hold) = crate::holds::Hold::decode(record).expect("a hold was encoded by a leader");
+                self.set_hold(txn, hold, batch);
+                Effect::Held { txn }
+            }
             Command::Hide(hidden) => self.apply_hide(hidden, batch),
             Command::OpenMark { txn, layer, mark, keys } => self.cover(mark, (txn, layer), keys, batch),
             Command::HideFile { mark, keys, file } => self.apply_file(mark, &keys, file, batch),
@@ -521,6 +530,7 @@ impl State {
         state::write_initial(batch, &right, position, self.holds_data);
         self.write_horizon(new_group, batch);
         self.split_abandoned(&right, batch);
+        self.split_holds(&right, batch);
         self.split_marks(&right, batch);
         self.split_border(&right, batch);
         let outcomes =
@@ -561,6 +571,7 @@ impl State {
             }
             Command::Stage { .. }
             | Command::Hide(_)
+            | Command::Hold(_)
             | Command::OpenMark { .. }
             | Command::Withdraw { .. }
             | Command::Erase { .. }

@@ -67,6 +67,8 @@ pub(crate) enum Command {
     Absorb { right: GroupId },
     /// The descriptor gets this generation, which ends whatever names an earlier one.
     Outrank { generation: u64 },
+    /// Makes or releases the durable locks of a transaction; `holds.rs` encodes them.
+    Hold(Bytes),
 }
 
 const COMMIT: u8 = 1;
@@ -95,6 +97,7 @@ const ABSORB: u8 = 22;
 const OUTRANK: u8 = 23;
 const OPEN_MARK: u8 = 24;
 const HIDE_FILE: u8 = 25;
+const HOLD: u8 = 105;
 
 /// A chunk of staged writes with the span that its transaction has locked for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -190,6 +193,9 @@ impl Command {
             Command::FillFile { at, file } => {
                 e.u8(FILL_FILE).timestamp(*at).bytes(file);
             }
+            Command::Hold(record) => {
+                e.u8(HOLD).bytes(record);
+            }
             Command::Settle => {
                 e.u8(SETTLE);
             }
@@ -265,6 +271,7 @@ impl Command {
             COLLECT => Command::Collect { horizon: d.timestamp()? },
             FILL => Command::Fill { at: d.timestamp()?, writes: d.writes()? },
             FILL_FILE => Command::FillFile { at: d.timestamp()?, file: d.bytes()? },
+            HOLD => Command::Hold(d.bytes()?),
             SETTLE => Command::Settle,
             ABANDON => Command::Abandon { at: d.timestamp()?, span: d.span()?, unread: d.flag()? },
             HIDE => {
@@ -306,6 +313,7 @@ impl Command {
             | Command::Abandon { .. }
             | Command::Stage { .. }
             | Command::Hide(_)
+            | Command::Hold(_)
             | Command::OpenMark { .. }
             | Command::HideFile { .. }
             | Command::Withdraw { .. }
@@ -337,6 +345,7 @@ impl Command {
             | Command::Rollback { .. } => true,
             Command::Stage { .. }
             | Command::Hide(_)
+            | Command::Hold(_)
             | Command::OpenMark { .. }
             | Command::HideFile { .. }
             | Command::Withdraw { .. }
@@ -365,6 +374,7 @@ impl Command {
             | Command::FillFile { at: s, .. } => Some(*s),
             Command::Stage { .. }
             | Command::Hide(_)
+            | Command::Hold(_)
             | Command::OpenMark { .. }
             | Command::HideFile { .. }
             | Command::Withdraw { .. }

@@ -72,6 +72,9 @@ impl Replica {
         if leader.is_draining() && !matches!(work, Work::Read { .. }) {
             return self.defer(id, work, deadline, cx);
         }
+        if let Some(owner) = self.state.hold_in_the_way(&work) {
+            return self.meet_hold(owner, id, work, cx);
+        }
         let (Needs { lacking: needs, takes }, discipline) = match self.needs(&work) {
             Some(needs) => needs,
             None => return self.skip_locked(id, work, cx),

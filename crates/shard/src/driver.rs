@@ -277,6 +277,8 @@ pub struct Recovered {
     pub seal: Option<crate::Seal>,
     /// From the data engine: the generation at which a merge set the shard's end key.
     pub border_since: Option<u64>,
+    /// The records of durable locks.
+    pub holds: Vec<bytes::Bytes>,
 }
 
 /// What an operator sees of a replica (`meridian.shards`, `meridian.leases`, `meridian.locks`).

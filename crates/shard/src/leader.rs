@@ -303,7 +303,7 @@ pub(crate) struct Leader {
     pub(crate) fills: BTreeMap<Slot, RequestId>,
     /// Chunks of loads in flight.
     pub(crate) hiding: BTreeMap<Slot, Hiding>,
-    /// Work that is blocked by hidden versions, with the transaction that wrote them.
+    /// Work that is blocked by hidden versions or by a hold, with the transaction that owns them.
     pub(crate) behind_loads: Vec<(TxnId, RequestId, Work)>,
     /// The entry in flight that erases versions of a load.
     pub(crate) erasing: Option<Slot>,

@@ -53,6 +53,7 @@ mod epoch;
 mod fill;
 mod garbage;
 mod hand_over;
+mod holds;
 mod leader;
 mod load_files;
 mod loads;

@@ -365,6 +365,11 @@ pub enum Request {
         /// Above any generation that the lost nodes may have given the shard's keys.
         generation: u64,
     },
+    /// Makes the transaction's locks durable; they must lie within `keys`. They count once a later `EndReads` succeeds.
+    /// Fails with [`ShardError::WouldBlock`] if they are too many. Needs `Gate::Transactions3`.
+    Hold { txn: TxnRef, keys: Span },
+    /// Ends the transaction's durable locks at the shard that has `keys`. Idempotent.
+    Release { id: TxnId, keys: Span },
     /// Hands leadership to a voter.
     TransferLeader { to: NodeId },
     /// Runs a `TransferLeader`, `Split` or `Seal` at a moment when it costs no transaction its locks. Fails with

@@ -380,7 +380,9 @@ impl Replica {
     }
 
     fn lock_if_free(&mut self, txn: TxnRef, key: &Key, mode: crate::LockMode, cx: &Step<'_>) -> bool {
-        if !self.is_unhidden(txn, key, cx) {
+        if !self.is_unhidden(txn, key, cx)
+            || self.state.holder(&txn.id, &Span::point(key), mode.into()).is_some()
+        {
             return false;
         }
         let locks = &mut self.leader_mut().locks;

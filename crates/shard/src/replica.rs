@@ -369,6 +369,9 @@ impl Replica {
                 leader.erasing.take_if(|erasing| *erasing == slot);
                 if effect == Effect::Filled {
                     self.on_filled(slot, cx);
+                } else if let Effect::Held { txn } = effect {
+                    self.on_held(txn, cx);
+                    self.on_filled(slot, cx);
                 } else if effect == Effect::Hidden {
                     self.on_hidden(slot, cx);
                 } else {
@@ -388,6 +391,7 @@ impl Replica {
             | Effect::RolledBack { .. }
             | Effect::Filled
             | Effect::Hidden
+            | Effect::Held { .. }
             | Effect::Erased
             | Effect::Reshaped
             | Effect::Membership => {}
@@ -531,6 +535,8 @@ impl Replica {
             Request::Split { at, new_group, generation } => self.split(id, (at, new_group), generation, cx),
             Request::Fill { at, until, writes } => self.fill(id, at, until, writes, cx),
             Request::FillFile { at, until, keys, file } => self.fill_file(id, (at, until), &keys, file, cx),
+            Request::Hold { txn, keys } => self.hold(id, txn, &keys, cx),
+            Request::Release { id: txn, keys } => self.release_hold(id, txn, &keys, cx),
             Request::Settle { keys } => self.settle_files(id, &keys, cx),
             Request::Abandon { span, at, unread } => self.abandon(id, at, span, unread, cx),
             Request::ChangeReplica { node, kind, generation } => {

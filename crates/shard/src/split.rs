@@ -157,5 +157,6 @@ impl Replica {
         if let Some(splitting) = leader.splitting.take() {
             cx.reply(splitting.id, Ok(Response::Split { left, right }));
         }
+        self.wake_behind_holds(cx);
     }
 }

@@ -10,6 +10,7 @@
 //!                                      its first start, see [`outcome_key`]
 //!                  abandoned(group, t, span)  keys that nobody reaches at or above t, until they are gone
 //!                  mark(group, t)      what hides versions of a load, see `marks`
+//!                  hold(group, t)      durable locks, see `holds`
 //!                  seal(group), border(group)  of merges, see `absorb`
 //!   family Staged  staged(group, t, n) chunk n of an undecided transaction
 //!   family Data    versions
@@ -33,6 +34,7 @@ use crate::absorb::{self, Seal};
 use crate::apply::{Effect, QueuedEntry};
 use crate::codec::CodecError;
 use crate::command::{OutcomeRecord, PrepareRecord, StagedChunk};
+use crate::holds::{Hold, Holds};
 use crate::marks::{Mark, MarkTable};
 use crate::{Epoch, Outcome, ReadOp, Recovered, ShardDescriptor};
 
@@ -83,6 +85,8 @@ pub(crate) struct State {
     /// Abandoned spans, each with the timestamp from which it is unreachable. They are erased when the horizon passes
     /// it.
     pub(crate) abandoned: BTreeSet<(Timestamp, Span)>,
+    /// The locks of transactions after PREPARE TRANSACTION.
+    pub(crate) holds: Holds,
     /// The marks of hidden versions.
     pub(crate) marks: MarkTable,
     /// Set while the shard waits to be merged into its left neighbour.
@@ -252,6 +256,7 @@ pub fn recover(reader: &dyn Reader, group: GroupId) -> Result<Option<Recovered>,
         staged: Vec::new(),
         abandoned: Vec::new(),
         marks: Vec::new(),
+        holds: Vec::new(),
         seal: Seal::read(reader, group)?,
         border_since: absorb::read_border(reader, group)?,
     };
@@ -281,6 +286,10 @@ pub fn recover(reader: &dyn Reader, group: GroupId) -> Result<Option<Recovered>,
     for_each(reader, Family::State, &local::load_marks(group), |key, value| {
         let (_, at) = local::decode_load_mark(key).map_err(|e| bad_key(&e.to_string()))?;
         recovered.marks.push((at, value));
+        Ok(())
+    })?;
+    for_each(reader, Family::State, &local::all_holds(group), |_, value| {
+        recovered.holds.push(value);
         Ok(())
     })?;
     Ok(Some(recovered))
@@ -345,6 +354,11 @@ impl State {
             staged: BTreeMap::new(),
             abandoned: recovered.abandoned.into_iter().collect(),
             marks: MarkTable::new(marks, recovered.gc_horizon),
+            holds: recovered
+                .holds
+                .into_iter()
+                .map(|b| Hold::decode(b).expect("a hold is written whole"))
+                .collect(),
             seal: recovered.seal,
             border_since: recovered.border_since,
             awaits: None,

@@ -52,7 +52,15 @@ impl Replica {
             mode: mode(v.mode),
             granted: v.granted,
         };
-        views.map(status).collect()
+        let holds = self.state.holds.iter().filter(|_| self.leader.is_some()).flat_map(|(txn, hold)| {
+            hold.locks().map(move |(span, mode)| meridian_locks::LockView {
+                span,
+                txn: *txn,
+                mode,
+                granted: true,
+            })
+        });
+        views.chain(holds).map(status).collect()
     }
 
     /// Edges from the transactions that wait here to those that they wait for.

@@ -121,6 +121,17 @@ pub struct TxnId {
 }
 
 impl TxnId {
+    /// The id whose retries commit a held transaction. They are older than all others, and no hold stops them.
+    #[must_use]
+    pub fn finisher(self) -> TxnId {
+        TxnId { first_start: Timestamp::ZERO, ..self }
+    }
+
+    /// See [`TxnId::finisher`].
+    pub fn is_finisher(&self) -> bool {
+        self.first_start == Timestamp::ZERO
+    }
+
     /// True when `self` has priority over `other` under wound-wait. Total: ties break by gateway and sequence.
     pub fn is_older_than(&self, other: &TxnId) -> bool {
         self < other

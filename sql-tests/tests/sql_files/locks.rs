@@ -159,3 +159,18 @@ async fn a_database_is_dropped_by_force_under_the_sessions_of_all_nodes() {
     client.batch_execute("DROP DATABASE IF EXISTS shop WITH (FORCE)").await.unwrap();
     assert_terminated(&inside, "SELECT 1").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_claim_commits_beside_a_new_job_and_an_update_beside_a_new_child() {
+    let (cluster, admin) = cluster("claims").await;
+    admin.batch_execute("CREATE TABLE child (parent int REFERENCES t)").await.unwrap();
+    let (worker, _) = session(&cluster, 1).await;
+    let claim = "UPDATE t SET n = 1 WHERE id = (SELECT id FROM t j \
+                 WHERE NOT EXISTS (SELECT FROM t WHERE id > j.id) LIMIT 1 FOR UPDATE SKIP LOCKED)";
+    worker.batch_execute("SET transparent_retries = off").await.unwrap();
+    worker.batch_execute(&format!("BEGIN; {claim}")).await.unwrap();
+    admin.batch_execute("INSERT INTO t VALUES (3, 0)").await.unwrap();
+    admin.batch_execute("BEGIN; INSERT INTO child VALUES (2)").await.unwrap();
+    worker.batch_execute("COMMIT").await.unwrap();
+    admin.batch_execute("COMMIT").await.unwrap();
+}

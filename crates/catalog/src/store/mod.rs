@@ -403,6 +403,32 @@ impl CatalogStore {
         Ok(stored)
     }
 
+    /// Takes shared locks on the descriptors of the tables and objects in `used`, so that changes of them wait for `txn`.
+    /// Returns `false` if one no longer means what it does in `planned_on`.
+    pub async fn lock_unchanged(
+        txn: &dyn KvTxn,
+        planned_on: &CatalogSnapshot,
+        used: &[ObjectId],
+    ) -> Result<bool, CatalogError> {
+        for &id in used {
+            let (table, object) = (planned_on.table(TableId(id.0)), planned_on.object(id));
+            if table.is_none() && object.is_none() {
+                continue;
+            }
+            let key = descriptor_key(id.0).encode();
+            let Some(bytes) = txn.get(key.clone(), Locking::SHARED).await? else { return Ok(false) };
+            let (stored, changed) = Descriptor::decode_changed(&bytes).map_err(|e| corrupt(&key, &e))?;
+            let is_same = match (stored, table) {
+                (Descriptor::Table(stored), Some(known)) => stored.meaning() == known.meaning(),
+                _ => changed <= planned_on.version(),
+            };
+            if !is_same {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Adds `written` to the table's count of rows written since the last ANALYZE. If the count exceeds `enough`,
     /// resets it and returns `true`: the caller must then analyze the table.
     pub async fn count_changes(

@@ -91,6 +91,8 @@ pub enum ClusterTable {
     StatStatements,
     /// `pg_catalog.pg_replication_slots`
     ReplicationSlots,
+    /// `pg_catalog.pg_prepared_xacts`
+    PreparedXacts,
     /// `pg_catalog.pg_stat_replication`
     SlotReaders,
     /// `pg_catalog.pg_subscription`
@@ -258,6 +260,7 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("pg_catalog", "pg_locks") => Cluster(C::PgLocks),
         ("pg_catalog", "pg_sequences") => Cluster(C::Sequences),
         ("pg_catalog", "pg_stat_statements") => Cluster(C::StatStatements),
+        ("pg_catalog", "pg_prepared_xacts") => Cluster(C::PreparedXacts),
         ("pg_catalog", "pg_replication_slots") => Cluster(C::ReplicationSlots),
         ("pg_catalog", "pg_stat_replication") => Cluster(C::SlotReaders),
         ("pg_catalog", "pg_subscription") => Cluster(C::Subscriptions),

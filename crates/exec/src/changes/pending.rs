@@ -88,7 +88,30 @@ impl PendingLog {
         Ok(writes)
     }
 
-    async fn write(mut self, kv: &dyn Kv, txn: &dyn KvTxn) -> Result<(), KvError> {
+    /// The lane and the records, for a transaction that commits much later. Its chunks are taken out of `writes`,
+    /// because their keys have the present time and would be trimmed.
+    pub(crate) fn detach(&self, writes: &mut Vec<KvWrite>) -> (Lane, Bytes) {
+        let written = writes.extract_if(.., |write| change_log::contains(write.key.as_bytes()));
+        let mut records = BytesMut::new();
+        for chunk in written.filter_map(|write| write.value).chain(self.unwritten.iter().cloned()) {
+            records.extend_from_slice(&chunk);
+        }
+        records.extend_from_slice(&self.tail);
+        (self.lane, records.freeze())
+    }
+
+    /// The inverse of [`PendingLog::detach`].
+    pub(crate) fn attach(lane: Lane, records: &Bytes) -> Self {
+        let chunks = records.chunks_exact(CHUNK_BYTES);
+        let tail = BytesMut::from(chunks.remainder());
+        PendingLog {
+            tail,
+            unwritten: chunks.map(|chunk| records.slice_ref(chunk)).collect(),
+            ..PendingLog::new(lane)
+        }
+    }
+
+    pub(crate) async fn write(mut self, kv: &dyn Kv, txn: &dyn KvTxn) -> Result<(), KvError> {
         let mut writes = self.take_chunks(kv, txn)?;
         let (now, key) = self.entry(Section::Heads, kv, txn)?;
         let chunks_at = self.chunks_at.map(|(_, prefix)| prefix.into_bytes()).unwrap_or_default();

@@ -219,6 +219,7 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         ClusterTable::PgLocks => super::sessions::lock_rows(stmt).await?,
         ClusterTable::Sequences => super::sequences::rows(stmt).await?,
         ClusterTable::StatStatements => super::sessions::statement_rows(stmt),
+        ClusterTable::PreparedXacts => crate::two_phase::rows(stmt).await?,
         ClusterTable::ReplicationSlots => super::slots::rows(stmt).await?,
         ClusterTable::SlotReaders => super::slots::reader_rows(stmt).await?,
         ClusterTable::Subscriptions => super::subscriptions::rows(stmt).await?,

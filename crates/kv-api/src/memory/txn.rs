@@ -252,6 +252,12 @@ impl State {
 
     /// Wound-wait: younger holders are wounded, older ones are waited for. The flag tells whether one was wounded.
     fn try_lock(&mut self, id: TxnId, span: &Span, locking: Locking) -> (Attempt, bool) {
+        if !id.is_finisher() && self.held.values().any(|locks| locks.conflicts(span, locking.lock)) {
+            return (
+                if locking.wait == LockWait::Wait { Attempt::MustWait } else { Attempt::Refused },
+                false,
+            );
+        }
         let holders = self
             .open
             .iter()
@@ -417,6 +423,30 @@ impl KvTxn for MemoryTxn {
 
     fn written_bytes(&self) -> usize {
         self.local.lock().buffer.bytes()
+    }
+
+    async fn lock_for_hold(&self) -> Result<crate::Held, KvError> {
+        let buffer = std::mem::take(&mut self.local.lock().buffer);
+        let writes: Vec<KvWrite> = buffer.into_writes().map(|(key, value)| KvWrite { key, value }).collect();
+        crate::lock_writes(self, &writes).await?;
+        let reads = self.local.lock().view.take().filter(|_| !writes.is_empty());
+        let (at, read_set) = reads.unwrap_or_default();
+        let spans: Vec<Span> = read_set.iter().collect();
+        for span in spans {
+            self.until(|state| self.acquire(state, &span, Locking::SHARED)).await?;
+            if self.inner.lock().newest(&span) > at {
+                return Err(KvError::Retry { reason: RetryReason::Changed });
+            }
+        }
+        Ok(crate::Held { writes, spans: vec![Span::ALL] })
+    }
+
+    async fn hold(&self) -> Result<(), KvError> {
+        let mut state = self.inner.lock();
+        state.check_open(self.id)?;
+        let open = state.open.remove(&self.id).expect("it was checked to be open");
+        state.held.insert(self.id, open.locks);
+        Ok(())
     }
 
     async fn commit(&self) -> Result<Option<Timestamp>, KvError> {

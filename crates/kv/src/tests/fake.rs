@@ -491,6 +491,8 @@ impl State {
             Request::Seal { .. }
             | Request::Absorb { .. }
             | Request::Unseal { .. }
+            | Request::Hold { .. }
+            | Request::Release { .. }
             | Request::Rebuild
             | Request::WhenQuiet(_)
             | Request::Survive { .. } => panic!("whole nodes are tested with these, not the fake"),
@@ -678,6 +680,8 @@ impl State {
             Request::Seal { .. }
             | Request::Absorb { .. }
             | Request::Unseal { .. }
+            | Request::Hold { .. }
+            | Request::Release { .. }
             | Request::Rebuild
             | Request::WhenQuiet(_)
             | Request::Survive { .. } => format!("{request:?}"),
@@ -728,6 +732,8 @@ fn keys_of(request: &Request) -> Vec<Span> {
         | Request::Seal { .. }
         | Request::Absorb { .. }
         | Request::Unseal { .. }
+        | Request::Hold { .. }
+        | Request::Release { .. }
         | Request::Rebuild
         | Request::WhenQuiet(_)
         | Request::Survive { .. }

@@ -287,6 +287,14 @@ impl KvTxn for Txn {
         }
     }
 
+    async fn lock_for_hold(&self) -> Result<meridian_kv_api::Held, KvError> {
+        self.lock_all().await
+    }
+
+    async fn hold(&self) -> Result<(), KvError> {
+        self.hold_locks().await
+    }
+
     async fn commit(&self) -> Result<Option<Timestamp>, KvError> {
         self.live.state.lock().load.check_whole()?;
         let mut reads = ReadSet::default();

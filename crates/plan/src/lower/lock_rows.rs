@@ -3,7 +3,7 @@
 //! ```text
 //!   Limit <- LockRows <- Sort <- Join <- scans without locks, whose primary keys travel upwards as row marks
 //! ```
-//! Two kinds of scan keep their locks. One is the scan whose rows are all returned. The other reads one row by primary
+//! Two kinds of scan keep their locks. One is the scan whose rows are all returned. The other reads one row by a unique
 //! key: it waits for the newest version, where a later lock would have to restart the statement.
 
 use meridian_catalog::TableRef;
@@ -20,7 +20,7 @@ const SKIPPED_ROWS: f64 = 16.0;
 
 impl Lowerer<'_> {
     pub(super) fn lock_rows(&mut self, input: &Rel, is_limited: bool, demand: Demand) -> Result<Lowered> {
-        self.has_locks = true;
+        self.has_locks |= input.locks();
         if !is_limited && returns_all_it_locks(input) {
             return self.rel(input, demand);
         }
@@ -145,8 +145,11 @@ impl Marker {
     }
 
     fn of_table(&mut self, get: &mut Get, conds: &[Expr]) -> Option<RowMark> {
-        let primary = &get.table.primary;
-        if locks_values(get) && spans::spans(get, primary, conds).fixed == primary.columns.len() {
+        let is_one_row = get.table.all_indexes().filter(|i| i.unique && i.predicate.is_none()).any(|index| {
+            let spans = spans::spans(get, index, conds);
+            spans.points && spans.fixed == index.columns.len()
+        });
+        if locks_values(get) && is_one_row {
             return None;
         }
         let mut row = vec![Expr::Const(Datum::Int(self.tables.len() as i64), DataType::Int8)];

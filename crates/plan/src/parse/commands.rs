@@ -177,10 +177,9 @@ pub(super) fn read(
             c.expect_word("TRANSACTION")?;
             SessionStatement::Begin(crate::session::TransactionModes { is_start: true, ..modes(&mut c)? })
         }
+        "COMMIT" if c.word("PREPARED") => SessionStatement::CommitPrepared(super::types::string(&mut c)?),
+        "ROLLBACK" if c.word("PREPARED") => SessionStatement::RollbackPrepared(super::types::string(&mut c)?),
         "COMMIT" | "END" => {
-            if c.word("PREPARED") {
-                return Ok(Some(Command::Unsupported("COMMIT PREPARED", c.start())));
-            }
             let _ = c.word("WORK") || c.word("TRANSACTION");
             SessionStatement::Commit { chain: chain(&mut c)? }
         }
@@ -518,7 +517,9 @@ pub(super) fn table_name(c: &mut Cursor<'_>) -> Result<TableName> {
 
 fn prepare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) -> Result<Command> {
     if c.word("TRANSACTION") {
-        return Ok(Command::Unsupported("PREPARE TRANSACTION", c.start()));
+        let gid = super::types::string(c)?;
+        c.expect_end()?;
+        return Ok(Command::Session(SessionStatement::PrepareTransaction(gid)));
     }
     let name = c.ident()?;
     let types = if c.is(&Token::LParen) { c.list_in_parentheses(Cursor::data_type)? } else { Vec::new() };

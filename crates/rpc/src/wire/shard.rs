@@ -178,6 +178,13 @@ impl From<Request> for proto::Request {
                 keys: Some(keys.into()),
                 file,
             }),
+            Request::Hold { txn, keys } => {
+                K::Hold(q::Hold { txn: Some(txn.into()), keys: Some(keys.into()) })
+            }
+            Request::Release { id, keys } => {
+                let txn = meridian_shard::TxnRef { id, registration: None };
+                K::Release(q::Hold { txn: Some(txn.into()), keys: Some(keys.into()) })
+            }
             Request::Settle { keys } => K::Settle(keys.into()),
             Request::Abandon { span, at, unread } => {
                 K::Abandon(q::Abandon { span: Some(span.into()), at: at.as_nanos(), unread })
@@ -300,6 +307,13 @@ impl TryFrom<proto::Request> for Request {
                 until: ts(m.until),
                 keys: need(m.keys, "fill_file.keys")?.into(),
                 file: m.file,
+            },
+            K::Hold(m) => {
+                Request::Hold { txn: txn(m.txn, "hold.txn")?, keys: need(m.keys, "hold.keys")?.into() }
+            }
+            K::Release(m) => Request::Release {
+                id: txn(m.txn, "release.txn")?.id,
+                keys: need(m.keys, "release.keys")?.into(),
             },
             K::Settle(keys) => Request::Settle { keys: keys.into() },
             K::Abandon(m) => Request::Abandon {

@@ -150,6 +150,11 @@ fn is_passing(error: &KvError) -> bool {
 }
 
 impl SessionLocks {
+    /// `true` if the open transaction has a lock that ends with it.
+    pub(crate) fn has_transaction_locks(&self) -> bool {
+        self.state.lock().held.values().any(|held| held.by_transaction > 0)
+    }
+
     pub(crate) fn new(node: Arc<NodeLocks>, session: u64, pid: i32, warnings_memory: Holding) -> Arc<Self> {
         let (has_end, has_warnings) = (AtomicBool::new(false), AtomicBool::new(false));
         Arc::new(SessionLocks {

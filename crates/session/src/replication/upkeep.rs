@@ -1,4 +1,5 @@
-//! A node's background work for the change log: it begins the log after an upgrade, and trims it.
+//! A node's background work for the change log: it begins the log after an upgrade, and trims it. The same task
+//! sweeps up after prepared transactions.
 
 use std::time::Duration;
 
@@ -35,10 +36,11 @@ impl SessionFactory {
             }
         };
         tokio::select! {
-            biased;
-            () = shutdown => {}
-            () = work => {}
-        }
+                    biased;
+                    () = shutdown => {}
+                    () = work => {}
+        () = self.sweep_prepared() => {}
+                }
     }
 
     pub(crate) async fn begin_change_log(&self) -> Result<()> {

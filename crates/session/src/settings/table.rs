@@ -273,7 +273,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("max_parallel_maintenance_workers", "2", number(0, 1_024)),
     user("max_parallel_workers", "8", number(0, 1_024)),
     user("max_parallel_workers_per_gather", "2", number(0, 1_024)),
-    server("max_prepared_transactions", "0"),
+    server("max_prepared_transactions", "1000"),
     superuser("max_stack_depth", "2MB", kilobytes(100)),
     user("min_parallel_index_scan_size", "512kB", pages(0, 715_827_882)),
     user("min_parallel_table_scan_size", "8MB", pages(0, 715_827_882)),

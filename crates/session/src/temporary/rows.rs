@@ -321,6 +321,14 @@ impl KvTxn for Beside {
         self.kv.send_ahead().await
     }
 
+    async fn lock_for_hold(&self) -> Result<meridian_kv_api::Held, KvError> {
+        self.kv.lock_for_hold().await
+    }
+
+    async fn hold(&self) -> Result<(), KvError> {
+        self.kv.hold().await
+    }
+
     async fn commit(&self) -> Result<Option<Timestamp>, KvError> {
         let committed = self.kv.commit().await?;
         self.undo.lock().clear();

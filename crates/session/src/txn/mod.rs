@@ -80,6 +80,8 @@ pub(crate) struct Txn {
     pub(crate) changed_catalog: Option<BlockChange>,
     /// The temporary objects that a rollback restores.
     pub(crate) temporary: Option<Temporary>,
+    /// The identifier of a PREPARE TRANSACTION, which takes the place of the commit.
+    pub(crate) prepares_as: Option<String>,
     /// New tables, to be split after the commit.
     pub(crate) new_tables: Vec<TableDesc>,
     /// Work deferred to the commit: constraint checks, triggers, notifications and the change log.
@@ -160,6 +162,7 @@ impl Txn {
             beginning,
             journal: if is_explicit { Journal::default() } else { Journal::none(Lost::NoBlock) },
             retries: 0,
+            prepares_as: None,
             has_lasting_effects: false,
             follows_commit: false,
         }

@@ -1,0 +1,259 @@
+//! PREPARE TRANSACTION, COMMIT PREPARED and ROLLBACK PREPARED in the store (docs/decisions/0071).
+//!
+//! ```text
+//!   lock everything -> record: Preparing, with the writes -> the shards hold the locks -> record: Prepared
+//!   one transaction makes the writes, and the record Ended -> the shards release the locks -> the record is deleted
+//! ```
+//! A record exists for as long as a shard may hold a lock, so any node can [`sweep`] up after one that died.
+
+mod record;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_keys::SystemKey;
+use meridian_kv_api::{
+    Held, Kv, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest, lock_writes,
+};
+use meridian_types::{Duration, Timestamp, TxnId};
+use prost::Message;
+
+use self::record::{Bucket, Phase, Record, Writes, decode};
+use crate::changes::PendingLog;
+use crate::context::Statement;
+use crate::{is_retry, sql_error};
+
+/// `max_prepared_transactions`. A leader compares each lock request with all holds of its shard.
+const PREPARED_MAX: usize = 1000;
+
+/// After this time in a passing phase, a record's node counts as dead.
+const ABANDONED_AFTER: Duration = Duration::from_secs(15);
+
+/// How old the records may be that a sweep reads, so that the nearest replica has them.
+const SWEEP_STALENESS: Duration = Duration::from_secs(5);
+
+/// Attempts of a step. It conflicts only with other steps on its bucket, and with changes of leaders.
+const ATTEMPTS: u32 = 32;
+
+/// A transaction identifier, and the session that names it.
+#[derive(Debug)]
+pub struct Named {
+    /// The identifier.
+    pub gid: String,
+    /// The current role.
+    pub role: String,
+    /// A superuser may finish the transactions of others.
+    pub is_superuser: bool,
+    /// The oid of the session's database.
+    pub database: u32,
+}
+
+/// A change of a record.
+enum Step {
+    /// Stores it with its encoded [`Writes`].
+    Create(Bytes),
+    Confirm,
+    Commit,
+    /// Ends it without effect, if it is in this phase.
+    Abort(Phase),
+    Delete,
+}
+
+/// Makes `txn` durable without committing it. On success it has ended; after an error the caller rolls it back.
+pub fn prepare<'a>(
+    kv: &'a dyn Kv,
+    (txn, held): (&'a dyn KvTxn, Held),
+    named: &'a Named,
+    log: Option<&'a PendingLog>,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let others = list(kv, ReadBound::Strong).await?;
+        if others.len() >= PREPARED_MAX {
+            return Err(SqlError::new(
+                SqlState::OUT_OF_MEMORY,
+                "maximum number of prepared transactions reached",
+            ));
+        }
+        if let Some(ended) = others.iter().find(|r| r.gid == named.gid && r.phase() == Phase::Ended) {
+            forget(kv, ended).await?;
+        }
+        let TxnId { first_start, node, seq } = txn.id().expect("a transaction that locks has an id");
+        let record = Record {
+            gid: named.gid.clone(),
+            owner: named.role.clone(),
+            database: named.database,
+            first_start: first_start.as_nanos(),
+            node: node.get(),
+            seq,
+            spans: held.spans.into_iter().map(Into::into).collect(),
+            ..Record::default()
+        };
+        if !take(kv, &record, Step::Create(Writes::new(held.writes, log).encode_to_vec().into())).await? {
+            let message = format!("transaction identifier \"{}\" is already in use", named.gid);
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
+        if let Err(error) = txn.hold().await {
+            take(kv, &record, Step::Abort(Phase::Preparing)).await?;
+            forget(kv, &record).await?;
+            return Err(sql_error(error));
+        }
+        if !take(kv, &record, Step::Confirm).await? {
+            let reason = meridian_kv_api::RetryReason::Recovered;
+            return Err(sql_error(meridian_kv_api::KvError::Retry { reason }));
+        }
+        Ok(())
+    })
+}
+
+/// Commits or rolls back a prepared transaction.
+pub fn finish<'a>(kv: &'a dyn Kv, named: &'a Named, commits: bool) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let unknown = || {
+            let message = format!("prepared transaction with identifier \"{}\" does not exist", named.gid);
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+        };
+        let snapshot =
+            kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true });
+        let record = read(&*snapshot, &named.gid).await?.remove(&named.gid);
+        let record = record.filter(|record| record.phase() == Phase::Prepared).ok_or_else(unknown)?;
+        if record.owner != named.role && !named.is_superuser {
+            return Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                "permission denied to finish prepared transaction",
+            )
+            .with_hint("Must be superuser or the user that prepared the transaction."));
+        }
+        if record.database != named.database {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "prepared transaction belongs to another database",
+            )
+            .with_hint("Connect to the database where the transaction was prepared to finish it."));
+        }
+        if !take(kv, &record, if commits { Step::Commit } else { Step::Abort(Phase::Prepared) }).await? {
+            return Err(unknown());
+        }
+        // The outcome stands. If a shard cannot be reached, a sweep releases its locks.
+        let _ = forget(kv, &record).await;
+        Ok(())
+    })
+}
+
+/// Completes what a dead node or a cancelled statement has left in a passing phase.
+pub fn sweep(kv: &dyn Kv) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let now = kv.now().map_err(sql_error)?.earliest();
+        for record in list(kv, ReadBound::AtLeast(now.saturating_sub(SWEEP_STALENESS))).await? {
+            let is_old = Timestamp::from_nanos(record.since) + ABANDONED_AFTER < now;
+            let has_ended = match record.phase() {
+                Phase::Preparing => is_old && take(kv, &record, Step::Abort(Phase::Preparing)).await?,
+                Phase::Prepared => false,
+                Phase::Ended => true,
+            };
+            if has_ended {
+                forget(kv, &record).await?;
+            }
+        }
+        Ok(())
+    })
+}
+
+/// The number of prepared transactions in a database.
+pub async fn count_in(kv: &dyn Kv, database: u32) -> Result<usize> {
+    let all = list(kv, ReadBound::Strong).await?;
+    Ok(all.iter().filter(|record| record.database == database && record.phase() == Phase::Prepared).count())
+}
+
+/// The rows of `pg_prepared_xacts`.
+pub(crate) async fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
+    let all = stmt.cancel.guard(list(&*stmt.kv, ReadBound::Strong)).await??;
+    let row = |record: &Record| {
+        let database = stmt.catalog.databases().find(|database| database.id.0 == record.database);
+        vec![
+            Datum::Int(i64::from(record.seq as u32)),
+            Datum::from(record.gid.as_str()),
+            crate::ops::timestamptz(Timestamp::from_nanos(record.since)),
+            Datum::from(record.owner.as_str()),
+            database.map_or(Datum::Null, |database| Datum::from(database.name.as_str())),
+        ]
+    };
+    Ok(all.iter().filter(|record| record.phase() == Phase::Prepared).map(row).collect())
+}
+
+async fn list(kv: &dyn Kv, bound: ReadBound) -> Result<Vec<Record>> {
+    let snapshot = kv.begin_read_only(ReadOnlyOptions { bound, single_operation: true });
+    let (mut rest, mut records) = (Some(SystemKey::all_prepared()), Vec::new());
+    while let Some(span) = rest {
+        let request = ScanRequest { span, reverse: false, limit: PREPARED_MAX, locking: Locking::PLAIN };
+        let page = snapshot.scan(request).await.map_err(sql_error)?;
+        for (_, value) in page.rows {
+            records.extend(decode::<Bucket>(value)?.records);
+        }
+        rest = page.resume;
+    }
+    Ok(records)
+}
+
+async fn read(txn: &dyn KvTxn, gid: &str) -> Result<Bucket> {
+    let stored = txn.get(Bucket::key_of(gid), Locking::EXCLUSIVE).await;
+    decode(stored.map_err(sql_error)?.unwrap_or_default())
+}
+
+/// Releases the locks of a transaction that has ended, and deletes its record.
+async fn forget(kv: &dyn Kv, record: &Record) -> Result<()> {
+    kv.release_hold(record.id(), record.locked()).await.map_err(sql_error)?;
+    take(kv, record, Step::Delete).await.map(drop)
+}
+
+/// Takes a step in a transaction of its own. Returns `false` if the stored record does not allow it.
+async fn take(kv: &dyn Kv, record: &Record, step: Step) -> Result<bool> {
+    let mut attempt = 1;
+    loop {
+        let txn = kv.begin(ReadWriteOptions { retry_of: Some(record.id().finisher()), ..Default::default() });
+        let taken = try_step(kv, &*txn, record, &step).await;
+        txn.rollback().await;
+        if !taken.as_ref().is_err_and(is_retry) || attempt == ATTEMPTS {
+            return taken;
+        }
+        attempt += 1;
+    }
+}
+
+async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step) -> Result<bool> {
+    let (from, to) = match step {
+        Step::Create(_) => (None, Some(Phase::Preparing)),
+        Step::Confirm => (Some(Phase::Preparing), Some(Phase::Prepared)),
+        Step::Commit => (Some(Phase::Prepared), Some(Phase::Ended)),
+        Step::Abort(from) => (Some(*from), Some(Phase::Ended)),
+        Step::Delete => (Some(Phase::Ended), None),
+    };
+    let mut bucket = read(txn, &record.gid).await?;
+    let stored = bucket.remove(&record.gid);
+    if stored.map(|stored| (stored.id(), stored.phase())) != from.map(|from| (record.id(), from)) {
+        return txn.rollback_confirmed().await.map(|()| false).map_err(sql_error);
+    }
+    let key = SystemKey::PreparedWrites(record.gid.clone()).encode();
+    let mut writes = match step {
+        Step::Create(writes) => vec![KvWrite { key, value: Some(writes.clone()) }],
+        Step::Confirm | Step::Delete => Vec::new(),
+        Step::Abort(_) => vec![KvWrite { key, value: None }],
+        Step::Commit => {
+            let stored = txn.get(key.clone(), Locking::EXCLUSIVE).await.map_err(sql_error)?;
+            let stored =
+                stored.ok_or_else(|| SqlError::internal("a prepared transaction has lost its writes"))?;
+            let (mut rows, log) = decode::<Writes>(stored)?.into_parts();
+            lock_writes(txn, &rows).await.map_err(sql_error)?;
+            if let Some(log) = log {
+                log.write(kv, txn).await.map_err(sql_error)?;
+            }
+            rows.push(KvWrite { key, value: None });
+            rows
+        }
+    };
+    let since = kv.now().map_err(sql_error)?.earliest().as_nanos();
+    bucket.records.extend(to.map(|to| Record { phase: to.into(), since, ..record.clone() }));
+    let value = (!bucket.records.is_empty()).then(|| bucket.encode_to_vec().into());
+    writes.push(KvWrite { key: Bucket::key_of(&record.gid), value });
+    txn.write(writes).await.map_err(sql_error)?;
+    txn.commit().await.map(|_| true).map_err(sql_error)
+}

@@ -1,0 +1,30 @@
+//! Transactions whose locks outlive their session, for PREPARE TRANSACTION (docs/decisions/0071).
+
+use meridian_types::Span;
+
+use crate::{KvError, KvTxn, KvWrite, Locking, ReadLock};
+
+/// Keys in one locking request.
+const KEYS_AT_ONCE: usize = 256;
+
+/// What it takes to finish a transaction from any node.
+#[derive(Debug, Default)]
+pub struct Held {
+    /// The writes, in ascending order.
+    pub writes: Vec<KvWrite>,
+    /// Spans that cover all of its locks.
+    pub spans: Vec<Span>,
+}
+
+/// Takes the locks that a commit of these writes needs. They must not be in the transaction's buffer, which would
+/// answer the reads.
+pub async fn lock_writes(txn: &dyn KvTxn, writes: &[KvWrite]) -> Result<(), KvError> {
+    for chunk in writes.chunks(KEYS_AT_ONCE) {
+        for (deletes, lock) in [(false, ReadLock::NoKeyExclusive), (true, ReadLock::Exclusive)] {
+            let keys = chunk.iter().filter(|write| write.value.is_none() == deletes);
+            let keys = keys.map(|write| write.key.clone()).collect();
+            txn.multi_get(keys, Locking { lock, ..Locking::EXCLUSIVE }).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,123 @@
+//! PREPARE TRANSACTION, COMMIT PREPARED and ROLLBACK PREPARED: what the session checks, and how its block ends.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_catalog::{CatalogStore, DatabaseId};
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_exec::two_phase::{self, Named};
+use meridian_exec::{Deferred, outdated_plan, sql_error};
+use meridian_kv_api::{KvTxn, ReadWriteOptions};
+use meridian_types::Gate;
+
+use super::not_in_block;
+use crate::api::ResultSink;
+use crate::factory::SessionFactory;
+use crate::session::Session;
+
+/// The longest identifier, as in PostgreSQL.
+const GID_BYTES_MAX: usize = 199;
+
+/// How often a node looks for what others have left unfinished.
+const SWEEP_PAUSE: Duration = Duration::from_secs(5);
+
+impl Session {
+    /// Ends the block like a COMMIT, with its deferred checks and its retries.
+    pub(super) async fn prepare_block(
+        &mut self,
+        gid: &str,
+        sink: &mut dyn ResultSink,
+    ) -> Result<&'static str> {
+        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
+        if t.is_failed || !t.is_block() {
+            return self.roll_back_block(false, sink).await;
+        }
+        t.prepares_as = Some(gid.to_owned());
+        let prepared = self.commit_block(false, sink).await;
+        // A query string that starts again from scratch may have a COMMIT before this statement.
+        self.transaction.iter_mut().for_each(|t| t.prepares_as = None);
+        prepared.map(|_| "PREPARE TRANSACTION")
+    }
+
+    /// Makes one attempt to prepare. On success the session's transaction has nothing left to commit.
+    pub(crate) async fn prepare_store(&mut self, gid: &str) -> Result<()> {
+        let (named, catalog) = (self.named(gid), self.snapshot());
+        let t = self.transaction.as_ref().expect("the transaction is open");
+        let mut used = t.lease.as_ref().map(|lease| lease.used_objects().to_vec()).unwrap_or_default();
+        used.extend(t.deferred.take_used());
+        if gid.len() > GID_BYTES_MAX {
+            return Err(SqlError::invalid_parameter(format!("transaction identifier \"{gid}\" is too long")));
+        }
+        if !self.shared.server.cluster.has(Gate::Transactions3) {
+            let message = "PREPARE TRANSACTION needs version 3 of the cluster";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_hint("Finish the upgrade with SET CLUSTER SETTING version = 3."));
+        }
+        let has_private_catalog = t.lease.as_ref().is_some_and(|lease| lease.private().is_some());
+        let obstacles = [
+            (used.iter().any(|id| id.is_temporary()), "operated on temporary objects"),
+            (t.changed_catalog.is_some() || has_private_catalog, "changed the schema"),
+            (t.deferred.notifications().is_some(), "executed LISTEN, UNLISTEN, or NOTIFY"),
+            (self.portals.any(|p| p.is_holdable() && !p.is_held_over()), "created a cursor WITH HOLD"),
+            (self.locks.has_transaction_locks(), "taken a transaction-level advisory lock"),
+        ];
+        if let Some((_, what)) = obstacles.iter().find(|(has, _)| *has) {
+            let message = format!("cannot PREPARE a transaction that has {what}");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let (store, log) = (&*self.shared.kv, t.deferred.log());
+        let own = t.kv.clone().filter(|_| !t.kv_read_only);
+        let txn: Arc<dyn KvTxn> = own.unwrap_or_else(|| store.begin(ReadWriteOptions::default()).into());
+        // The writes are encoded for these descriptors, so schema changes must wait.
+        txn.leave_locks(false);
+        let is_current = self.cancel.guard(CatalogStore::lock_unchanged(&*txn, &catalog, &used)).await?;
+        if !is_current.map_err(|e| e.into_sql(sql_error))? {
+            return Err(outdated_plan());
+        }
+        let held = self.cancel.guard(txn.lock_for_hold()).await?.map_err(sql_error)?;
+        // No wait for a lock follows. A cancel from here on would leave the outcome unknown.
+        two_phase::prepare(store, (&*txn, held), &named, log.as_deref()).await?;
+        let t = self.transaction.as_mut().expect("the transaction is open");
+        (t.kv, t.deferred) = (None, Deferred::default());
+        Ok(())
+    }
+
+    pub(super) async fn finish_prepared(&mut self, gid: &str, commits: bool) -> Result<&'static str> {
+        let tag = if commits { "COMMIT PREPARED" } else { "ROLLBACK PREPARED" };
+        if self.transaction.as_ref().is_some_and(|t| t.is_block() || t.has_run) {
+            return Err(not_in_block(tag));
+        }
+        let named = self.named(gid);
+        two_phase::finish(&*self.shared.kv, &named, commits).await.map(|()| tag)
+    }
+
+    /// Refuses to drop a database whose prepared transactions nobody could finish afterwards.
+    pub(crate) async fn refuse_prepared_in(&mut self, database: DatabaseId) -> Result<()> {
+        if self.cancel.guard(two_phase::count_in(&*self.shared.kv, database.0)).await?? == 0 {
+            return Ok(());
+        }
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, "database is being used by prepared transactions"))
+    }
+
+    fn named(&self, gid: &str) -> Named {
+        let database = self.snapshot().database(&self.database).map_or(0, |database| database.id.0);
+        Named {
+            gid: gid.to_owned(),
+            role: self.role().to_string(),
+            is_superuser: self.is_superuser(),
+            database,
+        }
+    }
+}
+
+impl SessionFactory {
+    /// Releases the locks that dead nodes have left behind. Never resolves.
+    pub(crate) async fn sweep_prepared(&self) {
+        loop {
+            tokio::time::sleep(SWEEP_PAUSE).await;
+            if let Err(error) = two_phase::sweep(&*self.shared.kv).await {
+                tracing::debug!(%error, "prepared transactions could not be swept");
+            }
+        }
+    }
+}
