@@ -10,7 +10,7 @@ use bytes::Bytes;
 use meridian_datum::{DataType, Datum, decode_values, encode_values};
 use prost::Message;
 
-use crate::descriptor::ColumnDesc;
+use crate::descriptor::{ColumnDesc, TableDesc};
 use crate::ids::ColumnId;
 use crate::store::CodecError;
 
@@ -27,6 +27,8 @@ pub struct TableStatistics {
     /// The version of the catalog that the columns' records are from; 0 without any.
     revision: u64,
     columns: BTreeMap<ColumnId, Kept>,
+    /// The most common combinations of each statistics object. Each column has its part of them as its common values.
+    combinations: Vec<Vec<(ColumnId, Kept)>>,
 }
 
 /// How many distinct values some columns have together.
@@ -81,6 +83,18 @@ struct Kept {
     decoded: OnceLock<(u32, Option<Box<ColumnStatistics>>)>,
 }
 
+/// The ordinals of columns, each with its value in every combination and that combination's frequency.
+type Combinations<'a> = Vec<(usize, &'a [(Datum, f64)])>;
+
+impl Kept {
+    fn decode(&self, column: &ColumnDesc) -> Option<&ColumnStatistics> {
+        let (of, decoded) = self
+            .decoded
+            .get_or_init(|| (column.ty.oid(), decode_column(&column.ty, &self.record).map(Box::new)));
+        decoded.as_deref().filter(|_| *of == column.ty.oid())
+    }
+}
+
 impl PartialEq for Kept {
     fn eq(&self, other: &Kept) -> bool {
         self.record == other.record
@@ -108,17 +122,40 @@ impl TableStatistics {
 
     /// Those of a column. `None` where there are none, or where the column has got another type since.
     pub fn column(&self, column: &ColumnDesc) -> Option<&ColumnStatistics> {
-        let kept = self.columns.get(&column.id)?;
-        let (of, decoded) = kept
-            .decoded
-            .get_or_init(|| (column.ty.oid(), decode_column(&column.ty, &kept.record).map(Box::new)));
-        decoded.as_deref().filter(|_| *of == column.ty.oid())
+        self.columns.get(&column.id)?.decode(column)
+    }
+
+    /// Adds the most common combinations of values in some columns, with their frequencies.
+    pub fn add_combinations(&mut self, columns: &[&ColumnDesc], common: &[(Vec<Datum>, f64)]) {
+        let part = |(at, column): (usize, &&ColumnDesc)| {
+            let common = common.iter().map(|(row, frequency)| (row[at].clone(), *frequency)).collect();
+            (
+                column.id,
+                Kept::from(encode_column(
+                    &column.ty,
+                    &ColumnStatistics { common, ..ColumnStatistics::default() },
+                )),
+            )
+        };
+        self.combinations.push(columns.iter().enumerate().map(part).collect());
+    }
+
+    /// Each list of common combinations, without the columns that were dropped or changed their type since.
+    pub fn combinations<'a>(&'a self, table: &'a TableDesc) -> impl Iterator<Item = Combinations<'a>> {
+        let part = move |(id, kept): &'a (ColumnId, Kept)| {
+            let ordinal = table.columns.iter().position(|column| column.id == *id)?;
+            Some((ordinal, kept.decode(&table.columns[ordinal])?.common.as_slice()))
+        };
+        self.combinations.iter().map(move |columns| columns.iter().filter_map(part).collect())
     }
 
     /// Whether plans that were made with other statistics of the table are about as good with these.
     pub(crate) fn are_like(&self, other: &TableStatistics) -> bool {
         let (a, b) = (self.rows.max(SMALL_ROWS), other.rows.max(SMALL_ROWS));
-        a <= b * 2.0 && b <= a * 2.0 && self.columns.is_empty() == other.columns.is_empty()
+        a <= b * 2.0
+            && b <= a * 2.0
+            && self.columns.is_empty() == other.columns.is_empty()
+            && self.combinations.len() == other.combinations.len()
     }
 
     /// The columns' records, to be stored.
@@ -138,6 +175,11 @@ impl TableStatistics {
             self.columns = known.columns.clone();
         }
         is_same
+    }
+
+    /// Changes whenever ANALYZE stores the statistics of columns.
+    pub fn revision(&self) -> u64 {
+        self.revision
     }
 
     /// Whether columns have records of their own in the store.
@@ -160,6 +202,17 @@ struct TableRecord {
     revision: u64,
     #[prost(message, repeated, tag = "3")]
     groups: Vec<GroupRecord>,
+    #[prost(message, repeated, tag = "130")]
+    combinations: Vec<CombinationsRecord>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct CombinationsRecord {
+    #[prost(uint32, repeated, tag = "1")]
+    columns: Vec<u32>,
+    /// A [`ColumnRecord`] for each.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    records: Vec<Bytes>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -200,7 +253,13 @@ pub(crate) fn encode_table(s: &TableStatistics, version: u64) -> Bytes {
         .iter()
         .map(|g| GroupRecord { columns: g.columns.iter().map(|c| c.0).collect(), distinct: g.distinct });
     let revision = if s.columns.is_empty() { s.revision } else { version };
-    TableRecord { rows: s.rows, revision, groups: groups.collect() }.encode_to_vec().into()
+    let combinations = s.combinations.iter().map(|parts| {
+        let (columns, records) = parts.iter().map(|(id, kept)| (id.0, kept.record.clone())).unzip();
+        CombinationsRecord { columns, records }
+    });
+    TableRecord { rows: s.rows, revision, groups: groups.collect(), combinations: combinations.collect() }
+        .encode_to_vec()
+        .into()
 }
 
 /// What the table's record says; its columns have theirs.
@@ -211,7 +270,11 @@ pub(crate) fn decode_table(bytes: &[u8]) -> Result<TableStatistics, CodecError> 
         distinct: g.distinct,
     });
     let (rows, revision, columns) = (record.rows, record.revision, BTreeMap::new());
-    Ok(TableStatistics { rows, groups: groups.collect(), revision, columns })
+    let parts = |c: CombinationsRecord| {
+        c.columns.into_iter().map(ColumnId).zip(c.records.into_iter().map(Kept::from)).collect()
+    };
+    let combinations = record.combinations.into_iter().map(parts).collect();
+    Ok(TableStatistics { rows, groups: groups.collect(), revision, columns, combinations })
 }
 
 fn encode_column(ty: &DataType, found: &ColumnStatistics) -> Bytes {

@@ -103,6 +103,9 @@ pub trait SessionView: SessionInfo + Send + Sync {
         Vec::new()
     }
 
+    /// Resets the counts of a database or a relation, on all nodes.
+    async fn reset_usage(&self, oid: u32) -> Result<()>;
+
     /// A relation by name, as the session's search path finds it.
     fn resolve(&self, catalog: &CatalogSnapshot, schema: Option<&str>, name: &str) -> Option<Relation>;
 

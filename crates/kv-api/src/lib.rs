@@ -34,7 +34,7 @@ pub use fragment::{FragmentPage, FragmentRequest, Stretch};
 pub use hold::{Held, lock_writes};
 pub use memory::{MemoryClock, MemoryKv};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
-pub use usage::{Usage, Use};
+pub use usage::{Upkeep, Usage, Use};
 pub use view::{ReadCheck, View};
 
 use std::pin::Pin;

@@ -83,4 +83,6 @@ pub enum Signal {
     Terminate,
     /// There are notifications for the sessions of the node that listen. Session 0, of which there is none, stands for all.
     Notified,
+    /// The node resets the counts of a database or a relation, whose oid stands for the session.
+    ResetCounts,
 }

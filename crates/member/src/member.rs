@@ -55,6 +55,8 @@ pub struct MemberConfig {
     pub options: NodeOptions,
     /// Into how many shards a new table is split where nobody says otherwise.
     pub shards_per_table: u32,
+    /// Settings that describe the node, such as `port`, with their values.
+    pub described: Vec<(String, String)>,
     /// Where SQL is served.
     pub sql: Option<SocketAddr>,
     /// Threads for the jobs of schema changes; `None` for those of the sessions.
@@ -81,6 +83,7 @@ pub struct Member {
     nodes: Arc<dyn NodeAdmin>,
     horizons: Arc<Horizons>,
     shards_per_table: u32,
+    described: Vec<(String, String)>,
     sql: Option<SocketAddr>,
     jobs: Option<Handle>,
     long_statements: Option<Handle>,
@@ -167,6 +170,7 @@ impl Member {
             nodes: config.nodes,
             horizons,
             shards_per_table: config.shards_per_table,
+            described: config.described,
             sql: config.sql,
             jobs: config.jobs,
             long_statements: config.long_statements,
@@ -242,10 +246,13 @@ impl Member {
             succession::run(gateway.clone(), cluster.clone(), self.nodes.clone(), self.me.clone());
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(succession));
         let settings = ServerSettings {
-            defaults: vec![
+            defaults: [
                 ("gateway_region".into(), self.me.region.clone()),
                 ("shards_per_table".into(), self.shards_per_table.to_string()),
-            ],
+            ]
+            .into_iter()
+            .chain(self.described.clone())
+            .collect(),
             address: self.sql,
             cluster: settings,
             long_statements: self.long_statements.clone(),

@@ -179,6 +179,21 @@ impl PgServer {
         self.listener.local_addr()
     }
 
+    /// The settings that describe this server, as `SHOW` names them.
+    pub fn settings(&self) -> Vec<(String, String)> {
+        let mut all = vec![
+            ("max_connections", self.max_connections.max(1).to_string()),
+            ("ssl", self.security.is_some().to_string()),
+        ];
+        if let Ok(address) = self.local_addr() {
+            all.extend([
+                ("listen_addresses", address.ip().to_string()),
+                ("port", address.port().to_string()),
+            ]);
+        }
+        all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+
     /// Sessions open at this moment.
     pub fn open_sessions(&self) -> impl Fn() -> usize + Send + Sync + 'static {
         let open = self.open.clone();

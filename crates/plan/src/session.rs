@@ -148,6 +148,8 @@ pub enum SessionStatement {
     /// `VACUUM`, `ANALYZE`, `CHECKPOINT`, `CLUSTER`, `REINDEX`: old versions are collected by the store on its own
     /// account. ANALYZE finds out about the tables (all when empty).
     Maintenance {
+        /// The tables count as vacuumed.
+        vacuum: bool,
         /// The command's first word.
         command: &'static str,
         /// Gather statistics.

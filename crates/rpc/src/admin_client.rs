@@ -195,8 +195,9 @@ impl AdminClient {
 
     /// Interrupts a session there: whether there is one with this number.
     pub async fn signal_session(&self, session: u64, signal: Signal) -> Result<bool, AdminError> {
-        let (terminate, notified) = (signal == Signal::Terminate, signal == Signal::Notified);
-        let request = proto::SignalSessionRequest { session, terminate, notified };
+        let (terminate, resets_counts) = (signal == Signal::Terminate, signal == Signal::ResetCounts);
+        let notified = signal == Signal::Notified || resets_counts;
+        let request = proto::SignalSessionRequest { session, terminate, notified, resets_counts };
         Ok(self.ask(self.client.clone().signal_session(request)).await?.found)
     }
 

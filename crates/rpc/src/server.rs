@@ -272,9 +272,11 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::SignalSessionRequest>,
     ) -> Answer<proto::SignalSessionReply> {
-        let proto::SignalSessionRequest { session, terminate, notified } = request.into_inner();
+        let proto::SignalSessionRequest { session, terminate, notified, resets_counts } =
+            request.into_inner();
         let signal = match (terminate, notified) {
             (true, _) => Signal::Terminate,
+            (false, true) if resets_counts => Signal::ResetCounts,
             (false, true) => Signal::Notified,
             (false, false) => Signal::Cancel,
         };

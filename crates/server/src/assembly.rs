@@ -140,6 +140,8 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         shutdown,
     } = parts;
     let storage = |error| ServerError::Bootstrap { detail: format!("storage: {error}") };
+    let mut described = pg.settings();
+    described.push(("shared_buffers".into(), format!("{}kB", crate::identity::block_cache_bytes() / 1024)));
     let store = Store::open(MemberConfig {
         me: NodeAddress { node: membership.identity.node, ..admin.me() },
         data: folder.data.clone(),
@@ -157,6 +159,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
             ..NodeOptions::default()
         },
         shards_per_table,
+        described,
         sql: pg.local_addr().ok(),
         jobs: Some(runtimes.jobs),
         long_statements: Some(runtimes.long_statements),

@@ -32,6 +32,11 @@ use crate::private::make_private;
 /// Bytes of uncompressed blocks that a node caches. A small machine gives a sixteenth of its memory.
 const BLOCK_CACHE_BYTES: usize = 256 << 20;
 
+/// The size of the block cache on this machine.
+pub(crate) fn block_cache_bytes() -> usize {
+    crate::memory::share(BLOCK_CACHE_BYTES, 16)
+}
+
 /// A member of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Identity {
@@ -236,8 +241,7 @@ impl Folder {
                     aside = %aside.display(),
                     "the data of this node is damaged: it is set aside, and rebuilt from the other replicas"
                 );
-                let log =
-                    Folder::open_log(path, &SharedCache::new(crate::memory::share(BLOCK_CACHE_BYTES, 16)))?;
+                let log = Folder::open_log(path, &SharedCache::new(block_cache_bytes()))?;
                 meridian_node::forget_damage(&*log)
                     .map_err(|error| ServerError::Storage { path: path.to_path_buf(), error })?;
                 drop(log);
@@ -281,7 +285,7 @@ impl Folder {
     }
 
     fn try_open(path: &Path, lock: &Arc<File>) -> Result<Folder, Unfit> {
-        let cache = SharedCache::new(crate::memory::share(BLOCK_CACHE_BYTES, 16));
+        let cache = SharedCache::new(block_cache_bytes());
         let log = Folder::open_log(path, &cache)?;
         let horizons = Arc::new(Horizons::default());
         let garbage: Arc<dyn GarbagePolicy> = Arc::new(Collecting(horizons.clone()));

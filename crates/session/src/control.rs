@@ -147,7 +147,10 @@ impl Session {
             SessionStatement::LockTable { tables, exclusive, nowait } => {
                 self.lock_tables(tables, *exclusive, *nowait).await?
             }
-            SessionStatement::Maintenance { command, analyze, tables, columns } => {
+            SessionStatement::Maintenance { command, vacuum, analyze, tables, columns } => {
+                if *vacuum {
+                    self.shared.note_upkeep_of(&self.database, tables, meridian_kv_api::Upkeep::Vacuum);
+                }
                 if *analyze {
                     let lease = self.transaction.as_ref().and_then(|t| t.lease.as_ref());
                     // Writing statistics would wait for this transaction if it has changed the catalog.
@@ -162,6 +165,7 @@ impl Session {
                         catalog.tables().for_each(|table| self.shared.written.ask(table.id));
                     } else if new.is_empty() || !there.is_empty() {
                         self.ddl_services().analyze(&self.database, &there, columns).await?;
+                        self.shared.note_upkeep_of(&self.database, &there, meridian_kv_api::Upkeep::Analyze);
                     }
                 }
                 command

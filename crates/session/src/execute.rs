@@ -11,7 +11,7 @@ use meridian_plan::ddl::{Copy, CopyDirection, CopyKind};
 use meridian_plan::planned::CommandTag as Tag;
 use meridian_plan::planned::Explain;
 use meridian_plan::session::SessionStatement;
-use meridian_plan::{Outcome, PlannedStatement, StatementPlan, explain_with_stats};
+use meridian_plan::{PlannedStatement, StatementPlan};
 
 use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
 use crate::cache::CachedPlan;
@@ -392,29 +392,9 @@ impl Session {
 
     /// Runs the statement of EXPLAIN ANALYZE and discards its rows. Returns the plan with the measured statistics.
     async fn analyze(&mut self, explain: &Explain, outer: &Statement) -> Result<Vec<String>, SqlError> {
-        let started = std::time::Instant::now();
-        let planned = Arc::new(explain.statement.clone());
-        let inner = Arc::new(self.statement(&planned, outer.params.clone())?.measured());
-        let traffic = || explain.form.buffers.then(|| inner.txn.take_traffic());
-        let (mut rows, mut written, _earlier) = (0, 0, traffic());
-        match &planned.plan {
-            StatementPlan::Query(_) => {
-                let mut execution = Execution::start(inner.clone());
-                while let Some(batch) = execution.next().await? {
-                    rows += batch.len() as u64;
-                }
-                written = execution.affected();
-            }
-            plan => {
-                if let Some(point) = meridian_exec::CompiledPoint::new(plan, &inner.catalog)? {
-                    let (batch, affected) = point.run(&inner).await?;
-                    rows = batch.map_or(0, |b| b.len() as u64);
-                    written = affected;
-                }
-            }
-        }
-        let outcome = Outcome { rows, written, took: started.elapsed(), traffic: traffic() };
-        Ok(explain_with_stats(&planned, explain.form, &inner.catalog, Some((&inner.stats(), outcome))))
+        self.statement(&Arc::new(explain.statement.clone()), outer.params.clone())?
+            .explain_analyze(explain.form)
+            .await
     }
 
     async fn run_copy(&mut self, statement: Statement, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {

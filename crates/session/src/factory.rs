@@ -103,6 +103,10 @@ impl Shared {
 
     /// Interrupts a session of this node: whether there is one with this number.
     pub(crate) fn signal(&self, session: u64, signal: Signal) -> bool {
+        if signal == Signal::ResetCounts {
+            self.reset_usage(session as u32);
+            return true;
+        }
         if signal == Signal::Notified {
             self.notifications.look();
             return true;
@@ -111,7 +115,7 @@ impl Shared {
         match (&cancel, signal) {
             (Some(cancel), Signal::Cancel) => cancel.cancel(),
             (Some(cancel), Signal::Terminate) => cancel.terminate(),
-            (Some(_), Signal::Notified) | (None, _) => {}
+            (Some(_), Signal::Notified | Signal::ResetCounts) | (None, _) => {}
         }
         cancel.is_some()
     }
@@ -152,6 +156,8 @@ pub struct SessionInfo {
     pub(crate) cancel: CancelHandle,
     /// Counts the session's transactions.
     pub transactions: i64,
+    /// What it adds to `pg_stat_database`.
+    pub(crate) tally: crate::usage::Tally,
     /// Whether the open transaction has needed its number.
     pub(crate) has_id: bool,
     /// The modes of the open transaction.
@@ -189,6 +195,7 @@ impl SessionInfo {
     /// What the session does from now on.
     pub(crate) fn enter(&mut self, state: &'static str, now: i64) {
         if self.state != state {
+            self.tally.spend(self.state, now - self.state_changed);
             self.state = state;
             self.state_changed = now;
         }

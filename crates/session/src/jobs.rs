@@ -195,6 +195,7 @@ impl SessionFactory {
             awaits: meridian_kv_api::Awaited::Nothing,
             cancel: CancelHandle::default(),
             transactions: 0,
+            tally: crate::usage::Tally::default(),
             has_id: false,
             modes: None,
             prepared: Vec::new(),

@@ -151,7 +151,13 @@ impl TopLevel<'_> {
                 }
             }
             StatementPlan::Session(s) => refuse(s)?,
-            StatementPlan::Explain(explain) => return Outcome::of_explain(explain),
+            StatementPlan::Explain(explain) if explain.analyze => {
+                session.preserve_cursor_snapshots().await?;
+                let statement = session.statement(&Arc::new(explain.statement.clone()), params)?;
+                let lines = statement.drawing_from(&self.statement).explain_analyze(explain.form).await?;
+                return Ok(Outcome::of_explain(&lines));
+            }
+            StatementPlan::Explain(explain) => return Ok(Outcome::of_explain(&explain.lines)),
             StatementPlan::Ddl(_) => {}
         }
         let catalog = session.snapshot();

@@ -139,6 +139,7 @@ impl Session {
             awaits: Awaited::Nothing,
             cancel: cancel.clone(),
             transactions: 0,
+            tally: crate::usage::Tally::default(),
             has_id: false,
             modes: None,
             prepared: Vec::new(),
@@ -581,6 +582,6 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         let id = self.id();
-        self.shared.sessions.lock().remove(&id);
+        self.shared.end_session(id);
     }
 }

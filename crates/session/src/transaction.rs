@@ -140,6 +140,7 @@ impl Session {
         if let Some(temporary) = &mut self.temporary {
             temporary.end_transaction();
         }
+        self.info.lock().tally.commits += 1;
         self.close_portals(true);
         self.settings.lock().end_transaction();
         self.bump_settings();
@@ -156,6 +157,7 @@ impl Session {
     /// Rolls back the open transaction, if there is one.
     pub(crate) async fn roll_back(&mut self) {
         let Some(t) = self.transaction.take() else { return };
+        self.info.lock().tally.rollbacks += 1;
         self.close_portals(false);
         self.copy = None;
         if let Some(kv) = t.kv {

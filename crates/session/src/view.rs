@@ -207,11 +207,25 @@ impl SessionView for View {
     }
 
     fn note_use(&self, table: TableId, index: u32, uses: &[(Use, u64)]) {
-        self.shared.usage.note(table, index, uses);
+        self.shared.note_use(&self.database, table, index, uses);
     }
 
     fn usage(&self) -> Vec<Usage> {
-        self.shared.usage.all()
+        self.shared.counted()
+    }
+
+    async fn reset_usage(&self, oid: u32) -> Result<(), SqlError> {
+        self.shared.reset_usage(oid);
+        let cluster = &self.shared.cluster;
+        for other in cluster.nodes().await.map_err(sql_error)? {
+            if other.is_live && other.node != cluster.local_node() {
+                cluster
+                    .signal_session(other.node, oid.into(), Signal::ResetCounts)
+                    .await
+                    .map_err(sql_error)?;
+            }
+        }
+        Ok(())
     }
 
     async fn advisory(
@@ -263,29 +277,8 @@ impl SessionView for View {
     }
 
     fn settings_rows(&self, table: &VirtualTable) -> Rows {
-        let mut all = self.settings.lock().all();
         let modes = self.info.lock().modes.clone();
-        for (name, value) in &mut all {
-            if let Some(mode) = modes.as_ref().and_then(|modes| modes.show(name)) {
-                *value = mode;
-            }
-        }
-        by_name(
-            table,
-            all.into_iter().map(|(name, value)| {
-                vec![
-                    ("name", text(&name)),
-                    ("setting", text(&value)),
-                    ("category", text("Meridian")),
-                    ("context", text("user")),
-                    ("vartype", text("string")),
-                    ("source", text("default")),
-                    ("boot_val", text(&value)),
-                    ("reset_val", text(&value)),
-                    ("pending_restart", Datum::Bool(false)),
-                ]
-            }),
-        )
+        by_name(table, self.settings.lock().rows(|name| modes.as_ref()?.show(name)))
     }
 
     fn session_rows(&self, which: SessionTable, table: &VirtualTable) -> Rows {

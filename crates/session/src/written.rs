@@ -106,6 +106,9 @@ impl SessionFactory {
                         () = &mut shutdown => return,
                         analyzed = analyzing => analyzed,
                     };
+                    if matches!(analyzed, Ok(Ok(true))) {
+                        self.shared.note_upkeep(id.0, meridian_kv_api::Upkeep::AutoAnalyze);
+                    }
                     if let Ok(Err(error)) = analyzed {
                         tracing::debug!(%error, table = id.0, "a table was not analyzed");
                     }

@@ -147,6 +147,7 @@ impl Host {
         let discipline = clock.discipline(ways, POLL_INTERVAL);
         let spoken = self.draw_build();
         let member = Member::open(MemberConfig {
+            described: Vec::new(),
             me: self.me.clone(),
             data: self.data.clone(),
             log: self.log.clone(),

@@ -5,6 +5,7 @@
 //! the session as [`SessionInfo`]. A question about a kind of object that this database cannot have gets the answer
 //! that PostgreSQL gives when there is no such object.
 
+mod counts;
 mod define;
 mod describe;
 mod join_aliases;
@@ -115,6 +116,23 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::CreateSlot
         | F::DropSlot
         | F::AdvanceSlot
+        | F::Scans
+        | F::ReturnedRows
+        | F::InsertedRows
+        | F::UpdatedRows
+        | F::DeletedRows
+        | F::LiveRows
+        | F::DeadRows
+        | F::ChangedRows
+        | F::LastVacuum
+        | F::LastAnalyze
+        | F::LastAutoAnalyze
+        | F::Commits
+        | F::Rollbacks
+        | F::ResetCounts
+        | F::ResetRelationCounts
+        | F::ResetSharedCounts
+        | F::ResetStatementCounts
         | F::EmitMessage
         | F::CurrentLsn => Err(SqlError::unsupported("a function that has to be waited for in this place")),
         F::Version
@@ -144,7 +162,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::ClientEncoding
         | F::DatabaseEncoding => session::evaluate(function, args, scope),
         F::False => Ok(Datum::Bool(false)),
-        F::StandbyLsn => Ok(Datum::Null),
+        F::StandbyLsn | F::Never => Ok(Datum::Null),
         F::IsVisible => Ok(Datum::Bool(true)),
         F::TemporarySchema => {
             let schema = scope.snapshot.schema_by_id(crate::ids::SchemaId::TEMPORARY);
@@ -152,7 +170,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         }
         F::NullText => Ok(Datum::Null),
         F::NoPids => Ok(describe::array(DataType::Int4, Vec::new())),
-        F::TablespaceLocation => Ok(Datum::from("")),
+        F::TablespaceLocation | F::RefreshCounts => Ok(Datum::from("")),
         F::ObjectDescription | F::ColumnDescription | F::SharedDescription => {
             Ok(descriptions::evaluate(function, args, scope))
         }

@@ -295,6 +295,45 @@ catalog_functions! {
     ReplicaIndex -> RegClass: "pg_get_replica_identity_index"(Class);
     /// How far a standby is: NULL, as on every server that is none.
     StandbyLsn -> Lsn: "pg_last_wal_receive_lsn"(), "pg_last_wal_replay_lsn"();
+    /// `seq_scan` of the statistics views.
+    Scans -> Int8: "pg_stat_get_numscans"(Oid);
+    /// `seq_tup_read` of the statistics views.
+    ReturnedRows -> Int8: "pg_stat_get_tuples_returned"(Oid);
+    /// `n_tup_ins` of the statistics views.
+    InsertedRows -> Int8: "pg_stat_get_tuples_inserted"(Oid);
+    /// `n_tup_upd` of the statistics views.
+    UpdatedRows -> Int8: "pg_stat_get_tuples_updated"(Oid);
+    /// `n_tup_del` of the statistics views.
+    DeletedRows -> Int8: "pg_stat_get_tuples_deleted"(Oid);
+    /// `n_live_tup` of the statistics views.
+    LiveRows -> Int8: "pg_stat_get_live_tuples"(Oid);
+    /// `n_dead_tup` of the statistics views.
+    DeadRows -> Int8: "pg_stat_get_dead_tuples"(Oid);
+    /// `n_mod_since_analyze` of the statistics views.
+    ChangedRows -> Int8: "pg_stat_get_mod_since_analyze"(Oid);
+    /// `last_vacuum` of the statistics views.
+    LastVacuum -> TimestampTz: "pg_stat_get_last_vacuum_time"(Oid);
+    /// `last_analyze` of the statistics views.
+    LastAnalyze -> TimestampTz: "pg_stat_get_last_analyze_time"(Oid);
+    /// `last_autoanalyze` of the statistics views.
+    LastAutoAnalyze -> TimestampTz: "pg_stat_get_last_autoanalyze_time"(Oid);
+    /// `xact_commit` of the statistics views.
+    Commits -> Int8: "pg_stat_get_db_xact_commit"(Oid);
+    /// `xact_rollback` of the statistics views.
+    Rollbacks -> Int8: "pg_stat_get_db_xact_rollback"(Oid);
+    /// Resets the counts of the database.
+    ResetCounts -> Void: "pg_stat_reset"();
+    /// Resets those of a table or an index.
+    ResetRelationCounts -> Void: "pg_stat_reset_single_table_counters"(Oid);
+    /// Resets those of a view about the whole cluster.
+    ResetSharedCounts -> Void: "pg_stat_reset_shared"(Text);
+    /// Resets `pg_stat_statements`.
+    ResetStatementCounts -> Void: "pg_stat_statements_reset"();
+    /// Has nothing to do, since each statement reads the current counts.
+    RefreshCounts -> Void: "pg_stat_clear_snapshot"(), "pg_stat_force_next_flush"();
+    /// The time of something that never happens here: NULL.
+    Never -> TimestampTz: "pg_last_xact_replay_timestamp"(), "pg_stat_get_snapshot_timestamp"(),
+        "pg_stat_get_last_autovacuum_time"(Oid);
     /// Up to where all changes are known.
     CurrentLsn -> Lsn: "pg_current_wal_lsn"(), "pg_current_wal_flush_lsn"(), "pg_current_wal_insert_lsn"();
     /// Makes a replication slot.
@@ -523,6 +562,7 @@ impl CatalogFunction {
             || matches!(self, F::Notify | F::NotificationQueueUsage | F::TriggerDepth)
             || matches!(self, F::RewrittenTable | F::RewriteReason)
             || self.is_about_slots()
+            || self.is_about_counts()
             || AdvisoryCall::of(self).is_some()
     }
 

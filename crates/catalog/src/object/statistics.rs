@@ -12,7 +12,8 @@ use crate::references::{Bond, Reference};
 /// Columns of a group for which all subsets are counted. Of more, all pairs and the whole are.
 const ALL_SUBSETS_MAX: usize = 4;
 
-/// The kinds that PostgreSQL has, with their letters in `pg_statistic_ext.stxkind`. Each is answered by the counts.
+/// The kinds that PostgreSQL has, with their letters in `pg_statistic_ext.stxkind`. The last two are both
+/// answered by the most common combinations.
 pub const STATISTICS_KINDS: [(&str, char); 3] = [("ndistinct", 'd'), ("dependencies", 'f'), ("mcv", 'm')];
 
 /// A statistics object.

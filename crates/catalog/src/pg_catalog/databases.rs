@@ -52,7 +52,7 @@ pub(super) fn pg_tablespace(table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
-/// `pg_stat_database`: which databases there are; nobody counts by database.
+/// `pg_stat_database`: which databases there are. The executor fills in the counts.
 pub(super) fn pg_stat_database(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "datid datname");
     for d in ctx.scope.snapshot.databases() {
@@ -95,6 +95,23 @@ pub(super) fn pg_available_extensions(ctx: Context<'_>, table: &VirtualTable) ->
         let is_made = extensions(ctx).any(|(made, ..)| made.name == e.name);
         let installed = if is_made { text(e.version) } else { Datum::Null };
         rows.push([text(e.name), text(e.version), installed, text(e.comment)]);
+    }
+    rows.finish()
+}
+
+pub(super) fn pg_available_extension_versions(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(table, "name version installed superuser trusted relocatable comment");
+    for e in EXTENSIONS {
+        let is_made = extensions(ctx).any(|(made, ..)| made.name == e.name);
+        rows.push([
+            text(e.name),
+            text(e.version),
+            flag(is_made),
+            flag(true),
+            flag(true),
+            flag(false),
+            text(e.comment),
+        ]);
     }
     rows.finish()
 }

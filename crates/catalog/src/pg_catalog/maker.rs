@@ -89,6 +89,7 @@ fn zero(ty: &DataType) -> Datum {
         DataType::Float4 => Datum::Float4(0.0),
         DataType::Float8 => Datum::Float8(0.0),
         t if t.is_integer() || t.is_oid_like() => Datum::Int(0),
+        DataType::Plain(_) => meridian_datum::parse_text(&Default::default(), "0", ty).unwrap_or_default(),
         _ => Datum::Null,
     }
 }

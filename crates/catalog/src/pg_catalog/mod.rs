@@ -172,10 +172,16 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "pg_matviews" => views::pg_matviews(ctx, table),
         "pg_rewrite" => views::pg_rewrite(ctx, table),
         "pg_views" => views::pg_views(ctx, table),
-        "pg_stat_all_tables" => relations::pg_stat_tables(ctx, table, true, true),
-        "pg_stat_user_tables" => relations::pg_stat_tables(ctx, table, true, false),
-        "pg_stat_sys_tables" => relations::pg_stat_tables(ctx, table, false, true),
-        "pg_statio_all_tables" | "pg_statio_user_tables" => relations::pg_statio_tables(ctx, table),
+        "pg_stat_all_tables" | "pg_statio_all_tables" | "pg_stat_xact_all_tables" => {
+            relations::pg_stat_tables(ctx, table, true, true)
+        }
+        "pg_stat_user_tables" | "pg_statio_user_tables" | "pg_stat_xact_user_tables" => {
+            relations::pg_stat_tables(ctx, table, true, false)
+        }
+        "pg_stat_sys_tables" | "pg_statio_sys_tables" | "pg_stat_xact_sys_tables" => {
+            relations::pg_stat_tables(ctx, table, false, true)
+        }
+        "pg_statio_all_sequences" | "pg_statio_user_sequences" => relations::pg_statio_sequences(ctx, table),
         "pg_stat_all_indexes"
         | "pg_stat_user_indexes"
         | "pg_statio_all_indexes"
@@ -217,12 +223,13 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "pg_extension" => databases::pg_extension(ctx, table),
         "pg_available_extensions" => databases::pg_available_extensions(ctx, table),
         "pg_event_trigger" => defined::pg_event_trigger(ctx, table),
+        "pg_available_extension_versions" => databases::pg_available_extension_versions(ctx, table),
         "pg_language" => routines::pg_language(table),
         "pg_am" => routines::pg_am(ctx, table),
         "pg_database" => databases::pg_database(ctx, table),
         "pg_description" => descriptions::pg_description(ctx, table),
         "pg_shdescription" => descriptions::pg_shdescription(ctx, table),
-        "pg_stat_database" => databases::pg_stat_database(ctx, table),
+        "pg_stat_database" | "pg_stat_database_conflicts" => databases::pg_stat_database(ctx, table),
         "pg_namespace" => databases::pg_namespace(ctx, table),
         "pg_tablespace" => databases::pg_tablespace(table),
         "pg_auth_members" => roles::pg_auth_members(ctx, table),

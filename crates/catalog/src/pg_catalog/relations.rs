@@ -436,28 +436,23 @@ pub(super) fn pg_indexes(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
-/// The statistics views name relations and leave what nobody counts NULL.
+/// The tables in the statistics views. The executor fills in the counts.
 pub(super) fn pg_stat_tables(ctx: Context<'_>, table: &VirtualTable, user: bool, system: bool) -> Rows {
-    let mut rows = Maker::new(table, "relid schemaname relname n_live_tup");
-    if user {
-        for (t, schema) in ctx.tables() {
-            let live = ctx.scope.snapshot.statistics(t.id).map(|s| s.rows as i64);
-            rows.push([oid(t.id.oid()), text(&*schema.name), text(&*t.name), live.into()]);
-        }
+    let mut rows = Maker::new(table, "relid schemaname relname");
+    for (t, schema) in ctx.tables().filter(|_| user) {
+        rows.push([oid(t.id.oid()), text(&*schema.name), text(&*t.name)]);
     }
-    if system {
-        for v in ctx.virtual_tables().filter(|v| !v.is_view) {
-            rows.push([oid(v.oid), text(v.schema), text(v.name), Datum::Null]);
-        }
+    for v in ctx.virtual_tables().filter(|v| system && !v.is_view) {
+        rows.push([oid(v.oid), text(v.schema), text(v.name)]);
     }
     rows.finish()
 }
 
-/// `pg_statio_*_tables`.
-pub(super) fn pg_statio_tables(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+/// `pg_statio_*_sequences`.
+pub(super) fn pg_statio_sequences(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "relid schemaname relname");
-    for (t, schema) in ctx.tables() {
-        rows.push([oid(t.id.oid()), text(&*schema.name), text(&*t.name)]);
+    for (s, schema) in ctx.sequences() {
+        rows.push([oid(s.head.id.oid()), text(&*schema.name), text(&*s.head.name)]);
     }
     rows.finish()
 }

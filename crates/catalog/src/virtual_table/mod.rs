@@ -59,6 +59,10 @@ pub enum ClusterTable {
     Placements,
     /// `pg_catalog.pg_timezone_names`, which each node has from its own system
     TimeZones,
+    /// `pg_catalog.pg_timezone_abbrevs`
+    ZoneAbbreviations,
+    /// `pg_catalog.pg_stat_subscription`
+    SubscriptionProgress,
     /// `meridian.leases`
     Leases,
     /// `meridian.locks`
@@ -258,6 +262,8 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("pg_catalog", "pg_prepared_statements") => Session(SessionTable::PreparedStatements),
         ("pg_catalog", "pg_timezone_names") => Cluster(C::TimeZones),
         ("pg_catalog", "pg_locks") => Cluster(C::PgLocks),
+        ("pg_catalog", "pg_timezone_abbrevs") => Cluster(C::ZoneAbbreviations),
+        ("pg_catalog", "pg_stat_subscription") => Cluster(C::SubscriptionProgress),
         ("pg_catalog", "pg_sequences") => Cluster(C::Sequences),
         ("pg_catalog", "pg_stat_statements") => Cluster(C::StatStatements),
         ("pg_catalog", "pg_prepared_xacts") => Cluster(C::PreparedXacts),

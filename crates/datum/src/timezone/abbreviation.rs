@@ -15,7 +15,22 @@ pub enum Abbreviations {
     India,
 }
 
+/// The abbreviations with a fixed offset that mean summer time.
+const SUMMER: &str = "\
+    ACDT ACSST ADT AEDT AESST AKDT ALMST AWSST AZOST BDST BRST BST CADT CDT CEST CETDST CHADT CLST CLT EASST \
+    EAST EDT EEST EETDST EGST FJST FNST IDT KDT KGST LHDT MDT MEST MESZ METDST MSD MUST NDT NZDT PDT PKST PMDT \
+    PYST SADT ULAST UYST UZST WADT WDT WETDST WGST YEKST";
+
 impl Abbreviations {
+    /// Each abbreviation with its offset in seconds at a moment, and whether it means summer time.
+    pub fn all(self, now: i64) -> impl Iterator<Item = (&'static str, i32, bool)> {
+        let fixed = OFFSETS.iter().chain(AUSTRALIA).map(|(name, _)| *name);
+        let names: std::collections::BTreeSet<_> = fixed.chain(ZONES.iter().map(|(name, _)| *name)).collect();
+        names.into_iter().filter_map(move |name| {
+            Some((name, self.find(name)?.offset_at(now), SUMMER.split(' ').any(|summer| summer == name)))
+        })
+    }
+
     /// The list of this name.
     pub fn named(name: &str) -> Option<Abbreviations> {
         [Self::Default, Self::Australia, Self::India].into_iter().find(|l| l.name() == name)

@@ -205,6 +205,9 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
     if let Some(call) = AdvisoryCall::of(function) {
         return advisory::call(stmt, call, args).await;
     }
+    if function.is_about_counts() {
+        return Box::pin(crate::monitors::call(stmt, function, args)).await;
+    }
     if function.is_about_slots() {
         return slots::call(stmt, function, args).await;
     }

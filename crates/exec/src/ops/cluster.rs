@@ -22,7 +22,7 @@ pub(crate) async fn virtual_rows(stmt: &Statement, table: &VirtualTable) -> Resu
         VirtualSource::Session(t) => stmt.session.session_rows(t, table),
         VirtualSource::Cluster(t) => cluster_rows(stmt, t).await?,
     };
-    crate::usage::fill(stmt, table, &mut rows).await?;
+    crate::monitors::fill(stmt, table, &mut rows).await?;
     // A source may know fewer columns than the table has; what it does not know is NULL.
     let width = table.columns.len();
     Ok(rows
@@ -170,6 +170,18 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         ClusterTable::TimeZones => {
             TimeZone::all().map(|zone| zone_row(&zone, stmt.eval.transaction_timestamp)).collect()
         }
+        ClusterTable::ZoneAbbreviations => {
+            let now = stmt.eval.transaction_timestamp;
+            let row = |(name, offset, is_summer): (&str, i32, bool)| {
+                vec![
+                    text(name),
+                    Datum::Interval(Interval::new(0, 0, i64::from(offset) * 1_000_000)),
+                    is_summer.into(),
+                ]
+            };
+            stmt.eval.formats.abbreviations.all(now).map(row).collect()
+        }
+        ClusterTable::SubscriptionProgress => super::subscriptions::progress_rows(stmt).await?,
         ClusterTable::HotRanges => super::hot::rows(stmt).await?,
         ClusterTable::Scrubs => super::scrubs::rows(stmt).await?,
         ClusterTable::Moves => stmt.wait(cluster.moves()).await?.into_iter().map(move_row).collect(),

@@ -83,8 +83,18 @@ fn kind(lock: &LockInfo) -> &'static str {
     if lock.end.as_ref() == Some(&lock.start.next()) { "tuple" } else { "relation" }
 }
 
-async fn sessions(stmt: &Statement) -> Result<Vec<SessionStatus>> {
+pub(crate) async fn sessions(stmt: &Statement) -> Result<Vec<SessionStatus>> {
     stmt.cancel.guard(stmt.session.sessions()).await?
+}
+
+/// The client's address as an `inet`.
+pub(super) fn client_address(stmt: &Statement, session: &SessionStatus) -> Datum {
+    let known = session.client.zip(DataType::from_name("inet"));
+    known
+        .and_then(|(client, inet)| {
+            meridian_datum::parse_text(&stmt.eval, &client.ip().to_string(), &inet).ok()
+        })
+        .unwrap_or_default()
 }
 
 /// Which session has which transaction open.
@@ -147,7 +157,7 @@ pub(super) async fn activity_rows(stmt: &Statement) -> Result<Rows> {
             _ => Some(("Client", "ClientRead")),
         };
         row.extend([
-            s.client.map_or(Datum::Null, |c| text(c.ip().to_string())),
+            client_address(stmt, s),
             Datum::Null,
             s.client.map_or(Datum::Null, |c| Datum::Int(i64::from(c.port()))),
             Datum::TimestampTz(s.started),

@@ -171,7 +171,7 @@ pub(super) async fn reader_rows(stmt: &Statement) -> Result<Rows> {
         };
         let confirmed = confirmed(stmt, &slot)?;
         row.extend([
-            session.client.map_or(Datum::Null, |c| text(c.ip().to_string())),
+            super::sessions::client_address(stmt, session),
             Datum::Null,
             session.client.map_or(Datum::Null, |c| Datum::Int(i64::from(c.port()))),
             Datum::TimestampTz(session.started),

@@ -95,3 +95,21 @@ pub(super) async fn state_rows(stmt: &Statement) -> Result<Rows> {
     }
     Ok(rows)
 }
+
+/// The rows of `pg_stat_subscription`: how far each has applied its publisher's changes.
+pub(super) async fn progress_rows(stmt: &Statement) -> Result<Rows> {
+    let row = |(subscription, followed): (Subscription, Followed)| {
+        let (place, null) = (lsn(stmt, followed.place)?, || Datum::Null);
+        Ok(vec![
+            number(subscription.oid),
+            text(&subscription.name),
+            null(),
+            null(),
+            place.clone(),
+            null(),
+            null(),
+            place,
+        ])
+    };
+    followed(stmt).await?.into_iter().map(row).collect()
+}

@@ -22,7 +22,10 @@ const ROWS_PER_LOOKUP: usize = 16;
 
 /// What one statement has made of catalog tables, by their oids.
 #[derive(Default)]
-pub(crate) struct CatalogRows(Mutex<Vec<(u32, Made)>>);
+pub(crate) struct CatalogRows {
+    tables: Mutex<Vec<(u32, Made)>>,
+    pub(crate) sums: tokio::sync::OnceCell<crate::monitors::Sums>,
+}
 
 #[derive(Default)]
 struct Made {
@@ -34,7 +37,7 @@ struct Made {
 
 impl CatalogRows {
     fn with<T>(&self, table: &VirtualTable, work: impl FnOnce(&mut Made) -> T) -> T {
-        let mut tables = self.0.lock();
+        let mut tables = self.tables.lock();
         let at = tables.iter().position(|(oid, _)| *oid == table.oid).unwrap_or_else(|| {
             tables.push((table.oid, Made::default()));
             tables.len() - 1
@@ -196,7 +199,7 @@ impl<'a> VirtualScanOp<'a> {
             && let Some(mut rows) = fixed.iter().find_map(look_up)
         {
             stmt.catalog_rows.with(table, |made| made.lookups += 1 + rows.len() / ROWS_PER_LOOKUP);
-            crate::usage::fill(stmt, table, &mut rows).await?;
+            crate::monitors::fill(stmt, table, &mut rows).await?;
             return every(rows);
         }
         let all = match all {

@@ -135,6 +135,10 @@ impl SessionView for AsOwner {
         self.session.usage()
     }
 
+    async fn reset_usage(&self, oid: u32) -> Result<()> {
+        self.session.reset_usage(oid).await
+    }
+
     fn resolve(&self, catalog: &CatalogSnapshot, schema: Option<&str>, name: &str) -> Option<Relation> {
         self.session.resolve(catalog, schema, name)
     }

@@ -55,15 +55,9 @@ pub struct Outcome {
 
 impl Outcome {
     /// The lines of a plan, from which functions read estimates.
-    ///
-    /// # Errors
-    /// 0A000 with ANALYZE.
-    pub fn of_explain(explain: &meridian_plan::planned::Explain) -> Result<Outcome> {
-        if explain.analyze {
-            return Err(SqlError::unsupported("EXPLAIN ANALYZE in a function"));
-        }
-        let rows: Vec<_> = explain.lines.iter().map(|line| vec![Datum::text(line.as_str())]).collect();
-        Ok(Outcome { affected: rows.len() as u64, rows })
+    pub fn of_explain(lines: &[String]) -> Outcome {
+        let rows: Vec<_> = lines.iter().map(|line| vec![Datum::text(line.as_str())]).collect();
+        Outcome { affected: rows.len() as u64, rows }
     }
 }
 

@@ -140,9 +140,13 @@ impl Host for Within<'_> {
                 _ => {}
             }
         }
-        if let StatementPlan::Explain(explain) = &planned.plan {
-            return Outcome::of_explain(explain);
-        }
+        let (planned, analyzed) = match &planned.plan {
+            StatementPlan::Explain(explain) if explain.analyze => {
+                (Arc::new(explain.statement.clone()), Some(explain.form))
+            }
+            StatementPlan::Explain(explain) => return Ok(Outcome::of_explain(&explain.lines)),
+            _ => (planned, None),
+        };
         let name = name_of(&planned);
         match &planned.plan {
             StatementPlan::Query(_)
@@ -170,7 +174,10 @@ impl Host for Within<'_> {
         }
         stmt.deferred.note_used(&planned.uses);
         let statement = stmt.nested(planned, stmt.within(params), stmt.depth);
-        run_statement(statement).await
+        match analyzed {
+            Some(form) => Ok(Outcome::of_explain(&statement.explain_analyze(form).await?)),
+            None => run_statement(statement).await,
+        }
     }
 
     async fn mark(&mut self) -> Result<()> {

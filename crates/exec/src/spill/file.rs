@@ -83,6 +83,7 @@ impl SpillFile {
         let files = &disk_of(&account).files;
         let (file, path) =
             files.create().map_err(|error| failed("create", &files.path().join("spill"), &error))?;
+        stmt.note_temporary(meridian_kv_api::Usage::TEMPORARY_FILES, 1);
         Ok(SpillFile {
             file: Some(Arc::new(file)),
             path,
@@ -113,6 +114,7 @@ impl SpillFile {
         let (offset, len) = (self.end, bytes.len());
         disk_of(&self.account).take(len as u64)?;
         self.end += len as u64;
+        stmt.note_temporary(meridian_kv_api::Usage::TEMPORARY_BYTES, len);
         self.flush(stmt).await?;
         let looks = offset == 0 || offset - self.looked_at >= LOOK_EVERY_BYTES;
         if looks {

@@ -40,8 +40,9 @@ impl Binder<'_> {
                 let named = self.resolver.with_partitions(named);
                 let own = self.maintained(named, verb);
                 // No table at all means every one.
-                let analyze = *analyze && own.is_empty() == tables.is_empty();
-                SessionStatement::Maintenance { command, analyze, tables: own, columns }
+                let has_work = own.is_empty() == tables.is_empty();
+                let (vacuum, analyze) = (has_work && *command == "VACUUM", has_work && *analyze);
+                SessionStatement::Maintenance { command, vacuum, analyze, tables: own, columns }
             }
             Command::Rebuild { what, .. } => self.rebuild(what)?,
             Command::Lock { tables, exclusive, nowait, enough } => {

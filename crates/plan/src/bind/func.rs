@@ -277,6 +277,10 @@ impl Binder<'_> {
                 ResolvedFunction { def: &UNIQUE_ROWID, arg_types: Vec::new(), result_type: DataType::Int8 };
             return self.call(function, args, at);
         }
+        // As an overload of `age`, this would make `age('2000-01-01')` ambiguous.
+        if name == "age" && matches!(types.as_slice(), [ty] if ty.pg_name() == "xid") {
+            return self.call_named("mxid_age", args, at);
+        }
         // A type's name around a literal is a cast, although a function of that name may convert other types.
         if let [literal @ Expr::Const(_, DataType::Unknown)] = args.as_slice()
             && let Some(to) = DataType::from_name(name)

@@ -51,7 +51,13 @@ impl Binder<'_> {
                 check_order(&table, index.as_deref())?;
             }
         }
-        Ok(SessionStatement::Maintenance { command, analyze: false, tables: Vec::new(), columns: Vec::new() })
+        Ok(SessionStatement::Maintenance {
+            command,
+            vacuum: false,
+            analyze: false,
+            tables: Vec::new(),
+            columns: Vec::new(),
+        })
     }
 
     fn rebuilt_table(&mut self, name: &TableName) -> Result<TableRef> {

@@ -24,6 +24,8 @@ const PATTERN: f64 = 0.05;
 const MATCH: f64 = 0.01;
 /// No estimate is smaller: statistics may be older than the rows.
 const LEAST: f64 = 1e-9;
+/// Trying a longer array on each common value would slow planning.
+const TRIED_ELEMENTS_MAX: usize = 16;
 
 /// Where the columns of conditions come from.
 #[derive(Clone, Copy)]
@@ -113,6 +115,15 @@ impl Estimator<'_> {
 
     /// The part of the rows for which all conditions are true.
     pub(crate) fn keeps<'e>(&self, conds: impl IntoIterator<Item = &'e Expr>, input: Input<'_>) -> f64 {
+        let (mut conds, mut part) = (Vec::from_iter(conds), 1.0);
+        while let Some(combined) = self.take_combined(&mut conds, input) {
+            part *= combined;
+        }
+        (part * self.keeps_apart(conds, input)).clamp(LEAST, 1.0)
+    }
+
+    /// The same without the common combinations of values.
+    pub(super) fn keeps_apart(&self, conds: Vec<&Expr>, input: Input<'_>) -> f64 {
         let mut parts = Vec::new();
         let mut columns: Vec<(ColId, Vec<&Expr>)> = Vec::new();
         let mut product = 1.0;
@@ -318,10 +329,14 @@ pub(super) fn kept_by(known: &ColumnStatistics, rows: f64, col: ColId, conds: &[
     {
         return Some(part);
     }
+    // The bounds of a histogram are too few to meet the values of an array.
+    if !known.bounds.is_empty() && conds.iter().any(|c| c.any(&mut |e| matches!(e, Expr::AnyAll { .. }))) {
+        return None;
+    }
     let eval = EvalContext::default();
     let holds = |value: &Datum| -> Option<bool> {
         for c in conds {
-            if evaluate(c, col, value, &eval)?.as_bool() != Some(true) {
+            if evaluate(c, &[(col, value)], &eval)?.as_bool() != Some(true) {
                 return Some(false);
             }
         }
@@ -423,9 +438,9 @@ fn number(value: &Datum) -> Option<f64> {
     })
 }
 
-/// An expression where its only column has a value; `None` where planning can't tell.
-fn evaluate(e: &Expr, column: ColId, value: &Datum, ctx: &EvalContext) -> Option<Datum> {
-    let sub = |e: &Expr| evaluate(e, column, value, ctx);
+/// An expression where its columns have these values; `None` where planning can't tell.
+pub(super) fn evaluate(e: &Expr, row: &[(ColId, &Datum)], ctx: &EvalContext) -> Option<Datum> {
+    let sub = |e: &Expr| evaluate(e, row, ctx);
     let all = |parts: &[Expr], decides: bool| {
         let mut outcome = Datum::Bool(!decides);
         for p in parts {
@@ -439,7 +454,24 @@ fn evaluate(e: &Expr, column: ColId, value: &Datum, ctx: &EvalContext) -> Option
     };
     Some(match e {
         Expr::Const(v, _) => v.clone(),
-        Expr::Column { index, .. } if *index == column => value.clone(),
+        Expr::Column { index, .. } => row.iter().find(|(col, _)| col == index)?.1.clone(),
+        Expr::AnyAll { all, function, left, array } => {
+            let (left, array) = (sub(left)?, sub(array)?);
+            let mut outcome = Datum::Bool(*all);
+            for element in
+                array.as_array().filter(|array| array.elements().len() <= TRIED_ELEMENTS_MAX)?.elements()
+            {
+                match meridian_datum::fold(|| function.call(ctx, &[left.clone(), element.clone()]))
+                    .ok()?
+                    .as_bool()
+                {
+                    Some(holds) if holds != *all => return Some(Datum::Bool(holds)),
+                    Some(_) => {}
+                    None => outcome = Datum::Null,
+                }
+            }
+            outcome
+        }
         Expr::Call { function, args } => {
             let args = args.iter().map(sub).collect::<Option<Vec<Datum>>>()?;
             meridian_datum::fold(|| function.call(ctx, &args)).ok()?

@@ -29,6 +29,9 @@ const TARGET: usize = 100;
 const ROWS_PER_TARGET: usize = 300;
 /// Columns of an index whose distinct values are counted together.
 const GROUP_COLUMNS_MAX: usize = 4;
+/// Lists of common combinations, and the bytes of one combination. They lie in the table's one record.
+const COMBINED_MAX: usize = 8;
+const COMBINATION_BYTES_MAX: usize = 512;
 
 impl DdlServices {
     /// Finds out about tables: about all in `database` where none is named, and about all columns of those that `columns` does
@@ -135,6 +138,16 @@ impl DdlServices {
             let columns = columns.iter().map(|ordinal| table.columns[*ordinal].id).collect();
             found.groups.push(GroupStatistics { columns, distinct });
         }
+        for ordinals in combined(&statement.catalog, &table) {
+            statement.checkpoint().await?;
+            let common = common_combinations(read(&statement, &table, &ordinals, &sampled)?);
+            if !common.is_empty() {
+                found.add_combinations(
+                    &ordinals.iter().map(|at| &table.columns[*at]).collect::<Vec<_>>(),
+                    &common,
+                );
+            }
+        }
         let is_known = statement.catalog.statistics(id).is_some_and(|known| *known == found);
         Ok((!is_known).then_some(CatalogChange::SetStatistics(id, found)))
     }
@@ -212,6 +225,29 @@ fn groups(catalog: &meridian_catalog::CatalogSnapshot, table: &TableDesc) -> Vec
         }
     }
     groups
+}
+
+/// The columns of the statistics objects that ask for more than the number of distinct values.
+fn combined(catalog: &meridian_catalog::CatalogSnapshot, table: &TableDesc) -> Vec<Vec<usize>> {
+    let mut all: Vec<Vec<usize>> = Vec::new();
+    for user in catalog.users(table.id.into()) {
+        let Some(meridian_catalog::Object::Statistics(asked)) = catalog.object(user.from.0) else { continue };
+        let ordinals: Option<Vec<usize>> =
+            asked.columns.iter().map(|id| table.columns.iter().position(|c| c.id == *id)).collect();
+        all.extend(ordinals.filter(|ordinals| asked.kinds != "d" && !all.contains(ordinals)));
+    }
+    all.truncate(COMBINED_MAX);
+    all
+}
+
+/// The rows that a sample has most often, with their frequencies.
+fn common_combinations(mut rows: Vec<Vec<Datum>>) -> Vec<(Vec<Datum>, f64)> {
+    rows.sort_unstable();
+    let is_small = |row: &[Datum]| row.iter().map(Datum::heap_size).sum::<usize>() <= COMBINATION_BYTES_MAX;
+    let mut runs: Vec<_> =
+        rows.chunk_by(|a, b| a == b).filter(|run| run.len() > 1 && is_small(&run[0])).collect();
+    runs.sort_by_key(|run| std::cmp::Reverse(run.len()));
+    runs.iter().take(TARGET).map(|run| (run[0].clone(), run.len() as f64 / rows.len() as f64)).collect()
 }
 
 /// Some columns of the sampled rows.

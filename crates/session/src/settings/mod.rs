@@ -8,8 +8,10 @@
 //! The few settings that statements consult are kept decoded in [`Effective`], recomputed when a layer changes.
 
 pub(crate) mod list;
+mod listing;
 pub(crate) mod network;
 mod rights;
+mod server;
 pub(crate) mod staleness;
 pub(crate) mod table;
 pub(crate) mod value;
@@ -156,6 +158,7 @@ fn normalise(setting: &Setting, value: &str, current: &str) -> Result<String, Sq
 
 fn refuse(setting: &Setting) -> SqlError {
     let message = match setting.access {
+        Access::Reloaded => format!("parameter \"{}\" cannot be changed now", setting.name),
         Access::Internal => format!("parameter \"{}\" cannot be changed", setting.name),
         _ => format!("parameter \"{}\" cannot be changed without restarting the server", setting.name),
     };
@@ -273,11 +276,6 @@ impl Settings {
     /// The value of a setting of the table.
     fn value(&self, name: &'static str) -> Arc<str> {
         self.show(name).expect("a setting of the table").1
-    }
-
-    /// All settings with their values, for `SHOW ALL` and `pg_settings`.
-    pub(crate) fn all(&self) -> Vec<(String, String)> {
-        SETTINGS.iter().map(|s| (s.name.to_owned(), self.value(s.name).to_string())).collect()
     }
 
     /// `SET [LOCAL] name = value`; `None` is `TO DEFAULT`, which is RESET. A name that comes from a client passes

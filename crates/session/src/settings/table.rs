@@ -1,4 +1,4 @@
-//! Every setting that the database knows, with its default.
+//! The settings of sessions, with their defaults.
 //!
 //! A setting does what it says, or it takes no other value than its default ([`fixed`]). Those that only steer
 //! PostgreSQL's planner, caches and background work are remembered and shown: drivers, poolers and dump tools send them
@@ -21,6 +21,8 @@ pub(crate) enum Access {
     Internal,
     /// Not after the server has started (55P02).
     Server,
+    /// Not by a session (55P02). PostgreSQL reads it anew from its configuration file.
+    Reloaded,
 }
 
 /// A setting.
@@ -122,16 +124,14 @@ const ISOLATION: Kind =
 /// The version that clients are told: the wire protocol, catalog and dialect are PostgreSQL 15's.
 pub const SERVER_VERSION: &str = "15.0";
 
-/// All settings, sorted by name without regard to case.
+/// All settings but [those of the server](super::server), sorted by name without regard to case.
 pub(crate) static SETTINGS: &[Setting] = &[
     guarded("allow_in_place_tablespaces", "off", B),
     guarded("allow_system_table_mods", "off", B),
     reported("application_name", "", T),
-    server("archive_mode", "off"),
     user("array_nulls", "on", B),
     user("backend_flush_after", "0", pages(0, 256)),
     fixed("backslash_quote", "safe_encoding", Kind::Enum(&["safe_encoding", "on", "off"])),
-    internal("block_size", "8192"),
     user("bytea_output", "hex", Kind::Enum(&["hex", "escape"])),
     user("check_function_bodies", "on", B),
     user("client_connection_check_interval", "10s", milliseconds(0)),
@@ -147,11 +147,9 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("cpu_operator_cost", "0.0025", COST),
     user("cpu_tuple_cost", "0.01", COST),
     user("cursor_tuple_fraction", "0.1", Kind::Real { min: 0.0, max: 1.0 }),
-    internal("data_checksums", "on"),
     internal("data_directory_mode", "0700"),
     reported("DateStyle", "ISO, MDY", Kind::DateStyle),
     superuser("deadlock_timeout", "1s", milliseconds(1)),
-    internal("debug_assertions", "off"),
     user("debug_pretty_print", "on", B),
     fixed("debug_print_parse", "off", B),
     fixed("debug_print_plan", "off", B),
@@ -200,7 +198,6 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("extra_float_digits", "1", Kind::Int { min: -15, max: 3, unit: Unit::None }),
     user("force_parallel_mode", "off", Kind::Enum(&["off", "on", "regress"])),
     user("from_collapse_limit", "8", number(1, MAX)),
-    server("fsync", "on"),
     user("gateway_region", "", T),
     user("geqo", "on", B),
     user("geqo_effort", "5", number(1, 10)),
@@ -217,8 +214,8 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("idle_in_transaction_session_timeout", "0", milliseconds(0)),
     user("idle_session_timeout", "0", milliseconds(0)),
     guarded("ignore_checksum_failure", "off", B),
-    internal_reported("in_hot_standby", "off"),
-    internal_reported("integer_datetimes", "on"),
+    Setting { kind: B, ..internal_reported("in_hot_standby", "off") },
+    Setting { kind: B, ..internal_reported("integer_datetimes", "on") },
     reported(
         "IntervalStyle",
         "postgres",
@@ -266,10 +263,6 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("logical_decoding_work_mem", "64MB", kilobytes(64)),
     user("maintenance_io_concurrency", "10", number(0, 1_000)),
     user("maintenance_work_mem", "64MB", kilobytes(1_024)),
-    server("max_connections", "10000"),
-    internal("max_function_args", "100"),
-    internal("max_identifier_length", "63"),
-    internal("max_index_keys", "32"),
     user("max_parallel_maintenance_workers", "2", number(0, 1_024)),
     user("max_parallel_workers", "8", number(0, 1_024)),
     user("max_parallel_workers_per_gather", "2", number(0, 1_024)),
@@ -285,7 +278,6 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("pg_trgm.strict_word_similarity_threshold", "0.5", SHARE),
     user("pg_trgm.word_similarity_threshold", "0.6", SHARE),
     user("plan_cache_mode", "auto", Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"])),
-    server("port", "5432"),
     user("quote_all_identifiers", "off", B),
     user("random_page_cost", "4", COST),
     user("read_staleness", "strong", Kind::Staleness),
@@ -299,14 +291,12 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("serial_values", "sequence", Kind::Enum(&["sequence", "random"])),
     internal_reported("server_encoding", "UTF8"),
     internal_reported("server_version", SERVER_VERSION),
-    internal("server_version_num", "150000"),
     reported("session_authorization", "root", T),
     guarded("session_preload_libraries", "", T),
     superuser("session_replication_role", "origin", Kind::Enum(&["origin", "replica", "local"])),
     user("shards_per_table", "0", Kind::Int { min: 0, max: 1024, unit: Unit::None }),
     server("shared_preload_libraries", ""),
     user("spanner.read_only_staleness", "STRONG", Kind::SpannerStaleness),
-    server("ssl", "off"),
     Setting { access: Access::Fixed, ..reported("standard_conforming_strings", "on", B) },
     user("statement_memory_limit", "256MB", kilobytes(0)),
     user("statement_timeout", "0", milliseconds(0)),
@@ -326,7 +316,6 @@ pub(crate) static SETTINGS: &[Setting] = &[
     fixed("trace_notify", "off", B),
     fixed("trace_sort", "off", B),
     superuser("track_activities", "on", B),
-    server("track_commit_timestamp", "off"),
     superuser("track_counts", "on", B),
     superuser("track_functions", "none", Kind::Enum(&["none", "pl", "all"])),
     superuser("track_io_timing", "off", B),
@@ -352,7 +341,6 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("vacuum_multixact_freeze_table_age", "150000000", number(0, 2_000_000_000)),
     superuser("wal_compression", "off", Kind::Enum(&["pglz", "lz4", "zstd", "on", "off"])),
     superuser("wal_init_zero", "on", B),
-    server("wal_level", "logical"),
     superuser("wal_recycle", "on", B),
     user("wal_sender_timeout", "1min", milliseconds(0)),
     user("wal_skip_threshold", "2MB", kilobytes(0)),
@@ -362,9 +350,14 @@ pub(crate) static SETTINGS: &[Setting] = &[
     guarded("zero_damaged_pages", "off", B),
 ];
 
+/// The settings of sessions, and then those of the server.
+pub(crate) fn all() -> impl Iterator<Item = &'static Setting> {
+    SETTINGS.iter().chain(super::server::SETTINGS)
+}
+
 /// The setting of this name, without regard to case.
 pub(crate) fn find(name: &str) -> Option<&'static Setting> {
     // Old spellings that clients still send.
     let name = if name.eq_ignore_ascii_case("time zone") { "TimeZone" } else { name };
-    SETTINGS.iter().find(|s| s.name.eq_ignore_ascii_case(name))
+    all().find(|s| s.name.eq_ignore_ascii_case(name))
 }

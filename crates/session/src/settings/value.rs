@@ -16,6 +16,12 @@ pub(crate) enum Unit {
     Milliseconds,
     /// `s`
     Seconds,
+    /// `min`
+    Minutes,
+    /// `B`
+    Bytes,
+    /// `MB`
+    Megabytes,
     /// `kB`
     Kilobytes,
     /// Blocks of 8 kB.
@@ -108,6 +114,9 @@ impl Unit {
     fn scale(self) -> &'static [(&'static str, i64)] {
         match self {
             Unit::None => &[],
+            Unit::Minutes => &[("d", 1440), ("h", 60), ("min", 1)],
+            Unit::Bytes => &[("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10), ("B", 1)],
+            Unit::Megabytes => &[("TB", 1 << 20), ("GB", 1 << 10), ("MB", 1)],
             Unit::Milliseconds => {
                 &[("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1000), ("ms", 1)]
             }
@@ -121,6 +130,7 @@ impl Unit {
     fn factor(self, suffix: &str) -> Option<(f64, Option<f64>)> {
         let parts: &[(&str, f64)] = match self {
             Unit::None => return None,
+            Unit::Minutes | Unit::Bytes | Unit::Megabytes => &[],
             Unit::Milliseconds => &[("us", 0.001)],
             Unit::Seconds => &[("ms", 0.001), ("us", 1e-6)],
             Unit::Kilobytes => &[("B", 1.0 / 1024.0)],
@@ -133,9 +143,12 @@ impl Unit {
     }
 
     /// The base unit behind a number, as messages have it.
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Unit::None => "",
+            Unit::Minutes => " min",
+            Unit::Bytes => " B",
+            Unit::Megabytes => " MB",
             Unit::Milliseconds => " ms",
             Unit::Seconds => " s",
             Unit::Kilobytes => " kB",
@@ -180,8 +193,8 @@ fn parse_number(value: &str, unit: Unit) -> Result<f64, NotANumber> {
     }
     let hint = match unit {
         Unit::None => return Err(NotANumber::Syntax),
-        Unit::Milliseconds | Unit::Seconds => TIME_UNITS,
-        Unit::Kilobytes | Unit::Pages => MEMORY_UNITS,
+        Unit::Milliseconds | Unit::Seconds | Unit::Minutes => TIME_UNITS,
+        Unit::Kilobytes | Unit::Pages | Unit::Bytes | Unit::Megabytes => MEMORY_UNITS,
     };
     let (factor, smaller) = unit.factor(suffix).ok_or(NotANumber::Unit(hint))?;
     let scaled = number * factor;
@@ -228,7 +241,7 @@ fn print_int(value: i64, unit: Unit) -> String {
 }
 
 /// Six digits, as C's `%g` has them.
-fn print_real(value: f64) -> String {
+pub(super) fn print_real(value: f64) -> String {
     let mut context = EvalContext::new(TimeZone::Utc, 0, 0);
     context.formats = Formats { extra_float_digits: 6 - 15, ..Formats::default() };
     meridian_datum::to_text(&context, &Datum::Float8(value), &meridian_datum::DataType::Float8)

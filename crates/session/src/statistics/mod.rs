@@ -168,6 +168,15 @@ impl Statistics {
         shapes.by_text.entry(text).or_insert_with(new).clone()
     }
 
+    /// Zeroes the counts. The shapes stay, since plans hold them.
+    pub(crate) fn reset(&self) {
+        for (_, s) in self.executed(&self.shapes.lock()) {
+            let counters =
+                [&s.executions, &s.failures, &s.retries, &s.rows, &s.nanos, &s.max_nanos, &s.plans];
+            counters.into_iter().chain(&s.spent).for_each(|counter| counter.store(0, Ordering::Relaxed));
+        }
+    }
+
     /// That of COMMIT.
     pub(crate) fn commit(&self) -> &Arc<Shape> {
         &self.commit.1

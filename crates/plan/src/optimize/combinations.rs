@@ -1,0 +1,46 @@
+//! Estimates from the most common combinations of values in the columns that CREATE STATISTICS names.
+
+use meridian_datum::EvalContext;
+
+use super::estimate::Estimator;
+use super::selectivity::{Input, evaluate};
+use crate::expr::Expr;
+use crate::logical::{ColId, ColSet};
+
+impl Estimator<'_> {
+    /// Takes out conditions on several columns of one statistics object, and returns the part of the rows that they keep.
+    /// They are tried on each common combination. For the remaining rows, the columns are estimated apart.
+    pub(super) fn take_combined(&self, conds: &mut Vec<&Expr>, input: Input<'_>) -> Option<f64> {
+        let (get, _) = conds.iter().find_map(|c| input.origin(c.cols().iter().next()?))?;
+        let eval = std::cell::LazyCell::new(EvalContext::default);
+        self.snapshot.statistics(get.table.id)?.combinations(&get.table).find_map(|columns| {
+            let known = |col: ColId| {
+                let (_, ordinal) = input.origin(col).filter(|(of, _)| std::ptr::eq(*of, get))?;
+                columns.iter().find(|(own, _)| *own == ordinal).map(|(_, values)| (col, *values))
+            };
+            let (covered, others): (Vec<&Expr>, Vec<&Expr>) = conds
+                .iter()
+                .copied()
+                .partition(|c| !c.is_volatile() && c.cols().iter().all(|col| known(col).is_some()));
+            let mut cols = ColSet::new();
+            covered.iter().for_each(|c| c.collect_cols(&mut cols));
+            let read: Vec<_> = cols.iter().filter_map(known).collect();
+            let [(_, first), _, ..] = read.as_slice() else { return None };
+            let (mut kept, mut remaining) = (0.0, 1.0);
+            for (at, (_, frequency)) in first.iter().enumerate() {
+                let row = read
+                    .iter()
+                    .map(|(col, values)| Some((*col, &values.get(at)?.0)))
+                    .collect::<Option<Vec<_>>>()?;
+                let mut holds = true;
+                for c in &covered {
+                    holds = holds && evaluate(c, &row, &eval)?.as_bool() == Some(true);
+                }
+                kept += if holds { *frequency } else { 0.0 };
+                remaining -= frequency;
+            }
+            *conds = others;
+            Some(kept + f64::max(remaining, 0.0) * self.keeps_apart(covered, input))
+        })
+    }
+}

@@ -1,0 +1,99 @@
+//! The rows of `pg_settings`.
+
+use meridian_datum::{ArrayValue, DataType, Datum};
+
+use super::Settings;
+use super::table::{self, Access, Setting};
+use super::value::{Kind, Unit, parse_int, print_real};
+
+/// Settings that PostgreSQL does not list either.
+const UNLISTED: [&str; 5] = ["default_with_oids", "is_superuser", "role", "seed", "session_authorization"];
+
+impl Setting {
+    fn unit(&self) -> Unit {
+        match self.kind {
+            Kind::Int { unit, .. } | Kind::Bare { unit, .. } => unit,
+            _ => Unit::None,
+        }
+    }
+
+    /// A value as `pg_settings` has it: a number is in the base unit, and does not name it.
+    fn listed(&self, value: &str) -> Datum {
+        let number = parse_int(value, self.unit()).filter(|_| self.unit() != Unit::None);
+        number.map_or_else(|| Datum::from(value), |n| Datum::from(n.to_string()))
+    }
+
+    /// The columns that do not depend on the session.
+    fn definition(&self) -> Vec<(&'static str, Datum)> {
+        let (ty, bounds) = match self.kind {
+            Kind::Bool => ("bool", None),
+            Kind::Int { min, max, .. } => ("integer", Some([min, max].map(|n| n.to_string()))),
+            Kind::Bare { max, .. } => ("integer", Some([0, max].map(|n| n.to_string()))),
+            Kind::Real { min, max } => ("real", Some([min, max].map(print_real))),
+            Kind::Enum(_) => ("enum", None),
+            _ => ("string", None),
+        };
+        let (context, description) = match self.access {
+            Access::User => ("user", "Any session may set it."),
+            Access::Superuser => ("superuser", "Superusers may set it."),
+            Access::Fixed => ("user", "It takes only its default."),
+            Access::Guarded => ("superuser", "It takes only its default."),
+            Access::Internal => ("internal", "A property of the server."),
+            Access::Server => ("postmaster", "Sessions cannot set it."),
+            Access::Reloaded => ("sighup", "Sessions cannot set it."),
+        };
+        let texts = [
+            ("name", self.name),
+            ("category", "Meridian"),
+            ("short_desc", description),
+            ("context", context),
+            ("vartype", ty),
+        ];
+        let mut row = Vec::from(texts.map(|(column, text)| (column, Datum::from(text))));
+        row.extend(["min_val", "max_val"].into_iter().zip(bounds.into_iter().flatten().map(Datum::from)));
+        row.extend(self.unit().name().strip_prefix(' ').map(|unit| ("unit", Datum::from(unit))));
+        if let Kind::Enum(words) = self.kind {
+            let words = words.iter().map(|word| Datum::from(*word)).collect();
+            row.push(("enumvals", Datum::Array(ArrayValue::new(DataType::Text, words).into())));
+        }
+        row.extend([("boot_val", self.listed(self.default)), ("pending_restart", Datum::Bool(false))]);
+        row
+    }
+}
+
+fn listed() -> Vec<&'static Setting> {
+    let mut all: Vec<_> = table::all().filter(|setting| !UNLISTED.contains(&setting.name)).collect();
+    all.sort_by_cached_key(|setting| setting.name.to_ascii_lowercase());
+    all
+}
+
+impl Settings {
+    /// All settings with their values, for `SHOW ALL`.
+    pub(crate) fn all(&self) -> Vec<(String, String)> {
+        listed().into_iter().map(|s| (s.name.to_owned(), self.value(s.name).to_string())).collect()
+    }
+
+    /// The rows by column name. `mode` gives the values that belong to the open transaction.
+    pub(crate) fn rows(&self, mode: impl Fn(&str) -> Option<String>) -> Vec<Vec<(&'static str, Datum)>> {
+        let row = |setting: &Setting| {
+            let (mode, at_login) = (mode(setting.name), self.defaults.get(setting.name));
+            let source = match at_login {
+                _ if self.local.contains_key(setting.name) || self.session.contains_key(setting.name) => {
+                    "session"
+                }
+                Some(_) if setting.can_be_set() => "client",
+                Some(_) => "override",
+                None => "default",
+            };
+            let value = mode.as_deref().or(self.lookup(setting.name).map(|value| &**value));
+            let mut row = setting.definition();
+            row.extend([
+                ("setting", setting.listed(value.unwrap_or(setting.default))),
+                ("reset_val", setting.listed(at_login.map_or(setting.default, |value| &**value))),
+                ("source", Datum::from(source)),
+            ]);
+            row
+        };
+        listed().into_iter().map(row).collect()
+    }
+}
