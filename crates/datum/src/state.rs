@@ -96,6 +96,7 @@ states! {
     DATA_EXCEPTION = b"22000", "data_exception";
     STRING_DATA_RIGHT_TRUNCATION = b"22001", "string_data_right_truncation";
     NUMERIC_VALUE_OUT_OF_RANGE = b"22003", "numeric_value_out_of_range";
+    NONSTANDARD_ESCAPE = b"22P06", "nonstandard_use_of_escape_character";
     NULL_VALUE_NOT_ALLOWED = b"22004", "null_value_not_allowed";
     ERROR_IN_ASSIGNMENT = b"22005", "error_in_assignment";
     INVALID_DATETIME_FORMAT = b"22007", "invalid_datetime_format";

@@ -53,6 +53,7 @@ pub use explain::{Form, OperatorStats, Outcome, PlanStats, explain_with_stats};
 pub use expr::{DomainRules, Expr};
 pub use logical::Unplanned;
 pub use optimize::Probe;
+pub use parse::with_escape_strings;
 pub use parse::{ParsedStatement, SQL_BYTES_MAX, masked, parse, without_passwords};
 pub use physical::{Operator, Plan};
 pub use planned::{CommandTag, OutputColumn, PlannedStatement, StatementPlan};

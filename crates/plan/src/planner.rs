@@ -152,7 +152,7 @@ pub fn plan_value(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Option<
     .flatten()
 }
 
-fn parameters_to_columns(e: &mut Expr) {
+pub(crate) fn parameters_to_columns(e: &mut Expr) {
     if let Expr::Param { index, ty } = e {
         *e = Expr::column(*index, ty.clone());
     }
@@ -173,6 +173,7 @@ fn plan_explainable(
             ddl_statement(ctx, binder, bound)
         }
         Syntax::Explain { options, statement } => explain(ctx, parsed, statement, options),
+        Syntax::Command(Command::Declare { query, .. }) => plan(ctx, query),
         Syntax::Command(Command::Refused(error)) => Err(error.clone()),
         Syntax::Command(_) => Err(SqlError::unsupported("EXPLAIN of a utility statement")),
     }

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, TableRef};
+use meridian_catalog::{CatalogSnapshot, CursorPlace, TableRef};
 use meridian_datum::{Batch, Datum, SqlError, SqlState};
 use meridian_exec::is_retry;
 use meridian_plan::PlannedStatement;
@@ -130,7 +130,7 @@ impl Session {
     /// Shows the cursors in `pg_cursors`.
     pub(crate) fn note_cursors(&self) {
         let named = self.portals.all().filter(|(name, _)| !name.is_empty());
-        let cursors: Vec<CursorInfo> = named
+        let mut cursors: Vec<CursorInfo> = named
             .map(|(name, portal)| CursorInfo {
                 name: name.to_owned(),
                 statement: portal.prepared.text().clone(),
@@ -141,6 +141,18 @@ impl Session {
                 place: portal.place(),
             })
             .collect();
+        if let Some(t) = self.transaction.as_ref().filter(|t| t.deferred.has_cursors()) {
+            let of_functions = t.deferred.cursors(|cursors| cursors.open.clone());
+            cursors.extend(of_functions.into_iter().map(|(name, cursor)| CursorInfo {
+                name,
+                statement: cursor.query().0.clone(),
+                is_holdable: false,
+                is_binary: false,
+                is_scrollable: cursor.scrolls,
+                created: t.started,
+                place: CursorPlace::Nowhere,
+            }));
+        }
         let mut info = self.info.lock();
         if !(cursors.is_empty() && info.cursors.is_empty()) {
             info.cursors = cursors;

@@ -204,7 +204,9 @@ impl Session {
             && !matches!(s.as_ref(), SessionStatement::Copy(_))
         {
             if let SessionStatement::Declare { name, options, query } = s.as_ref() {
-                Box::pin(self.declare(name, *options, plan.text(), query, params)).await?;
+                let text =
+                    plan.source.as_ref().map_or_else(|| plan.text(), |(parsed, _)| parsed.query_string());
+                Box::pin(self.declare(name, *options, text, query, params)).await?;
                 sink.complete(CommandTag::Plain("DECLARE CURSOR"));
                 return Ok(Flow::Done);
             }

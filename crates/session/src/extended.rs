@@ -64,6 +64,7 @@ impl Session {
         }
         let declared =
             param_oids.iter().map(|&oid| self.declared_type(oid)).collect::<Result<Vec<_>, _>>()?;
+        let text = self.conforming(text)?;
         let (parsed, plan) = match self.cached(&text, &declared) {
             Some((parsed, plan)) => (Some(parsed), plan),
             None => {

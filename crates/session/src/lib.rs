@@ -37,6 +37,7 @@ mod advisory;
 pub mod api;
 mod ask;
 mod audit;
+mod backslashes;
 mod backups;
 mod cache;
 mod catalog_access;

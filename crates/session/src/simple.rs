@@ -43,6 +43,7 @@ pub(crate) enum Query {
 impl Session {
     /// Finds or makes the plan of a single statement. Several statements are only parsed.
     pub(crate) async fn prepare_simple(&mut self, text: Arc<str>) -> Result<Query, SqlError> {
+        let text = self.conforming(text)?;
         let sql = &*text;
         if let Some((parsed, plan)) = self.cached(&text, &[]) {
             return Ok(Query::One(Simple { parsed, plan, params: Vec::new(), text: None }));

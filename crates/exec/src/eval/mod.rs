@@ -7,6 +7,7 @@
 
 mod awaited;
 mod domain;
+mod program;
 mod scalar;
 mod subquery;
 mod vector;

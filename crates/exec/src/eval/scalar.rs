@@ -54,9 +54,9 @@ impl Scope<'_> {
                 function.call(self.eval, &args)
             }
             Expr::Session { .. } => self.session_value(e, row),
-            Expr::Routine { .. } => self
+            Expr::Routine { routine, args } => self
                 .answer(super::subquery::address(e), row)
-                .unwrap_or_else(|| Err(SqlError::unsupported("a call of a user's function in this place"))),
+                .unwrap_or_else(|| self.run_program(routine, self.datums(args, row)?.to_vec())),
             Expr::Cast { input, from, to, context } => {
                 cast(self.eval, self.scalar(input, row)?, from, to, *context)
             }

@@ -103,6 +103,11 @@ impl Deferred {
         memory.check(calls.iter().map(|(_, bytes)| bytes).sum())
     }
 
+    /// `true` if functions have cursors open. Unlike [`Self::cursors`], it copies nothing.
+    pub fn has_cursors(&self) -> bool {
+        !self.0.state.lock().cursors.open.is_empty()
+    }
+
     /// Looks at the cursors that functions have opened, or changes them.
     pub fn cursors<T>(&self, change: impl FnOnce(&mut Cursors) -> T) -> T {
         change(&mut Arc::make_mut(&mut self.0.state.lock()).cursors)

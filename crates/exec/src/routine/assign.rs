@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_datum::func::parts;
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
-use meridian_plan::routine::syntax::{Kept, Sql, Target};
+use meridian_plan::routine::syntax::{Kept, Sql, Subscript, Target};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{StatementPlan, VariableType};
 
@@ -98,26 +98,66 @@ impl Run<'_, '_> {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         };
         let (value, from) = value.value();
-        let value = self.convert(value, &from, &element).await?;
-        let mut subscripts = Vec::with_capacity(target.subscripts.len());
-        for text in &target.subscripts {
-            let sql = Sql { text: text.clone(), line: 0, kept: Kept::default() };
-            let at = self.integer(&sql).await?;
-            subscripts.push(at.ok_or_else(|| {
-                SqlError::new(
-                    SqlState::NULL_VALUE_NOT_ALLOWED,
-                    "array subscript in assignment must not be null",
-                )
-            })?);
-        }
         let array = self.frame.value_at(place);
-        let changed = self
-            .host
-            .statement()
-            .eval
-            .interruptible(|| parts::with_element(array.as_array(), &element, &subscripts, value))?;
-        let changed = self.convert(Datum::Array(Arc::new(changed)), &ty, &declared).await?;
+        let bounds = self.bounds(&target.subscripts).await?;
+        let changed = if target.subscripts.iter().any(|s| matches!(s, Subscript::Slice(_))) {
+            let list = |ty, elements| Datum::Array(Arc::new(ArrayValue::new(ty, elements)));
+            let bounds = list(DataType::Int8, bounds.concat().into_iter().map(Datum::Int).collect());
+            let args = [array, self.convert(value, &from, &ty).await?, bounds, list(element, Vec::new())];
+            let eval = &self.host.statement().eval;
+            eval.interruptible(|| (parts::WITH_SLICE.eval)(eval, &args))?
+        } else {
+            let subscripts: Vec<i64> = bounds.iter().map(|[_, last]| *last).collect();
+            let value = match target.subscripts.last() {
+                Some(Subscript::Field(name)) => {
+                    let at =
+                        element.fields().iter().position(|field| field.name == *name).ok_or_else(|| {
+                            SqlError::new(
+                                SqlState::UNDEFINED_COLUMN,
+                                format!("column \"{name}\" not found in data type {element}"),
+                            )
+                        })?;
+                    let mut fields = match array.as_array().and_then(|array| array.get(&subscripts)) {
+                        Some(Datum::Record(fields)) => fields.to_vec(),
+                        _ => Vec::new(),
+                    };
+                    fields.resize(element.fields().len(), Datum::Null);
+                    fields[at] = self.convert(value, &from, &element.fields()[at].ty).await?;
+                    Datum::Record(fields.into())
+                }
+                _ => self.convert(value, &from, &element).await?,
+            };
+            let eval = &self.host.statement().eval;
+            Datum::Array(Arc::new(
+                eval.interruptible(|| parts::with_element(array.as_array(), &element, &subscripts, value))?,
+            ))
+        };
+        let changed = self.convert(changed, &ty, &declared).await?;
         self.frame.set(place, changed)
+    }
+
+    /// The first and the last index of each subscript. Beside a slice, `[n]` means `[1:n]`.
+    async fn bounds(&mut self, subscripts: &[Subscript]) -> Result<Vec<[i64; 2]>> {
+        let mut all = Vec::with_capacity(subscripts.len());
+        for subscript in subscripts {
+            let (written, mut pair) = match subscript {
+                Subscript::Element(text) => ([None, Some(text.clone())], [1, 1]),
+                Subscript::Slice(texts) => (texts.clone(), [parts::FROM_START, parts::TO_END]),
+                Subscript::Field(_) => continue,
+            };
+            for (bound, text) in pair.iter_mut().zip(written) {
+                let Some(text) = text else { continue };
+                *bound =
+                    self.integer(&Sql { text, line: 0, kept: Kept::default() }).await?.ok_or_else(|| {
+                        SqlError::new(
+                            SqlState::NULL_VALUE_NOT_ALLOWED,
+                            "array subscript in assignment must not be null",
+                        )
+                    })?;
+            }
+            all.push(pair);
+        }
+        Ok(all)
     }
 
     /// `document['key'][0] := value`
@@ -125,7 +165,13 @@ impl Run<'_, '_> {
         let (value, from) = value.value();
         let value = self.convert(value, &from, &DataType::Jsonb).await?;
         let (mut path, mut begins_with_number) = (Vec::with_capacity(target.subscripts.len()), false);
-        for text in &target.subscripts {
+        for subscript in &target.subscripts {
+            let Subscript::Element(text) = subscript else {
+                return Err(SqlError::new(
+                    SqlState::DATATYPE_MISMATCH,
+                    "jsonb subscript does not support slices",
+                ));
+            };
             let sql = Sql { text: text.clone(), line: 0, kept: Kept::default() };
             let (step, ty) = self.value(&sql).await?;
             begins_with_number |= path.is_empty() && ty.is_integer();

@@ -116,6 +116,7 @@ impl<'h, 'b> Run<'h, 'b> {
     pub(super) async fn diagnostics(
         &mut self,
         is_stacked: bool,
+        line: u32,
         items: &'b [(Target, String)],
     ) -> Result<()> {
         for (target, item) in items {
@@ -140,11 +141,11 @@ impl<'h, 'b> Run<'h, 'b> {
             } else {
                 match item.as_str() {
                     "row_count" => Datum::Int(self.row_count as i64),
-                    "pg_context" => return Err(SqlError::unsupported("GET DIAGNOSTICS ... PG_CONTEXT")),
+                    "pg_context" => self.context(line, "GET DIAGNOSTICS").into(),
                     _ => return Err(SqlError::unsupported("GET DIAGNOSTICS ... PG_ROUTINE_OID")),
                 }
             };
-            let ty = if is_stacked { DataType::Text } else { DataType::Int8 };
+            let ty = if item == "row_count" { DataType::Int8 } else { DataType::Text };
             self.give(target, Assigned::Value(value, ty)).await?;
         }
         Ok(())

@@ -341,11 +341,15 @@ impl<'h, 'b> Run<'h, 'b> {
 
     /// Says in which statement of the routine an error came up.
     fn at(&self, error: SqlError, line: u32, what: &str) -> SqlError {
+        error.with_context(|| self.context(line, what))
+    }
+
+    pub(super) fn context(&self, line: u32, what: &str) -> String {
         let of = match &self.routine {
             Some(routine) => format!("function {}", shown(&routine.desc)),
             None => "function inline_code_block".to_owned(),
         };
-        error.with_context(|| format!("PL/pgSQL {of} line {line} at {what}"))
+        format!("PL/pgSQL {of} line {line} at {what}")
     }
 
     /// Measuring walks through arrays, so it is repeated only when a megabyte was allocated or freed.
@@ -466,7 +470,9 @@ impl<'h, 'b> Run<'h, 'b> {
                 }
             }
             Action::Sql { source, is_perform, into } => self.sql(source, *is_perform, into.as_ref()).await?,
-            Action::Diagnostics { is_stacked, items } => self.diagnostics(*is_stacked, items).await?,
+            Action::Diagnostics { is_stacked, items } => {
+                self.diagnostics(*is_stacked, step.line, items).await?
+            }
             Action::Open { cursor, what, scrolls } => self.open(cursor, what, *scrolls).await?,
             Action::Fetch { cursor, direction, count, into } => {
                 self.fetch(cursor, *direction, count.as_ref(), into.as_ref()).await?

@@ -60,11 +60,13 @@ impl Binder<'_> {
     /// `(value).name`
     pub(super) fn field(&mut self, value: Expr, name: &str, at: u32) -> Result<Expr> {
         let ty = value.ty();
-        // The fields of `ROW(...)` are `f1`, `f2` and so on.
-        if let Expr::Row(items) = &value {
-            let numbered = |(item, n): (&Expr, usize)| Field { name: format!("f{n}"), ty: item.ty() };
-            let ty = row::anonymous(items.iter().zip(1..).map(numbered).collect());
-            return self.field(row::packed(items.clone(), ty), name, at);
+        if let Some(fields) = self.draft.record_fields(&value) {
+            let (input, to) = (Box::new(value), row::anonymous(fields));
+            return self.field(
+                Expr::Cast { input, from: DataType::Record, to, context: CastContext::Implicit },
+                name,
+                at,
+            );
         }
         if is_whole_row(name) && ty.is_composite() {
             return Ok(value);

@@ -9,7 +9,7 @@ use sqlparser::ast;
 
 use super::scope::Scope;
 use super::select::Item;
-use super::{Binder, names_of};
+use super::{Binder, name_of, names_of};
 use crate::expr::Expr;
 use crate::logical::ColId;
 use crate::parse::markers::current_of;
@@ -25,24 +25,36 @@ impl Binder<'_> {
     pub(super) fn key_items(
         &self,
         select: &ast::Select,
+        locks: &[ast::LockClause],
         scope: &Scope<'_>,
         parent: &Scope<'_>,
     ) -> Result<Vec<Item>> {
-        let [ast::TableWithJoins { relation: ast::TableFactor::Table { name, args: None, .. }, joins }] =
-            select.from.as_slice()
-        else {
-            return Ok(Vec::new());
+        // Of a join, the one table counts that the query locks by name.
+        let own = match (scope.from.tables.as_slice(), locks) {
+            ([only], _) => Some(only),
+            (all, [ast::LockClause { of: Some(name), .. }]) => {
+                let name = names_of(name)?.pop().unwrap_or_default();
+                all.iter().find(|table| *table.alias == *name)
+            }
+            _ => None,
         };
+        let Some(own) = own else { return Ok(Vec::new()) };
+        let mut factors = select
+            .from
+            .iter()
+            .flat_map(|item| item.joins.iter().map(|join| &join.relation).chain([&item.relation]));
+        let name = factors.find_map(|factor| {
+            let ast::TableFactor::Table { name, alias, args: None, .. } = factor else { return None };
+            let called = alias.as_ref().map(|alias| &alias.name).or(name.0.last()?.as_ident())?;
+            (name_of(called) == *own.alias).then_some(name)
+        });
+        let Some(name) = name else { return Ok(Vec::new()) };
         let parts = names_of(name)?;
         let is_named = matches!(parts.as_slice(), [single] if parent.cte(single).is_some());
-        let (Some(Relation::Table(table)), [own], true) = (
-            self.resolver.find_relation(&parts)?,
-            scope.from.tables.as_slice(),
-            joins.is_empty() && !is_named,
-        ) else {
+        let (Some(Relation::Table(table)), false) = (self.resolver.find_relation(&parts)?, is_named) else {
             return Ok(Vec::new());
         };
-        if table.partitioning.is_some() {
+        if lacks_key(&table) {
             return Ok(Vec::new());
         }
         let key = table.key_ordinals().into_iter().enumerate();
@@ -59,8 +71,10 @@ impl Binder<'_> {
             let message = "WHERE CURRENT OF on a view is not implemented";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        if table.partitioning.is_some() {
-            return Err(SqlError::unsupported("WHERE CURRENT OF with a partitioned table"));
+        if lacks_key(table) {
+            return Err(SqlError::unsupported(
+                "WHERE CURRENT OF with a partitioned table without a primary key",
+            ));
         }
         // A cursor of the routine that the statement stands in comes before the session's.
         let variables = self.ctx.variables;
@@ -92,6 +106,11 @@ impl Binder<'_> {
         }
         self.equal_pairs(pairs, 0)
     }
+}
+
+/// `true` for a partitioned table without a primary key: each partition has a key of its own.
+fn lacks_key(table: &TableRef) -> bool {
+    table.partitioning.is_some() && table.key_ordinals().iter().any(|ordinal| table.columns[*ordinal].hidden)
 }
 
 fn not_a_scan(cursor: &str, table: &str) -> SqlError {

@@ -1,6 +1,9 @@
 //! The statement-wide parts of a logical plan under construction.
 
+use meridian_datum::Field;
+
 use super::size::Size;
+use crate::expr::Expr;
 use crate::logical::{ColId, Rel};
 
 /// Passed from binder to binder within a statement, so that ids are unique and limits apply to the whole plan.
@@ -11,9 +14,33 @@ pub(crate) struct PlanDraft {
     /// Materialized common table expressions. The plan refers to them by index.
     pub(crate) ctes: Vec<Rel>,
     pub(super) size: Size,
+    /// The fields of the columns that `ROW(...)` fills. Their type `record` does not tell them.
+    records: std::collections::BTreeMap<ColId, Vec<Field>>,
 }
 
 impl PlanDraft {
+    /// Remembers the fields of a column, if its value is an anonymous row.
+    pub(super) fn note_record(&mut self, col: ColId, value: &Expr) {
+        if let Some(fields) = self.record_fields(value) {
+            self.records.insert(col, fields);
+        }
+    }
+
+    /// The fields of an anonymous row, which are called `f1`, `f2` and so on.
+    pub(super) fn record_fields(&self, value: &Expr) -> Option<Vec<Field>> {
+        match value {
+            Expr::Row(items) => Some(
+                items
+                    .iter()
+                    .zip(1..)
+                    .map(|(item, n)| Field { name: format!("f{n}"), ty: item.ty() })
+                    .collect(),
+            ),
+            Expr::Column { index, .. } => self.records.get(index).cloned(),
+            _ => None,
+        }
+    }
+
     pub(super) fn new_col(&mut self) -> ColId {
         self.next_col += 1;
         self.next_col - 1

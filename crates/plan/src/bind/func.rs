@@ -18,7 +18,7 @@ use crate::parse::VARIADIC;
 use crate::parse::markers::{is_whole_row, whole_row};
 
 /// The extension that has a function, which may be one of PostgreSQL's own as well.
-fn extension_with(function: &str) -> Option<&'static str> {
+pub(super) fn extension_with(function: &str) -> Option<&'static str> {
     match function {
         "gen_random_uuid" => Some("pgcrypto"),
         other => extension_of(other).or_else(|| super::extension::extension_of_rows(other)).map(|e| e.name),
@@ -193,6 +193,11 @@ impl Binder<'_> {
             && let Some(now) = self.value_keyword(&call.name)?
         {
             let to = DataType::Rounded(rounded, (*digits).min(6) as u8);
+            if call.name == "current_time" {
+                let moment = self.call_named("now", Vec::new(), at)?;
+                let moment = self.coerce(moment, &to, CastContext::Explicit, at)?;
+                return self.coerce(moment, &now.ty(), CastContext::Explicit, at);
+            }
             return self.coerce(now, &to, CastContext::Explicit, at);
         }
         if let Some(e) = self.routine_call(&call, &args)? {
@@ -431,7 +436,7 @@ pub(super) fn marked_rows(f: &ast::Function) -> Option<ast::Function> {
 /// Key words for the present time that take a number of digits.
 fn rounded_now(name: &str) -> Option<TimeType> {
     Some(match name {
-        "current_timestamp" => TimeType::TimestampTz,
+        "current_timestamp" | "current_time" => TimeType::TimestampTz,
         "localtimestamp" => TimeType::Timestamp,
         "localtime" => TimeType::Time,
         _ => return None,

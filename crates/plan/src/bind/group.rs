@@ -1,5 +1,7 @@
 //! GROUP BY: its keys and grouping sets, and what a query level refers to above its groups.
 
+use std::collections::BTreeSet;
+
 use meridian_catalog::TableRef;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, lookup_operator};
 use sqlparser::ast::{self, GroupByExpr};
@@ -22,6 +24,51 @@ const GROUPING_SETS_MAX: usize = 4_096;
 /// True of every value, and grouped by beside the value: NULL where a grouping set leaves that out.
 fn marker(e: &Expr) -> Expr {
     Expr::IsDistinct { left: Box::new(e.clone()), right: Box::new(e.clone()), negated: true }
+}
+
+fn check_count(sets: usize) -> Result<()> {
+    if sets <= GROUPING_SETS_MAX {
+        return Ok(());
+    }
+    let message = format!("too many grouping sets present (maximum {GROUPING_SETS_MAX})");
+    Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message))
+}
+
+/// The grouping sets that an element of GROUP BY stands for. `bind` gives the numbers of keys.
+fn sets_of(
+    e: &ast::Expr,
+    bind: &mut impl FnMut(&[ast::Expr]) -> Result<Vec<usize>>,
+) -> Result<Vec<Vec<usize>>> {
+    Ok(match e {
+        ast::Expr::GroupingSets(sets) => {
+            let mut all = Vec::new();
+            for set in sets {
+                match set.as_slice() {
+                    [one] => all.extend(sets_of(one, bind)?),
+                    keys => all.push(bind(keys)?),
+                }
+                check_count(all.len())?;
+            }
+            all
+        }
+        ast::Expr::Rollup(parts) => {
+            check_count(parts.len())?;
+            let parts = parts.iter().map(|part| bind(part)).collect::<Result<Vec<_>>>()?;
+            (0..=parts.len()).rev().map(|n| parts[..n].concat()).collect()
+        }
+        ast::Expr::Cube(parts) if parts.len() > 12 => {
+            return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, "CUBE is limited to 12 elements"));
+        }
+        ast::Expr::Cube(parts) => {
+            let parts = parts.iter().map(|part| bind(part)).collect::<Result<Vec<_>>>()?;
+            let subset = |bits: usize| {
+                let chosen = (0..parts.len()).filter(|i| bits >> (parts.len() - 1 - i) & 1 == 1);
+                chosen.flat_map(|i| parts[i].clone()).collect()
+            };
+            (0..1usize << parts.len()).rev().map(subset).collect()
+        }
+        other => vec![bind(std::slice::from_ref(other))?],
+    })
 }
 
 impl Binder<'_> {
@@ -64,61 +111,23 @@ impl Binder<'_> {
         let mut keys: Vec<Key> = Vec::new();
         // Every element of GROUP BY is a list of sets; the clause is their product.
         let mut product: Vec<Vec<usize>> = vec![Vec::new()];
-        let mut has_sets = false;
+        let (is_distinct, exprs) = crate::parse::markers::grouping_keys(exprs);
+        let has_sets = exprs.iter().any(|e| match e {
+            // `GROUP BY ()` makes one group of all rows, also of none.
+            ast::Expr::Tuple(list) => list.is_empty(),
+            _ => matches!(e, ast::Expr::GroupingSets(_) | ast::Expr::Rollup(_) | ast::Expr::Cube(_)),
+        });
         for e in exprs {
-            let sets: Vec<Vec<usize>> = match e {
-                ast::Expr::GroupingSets(sets) => {
-                    has_sets = true;
-                    sets.iter()
-                        .map(|s| self.group_set(s, items, own, &mut keys, scope))
-                        .collect::<Result<_>>()?
-                }
-                ast::Expr::Rollup(sets) => {
-                    has_sets = true;
-                    let parts: Vec<Vec<usize>> = sets
-                        .iter()
-                        .map(|s| self.group_set(s, items, own, &mut keys, scope))
-                        .collect::<Result<_>>()?;
-                    (0..=parts.len()).rev().map(|n| parts[..n].concat()).collect()
-                }
-                ast::Expr::Cube(sets) => {
-                    has_sets = true;
-                    let parts: Vec<Vec<usize>> = sets
-                        .iter()
-                        .map(|s| self.group_set(s, items, own, &mut keys, scope))
-                        .collect::<Result<_>>()?;
-                    if parts.len() > 12 {
-                        return Err(SqlError::new(
-                            SqlState::TOO_MANY_COLUMNS,
-                            "CUBE is limited to 12 elements",
-                        ));
-                    }
-                    (0..1usize << parts.len())
-                        .rev()
-                        .map(|m| {
-                            (0..parts.len())
-                                .filter(|i| m >> (parts.len() - 1 - i) & 1 == 1)
-                                .flat_map(|i| parts[i].clone())
-                                .collect()
-                        })
-                        .collect()
-                }
-                // `GROUP BY ()` makes one group of all rows, also of none.
-                ast::Expr::Tuple(list) if list.is_empty() => {
-                    has_sets = true;
-                    vec![Vec::new()]
-                }
-                ast::Expr::Tuple(list) => vec![self.group_set(list, items, own, &mut keys, scope)?],
-                other => vec![self.group_set(std::slice::from_ref(other), items, own, &mut keys, scope)?],
-            };
-            if product.len() * sets.len() > GROUPING_SETS_MAX {
-                let message = format!("too many grouping sets present (maximum {GROUPING_SETS_MAX})");
-                return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
-            }
+            let sets = sets_of(e, &mut |set| self.group_set(set, items, own, &mut keys, scope))?;
+            check_count(product.len() * sets.len())?;
             product = product
                 .iter()
                 .flat_map(|p| sets.iter().map(move |s| p.iter().chain(s).copied().collect::<Vec<_>>()))
                 .collect();
+        }
+        if is_distinct {
+            let mut seen = BTreeSet::new();
+            product.retain(|set| seen.insert(set.iter().copied().collect::<BTreeSet<_>>()));
         }
         if has_sets && self.calls_grouping {
             for key in 0..keys.len() {

@@ -67,6 +67,7 @@ mod permission;
 mod pinned;
 mod policy;
 mod polymorphic;
+mod program;
 mod query;
 mod range_type;
 mod rebuild;

@@ -74,7 +74,7 @@ pub(super) fn ordinal(e: &ast::Expr, clause: &str, columns: usize) -> Result<Opt
 
 impl Binder<'_> {
     /// LIMIT, OFFSET and FETCH around a relation.
-    pub(super) fn limit(&mut self, rel: Rel, q: &ast::Query) -> Result<Rel> {
+    pub(super) fn limit(&mut self, rel: Rel, q: &ast::Query, scope: &Scope<'_>) -> Result<Rel> {
         let (mut limit, mut offset) = (None, None);
         match &q.limit_clause {
             None => {}
@@ -104,8 +104,9 @@ impl Binder<'_> {
                 }
             };
         }
-        let limit = limit.map(|e| self.count(e, Clause::Limit)).transpose()?.filter(|e| !is_null(e));
-        let offset = offset.map(|e| self.count(e, Clause::Offset)).transpose()?.filter(|e| !is_null(e));
+        let limit = limit.map(|e| self.count(e, Clause::Limit, scope)).transpose()?.filter(|e| !is_null(e));
+        let offset =
+            offset.map(|e| self.count(e, Clause::Offset, scope)).transpose()?.filter(|e| !is_null(e));
         if q.fetch.as_ref().is_some_and(|f| f.with_ties) {
             return self.with_ties(rel, q, limit, offset);
         }
@@ -163,7 +164,8 @@ impl Binder<'_> {
         Ok(Rel::Limit { input: Box::new(rel), limit: Some(limit), offset })
     }
 
-    fn count(&mut self, e: &ast::Expr, clause: Clause) -> Result<Expr> {
+    /// A count may name the columns of outer queries.
+    fn count(&mut self, e: &ast::Expr, clause: Clause, scope: &Scope<'_>) -> Result<Expr> {
         // LIMIT ALL
         if let ast::Expr::Identifier(i) = e
             && i.quote_style.is_none()
@@ -171,8 +173,7 @@ impl Binder<'_> {
         {
             return Ok(Expr::null(COUNT));
         }
-        let scope = Scope::default();
-        let bound = self.expr(e, &mut Cx::new(&scope, clause))?;
+        let bound = self.expr(e, &mut Cx::new(scope, clause))?;
         let from = bound.ty();
         let at = position(e);
         let count = self.coerce(bound, &COUNT, CastContext::Assignment, at).map_err(|err| {

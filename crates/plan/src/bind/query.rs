@@ -86,7 +86,7 @@ impl Binder<'_> {
                 let message = "WITH RECURSIVE is not supported for MERGE statement";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
-            self.with(with, &mut scope, q, &mut consumer)?;
+            self.with(with, &mut scope, q)?;
         }
         self.query_body(q, &scope, consumer)
     }
@@ -98,9 +98,16 @@ impl Binder<'_> {
         consumer: Consumer<'_>,
     ) -> Result<BoundQuery> {
         let keys = order_keys(q.order_by.as_ref())?;
-        if let SetExpr::Select(select) = &*q.body {
+        // Behind parentheses, ORDER BY and FOR UPDATE still belong to the SELECT.
+        let mut body = &*q.body;
+        while let SetExpr::Query(inner) = body
+            && !has_clauses(inner)
+        {
+            body = &inner.body;
+        }
+        if let SetExpr::Select(select) = body {
             let mut bound = self.select(select, keys, &q.locks, scope, consumer)?;
-            bound.rel = self.limit(bound.rel, q)?;
+            bound.rel = self.limit(bound.rel, q, scope)?;
             super::locking::place_lock(&mut bound.rel, !q.locks.is_empty());
             return Ok(bound);
         }
@@ -114,7 +121,7 @@ impl Binder<'_> {
         if !keys.is_empty() {
             bound.rel = self.sort_output(bound.rel, &bound.columns, keys)?;
         }
-        bound.rel = self.limit(bound.rel, q)?;
+        bound.rel = self.limit(bound.rel, q, scope)?;
         Ok(bound)
     }
 
@@ -334,13 +341,7 @@ impl Binder<'_> {
     }
 
     /// Defines the common table expressions of a query.
-    pub(super) fn with(
-        &mut self,
-        with: &ast::With,
-        scope: &mut Scope<'_>,
-        q: &ast::Query,
-        consumer: &mut Consumer<'_>,
-    ) -> Result<()> {
+    pub(super) fn with(&mut self, with: &ast::With, scope: &mut Scope<'_>, q: &ast::Query) -> Result<()> {
         let uses = count_relations(q);
         for cte in in_order_of_use(with)? {
             let name = name_of(&cte.alias.name);
@@ -354,18 +355,9 @@ impl Binder<'_> {
                 return Err(e.at(pos(cte.alias.name.span)));
             }
             let own = if with.recursive { count_relations(&cte.query).get(&name).copied() } else { None };
-            // Unlike in PostgreSQL, the column types of an INSERT go to the first select list, even one in WITH.
-            let has_select_list = matches!(
-                &*cte.query.body,
-                SetExpr::Select(_) | SetExpr::Query(_) | SetExpr::SetOperation { .. }
-            );
-            let cte_consumer = match consumer {
-                Consumer::Insert(_) if has_select_list => std::mem::take(consumer),
-                _ => Consumer::Plain,
-            };
             let bound = match own {
                 Some(_) => self.recursive_query(cte, &name, scope)?,
-                None => self.query_for(cte_consumer, &cte.query, scope)?,
+                None => self.query(&cte.query, scope)?,
             };
             let columns = cte_columns(&name, &bound, cte)?;
             let uses = uses.get(&name).copied().unwrap_or(0) - own.unwrap_or(0);
@@ -408,12 +400,22 @@ impl Binder<'_> {
         let mut copy = rel.clone();
         let mut map: HashMap<ColId, ColId> = HashMap::new();
         for c in rel.deep_cols().iter() {
-            map.insert(c, self.draft.new_col());
+            let new = self.draft.new_col();
+            self.draft.note_record(new, &Expr::column(c, DataType::Record));
+            map.insert(c, new);
         }
         copy.rename(&map);
         let cols = cols.iter().map(|c| map.get(c).copied().unwrap_or(*c)).collect();
         (copy, cols)
     }
+}
+
+fn has_clauses(q: &ast::Query) -> bool {
+    q.with.is_some()
+        || q.order_by.is_some()
+        || q.limit_clause.is_some()
+        || q.fetch.is_some()
+        || !q.locks.is_empty()
 }
 
 /// The output columns of a common table expression, renamed by its column list.

@@ -71,7 +71,7 @@ impl Binder<'_> {
         }
         let mut scope = Scope::child(scope);
         if let Some(with) = &q.with {
-            self.with(with, &mut scope, q, &mut Consumer::Plain)?;
+            self.with(with, &mut scope, q)?;
         }
         let base = self.set_expr(left, &scope, Consumer::Plain)?;
         let columns = cte_columns(name, &base, cte)?;

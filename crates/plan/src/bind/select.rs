@@ -161,7 +161,7 @@ impl Binder<'_> {
             }
         }
         if matches!(consumer, Consumer::Cursor) && !grouped && !is_distinct && distinct_on.is_none() {
-            items.extend(self.key_items(s, &scope, parent)?);
+            items.extend(self.key_items(s, locks, &scope, parent)?);
         }
         self.project(rel, items, sort, is_distinct, distinct_on)
     }
@@ -530,6 +530,7 @@ impl Binder<'_> {
             Expr::Column { index, .. } if made.contains(*index) => *index,
             _ => self.draft.new_col(),
         };
+        self.draft.note_record(id, &e);
         exprs.push((id, e));
         id
     }

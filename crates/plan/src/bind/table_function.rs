@@ -399,6 +399,11 @@ impl Binder<'_> {
                 let outputs = vec![("x".into(), element), ("n".into(), DataType::Int4)];
                 Ok((SetFunction::Lockstep(both), vec![array, one.clone(), count, one], outputs))
             }
+            "coalesce" | "nullif" | "greatest" | "least" if !args.is_empty() => {
+                let value = self.conditional(name, args, at)?.ok_or_else(|| undefined(&[]))?;
+                let outputs = vec![(name.into(), value.ty())];
+                Ok((SetFunction::Scalar(value), Vec::new(), outputs))
+            }
             "aclexplode" => {
                 let [(list, p)] = <[_; 1]>::try_from(args).map_err(|args| undefined(&args))?;
                 let list = self.coerce(list, &DataType::array(DataType::Text), CastContext::Implicit, p)?;
@@ -494,7 +499,9 @@ impl Binder<'_> {
             let message = format!("function generate_series({}) does not exist", names.join(", "));
             SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(at)
         };
-        let (ty, step_ty) = if types[..2].iter().any(temporal) {
+        let (ty, step_ty) = if types == [DataType::Unknown, DataType::Unknown, DataType::Interval] {
+            (DataType::TimestampTz, DataType::Interval)
+        } else if types[..2].iter().any(temporal) {
             let zoned = types[..2].iter().any(|t| matches!(t, DataType::TimestampTz | DataType::Date));
             if types.len() != 3 {
                 return Err(missing());

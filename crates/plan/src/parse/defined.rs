@@ -43,6 +43,11 @@ pub(crate) enum DefinedSyntax {
         what: Subject,
         name: String,
     },
+    /// `ALTER OPERATOR ... SET (...)`
+    Estimators {
+        what: Subject,
+        options: Vec<Setting>,
+    },
     /// `SET SCHEMA`
     Move {
         what: Subject,
@@ -124,6 +129,8 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
                 DefinedSyntax::Rename { what, name: c.ident()? }
             } else if c.words(&["SET", "SCHEMA"]) {
                 DefinedSyntax::Move { what, schema: c.ident()? }
+            } else if kind == "OPERATOR" && c.word("SET") {
+                DefinedSyntax::Estimators { what, options: settings(c)? }
             } else {
                 return Err(
                     SqlError::unsupported(format!("this form of ALTER {kind}")).with_position(c.position())

@@ -24,6 +24,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 use super::cursor::is_word;
 use super::keywords::{Category, KeyWord, key_word};
+use super::rewrite::markers::{CUBE, ROLLUP};
 use super::rewrite::opens_query;
 
 /// The prefix of the lower bound in `BETWEEN SYMMETRIC`.
@@ -189,6 +190,8 @@ impl Dialect for Postgres {
                     Ok(Expr::Subquery(query))
                 }))
             }
+            Token::Word(w) if w.value == ROLLUP => Some(grouping_parts(parser).map(Expr::Rollup)),
+            Token::Word(w) if w.value == CUBE => Some(grouping_parts(parser).map(Expr::Cube)),
             // sqlparser binds this NOT tighter than all operators.
             Token::Word(w) if w.keyword == Keyword::NOT && is_keyword(second, Keyword::EXISTS) => {
                 Some(prefixed(parser, self.prec_value(Precedence::UnaryNot), |expr| match *expr {
@@ -312,6 +315,14 @@ impl Dialect for Postgres {
         skip(parser, if negated { 3 } else { 2 });
         Some(quantified(parser, left, compare_op, quantifier))
     }
+}
+
+/// Reads ROLLUP or CUBE with its list.
+fn grouping_parts(parser: &mut Parser) -> Result<Vec<Vec<Expr>>, ParserError> {
+    skip(parser, 2);
+    let parts = parser.parse_comma_separated(Parser::parse_expr)?;
+    parser.expect_token(&Token::RParen)?;
+    Ok(parts.into_iter().map(|part| if let Expr::Tuple(keys) = part { keys } else { vec![part] }).collect())
 }
 
 /// Reads the operand after ANY, SOME or ALL.

@@ -176,6 +176,7 @@ fn target(c: &mut Cursor<'_>) -> Result<GrantTarget> {
         "DATABASE"
             | "DOMAIN"
             | "FUNCTION"
+            | "LANGUAGE"
             | "PROCEDURE"
             | "ROUTINE"
             | "SCHEMA"
@@ -234,13 +235,25 @@ fn memberships(revoke: bool, admin: bool, c: &mut Cursor<'_>) -> Result<Command>
     let roles = role_names(c)?;
     c.expect_word(if revoke { "FROM" } else { "TO" })?;
     let members = role_names(c)?;
-    let admin = admin || !revoke && c.words(&["WITH", "ADMIN", "OPTION"]);
+    let (mut admin, mut inherits) = (admin, None);
+    // pg_dumpall 16 and later state INHERIT for every membership.
+    let mut has_option = !revoke && c.word("WITH");
+    while has_option {
+        let option = c.one_of(&["ADMIN", "INHERIT", "SET"]).ok_or_else(|| c.error())?;
+        match (option, c.choice(&[("OPTION", true), ("TRUE", true), ("FALSE", false)])?) {
+            ("ADMIN", true) => admin = true,
+            ("INHERIT", value) => inherits = Some(value),
+            ("SET", true) => {}
+            _ => return Err(SqlError::unsupported(format!("GRANT ... WITH {option} FALSE"))),
+        }
+        has_option = c.token(&Token::Comma);
+    }
     let by = granted_by(c)?;
     if revoke {
         cascades(c);
     }
     c.expect_end()?;
     let tag = if revoke { "REVOKE ROLE" } else { "GRANT ROLE" };
-    let members = Members { roles, members, revoke, admin, by };
+    let members = Members { roles, members, revoke, admin, inherits, by };
     Ok(Command::Role(Box::new(RoleSyntax::Members(members)), tag))
 }

@@ -29,6 +29,42 @@ pub(super) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>> {
     }
 }
 
+/// A query string of a session with `standard_conforming_strings = off`, spelled so that it means the same with `on`:
+/// plain strings with a backslash get an `E`. Also returns the character behind the first backslash of each.
+///
+/// # Errors
+/// Lexical errors, and 0A000 for `U&'...'`.
+pub fn with_escape_strings(sql: &str) -> Result<(String, Vec<char>)> {
+    let mut lexer = Lexer { sql, bytes: sql.as_bytes(), at: 0, known: (0, 1) };
+    let (mut text, mut escaped, mut copied) = (String::with_capacity(sql.len() + 8), Vec::new(), 0);
+    loop {
+        lexer.skip_blanks()?;
+        let start = lexer.at;
+        let prefix = match lexer.bytes[start..] {
+            [] => return Ok((text + &sql[copied..], escaped)),
+            [b'\'', ..] => 1,
+            [b'N' | b'n', b'\'', ..] => 2,
+            [b'U' | b'u', b'&', b'\'', ..] => {
+                return Err(SqlError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "unsafe use of string constant with Unicode escapes",
+                ));
+            }
+            _ => {
+                lexer.token()?;
+                continue;
+            }
+        };
+        lexer.string(Kind::Escaped, prefix)?;
+        if let Some((_, behind)) = sql[start..lexer.at].split_once('\\') {
+            escaped.extend(behind.chars().next());
+            text.push_str(&sql[copied..start]);
+            text.push_str(if text.bytes().next_back().is_some_and(continues_name) { " E" } else { "E" });
+            copied = start + prefix - 1;
+        }
+    }
+}
+
 pub(super) struct Lexer<'a> {
     pub(super) sql: &'a str,
     pub(super) bytes: &'a [u8],

@@ -10,6 +10,7 @@
 //! sqlparser lacks parts of PostgreSQL's syntax. [`dialect`] adds them where sqlparser has a hook, and [`rewrite`]
 //! changes the tokens where it has none.
 
+mod as_execute;
 mod as_of;
 mod backups;
 mod commands;
@@ -79,6 +80,7 @@ pub(crate) use explain::ExplainOption;
 pub(crate) use grants::{GrantSyntax, GrantTarget, PrivilegeSyntax};
 pub(crate) use hints::{HintSyntax, HintedPart};
 pub(crate) use keywords::{Category, all as key_words, key_word};
+pub use lexer::with_escape_strings;
 pub(crate) use limits::too_complex;
 pub use masked::{masked, without_passwords};
 pub(crate) use opaque::Opaque;
@@ -151,6 +153,11 @@ impl ParsedStatement {
         self.clauses.as_of.as_ref().map(|clause| clause.resolve(eval)).transpose()
     }
 
+    /// The whole query string, which `pg_cursors` and `pg_prepared_statements` show.
+    pub fn query_string(&self) -> Arc<str> {
+        self.source.clone()
+    }
+
     /// `true` if the statement has `AS OF SYSTEM TIME`.
     pub fn has_as_of(&self) -> bool {
         self.has_as_of
@@ -189,13 +196,13 @@ impl ParsedStatement {
         self
     }
 
-    /// This EXPLAIN with `other` as its statement, for `EXPLAIN EXECUTE`.
+    /// This EXPLAIN or CREATE TABLE AS with `other` in the place of its EXECUTE.
     ///
     /// # Errors
-    /// An internal error if `self` is not an EXPLAIN.
+    /// 42809 if a table is to be made of a statement that is no query.
     pub fn of(&self, other: &ParsedStatement) -> Result<ParsedStatement> {
         let Syntax::Explain { options, .. } = &*self.syntax else {
-            return Err(SqlError::internal("the statement is not an EXPLAIN"));
+            return as_execute::filled(self, other);
         };
         let syntax = Syntax::Explain { options: options.clone(), statement: other.syntax.clone() };
         Ok(ParsedStatement { syntax: Opaque::new(syntax), text: self.text.clone(), ..other.clone() })
@@ -351,7 +358,7 @@ fn parse_statement(
     Ok(match syntax {
         // Only the session knows the prepared statement, and fills it in with `ParsedStatement::of`. Before that it
         // plans the EXPLAIN to describe its result, so any query must hold the place.
-        Syntax::Command(Command::Execute { name, args, .. }) => {
+        Syntax::Command(Command::Execute { name, args, explain: None }) => {
             let explain = explained(parse_stored("SELECT 1")?.syntax);
             parsed(Syntax::Command(Command::Execute { name, args, explain: Some(Arc::new(explain)) }))
         }
@@ -368,6 +375,9 @@ fn read_syntax(
 ) -> Result<Syntax> {
     rewrite::select_into(&mut tokens);
     let c = Cursor::new(&tokens, source);
+    if let Some(command) = as_execute::read(c)? {
+        return Ok(Syntax::Command(command));
+    }
     if let Some(syntax) = ddl::read(c, clauses)? {
         return Ok(syntax);
     }

@@ -61,6 +61,8 @@ pub(crate) struct Members {
     pub(crate) revoke: bool,
     /// `WITH ADMIN OPTION`, `ADMIN OPTION FOR`
     pub(crate) admin: bool,
+    /// `WITH INHERIT`, which has to agree with the attribute of each member.
+    pub(crate) inherits: Option<bool>,
     pub(crate) by: Option<RoleName>,
 }
 
@@ -125,7 +127,14 @@ fn group(c: &mut Cursor<'_>) -> Result<RoleSyntax> {
     }
     c.expect_word("USER")?;
     let members = role_names(c)?;
-    Ok(RoleSyntax::Members(Members { roles: vec![role], members, revoke, admin: false, by: None }))
+    Ok(RoleSyntax::Members(Members {
+        roles: vec![role],
+        members,
+        revoke,
+        admin: false,
+        inherits: None,
+        by: None,
+    }))
 }
 
 fn alter(c: &mut Cursor<'_>) -> Result<RoleSyntax> {

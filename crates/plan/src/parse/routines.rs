@@ -84,6 +84,8 @@ pub(crate) struct RoutineOptions {
     pub(crate) planning: Planning,
     /// PARALLEL was written, so that UNSAFE is more than the default.
     pub(crate) has_parallel: bool,
+    /// `SET search_path FROM CURRENT`
+    pub(crate) takes_path: bool,
 }
 
 const KINDS: [&str; 4] = ["FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE"];
@@ -337,6 +339,10 @@ fn option(c: &mut Cursor<'_>, options: &mut RoutineOptions) -> Result<bool> {
         options.planning.rows = Some(number(c)?);
     } else if c.word("SUPPORT") {
         return Err(SqlError::unsupported("SUPPORT of a function").with_position(position));
+    } else if c.phrase("SET search_path FROM CURRENT") {
+        options.takes_path = true;
+    } else if c.is_word("SET") && c.peek_nth(2).is_some_and(|t| super::cursor::is_word(t, "FROM")) {
+        return Err(c.unsupported("FROM CURRENT for another setting than search_path"));
     } else if c.word("SET") {
         let (name, value) = setting(c)?;
         options.settings.push((name, value));

@@ -4,6 +4,7 @@
 //! matter, which has SQL of the body planned with the routine's variables among the names ([`Variables`]).
 
 mod check;
+pub mod program;
 pub mod syntax;
 
 pub(crate) use check::check_body;
@@ -100,6 +101,8 @@ pub struct Routine {
     pub result: DataType,
     /// The columns of its rows, where it gives rows.
     pub columns: Vec<(Arc<str>, DataType)>,
+    /// Its body, where it is called without a statement.
+    pub program: Option<Arc<program::Program>>,
 }
 
 impl Routine {
@@ -113,13 +116,18 @@ impl Routine {
         let result = match &desc.returns {
             Returns::RowOf(_) => row.expect("the caller knows the relation"),
             Returns::Value(DataType::Record) if !outputs.is_empty() => {
-                return Routine { desc, result: crate::bind::row_of_columns(&outputs), columns: outputs };
+                return Routine {
+                    desc,
+                    result: crate::bind::row_of_columns(&outputs),
+                    columns: outputs,
+                    program: None,
+                };
             }
             Returns::Value(ty) => ty.clone(),
             Returns::Trigger | Returns::EventTrigger => DataType::Void,
         };
         let columns = result.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
-        Routine { desc, result, columns }
+        Routine { desc, result, columns, program: None }
     }
 
     /// The name of its only parameter that goes out, which names its column in FROM.

@@ -136,7 +136,18 @@ pub struct Target {
     /// `v`, `r.f`, `label.v`
     pub path: Vec<String>,
     /// The texts of subscripts: `a[i]`.
-    pub subscripts: Vec<Arc<str>>,
+    pub subscripts: Vec<Subscript>,
+}
+
+/// A step from a value to a part of it. Expressions are SQL text.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Subscript {
+    /// `[n]`
+    Element(Arc<str>),
+    /// `[m:n]`
+    Slice([Option<Arc<str>>; 2]),
+    /// `.name`, behind an element.
+    Field(String),
 }
 
 /// A statement.

@@ -19,7 +19,7 @@ impl Session {
             return Err(duplicate_statement(name));
         }
         let plan = Arc::new(self.plan(&parsed, types)?);
-        let text = parsed.text.clone();
+        let text = parsed.query_string();
         self.statements
             .by_name
             .insert(name.to_owned(), Arc::new(Prepared::new(text, Some(parsed), plan, true, self.now())));

@@ -633,7 +633,6 @@ mod tests {
             ("work_mem", "1 lightyear", "22023"),
             ("extra_float_digits", "9", "22023"),
             ("enable_seqscan", "maybe", "22023"),
-            ("standard_conforming_strings", "off", "0A000"),
             ("TimeZone", "Mars/Olympus", "22023"),
             ("search_path", "a b", "22023"),
             ("lock_timeout", "-5", "22023"),

@@ -297,7 +297,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("shards_per_table", "0", Kind::Int { min: 0, max: 1024, unit: Unit::None }),
     server("shared_preload_libraries", ""),
     user("spanner.read_only_staleness", "STRONG", Kind::SpannerStaleness),
-    Setting { access: Access::Fixed, ..reported("standard_conforming_strings", "on", B) },
+    reported("standard_conforming_strings", "on", B),
     user("statement_memory_limit", "256MB", kilobytes(0)),
     user("statement_timeout", "0", milliseconds(0)),
     user("stats_fetch_consistency", "cache", Kind::Enum(&["none", "cache", "snapshot"])),

@@ -20,6 +20,9 @@ impl DdlBinder<'_> {
             DefinedSyntax::Operator { name, options } => {
                 (self.create_operator(name, options)?, "CREATE OPERATOR")
             }
+            DefinedSyntax::Estimators { what, options } => {
+                (self.set_estimators(what, options)?, "ALTER OPERATOR")
+            }
             DefinedSyntax::Cast { types, function, context } => {
                 (self.create_cast(types, function.as_ref(), *context)?, "CREATE CAST")
             }

@@ -25,6 +25,10 @@ fn invalid(message: String) -> SqlError {
 /// A privilege that is about whole objects of a kind, or the error that PostgreSQL has for it.
 fn known(p: &PrivilegeSyntax, all: Privileges, kind: &str) -> Result<Privileges> {
     let Some(name) = &p.name else { return Ok(all) };
+    // Dumps of PostgreSQL 17 list it among the others, which must not get lost.
+    if name == "maintain" && all == Securable::Table.all() {
+        return Ok(Privileges::NONE);
+    }
     let Some(found) = Privileges::named(name) else {
         let message = format!("unrecognized privilege type \"{name}\"");
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
@@ -53,12 +57,25 @@ impl DdlBinder<'_> {
         {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
         }
+        if !g.revoke && g.privileges.iter().any(|p| p.name.as_deref() == Some("maintain")) {
+            if g.privileges.len() == 1 {
+                return Err(SqlError::unsupported("the privilege MAINTAIN"));
+            }
+            self.effects.notices.push("privilege MAINTAIN is not supported, skipping".to_owned());
+        }
         let granted = match &g.on {
             GrantTarget::ToCome { kind, makers, schemas } => {
                 self.grant_to_come(g, (kind, makers, schemas), &to, &who)?
             }
             GrantTarget::Objects(kind, names) => {
-                let objects = names.iter().map(|of| self.secured(kind, of)).collect::<Result<Vec<_>>>()?;
+                let mut objects = Vec::new();
+                for of in names {
+                    match self.secured(kind, of) {
+                        Ok(object) => objects.push(object),
+                        Err(_) if self.is_built_in(of)? => self.grant_built_in(g, of, &to)?,
+                        Err(e) => return Err(e),
+                    }
+                }
                 self.grant_on(g, &objects, &to, &who)?
             }
             GrantTarget::InSchemas(kind, schemas) => {
@@ -70,6 +87,43 @@ impl DdlBinder<'_> {
             }
         };
         Ok(if granted.is_empty() { Ddl::Nothing } else { Ddl::Grant(granted) })
+    }
+
+    /// `true` for a language, and for a function of `pg_catalog` or of an installed extension.
+    fn is_built_in(&self, of: &Subject) -> Result<bool> {
+        let (name, schema) = of.name.parts.split_last().expect("a name has a part");
+        if of.kind == "LANGUAGE" {
+            return crate::parse::routine_language(name).map(|_| true);
+        }
+        if !matches!(of.kind, "FUNCTION" | "ROUTINE") {
+            return Ok(false);
+        }
+        let snapshot = self.ctx.snapshot;
+        let is_in = |home: &str| schema.last().is_none_or(|schema| schema == home);
+        let Some(extension) = crate::bind::func::extension_with(name) else {
+            let types =
+                of.arguments.iter().flatten().map(|ty| self.routine_type(ty)).collect::<Result<Vec<_>>>()?;
+            return Ok(is_in("pg_catalog") && meridian_datum::lookup_function(name, &types).is_ok());
+        };
+        let home = snapshot
+            .database(self.ctx.database)
+            .and_then(|d| snapshot.schema_by_id(*d.notes.extensions.get(extension)?));
+        Ok(home.is_some_and(|home| is_in(&home.name)))
+    }
+
+    /// What is built in has no access list: PUBLIC may use it. Only a statement that leaves this true is accepted.
+    fn grant_built_in(&mut self, g: &GrantSyntax, of: &Subject, to: &[RoleId]) -> Result<()> {
+        let (all, kind) = if of.kind == "LANGUAGE" {
+            (Privileges::USAGE, "language")
+        } else {
+            (Privileges::EXECUTE, "function")
+        };
+        g.privileges.iter().try_for_each(|p| known(p, all, kind).map(drop))?;
+        if g.revoke && to.contains(&RoleId::PUBLIC) {
+            return Err(SqlError::unsupported(format!("REVOKE from PUBLIC on a built-in {kind}")));
+        }
+        self.effects.notices.push(format!("every role may use {kind} {}, skipping", of.name.parts.join(".")));
+        Ok(())
     }
 
     fn schema_named(&self, name: &str) -> Result<SchemaId> {

@@ -31,6 +31,22 @@ impl DdlBinder<'_> {
             })
     }
 
+    /// `ALTER OPERATOR ... SET (RESTRICT = ..., JOIN = ...)`
+    pub(super) fn set_estimators(&self, what: &Subject, options: &[Setting]) -> Result<Ddl> {
+        let mut operator = Arc::unwrap_or_clone(self.named_operator(what)?);
+        for option in options {
+            if !matches!(&*option.name, "restrict" | "join") {
+                let message = format!("operator attribute \"{}\" cannot be changed", option.name);
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            }
+            operator.planning.retain(|(name, _)| *name != option.name);
+            if option.text() != "none" {
+                operator.planning.push((option.name.clone(), option.text()));
+            }
+        }
+        Ok(Ddl::ReplaceObject(Object::Operator(Arc::new(operator))))
+    }
+
     pub(super) fn create_operator(&mut self, name: &TableName, options: &[Setting]) -> Result<Ddl> {
         let (schema, symbol) = self.place_of(&name.parts).at(name.position)?;
         let invalid = |message: String| SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message);

@@ -450,6 +450,8 @@ fn apply(options: &[OptionSyntax], p: &mut PublicationDesc) -> Result<()> {
                     _ => return Err(syntax(format!("{} requires a Boolean value", option.name))),
                 };
             }
+            // PostgreSQL 18 has this name for what publications do here.
+            "publish_generated_columns" if option.value.as_deref() == Some("none") => {}
             other => return Err(syntax(format!("unrecognized publication parameter: \"{other}\""))),
         }
     }

@@ -397,6 +397,11 @@ impl DdlBinder<'_> {
             self.check_admits(&who, &role)?;
             for member in &m.members {
                 let member = self.role(member)?;
+                if m.inherits.is_some_and(|inherits| inherits != member.attributes.inherit) {
+                    return Err(SqlError::unsupported(
+                        "a membership whose INHERIT differs from its member's",
+                    ));
+                }
                 let is_member = member.memberships.iter().find(|known| known.of == role.id).copied();
                 if m.revoke {
                     let Some(_) = is_member else {

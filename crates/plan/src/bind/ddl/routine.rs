@@ -170,6 +170,9 @@ impl DdlBinder<'_> {
                         .retain(|(known, _)| known != name && !(name == "all" && value.is_none()));
                     routine.settings.extend(value.clone().map(|value| (name.clone(), value)));
                 }
+                if options.takes_path {
+                    self.give_current_path(&mut routine);
+                }
                 let Planning { parallel, cost, rows, .. } = options.planning.clone();
                 routine.planning.is_leakproof =
                     self.is_leakproof(options.is_leakproof)?.unwrap_or(routine.planning.is_leakproof);
@@ -181,6 +184,13 @@ impl DdlBinder<'_> {
         }
         self.check_replaceable(&old, &routine)?;
         Ok(Ddl::ReplaceObject(Object::Routine(Arc::new(routine))))
+    }
+
+    fn give_current_path(&self, routine: &mut RoutineDesc) {
+        let schemas: Vec<String> =
+            self.ctx.search_path.iter().map(|name| meridian_catalog::quote_ident(name)).collect();
+        routine.settings.retain(|(name, _)| name != "search_path");
+        routine.settings.push(("search_path".to_owned(), schemas.join(", ")));
     }
 
     /// A leakproof function sees rows before policies do, so only superusers declare one.
@@ -241,6 +251,9 @@ impl DdlBinder<'_> {
             atomic: None,
             memo: Memo::default(),
         };
+        if new.options.takes_path {
+            self.give_current_path(&mut desc);
+        }
         if desc.returns == Returns::Trigger && desc.inputs().next().is_some() {
             return Err(invalid("trigger functions cannot have declared arguments").with_hint(
                 "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.",

@@ -48,14 +48,17 @@ impl DdlBinder<'_> {
             b.bind_stored(e, d, clause)
         });
         check_stored(&declared?, clause).at(at)?;
-        if bound.any(&mut |e| matches!(e, Expr::Routine { .. })) {
+        // Nodes of the last release know no programs.
+        let is_too_new =
+            !self.ctx.snapshot.logs_changes() && bound.any(&mut |e| matches!(e, Expr::Routine { .. }));
+        if is_too_new || crate::bind::program::lacks_program(&bound) {
             let what = format!(
-                "a function that is more than one expression in {} {}",
+                "a function that does more than compute in {} {}",
                 super::drop::article(noun(clause)),
                 noun(clause)
             );
             return Err(SqlError::unsupported(what)
-                .with_hint("Write its body as one SELECT without FROM, or as one RETURN.")
+                .with_hint("Its body may have variables, branches, loops and handlers, but no query.")
                 .at(at));
         }
         let text = match self.verbatim_text(e, d, clause) {

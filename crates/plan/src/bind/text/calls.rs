@@ -13,6 +13,16 @@ use crate::parse::exclusion;
 use crate::physical::FrameExclusion;
 
 impl<'q> Writer<'_, 'q> {
+    /// `(a, b) OVERLAPS (c, d)`
+    pub(super) fn overlaps(&mut self, sides: [Vec<&'q ast::Expr>; 2]) -> Result<Node<'q>> {
+        let mut pieces = Vec::new();
+        for (before, end) in ["((", ", ", ") OVERLAPS (", ", "].into_iter().zip(sides.concat()) {
+            pieces.extend([Piece::Text(before.to_owned()), Piece::Node(self.expr(end)?)]);
+        }
+        pieces.push(Piece::Text("))".to_owned()));
+        Ok(Node::Syntax(pieces))
+    }
+
     pub(super) fn function(&mut self, whole: &'q ast::Expr, f: &'q ast::Function) -> Result<Node<'q>> {
         if let ast::FunctionArguments::Subquery(query) = &f.args {
             return Ok(Node::Subquery { left: Vec::new(), words: "ARRAY".to_owned(), query });

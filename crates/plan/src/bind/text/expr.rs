@@ -184,6 +184,10 @@ impl<'q> Writer<'_, 'q> {
             A::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } => {
                 return self.connective(e, op);
             }
+            A::BinaryOp { left, op: BinaryOperator::Overlaps, right } => {
+                return self
+                    .overlaps([left, right].map(|side| row_items(side).into_iter().flatten().collect()));
+            }
             A::BinaryOp { left, op, right } => {
                 let symbol = operator_symbol(op)?;
                 if let (Some(items), A::Subquery(query)) = (row_items(left), strip_nested(right)) {

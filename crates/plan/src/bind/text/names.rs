@@ -64,6 +64,8 @@ pub(super) struct Level<'q> {
     taken: HashMap<String, usize>,
     /// Columns that a join has merged into values of their own.
     merged: HashMap<String, String>,
+    /// Names that `*` has more than once.
+    pub(super) repeated: Vec<Arc<str>>,
 }
 
 impl Level<'_> {
@@ -293,6 +295,14 @@ impl<'q> Writer<'_, 'q> {
                 implicit: false,
                 by: By::Function,
             });
+        }
+        if let Expr::Coalesce { args, .. } = &column.expr
+            && self.levels.last().is_some_and(|level| level.repeated.contains(&column.name))
+        {
+            let sides = args
+                .iter()
+                .map(|side| self.star_column(&ScopeColumn { expr: side.clone(), ..column.clone() }));
+            return Ok(Node::Conditional { name: "COALESCE", args: sides.collect::<Result<_>>()? });
         }
         let Expr::Column { index, .. } = column.expr else {
             let merged = self.levels.last().and_then(|level| level.merged.get(&*column.name).cloned());

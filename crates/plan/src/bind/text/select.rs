@@ -44,6 +44,15 @@ impl<'q> Writer<'_, 'q> {
                 SelectItem::Wildcard(_) => {
                     let scope =
                         findings.from(select).ok_or_else(|| SqlError::internal("a query was bound"))?;
+                    if let Some(level) = self.levels.last_mut() {
+                        let mut seen = std::collections::HashSet::new();
+                        level.repeated = scope
+                            .columns
+                            .iter()
+                            .map(|(c, _)| c.name.clone())
+                            .filter(|name| !seen.insert(name.clone()))
+                            .collect();
+                    }
                     outputs.extend(scope.columns.iter().map(|(c, _)| c).filter(|c| !c.hidden).map(star));
                 }
                 SelectItem::QualifiedWildcard(ast::SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
@@ -166,12 +175,17 @@ impl<'q> Writer<'_, 'q> {
 
     fn group_by(&mut self, group_by: &'q ast::GroupByExpr, outputs: &[Output<'q>]) -> Result<()> {
         let ast::GroupByExpr::Expressions(exprs, _) = group_by else { return Ok(()) };
-        for (i, e) in exprs.iter().enumerate() {
-            if i == 0 {
-                self.key_word(" GROUP BY ", -STEP, STEP, 1);
-            } else {
-                self.text(", ");
-            }
+        let (is_distinct, exprs) = crate::parse::markers::grouping_keys(exprs);
+        if !exprs.is_empty() {
+            self.key_word(" GROUP BY ", -STEP, STEP, 1);
+            self.text(if is_distinct { "DISTINCT " } else { "" });
+        }
+        self.grouping_elements(exprs, outputs)
+    }
+
+    fn grouping_elements(&mut self, elements: &'q [ast::Expr], outputs: &[Output<'q>]) -> Result<()> {
+        for (i, e) in elements.iter().enumerate() {
+            self.text(if i > 0 { ", " } else { "" });
             let (word, sets) = match e {
                 ast::Expr::GroupingSets(sets) => ("GROUPING SETS (", sets),
                 ast::Expr::Rollup(sets) => ("ROLLUP(", sets),
@@ -189,13 +203,11 @@ impl<'q> Writer<'_, 'q> {
             self.text(word);
             for (i, set) in sets.iter().enumerate() {
                 self.text(if i > 0 { ", " } else { "" });
-                let is_bare = set.len() == 1 && !word.starts_with('G');
+                let is_bare = set.len() == 1
+                    && (!word.starts_with('G')
+                        || matches!(set[0], ast::Expr::Rollup(_) | ast::Expr::Cube(_)));
                 self.text(if is_bare { "" } else { "(" });
-                for (j, e) in set.iter().enumerate() {
-                    self.text(if j > 0 { ", " } else { "" });
-                    let node = self.key_node(e, outputs, false)?;
-                    self.key(&node)?;
-                }
+                self.grouping_elements(set, outputs)?;
                 self.text(if is_bare { "" } else { ")" });
             }
             self.text(")");

@@ -137,7 +137,6 @@ fn as_query(
     clauses: &mut ExtraClauses,
 ) -> Result<TableBody> {
     c.expect_word("AS")?;
-    c.refuse("CREATE TABLE AS ", &["EXECUTE"])?;
     // The query's end is found first: sqlparser would take LOCALITY for an alias. A leading WITH belongs to the query.
     let start = c.at;
     let ends = ["WITH DATA", "WITH NO DATA", "LOCALITY GLOBAL", "LOCALITY REGIONAL"];

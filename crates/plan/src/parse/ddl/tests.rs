@@ -82,7 +82,6 @@ fn an_unsupported_clause_is_named_but_does_not_fail_parsing() {
     for (sql, name) in [
         ("CREATE TABLE t () INHERITS (u)", "INHERITS"),
         ("CREATE TABLE t OF ty", "typed table"),
-        ("CREATE TABLE t AS EXECUTE p", "AS EXECUTE"),
         ("CREATE TABLE t (a text COMPRESSION lz4)", "COMPRESSION"),
         ("CREATE TABLE t (a int REFERENCES u MATCH PARTIAL)", "MATCH PARTIAL"),
         ("CREATE TABLE t (a int UNIQUE WITH (fillfactor = 50))", "storage parameter"),

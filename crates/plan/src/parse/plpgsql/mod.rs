@@ -15,7 +15,7 @@ use super::cursor::{Cursor, is_word};
 use super::{lexer, slice};
 use crate::routine::Conflict;
 use crate::routine::syntax::{
-    Block, Condition, Declaration, Declared, Handler, Kept, Sql, Step, Target, TypeName,
+    Block, Condition, Declaration, Declared, Handler, Kept, Sql, Step, Subscript, Target, TypeName,
 };
 
 /// How deep blocks and loops may lie in each other.
@@ -354,10 +354,21 @@ impl<'a> Parser<'a> {
         }
         let path = self.dotted()?;
         let mut subscripts = Vec::new();
+        let ends = |t: &Token| matches!(t, Token::RBracket | Token::Colon);
+        let bound = |p: &mut Self| match p.c.peek().is_some_and(ends) {
+            true => Ok(None),
+            false => p.text_until(ends).map(|(_, sql)| Some(Arc::clone(&sql.text))),
+        };
         while self.c.token(&Token::LBracket) {
-            let (_, sql) = self.text_until(|t| *t == Token::RBracket)?;
-            self.c.at += 1;
-            subscripts.push(Arc::clone(&sql.text));
+            let first = bound(self)?;
+            subscripts.push(match self.c.token(&Token::Colon) {
+                true => Subscript::Slice([first, bound(self)?]),
+                false => Subscript::Element(first.ok_or_else(|| self.error())?),
+            });
+            self.expect(&Token::RBracket)?;
+        }
+        if self.c.token(&Token::Period) {
+            subscripts.push(Subscript::Field(self.ident()?));
         }
         Ok(Target { path, subscripts })
     }

@@ -16,6 +16,13 @@ pub(super) const CURRENT_OF: &str = "\0current of";
 /// The function that replaces `ROWS FROM`.
 pub(super) const ROWS_FROM: &str = "\0rows from";
 
+/// The first key of `GROUP BY DISTINCT`.
+pub(super) const DISTINCT_SETS: &str = "\0distinct";
+
+/// The words ROLLUP and CUBE within GROUPING SETS, which the dialect reads.
+pub(in crate::parse) const ROLLUP: &str = "\0rollup";
+pub(in crate::parse) const CUBE: &str = "\0cube";
+
 /// The prefix of the alias in `USING (a) AS alias`.
 pub(super) const JOIN_ALIAS: &str = "\0as ";
 
@@ -72,4 +79,12 @@ pub(crate) fn is_whole_row(column: &str) -> bool {
 /// The identifier that [`is_whole_row`] recognises. It prints in the form that stored SQL text uses.
 pub(crate) fn whole_row() -> Ident {
     Ident::with_quote('"', WHOLE_ROW)
+}
+
+/// Whether GROUP BY says DISTINCT, and its real keys.
+pub(crate) fn grouping_keys(keys: &[Expr]) -> (bool, &[Expr]) {
+    match keys {
+        [Expr::Identifier(first), rest @ ..] if first.value == DISTINCT_SETS => (true, rest),
+        _ => (false, keys),
+    }
 }

@@ -22,6 +22,8 @@
 //! | | `ROWS FROM (f(), g())` | `#(f(), g())` |
 //! | | `USING (a) AS j` | `USING (a, #j)` |
 //! | | `f() AS (a int)` | `f() AS f (a int)` |
+//! | [`grouping`] | `GROUP BY DISTINCT a`, `GROUP BY ALL a` | `GROUP BY #, a`, `GROUP BY a` |
+//! | | `GROUPING SETS (GROUPING SETS (a), CUBE (b))` | `GROUPING SETS (a, #(b))` |
 //! | [`expressions`] | `int ARRAY` | `int[]` |
 //! | | `substring(a SIMILAR b ESCAPE c)` | `substring(a FROM b FOR c)` |
 //! | | `substring(a FOR 2 FROM 1)` | `substring(a FROM 1 FOR 2)` |
@@ -50,6 +52,7 @@ mod current_of;
 mod exclusion;
 mod expressions;
 mod from;
+mod grouping;
 mod insert;
 pub(crate) mod markers;
 mod merge;
@@ -133,6 +136,8 @@ fn at_token(tokens: &mut Vec<TokenWithSpan>, at: usize, clauses: &mut ExtraClaus
         Keyword::EXCLUDE => exclusion::take(tokens, at),
         Keyword::FETCH => select::fetch(tokens, at),
         Keyword::FOR => select::shorten_lock(tokens, at),
+        Keyword::GROUP => grouping::quantifier(tokens, at),
+        Keyword::GROUPING => grouping::nested_sets(tokens, at),
         Keyword::INSERT => clauses.overriding.extend(insert::take(tokens, at)),
         Keyword::ONLY => clauses.only.extend(from::take_only(tokens, at)),
         Keyword::OPERATOR => expressions::flatten_operator(tokens, at),

@@ -1,0 +1,334 @@
+//! Makes a [`Program`] of the body of an immutable function. `None` stands for anything that a program cannot do.
+
+use std::sync::Arc;
+
+use meridian_catalog::{CatalogFunction, CatalogSnapshot, Language, quote_ident};
+use meridian_datum::{
+    CastContext, DataType, Datum, FunctionDef, ResolvedFunction, SqlError, SqlState, Ty, Volatility,
+};
+
+use super::inline::{own_path, variables_of};
+use super::{Binder, VariableType, plan_type};
+use crate::PlanContext;
+use crate::expr::Expr;
+use crate::lower::Lowerer;
+use crate::planner::{only_value, parameters_to_columns};
+use crate::routine::program::{Op, Program};
+use crate::routine::syntax::{Action, Block, Declared, Level, Over, Raise, Source, Sql, Step, Target};
+use crate::routine::{Routine, Variable, Variables, parse_body};
+
+/// How deep programs may call each other. A recursive function exceeds this.
+const CALLS_MAX: usize = 6;
+/// How deep blocks, branches and loops may lie in each other.
+const DEPTH_MAX: usize = 16;
+
+/// Gives the calls in an expression their programs, where these can be made.
+pub(super) fn with_programs(ctx: &PlanContext<'_>, mut e: Expr) -> Expr {
+    attach(ctx, &mut e, 0);
+    e
+}
+
+fn attach(ctx: &PlanContext<'_>, e: &mut Expr, calls: usize) {
+    e.for_each_child_mut(&mut |child| attach(ctx, child, calls));
+    match e {
+        Expr::Routine { routine, .. } if calls < CALLS_MAX => {
+            let program = stacker::maybe_grow(1 << 20, 8 << 20, || compile(ctx, routine, calls + 1));
+            Arc::make_mut(routine).program = program.map(Arc::new);
+        }
+        Expr::Session { function: CatalogFunction::RegroleIn, args } if calls > 0 => {
+            *e = role_named(ctx.snapshot, std::mem::take(args));
+        }
+        _ => {}
+    }
+}
+
+/// `true` if the expression calls a function that has no program.
+pub(super) fn lacks_program(e: &Expr) -> bool {
+    e.any(&mut |e| matches!(e, Expr::Routine { routine, .. } if routine.program.is_none()))
+}
+
+/// A cast to `regrole`, which Supabase has in a generated column. Writers have no catalog, so the roles are an argument.
+fn role_named(snapshot: &CatalogSnapshot, mut args: Vec<Expr>) -> Expr {
+    static FIND: FunctionDef = FunctionDef {
+        name: "regrole",
+        args: &[Ty::Text, Ty::Record],
+        variadic: false,
+        result: Ty::Any,
+        strict: true,
+        volatility: Volatility::Stable,
+        eval: |_, args| {
+            let name = args[0].as_str().unwrap_or_default().trim();
+            let quoted = name.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+            let name = quoted.map_or_else(|| name.to_ascii_lowercase(), |name| name.replace("\"\"", "\""));
+            let Datum::Record(roles) = &args[1] else { return Err(SqlError::internal("roles are a record")) };
+            let found =
+                roles.chunks(2).find(|role| role[0].as_str() == Some(&*name)).map(|role| role[1].clone());
+            found.ok_or_else(|| {
+                SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
+            })
+        },
+        kernel: None,
+        extension: "",
+    };
+    let roles =
+        snapshot.roles().iter().flat_map(|role| [role.name.as_str().into(), Datum::Int(role.id.0.into())]);
+    args.push(Expr::Const(Datum::Record(roles.collect()), DataType::Record));
+    let (arg_types, result_type) =
+        (args.iter().map(Expr::ty).collect(), CatalogFunction::RegroleIn.result_type());
+    Expr::Call { function: Arc::new(ResolvedFunction { def: &FIND, arg_types, result_type }), args }
+}
+
+fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<Program> {
+    let desc = &routine.desc;
+    if desc.returns_set
+        || routine.has_outputs()
+        || desc.settings.iter().any(|(name, _)| name != "search_path")
+    {
+        return None;
+    }
+    let schema = ctx.snapshot.schema_by_id(desc.head.schema)?;
+    let path = own_path(desc).unwrap_or_else(|| vec![schema.name.clone(), "public".to_owned()]);
+    let ctx = PlanContext {
+        database: &ctx.snapshot.database_by_id(schema.database)?.name,
+        search_path: &path,
+        ..ctx.clone()
+    };
+    let variables = variables_of(desc);
+    let mut compiler =
+        Compiler { ctx, calls, depth: 0, result: routine.result.clone(), variables, blocks: Vec::new() };
+    let op = match desc.language {
+        Language::Sql => Op::Return(compiler.query(&desc.body, Some(&routine.result))?),
+        Language::PlPgSql => compiler.block(&parse_body(&desc.body).ok()?)?,
+    };
+    Some(Program { variables: compiler.variables.0[0].values.len(), ops: vec![op] })
+}
+
+/// What leaving a block does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ends {
+    Block,
+    Loop,
+    Round,
+}
+
+struct Compiler<'a> {
+    ctx: PlanContext<'a>,
+    calls: usize,
+    depth: usize,
+    result: DataType,
+    /// One row. Variables whose block has ended stay in it without a name.
+    variables: Variables,
+    /// The blocks around this place with their labels. A block's number is its place here.
+    blocks: Vec<(Ends, Option<String>)>,
+}
+
+impl Compiler<'_> {
+    /// The value of a SELECT without FROM.
+    fn query(&self, text: &str, to: Option<&DataType>) -> Option<Expr> {
+        let statements = crate::parse::parse(text).ok()?;
+        let [statement] = statements.as_slice() else { return None };
+        let types = self.variables.types();
+        let ctx = PlanContext { param_types: &types, variables: &self.variables, ..self.ctx.clone() };
+        let mut binder = Binder::new(&ctx, text);
+        let mut value = binder.value(only_value(statement)?, &self.variables).ok()?;
+        if let Some(to) = to {
+            let assigned = binder.coerce(value.clone(), to, CastContext::Assignment, 0);
+            // PL/pgSQL converts through text where there is no cast.
+            value = assigned
+                .or_else(|_| {
+                    let text = binder.coerce(value, &DataType::Text, CastContext::Explicit, 0)?;
+                    binder.coerce(text, to, CastContext::Explicit, 0)
+                })
+                .ok()?;
+        }
+        if value.has_subquery() || value.is_volatile() || binder.effects.time_dependent {
+            return None;
+        }
+        let mut value = Lowerer::new(ctx.snapshot).expr_alone(&value).ok()?;
+        attach(&self.ctx, &mut value, self.calls);
+        let needs_more = value.any(&mut |e| match e {
+            Expr::Param { index, .. } => *index >= types.len(),
+            _ => matches!(e, Expr::Session { .. }),
+        });
+        parameters_to_columns(&mut value);
+        (!needs_more && !lacks_program(&value)).then_some(value)
+    }
+
+    fn value(&self, text: &str, to: &DataType) -> Option<Expr> {
+        self.query(&format!("SELECT {text}"), Some(to))
+    }
+
+    fn find(&self, name: &str) -> Option<(usize, &Variable)> {
+        self.variables.0[0].values.iter().enumerate().find(|(_, v)| *v.name == *name)
+    }
+
+    /// Adds a variable, which hides another of its name.
+    fn declare(&mut self, name: &str, ty: DataType, first: Expr) -> Op {
+        let all = &mut self.variables.0[0].values;
+        all.iter_mut().filter(|v| *v.name == *name).for_each(|v| v.name = "".into());
+        all.push(Variable { name: name.into(), ty, is_bare: true });
+        Op::Set(all.len() - 1, first)
+    }
+
+    /// Declares a variable that a loop needs for itself, and returns its name in SQL.
+    fn helper(&mut self, text: &str, to: Option<&DataType>, ops: &mut Vec<Op>) -> Option<String> {
+        let value = self.query(&format!("SELECT {text}"), to)?;
+        let name = format!(" {}", self.variables.0[0].values.len());
+        ops.push(self.declare(&name, value.ty(), value));
+        Some(quote_ident(&name))
+    }
+
+    fn assign(&self, target: &Target, query: &str) -> Option<Op> {
+        let ([name], []) = (&*target.path, &*target.subscripts) else { return None };
+        let (at, variable) = self.find(name)?;
+        Some(Op::Set(at, self.query(query, Some(&variable.ty))?))
+    }
+
+    /// Makes a block. Its declarations end with it.
+    fn within(
+        &mut self,
+        ends: Ends,
+        label: Option<&String>,
+        make: impl FnOnce(&mut Self) -> Option<Vec<Op>>,
+    ) -> Option<Op> {
+        let outer = self.variables.0[0].values.clone();
+        self.blocks.push((ends, label.cloned()));
+        let ops = make(self)?;
+        self.blocks.pop();
+        for (at, variable) in self.variables.0[0].values.iter_mut().enumerate() {
+            variable.name = outer.get(at).map_or_else(|| "".into(), |known| known.name.clone());
+        }
+        Some(Op::Block(self.blocks.len(), ops, Vec::new()))
+    }
+
+    fn block(&mut self, block: &Block) -> Option<Op> {
+        self.within(Ends::Block, block.label.as_ref(), |c| {
+            let mut ops = Vec::new();
+            for d in &block.declarations {
+                let Declared::Variable { ty, not_null: false, value, .. } = &d.what else { return None };
+                let VariableType::Value(ty) = plan_type(&c.ctx, ty).ok()? else { return None };
+                let first = match value {
+                    Some(sql) => c.value(&sql.text, &ty)?,
+                    None => Expr::null(ty.clone()),
+                };
+                ops.push(c.declare(&d.name, ty, first));
+            }
+            let handlers = block
+                .handlers
+                .iter()
+                .map(|h| Some((h.conditions.clone(), c.steps(&h.steps)?)))
+                .collect::<Option<_>>()?;
+            ops.push(Op::Block(c.blocks.len() - 1, c.steps(&block.steps)?, handlers));
+            Some(ops)
+        })
+    }
+
+    fn steps(&mut self, steps: &[Step]) -> Option<Vec<Op>> {
+        if self.depth == DEPTH_MAX {
+            return None;
+        }
+        self.depth += 1;
+        let ops = steps.iter().map(|step| self.action(&step.action)).collect();
+        self.depth -= 1;
+        ops
+    }
+
+    fn branches(&mut self, branches: &[(Sql, Vec<Step>)], otherwise: Vec<Op>) -> Option<Op> {
+        let bound = branches
+            .iter()
+            .map(|(when, steps)| Some((self.value(&when.text, &DataType::Bool)?, self.steps(steps)?)));
+        bound.chain([Some((Expr::bool(true), otherwise))]).collect::<Option<_>>().map(Op::If)
+    }
+
+    fn when(&self, condition: &str, op: Op) -> Option<Op> {
+        Some(Op::If(vec![(self.value(condition, &DataType::Bool)?, vec![op])]))
+    }
+
+    fn action(&mut self, action: &Action) -> Option<Op> {
+        match action {
+            Action::Null => Some(Op::If(Vec::new())),
+            Action::Block(block) => self.block(block),
+            Action::Assign(target, value) => self.assign(target, &format!("SELECT {}", value.text)),
+            Action::Sql { source: Source::Text(sql), into: Some(into), .. } if into.targets.len() == 1 => {
+                self.assign(&into.targets[0], &sql.text)
+            }
+            Action::If(branches, otherwise) => {
+                let otherwise = self.steps(otherwise)?;
+                self.branches(branches, otherwise)
+            }
+            Action::Case { variable, value, branches, otherwise } => self.within(Ends::Block, None, |c| {
+                let value = c.query(&format!("SELECT {}", value.text), None)?;
+                let otherwise = match otherwise {
+                    Some(steps) => c.steps(steps)?,
+                    None => vec![fail(SqlState::CASE_NOT_FOUND, "case not found")],
+                };
+                Some(vec![c.declare(variable, value.ty(), value), c.branches(branches, otherwise)?])
+            }),
+            Action::Loop { label, over, steps } => self.within(Ends::Loop, label.as_ref(), |c| {
+                let mut ops = Vec::new();
+                let mut round = c.loop_head(over, &mut ops)?;
+                round.push(c.within(Ends::Round, label.as_ref(), |c| c.steps(steps))?);
+                ops.push(Op::Loop(round));
+                Some(ops)
+            }),
+            Action::Leave { goes_on, label, when } => {
+                let block = self.blocks.iter().rposition(|(ends, own)| {
+                    (*ends == Ends::Round) == *goes_on
+                        && if label.is_some() { own == label } else { *ends != Ends::Block }
+                })?;
+                self.when(when.as_ref().map_or("true", |when| &when.text), Op::Leave(block))
+            }
+            Action::Return(Some(value)) => self.value(&value.text, &self.result).map(Op::Return),
+            Action::Raise(raise) => self.raise(raise),
+            _ => None,
+        }
+    }
+
+    /// What each round of a loop begins with. What is done once goes to `ops`.
+    fn loop_head(&mut self, over: &Over, ops: &mut Vec<Op>) -> Option<Vec<Op>> {
+        let (leave, int) = (Op::Leave(self.blocks.len() - 1), DataType::Int4);
+        let counter = self.variables.0[0].values.len();
+        let rounds = self.helper("0", Some(&DataType::Int8), ops)?;
+        let count = Op::Set(counter, self.value(&format!("{rounds} + 1"), &DataType::Int8)?);
+        Some(match over {
+            Over::Forever => Vec::new(),
+            Over::While(holds) => vec![self.when(&format!("({}) IS NOT TRUE", holds.text), leave)?],
+            Over::Numbers { variable, first, last, by, is_reverse } => {
+                let first = self.helper(&first.text, Some(&int), ops)?;
+                let last = self.helper(&last.text, Some(&int), ops)?;
+                let by = self.helper(by.as_ref().map_or("1", |by| &by.text), Some(&int), ops)?;
+                let is_null = format!("{first} IS NULL OR {last} IS NULL OR {by} IS NULL");
+                ops.push(self.when(
+                    &is_null,
+                    fail(SqlState::NULL_VALUE_NOT_ALLOWED, "bound of FOR loop cannot be null"),
+                )?);
+                let message = "BY value of FOR loop must be greater than zero";
+                ops.push(self.when(&format!("{by} <= 0"), fail(SqlState::INVALID_PARAMETER_VALUE, message))?);
+                let (sign, past) = if *is_reverse { ('-', '<') } else { ('+', '>') };
+                let next = format!("{first} {sign} {rounds} * {by}");
+                let (end, next) =
+                    (self.when(&format!("{next} {past} {last}"), leave)?, self.value(&next, &int)?);
+                vec![end, self.declare(variable, int, next), count]
+            }
+            _ => return None,
+        })
+    }
+
+    fn raise(&self, raise: &Raise) -> Option<Op> {
+        let Raise { level: Level::Exception, format: Some(format), condition: None, .. } = raise else {
+            return None;
+        };
+        let mut arguments = raise.arguments.iter().map(|a| format!("coalesce(({})::text, '<NULL>')", a.text));
+        let mut parts = Vec::new();
+        for piece in format.replace("%%", "\0").split('%') {
+            parts.push(format!("'{}'", piece.replace('\0', "%").replace('\'', "''")));
+            parts.extend(arguments.next());
+        }
+        let message = self.value(&parts.join(" || "), &DataType::Text)?;
+        raise.options.is_empty().then_some(Op::Raise(SqlState::RAISE_EXCEPTION, message))
+    }
+}
+
+fn fail(state: SqlState, message: &str) -> Op {
+    Op::Raise(state, Expr::Const(message.into(), DataType::Text))
+}
