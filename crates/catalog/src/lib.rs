@@ -118,8 +118,8 @@ pub use slot::{
 pub use snapshot::{CatalogSnapshot, Relation, RelationNames, VIRTUAL_SCHEMAS};
 pub use statistics::{ColumnStatistics, GroupStatistics, TableStatistics};
 pub use store::{
-    CatalogChange, CatalogError, CatalogState, CatalogStore, CatalogVersion, DEFAULT_DATABASE, ObjectKind,
-    POSTGRES_DATABASE,
+    CatalogChange, CatalogError, CatalogState, CatalogStore, CatalogVersion, Claims, DEFAULT_DATABASE, Draft,
+    ObjectKind, POSTGRES_DATABASE,
 };
 pub use subscription::{FOLLOW_LEASE, Followed, FollowedTable, Follower, Subscription};
 pub use successor::{Source, Successor};

@@ -431,6 +431,10 @@ impl CatalogSnapshot {
         self.statistics.get(&table).map(|known| &**known)
     }
 
+    pub(crate) fn shared_statistics(&self, table: TableId) -> Option<Arc<TableStatistics>> {
+        self.statistics.get(&table).cloned()
+    }
+
     /// All views, sequences and the like, of all databases, in order of id.
     pub fn objects(&self) -> impl Iterator<Item = &Object> {
         self.objects.values()

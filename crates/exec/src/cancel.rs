@@ -1,7 +1,7 @@
 //! Cancellation of the statement that a session is running, and the end of the session by an administrator.
 
 use std::future::Future;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -32,6 +32,7 @@ struct CancelState {
     reason: AtomicU8,
     /// Microseconds since the process began to count; 0 is none.
     deadline: AtomicU64,
+    is_client_gone: AtomicBool,
     wake: Notify,
 }
 
@@ -49,6 +50,20 @@ impl CancelHandle {
     /// Ends the session with 25P04, because its transaction has taken too long.
     pub fn time_transaction_out(&self) {
         self.set(BY_TRANSACTION_TIMEOUT);
+    }
+
+    /// Notes that the client has closed its connection. The running statement may still finish.
+    pub fn note_client_gone(&self) {
+        self.0.is_client_gone.store(true, Ordering::Release);
+    }
+
+    /// Ends the session if its client has left. A statement that had to wait calls this, so that it takes no effect
+    /// after its client has given up.
+    pub fn check_client(&self) -> Result<(), SqlError> {
+        if self.0.is_client_gone.load(Ordering::Acquire) {
+            self.terminate();
+        }
+        self.check()
     }
 
     /// The error with which the session ends.

@@ -19,6 +19,7 @@ use crate::events::Events;
 use crate::foreign_keys::Deferred;
 use crate::kv_error::sql_error;
 use crate::memory::MemoryAccount;
+use crate::routine::{Enclosing, take_settings};
 use crate::session_view::SessionView;
 use crate::spill::StoredRows;
 
@@ -57,6 +58,9 @@ pub struct Statement {
     pub(crate) depth: u32,
     /// How many of the enclosing functions are triggers.
     pub(crate) trigger_depth: u32,
+    pub(crate) enclosing: Option<Arc<Enclosing>>,
+    /// How many commands of functions the catalog and the settings reflect.
+    pub(crate) commands_seen: u64,
     env: Environment,
     pub(crate) subqueries: SubqueryCache,
     pub(crate) ctes: Vec<OnceCell<StoredRows>>,
@@ -109,6 +113,8 @@ impl Statement {
             planned,
             depth: 0,
             trigger_depth: 0,
+            enclosing: None,
+            commands_seen: env.deferred.commands().count(),
             env,
             subqueries: SubqueryCache::default(),
             ctes,
@@ -140,8 +146,14 @@ impl Statement {
 
     /// A statement of a function that this one calls.
     pub(crate) fn nested(&self, planned: Arc<PlannedStatement>, env: Environment, depth: u32) -> Self {
+        let mut enclosing = self.enclosing.clone();
+        if !Arc::ptr_eq(&planned, &self.planned) {
+            enclosing = Some(Arc::new(Enclosing { planned: self.planned.clone(), outer: enclosing }));
+        }
         Statement {
             depth,
+            enclosing,
+            commands_seen: self.commands_seen,
             trigger_depth: self.trigger_depth,
             nested_writes: self.nested_writes.within(),
             ..Statement::new(planned, env)
@@ -173,13 +185,25 @@ impl Statement {
 
     /// Derives the evaluation context, and with it the random numbers, from the enclosing statement.
     pub fn drawing_from(mut self, outer: &Statement) -> Self {
-        self.env.eval = outer.env.eval.within();
+        let own = std::mem::replace(&mut self.env.eval, outer.env.eval.within());
+        take_settings(&mut self.env.eval, &own);
         self
+    }
+
+    /// Puts a statement of the session in the place of `command`, which a function has asked the session to run.
+    #[must_use]
+    pub fn in_place_of(mut self, command: &Statement) -> Self {
+        (self.depth, self.trigger_depth) = (command.depth, command.trigger_depth);
+        self.enclosing.clone_from(&command.enclosing);
+        self.nested_writes = command.nested_writes.within();
+        self.env.memory = command.memory.clone();
+        self.drawing_from(command)
     }
 
     /// Shares the deferred work of `outer`, whose transaction then commits the change log and runs the deferred checks.
     pub fn deferring_to(mut self, outer: &Statement) -> Self {
         self.env.deferred = outer.deferred.clone();
+        self.commands_seen = outer.deferred.commands().count();
         self
     }
 

@@ -86,6 +86,17 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// The setting does not take the value.
     fn restore_setting(&self, name: &str, value: Option<&str>) -> Result<()>;
 
+    /// The settings as they are, for an exception handler.
+    fn mark_settings(&self) -> crate::routine::SessionMark;
+
+    /// Brings the settings of a mark back.
+    fn restore_settings(&self, mark: &crate::routine::SessionMark);
+
+    /// The owner in whose place the statement runs, if that is not the session's role.
+    fn definer(&self) -> Option<&str> {
+        None
+    }
+
     /// For how long old versions of rows are kept.
     fn retention(&self) -> Duration;
 

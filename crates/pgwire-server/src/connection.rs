@@ -124,7 +124,7 @@ where
                 tokio::select! {
                     biased;
                     next = &mut step => next,
-                    () = lost(input, check_interval) => {
+                    () = lost(input, check_interval, &cancel) => {
                         cancel.terminate();
                         let _stopped = tokio::time::timeout(STOP_WITHIN, &mut step).await;
                         return Ending::Torn;
@@ -152,9 +152,13 @@ pub(crate) enum Ending {
     Torn,
 }
 
-async fn lost<R: AsyncRead + Unpin>(input: &mut Input<R>, check_interval: Option<Duration>) {
+async fn lost<R: AsyncRead + Unpin>(
+    input: &mut Input<R>,
+    check_interval: Option<Duration>,
+    cancel: &CancelHandle,
+) {
     match check_interval {
-        Some(check_interval) => input.lost(check_interval).await,
+        Some(check_interval) => input.lost(check_interval, || cancel.note_client_gone()).await,
         None => std::future::pending().await,
     }
 }

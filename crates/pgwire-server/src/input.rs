@@ -49,10 +49,12 @@ impl<R: AsyncRead + Unpin> Input<R> {
     }
 
     /// Returns when the client has left, though not before `patience` is over: its last statement may just be ending.
-    pub(crate) async fn lost(&mut self, patience: Duration) {
+    /// `on_close` is called at once.
+    pub(crate) async fn lost(&mut self, patience: Duration, on_close: impl FnOnce()) {
         let begun = Instant::now();
         while self.buffer.len() < READ_AHEAD {
             if !self.more().await {
+                on_close();
                 return tokio::time::sleep_until(begun + patience).await;
             }
         }

@@ -9,10 +9,12 @@
 //! store refuses it, the announcement lapses, and the next attempt doubles the lead time. If the outcome of the commit
 //! is unknown, a read of the catalog at `T - 1` settles it.
 
-use meridian_catalog::{CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, JobState};
+use meridian_catalog::{
+    CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, CatalogVersion, Claims, JobState,
+};
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_exec::{is_retry, sql_error};
-use meridian_kv_api::{KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, RetryReason};
+use meridian_exec::{is_ambiguous, is_retry, sql_error};
+use meridian_kv_api::{KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions};
 use meridian_types::{Duration, Timestamp};
 
 use crate::pace::Activation;
@@ -94,14 +96,7 @@ impl DdlServices {
         let before = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
         let changes = crate::roles::with_default_privileges(changes, &before);
         let changes = self.with_statement_job(changes)?;
-        let at = if changes.iter().any(|c| concerns_plans(c, &before)) {
-            self.change_at(changes).await?
-        } else {
-            if let Some(at) = self.activate_at {
-                self.wait_until(at).await?;
-            }
-            self.change_at_commit(changes).await?
-        };
+        let at = Box::pin(self.commit_changes(&changes, &before)).await?;
         if let Some(job) = &self.statement_job {
             *job.lock() = None;
         }
@@ -120,57 +115,86 @@ impl DdlServices {
         Ok(changes)
     }
 
-    async fn change_at_commit(&self, changes: Vec<CatalogChange>) -> Result<Timestamp> {
-        let mut retry_of = None;
-        for attempt in 1.. {
+    /// Makes attempts until the changes are committed, and waits until they are in force.
+    async fn commit_changes(&self, changes: &[CatalogChange], before: &CatalogSnapshot) -> Result<Timestamp> {
+        let is_announced = changes.iter().any(|c| concerns_plans(c, before));
+        if let Some(at) = self.activate_at.filter(|_| !is_announced) {
+            self.cancel.guard(self.wait_until(at)).await??;
+        }
+        let (mut ahead, mut retry_of) = (self.pace.ahead(), None);
+        for _ in 0..ATTEMPTS_MAX {
             self.cancel.check()?;
             let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-            let outcome = async {
-                let stored = CatalogStore::apply_planned(&*txn, self.planned_on, changes.clone()).await?;
-                let at = txn.commit().await?;
-                Ok::<_, CatalogError>((stored, at.unwrap_or(Timestamp::ZERO)))
-            };
-            let error = match outcome.await {
-                Ok((stored, at)) => {
-                    // If the previous version is still pending, this one takes effect together with it.
+            txn.set_lock_timeout(self.lock_timeout);
+            let attempt = self.try_changes(&*txn, changes, before, is_announced.then_some(&mut ahead)).await;
+            if !matches!(attempt, Ok(Ok(_))) {
+                retry_of = txn.id();
+                txn.rollback().await;
+            }
+            match attempt {
+                Err(error) if is_retry(&error) => {}
+                Err(error) => return Err(error),
+                Ok(Err(CatalogError::Kv(KvError::Retry { .. }) | CatalogError::Fenced { .. })) => {}
+                Ok(verdict) => {
+                    let (stored, at) = self.unless_refused(verdict).await?;
+                    // If the previous version is still pending, an unannounced one takes effect together with it.
                     self.in_force(stored.version, stored.valid_from).await.map_err(not_retryable)?;
                     return Ok(at.max(stored.valid_from));
                 }
-                Err(error) => error,
-            };
-            retry_of = txn.id();
-            txn.rollback().await;
-            if attempt == ATTEMPTS_MAX || !matches!(kv_cause(&error), Some(KvError::Retry { .. })) {
-                return Err(self.refused(error).await);
             }
-        }
-        unreachable!("the loop returns")
-    }
-
-    /// The SQL error of a failed change. After a conflict with another change it first refreshes the catalog, so that
-    /// the retry is planned on the new version.
-    async fn refused(&self, error: CatalogError) -> SqlError {
-        if matches!(error, CatalogError::Outdated { .. } | CatalogError::Overtaken { .. })
-            && let Err(unseen) = self.await_newest_catalog().await
-        {
-            return unseen;
-        }
-        catalog_error(error)
-    }
-
-    async fn change_at(&self, changes: Vec<CatalogChange>) -> Result<Timestamp> {
-        let mut ahead = self.pace.ahead();
-        for _ in 0..ATTEMPTS_MAX {
-            let activation = self.fence(&mut ahead).await?;
-            let at = activation.at;
-            if let Some(version) = self.commit_below(at, &changes).await? {
-                self.pace.note(activation, self.kv.now().map_err(sql_error)?.latest());
-                self.in_force(version, at).await.map_err(not_retryable)?;
-                return Ok(at);
-            }
-            ahead = (ahead + ahead).min(AHEAD_MAX);
         }
         Err(too_busy())
+    }
+
+    /// One attempt to commit changes: the new version and the commit timestamp, or the catalog's reason to refuse them.
+    /// With `ahead` it announces an activation, and doubles that lead time for the next attempt.
+    async fn try_changes(
+        &self,
+        txn: &dyn KvTxn,
+        changes: &[CatalogChange],
+        before: &CatalogSnapshot,
+        ahead: Option<&mut Duration>,
+    ) -> Result<Result<(CatalogVersion, Timestamp), CatalogError>> {
+        let claims = Claims::of(changes, before);
+        self.lock_claims(txn, &claims).await?;
+        let found = self.lock_version(txn).await?.version;
+        // A job is not planned again: the version of its table is its only precondition.
+        if self.planned_on.is_some()
+            && let Err(refusal) = claims.check(before, &*self.stored_catalog(found).await?)
+        {
+            return Ok(Err(refusal));
+        }
+        let mut activation = None;
+        let mut changes = changes.to_vec();
+        if let Some(ahead) = ahead {
+            let announced = self.fence(ahead).await?;
+            *ahead = (*ahead + *ahead).min(AHEAD_MAX);
+            changes = changes.into_iter().map(|change| valid_from(change, announced.at)).collect();
+            activation = Some(announced);
+        }
+        let write = async {
+            let mut stored = CatalogStore::apply_planned(txn, self.planned_on, changes).await?;
+            if let Some(activation) = activation {
+                self.stamp(txn, activation.at).await?;
+                stored.valid_from = activation.at;
+            }
+            Ok::<_, CatalogError>(stored)
+        };
+        let stored = match self.cancel.guard(write).await? {
+            Ok(stored) => stored,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        let committed = self.cancel.commit(txn).await;
+        let Some(activation) = activation else {
+            return Ok(Ok((stored, committed?.unwrap_or(Timestamp::ZERO))));
+        };
+        if is_ambiguous(&committed) {
+            self.find_change(activation.at).await.map_err(not_retryable)?.ok_or_else(too_busy)?;
+        } else {
+            committed?;
+        }
+        self.pace.note(activation, self.timestamp()?);
+        Ok(Ok((stored, activation.at)))
     }
 
     /// How long before its activation a block's commit begins. It is short, because leases must reach the activation
@@ -205,10 +229,10 @@ impl DdlServices {
             let now = self.kv.now().map_err(sql_error)?;
             let soonest = now.latest() + *ahead;
             let at = self.activate_at.filter(|at| *at > soonest).unwrap_or(soonest);
-            match self.announce(at, now.earliest()).await {
+            match self.cancel.guard(self.announce(at, now.earliest())).await? {
                 Ok(()) => {}
                 Err(CatalogError::Fenced { until }) => {
-                    self.wait_until(until).await?;
+                    self.cancel.guard(self.wait_until(until)).await??;
                     continue;
                 }
                 Err(error)
@@ -241,43 +265,6 @@ impl DdlServices {
             txn.rollback().await;
         }
         outcome
-    }
-
-    /// Commits the changes below their activation. Returns the new version, or `None` if it was too late.
-    async fn commit_below(&self, at: Timestamp, changes: &[CatalogChange]) -> Result<Option<u64>> {
-        let mut retry_of = None;
-        loop {
-            let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-            let outcome = async {
-                let changes = changes.iter().cloned().map(|change| valid_from(change, at));
-                let stored = CatalogStore::apply_planned(&*txn, self.planned_on, changes).await?;
-                self.stamp(&*txn, at).await?;
-                txn.commit().await?;
-                Ok::<u64, CatalogError>(stored.version)
-            };
-            let error = match outcome.await {
-                Ok(version) => return Ok(Some(version)),
-                Err(error) => error,
-            };
-            match kv_cause(&error) {
-                Some(KvError::Retry { reason }) => {
-                    retry_of = txn.id();
-                    txn.rollback().await;
-                    let is_late = self.kv.now().map_err(sql_error)?.latest() >= at;
-                    if is_late || *reason == RetryReason::NoTimestamp {
-                        return Ok(None);
-                    }
-                }
-                Some(KvError::Ambiguous) => return self.find_change(at).await,
-                _ => {
-                    txn.rollback().await;
-                    if matches!(error, CatalogError::Fenced { .. }) {
-                        return Ok(None);
-                    }
-                    return Err(self.refused(error).await);
-                }
-            }
-        }
     }
 
     /// Sets the activation time of the transaction's catalog version, and limits its commit to timestamps below that.

@@ -1,28 +1,26 @@
 //! Schema changes as a part of a transaction, and its commit (docs/decisions/0022).
 
-use std::sync::Arc;
-
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogChange, CatalogGuard, CatalogSnapshot, CatalogStore, ObjectId, TableId, TriggerEvent,
+    CatalogChange, CatalogGuard, CatalogSnapshot, Claims, Draft, ObjectId, TableId, TriggerEvent,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Triggers, fill_table};
 use meridian_exec::table::check_writable;
 use meridian_exec::{Statement, is_ambiguous, outdated_plan, sql_error};
 use meridian_kv_api::KvTxn;
-use meridian_plan::ddl::{CreateTable, Ddl, NewIndex};
+use meridian_plan::ddl::{AlterAction, CreateTable, Ddl, NewIndex};
 use meridian_types::Timestamp;
 
 use crate::{
-    BlockChange, DdlOutcome, DdlServices, activate, alter, catalog_error, check_changes, create, domain,
-    index, roles, rows, split_by_need_of_replacement,
+    DdlOutcome, DdlServices, activate, alter, catalog_error, check_changes, create, domain, index, roles,
+    rows,
 };
 
 impl DdlServices {
     /// Commits a transaction block that has changed the catalog, and returns once the change is in force. The block was
-    /// planned on `guard` and has used the objects `used`; nobody else changes the catalog since its first change, whose
-    /// lock it holds. It gets more time where it has lost `attempts` attempts.
+    /// planned on `guard` and has used the objects `used`.
+    /// It gets more time where it has lost `attempts` attempts.
     ///
     /// Where plans of others rely on what was changed, the block commits just below the activation and holds its locks
     /// until then (docs/decisions/0022): a writer on the old version that met the locks finds no timestamp left, so that
@@ -30,17 +28,16 @@ impl DdlServices {
     pub fn commit_block<'a>(
         &'a self,
         txn: &'a dyn KvTxn,
-        change: BlockChange,
+        draft: &'a Draft,
         guard: &'a CatalogGuard,
         used: &'a [ObjectId],
         attempts: u32,
     ) -> BoxFuture<'a, Result<Option<Timestamp>>> {
         Box::pin(async move {
             let needs = self.block_lead_time(attempts);
-            // Where the version before it is yet to take effect, it does so together with that.
-            let since = CatalogStore::version(txn).await.map_err(catalog_error)?.valid_from;
+            let stored = self.store_draft(txn, draft, guard).await?;
             let mut at = None;
-            if change.concerns_plans {
+            if draft.concerns_plans {
                 at = Some(self.fence_block(needs, txn.written_bytes()).await?);
             }
             if let Some(at) = at {
@@ -51,7 +48,8 @@ impl DdlServices {
             if let Some(at) = at {
                 self.cancel.guard(self.wait_until(at.saturating_sub(needs))).await??;
             }
-            let permit = self.catalog.commit_permit(guard, used).await.map_err(sql_error)?;
+            let permit =
+                self.cancel.guard(self.catalog.commit_permit(guard, used)).await?.map_err(sql_error)?;
             let permit = permit.ok_or_else(outdated_plan)?;
             txn.limit_commit_timestamp(permit.limit());
             if let Some(at) = at {
@@ -62,9 +60,30 @@ impl DdlServices {
                 permit.end();
             }
             let committed = committed?;
-            self.in_force(change.version, at.unwrap_or(since)).await.map_err(activate::not_retryable)?;
+            self.in_force(stored.version, at.unwrap_or(stored.valid_from))
+                .await
+                .map_err(activate::not_retryable)?;
             Ok(committed)
         })
+    }
+
+    /// Locks the catalog's version, checks a draft against the changes since `guard`, and writes it in `txn`.
+    pub(crate) async fn store_draft(
+        &self,
+        txn: &dyn KvTxn,
+        draft: &Draft,
+        guard: &CatalogGuard,
+    ) -> Result<meridian_catalog::CatalogVersion> {
+        let newest = self.stored_catalog(self.lock_version(txn).await?.version).await?;
+        self.unless_refused(draft.check(guard.snapshot(), &newest)).await?;
+        if !draft.concerns_plans {
+            // The announcement of a change that has failed would leave this commit too little time.
+            self.cancel
+                .guard(self.catalog.pass_fence(meridian_types::Duration::from_secs(1)))
+                .await?
+                .map_err(catalog_error)?;
+        }
+        self.cancel.guard(draft.store(txn)).await?.map_err(catalog_error)
     }
 
     /// Runs a change as a part of an open transaction. `committed` is the catalog without the transaction's changes.
@@ -136,7 +155,7 @@ impl DdlServices {
                     let changes = vec![CatalogChange::ReplaceTable(Box::new(desc)), clean];
                     self.apply(statement, committed, changes, &mut outcome).await?;
                     if *with_data {
-                        let snapshot = outcome.changed.as_ref().expect("the catalog was changed").1.clone();
+                        let snapshot = outcome.catalog();
                         let owner = statement.as_role(&table.owner);
                         outcome.rows =
                             meridian_exec::for_schema::refill_table(&owner, snapshot, table.id, query)
@@ -159,10 +178,18 @@ impl DdlServices {
                     filled.map_err(hint_at_limit)?;
                 }
                 Ddl::DropIndex { indexes } => {
-                    if let Some((table, _)) = split_by_need_of_replacement(indexes).0.first() {
-                        let message = format!("a foreign key of table \"{}\" needs the index", table.name);
-                        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                        .with_hint("Make another index of the same columns first, or drop this one outside of the block."));
+                    // ALTER TABLE builds the replacement that a foreign key needs. Of several indexes, any may be the
+                    // last one that serves a key.
+                    let has_keys = indexes.iter().any(|(table, _)| !table.foreign_keys.is_empty());
+                    if has_keys
+                        && indexes.iter().any(|(table, id)| table.index(*id).is_some_and(|i| i.unique))
+                    {
+                        let alter = |(table, index): &(meridian_catalog::TableRef, _)| Ddl::AlterTable {
+                            table: table.clone(),
+                            actions: vec![AlterAction::DropUnique { index: *index }],
+                        };
+                        let steps: Vec<Ddl> = indexes.iter().map(alter).collect();
+                        return self.run_several(&steps, statement, committed).await;
                     }
                     let changes = index::remove(self, indexes).await?;
                     self.apply(statement, committed, changes, &mut outcome).await?;
@@ -215,11 +242,9 @@ impl DdlServices {
             let outcome = Box::pin(self.run_in_transaction(&change.on(&catalog), &step, committed)).await?;
             all.notices.extend(outcome.notices);
             all.made = outcome.made.or(all.made);
-            if let Some((change, next)) = outcome.changed {
-                let concerned = all.changed.as_ref().is_some_and(|(earlier, _)| earlier.concerns_plans);
-                let concerns_plans = change.concerns_plans || concerned;
+            if let Some(next) = outcome.after {
                 catalog = next.clone();
-                all.changed = Some((BlockChange { concerns_plans, ..change }, next));
+                all.after = Some(next);
             }
         }
         Ok(all)
@@ -231,7 +256,7 @@ impl DdlServices {
         }
     }
 
-    /// Buffers changes of descriptors in a transaction and reads the catalog back as the transaction sees it.
+    /// Locks what the changes rely on, and adds them to the transaction's draft.
     async fn apply(
         &self,
         statement: &Statement,
@@ -243,26 +268,22 @@ impl DdlServices {
         let changes = roles::with_default_privileges(changes, &statement.catalog);
         let (temporary, changes): (Vec<_>, Vec<_>) =
             changes.into_iter().partition(CatalogChange::is_temporary);
-        let mut catalog = statement.catalog.clone();
-        let mut stored = None;
+        let block = self.block.as_ref().expect("a change in a transaction has a draft");
         if !changes.is_empty() {
-            let txn = &*statement.txn;
-            let concerns_plans = changes.iter().any(|c| activate::concerns_plans(c, committed));
-            let version =
-                CatalogStore::apply_planned(txn, self.planned_on, changes).await.map_err(catalog_error)?;
-            catalog =
-                Arc::new(CatalogStore::load_after(txn, &statement.catalog).await.map_err(catalog_error)?);
-            stored = Some(BlockChange { version: version.version, concerns_plans });
+            let claims = Claims::of(&changes, block.lock().catalog());
+            self.lock_claims(&*statement.txn, &claims).await?;
+            self.check_claims(&claims, committed).await?;
+            let mut draft = block.lock();
+            draft.concerns_plans |= changes.iter().any(|c| activate::concerns_plans(c, committed));
+            draft.apply(changes, &claims).map_err(catalog_error)?;
         }
+        let mut catalog = block.lock().catalog().clone();
         if let Some(objects) = &self.temporary {
             let mut objects = objects.lock();
             objects.apply(temporary).map_err(catalog_error)?;
             catalog = objects.over(&catalog);
         }
-        match stored {
-            Some(change) => outcome.changed = Some((change, catalog)),
-            None => outcome.temporary = Some(catalog),
-        }
+        outcome.after = Some(catalog);
         Ok(())
     }
 }

@@ -26,9 +26,8 @@ pub(crate) async fn online(
         check(&statement, altered).await
     };
     if let Err(error) = checked.await {
-        // The version that the statement was planned on is over.
-        let services = DdlServices { planned_on: None, ..services.clone() };
-        services.change(vec![CatalogChange::ReplaceObject(altered.before.clone())]).await?;
+        // The change must be taken back even if the statement was cancelled.
+        services.detached().change(vec![CatalogChange::ReplaceObject(altered.before.clone())]).await?;
         return Err(error);
     }
     Ok(())

@@ -43,6 +43,7 @@ mod domain;
 mod foreign_key;
 mod index;
 mod jobs;
+mod locks;
 mod near;
 mod pace;
 mod partition;
@@ -125,16 +126,15 @@ pub struct DdlServices {
     pub temporary: Option<Arc<Mutex<Temporary>>>,
     /// The catalog version that the statement was planned on. If a later one conflicts, it is planned again.
     pub planned_on: Option<u64>,
+    /// Takes the changes of a statement that is a part of a transaction.
+    pub block: Option<BlockChange>,
+    /// The session's `lock_timeout`.
+    pub lock_timeout: Option<std::time::Duration>,
 }
 
-/// The uncommitted catalog change of a transaction block.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct BlockChange {
-    /// The catalog version that the commit will create.
-    pub version: u64,
-    /// `true` if the change can invalidate plans of other sessions, so that it needs an announced activation.
-    pub concerns_plans: bool,
-}
+/// The uncommitted catalog changes of a transaction. They are shared, because a function that one change calls may add
+/// another.
+pub type BlockChange = Arc<Mutex<meridian_catalog::Draft>>;
 
 /// The result of a schema change, for the session.
 #[derive(Clone, Debug, Default)]
@@ -143,10 +143,8 @@ pub struct DdlOutcome {
     pub rows: u64,
     /// Notices to send to the client.
     pub notices: Vec<String>,
-    /// Inside a transaction: the change to activate at commit, and the catalog that later statements see.
-    pub changed: Option<(BlockChange, Arc<CatalogSnapshot>)>,
-    /// The catalog that later statements see, if only temporary objects were changed.
-    pub temporary: Option<Arc<CatalogSnapshot>>,
+    /// Inside a transaction: the catalog that later statements see, if it has changed.
+    after: Option<Arc<CatalogSnapshot>>,
     /// Inside a transaction: the table that was created, which may have to be split after the commit.
     pub made: Option<Box<TableDesc>>,
 }
@@ -154,8 +152,7 @@ pub struct DdlOutcome {
 impl DdlOutcome {
     /// The catalog after this statement.
     fn catalog(&self) -> Arc<CatalogSnapshot> {
-        let changed = self.changed.as_ref().map(|(_, catalog)| catalog).or(self.temporary.as_ref());
-        changed.expect("the catalog was changed").clone()
+        self.after.clone().expect("the catalog was changed")
     }
 }
 

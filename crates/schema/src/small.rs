@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::{CatalogGuard, TableDesc};
+use meridian_catalog::{CatalogGuard, Draft, TableDesc};
 use meridian_datum::Result;
 use meridian_exec::{is_ambiguous, outdated_plan, sql_error};
 use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest};
@@ -40,21 +40,26 @@ impl DdlServices {
         let guard = self.catalog.acquire().await.map_err(sql_error)?;
         let txn: Arc<dyn KvTxn> = Arc::from(self.kv.begin(ReadWriteOptions::default()));
         let statement = self.statement(txn.clone(), guard.snapshot().clone(), planned);
+        let block = BlockChange::new(Draft::new(guard.snapshot().clone()).into());
+        let services = DdlServices { block: Some(block.clone()), ..self.clone() };
         let made = async {
-            let outcome = self.run_in_transaction(ddl, &statement, guard.snapshot()).await?;
+            services.run_in_transaction(ddl, &statement, guard.snapshot()).await?;
             // A function in a column default may have written to a published table.
             if let Some(log) = statement.deferred.log() {
                 log.seal(&*self.kv, &*txn, self.session.retention()).await?;
             }
-            Result::<_>::Ok(outcome)
+            let draft = block.lock().clone();
+            if !draft.concerns_plans {
+                return Err(outdated_plan());
+            }
+            self.store_draft(&*txn, &draft, &guard).await
         };
-        let made =
-            tokio::time::timeout(ATTEMPT_TIMEOUT, made).await.ok().and_then(|outcome| outcome.ok()?.changed);
+        let made = tokio::time::timeout(ATTEMPT_TIMEOUT, made).await.ok().and_then(Result::ok);
         let at = match &made {
-            Some((change, _)) => self.announce_small(&*txn, *change, &guard, planned).await.ok(),
+            Some(_) => self.announce_small(&*txn, &guard, planned).await.ok(),
             None => None,
         };
-        let (Some((change, _)), Some((at, permit))) = (made, at) else {
+        let (Some(change), Some((at, permit))) = (made, at) else {
             txn.rollback().await;
             self.cancel.check()?;
             return Ok(false);
@@ -104,13 +109,12 @@ impl DdlServices {
     async fn announce_small(
         &self,
         txn: &dyn KvTxn,
-        change: BlockChange,
         guard: &CatalogGuard,
         planned: &PlannedStatement,
     ) -> Result<(Timestamp, meridian_catalog::CommitPermit)> {
         // With an unreachable node, the locks would be held until its schema lease expires. Leave that case to a job.
         let nodes = self.cluster.nodes().await.map_err(sql_error)?;
-        if !change.concerns_plans || nodes.iter().any(|node| !node.is_live) {
+        if nodes.iter().any(|node| !node.is_live) {
             return Err(outdated_plan());
         }
         let activation = self.fence(&mut self.pace.ahead()).await?;

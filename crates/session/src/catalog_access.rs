@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   reads and writes of now   the leased version; its limit bounds what is read and committed
-//!   a block's own changes     a private version
+//!   a block's own changes     a draft over the leased version
 //!   reads of the past         the version of that moment
 //! ```
 //!
@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::Outdated;
-use meridian_catalog::{CatalogGuard, CatalogSnapshot, ObjectId};
+use meridian_catalog::{CatalogGuard, CatalogSnapshot, Draft, ObjectId};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::outdated_plan;
 use meridian_exec::{is_ambiguous, sql_error};
@@ -25,12 +25,11 @@ use smallvec::SmallVec;
 
 use crate::control::timestamp_text;
 use crate::session::Session;
+use crate::txn::Txn;
 
 /// A transaction's hold on a catalog version.
 pub(crate) struct Lease {
     guard: CatalogGuard,
-    /// The catalog with the transaction's own changes.
-    private: Option<Arc<CatalogSnapshot>>,
     /// The leased catalog with the privileges of a newer version to which the transaction could not advance.
     guarded: Option<Guarded>,
     /// The objects on which the transaction's plans depend.
@@ -109,7 +108,7 @@ impl Lease {
     }
 
     pub(crate) fn new(guard: CatalogGuard) -> Self {
-        Lease { guard, private: None, guarded: None, used: SmallVec::new() }
+        Lease { guard, guarded: None, used: SmallVec::new() }
     }
 
     /// The catalog as it was before the transaction changed it.
@@ -121,14 +120,9 @@ impl Lease {
         &self.guard
     }
 
-    /// The catalog with the transaction's uncommitted changes, if it has any.
-    pub(crate) fn private(&self) -> Option<&Arc<CatalogSnapshot>> {
-        self.private.as_ref()
-    }
-
-    /// Replaces the private catalog after a schema change or ROLLBACK TO.
-    pub(crate) fn set_private(&mut self, snapshot: Option<Arc<CatalogSnapshot>>) {
-        self.private = snapshot;
+    /// The catalog that the transaction plans on, without its own changes.
+    pub(crate) fn base(&self) -> &Arc<CatalogSnapshot> {
+        self.guarded.as_ref().and_then(|guarded| guarded.catalog.as_ref()).unwrap_or(self.guard.snapshot())
     }
 
     /// Records the objects that a statement's plan depends on.
@@ -137,6 +131,28 @@ impl Lease {
             if !self.used.contains(id) {
                 self.used.push(*id);
             }
+        }
+    }
+}
+
+impl Txn {
+    /// `true` if the transaction has changed stored descriptors.
+    pub(crate) fn has_draft(&self) -> bool {
+        self.changed_catalog.as_ref().is_some_and(|draft| !draft.lock().is_empty())
+    }
+
+    /// The transaction's schema changes so far, if it has any.
+    pub(crate) fn draft(&self) -> Option<Draft> {
+        let draft = self.changed_catalog.as_ref()?.lock();
+        (!draft.is_empty()).then(|| draft.clone())
+    }
+
+    /// Returns to the schema changes of a savepoint. The lease may have advanced since.
+    pub(crate) fn restore_draft(&self, earlier: Option<Draft>) {
+        if let (Some(draft), Some(lease)) = (&self.changed_catalog, &self.lease) {
+            let mut earlier = earlier.unwrap_or_else(|| Draft::new(lease.base().clone()));
+            earlier.rebase(lease.base());
+            *draft.lock() = earlier;
         }
     }
 }
@@ -154,9 +170,11 @@ impl Session {
         let snapshot = t.snapshot_timestamp();
         if let Some(lease) = &mut t.lease {
             lease.note_used(&t.deferred.take_used());
-            if lease.private.is_none()
-                && catalog.version() != lease.guard.snapshot().version()
+            if catalog.version() != lease.guard.snapshot().version()
                 && let Some(newer) = catalog.advance(&lease.guard, &lease.used)
+                && t.changed_catalog
+                    .as_ref()
+                    .is_none_or(|draft| draft.lock().check(lease.committed(), newer.snapshot()).is_ok())
             {
                 let fits = snapshot.is_none_or(|at| newer.valid_from() <= at);
                 let mover = t.kv.as_ref().filter(|_| !fits && !t.kv_read_only);
@@ -165,7 +183,7 @@ impl Session {
                     lease.guard = newer;
                 }
             }
-            if lease.private.is_none() && catalog.version() != lease.guard.snapshot().version() {
+            if catalog.version() != lease.guard.snapshot().version() {
                 let present = catalog.latest();
                 lease.guarded = Some(Guarded::new(
                     lease.guard.snapshot(),
@@ -177,6 +195,9 @@ impl Session {
             } else {
                 lease.guarded = None;
                 self.identity.follow_roles(lease.guard.snapshot().shared_roles(), &self.settings);
+            }
+            if let Some(draft) = &t.changed_catalog {
+                draft.lock().rebase(lease.base());
             }
             return Ok(());
         }
@@ -257,15 +278,11 @@ impl Session {
         if let Some(past) = &self.past.current {
             return past.guarded.catalog.as_ref().unwrap_or(&past.catalog).clone();
         }
-        match self.transaction.as_ref().and_then(|t| t.lease.as_ref()) {
-            // A private catalog already includes the temporary objects.
-            Some(Lease { private: Some(private), .. }) => private.clone(),
-            Some(lease) => {
-                let guarded = lease.guarded.as_ref().and_then(|guarded| guarded.catalog.as_ref());
-                self.with_temporary(guarded.unwrap_or(lease.guard.snapshot()).clone())
-            }
-            None => self.with_temporary(self.shared.catalog.latest()),
-        }
+        self.with_temporary(match &self.transaction {
+            Some(Txn { changed_catalog: Some(draft), .. }) => draft.lock().catalog().clone(),
+            Some(Txn { lease: Some(lease), .. }) => lease.base().clone(),
+            _ => self.shared.catalog.latest(),
+        })
     }
 
     /// Returns a conflict if the read timestamp lies beyond the validity of the plan's catalog. Called before any row
@@ -300,13 +317,22 @@ impl Session {
             Box::pin(self.cancel.guard(seal)).await??;
         }
         let Some(lease) = &t.lease else { return self.cancel.commit(kv).await };
-        if let Some(change) = t.changed_catalog {
+        if let Some(draft) = t.draft() {
             t.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
             let services = self.ddl_services();
-            return services.commit_block(kv, change, &lease.guard, &lease.used, t.retries()).await;
+            // A block that cannot be retried has one chance to meet its activation, so it gets the time of a late retry.
+            let is_last = t.follows_commit || (t.is_explicit && t.journal.lost().is_some());
+            let attempts = t.retries() + if is_last { 2 } else { 0 };
+            return services.commit_block(kv, &draft, &lease.guard, &lease.used, attempts).await;
         }
         // Large writes are sent first, because the permit expires with the schema lease.
         self.cancel.guard(kv.send_ahead()).await?.map_err(sql_error)?;
+        if t.is_explicit && t.journal.lost().is_some() {
+            // The block cannot be retried, so it does not race with a change that may not concern it.
+            let passed =
+                Box::pin(self.cancel.guard(self.shared.catalog.pass_fence(Duration::from_millis(100))));
+            passed.await?.map_err(|e| e.into_sql(sql_error))?;
+        }
         let permit = self.cancel.guard(self.shared.catalog.commit_permit(&lease.guard, &lease.used)).await?;
         let permit = permit.map_err(sql_error)?.ok_or_else(outdated_plan)?;
         kv.limit_commit_timestamp(permit.limit());

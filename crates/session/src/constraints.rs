@@ -39,7 +39,8 @@ impl Session {
             return Ok(());
         }
         let statement = self.statement(&Arc::new(write_placeholder()), Vec::new())?;
-        match statement.look_at_deferred(is_end).await {
+        let checked = self.serve(std::pin::pin!(statement.look_at_deferred(is_end))).await;
+        match checked {
             Err(e) => Err(self.confirm_error(e).await),
             done => done,
         }

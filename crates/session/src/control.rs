@@ -6,7 +6,6 @@ mod two_phase;
 
 use std::sync::Arc;
 
-use meridian_catalog::TableRef;
 use meridian_datum::{Batch, DataType, Datum, SqlError, SqlState};
 use meridian_exec::Deferred;
 use meridian_kv_api::{LockWait, Locking, Newer, ReadLock};
@@ -152,21 +151,7 @@ impl Session {
                     self.shared.note_upkeep_of(&self.database, tables, meridian_kv_api::Upkeep::Vacuum);
                 }
                 if *analyze {
-                    let lease = self.transaction.as_ref().and_then(|t| t.lease.as_ref());
-                    // Writing statistics would wait for this transaction if it has changed the catalog.
-                    let has_changed = lease.is_some_and(|l| l.private().is_some());
-                    let is_there = |table: &TableRef| {
-                        !has_changed && lease.is_none_or(|l| l.committed().table(table.id).is_some())
-                    };
-                    let (there, new): (Vec<_>, Vec<_>) = tables.iter().cloned().partition(is_there);
-                    // These tables are analyzed in the background instead.
-                    new.iter().for_each(|table| self.shared.written.ask(table.id));
-                    if let Some(catalog) = lease.and_then(|l| l.private()).filter(|_| tables.is_empty()) {
-                        catalog.tables().for_each(|table| self.shared.written.ask(table.id));
-                    } else if new.is_empty() || !there.is_empty() {
-                        self.ddl_services().analyze(&self.database, &there, columns).await?;
-                        self.shared.note_upkeep_of(&self.database, &there, meridian_kv_api::Upkeep::Analyze);
-                    }
+                    Box::pin(self.analyze_tables(tables, columns)).await?;
                 }
                 command
             }
@@ -447,7 +432,7 @@ impl Session {
                 "DISCARD SEQUENCES"
             }
             Discard::Temp => {
-                let in_block = self.transaction.as_ref().is_some_and(|t| t.is_explicit);
+                let in_block = self.transaction.as_ref().is_some_and(|t| t.is_block());
                 match self.temporary.as_mut().filter(|_| in_block) {
                     // The rows are kept, so that ROLLBACK can restore the tables.
                     Some(temporary) => temporary.restore(None),

@@ -46,8 +46,9 @@ impl Session {
     /// data. In the extended protocol it skips to Sync.
     pub async fn copy_data(&mut self, data: &[u8], sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         self.keep_data(data);
-        let Some(copy) = &mut self.copy else { return Err(not_copying()) };
-        let mut result = copy.input.feed(data).await;
+        let Some(mut copy) = self.copy.take() else { return Err(not_copying()) };
+        let mut result = self.serve(std::pin::pin!(copy.input.feed(data))).await;
+        self.copy = Some(copy);
         if let Err(e) = result {
             result = Err(self.confirm_error(e).await);
         }
@@ -91,7 +92,7 @@ impl Session {
 
     /// Writes the last rows, and returns the number of all rows.
     pub(crate) async fn finish_copy(&mut self, input: CopyIn) -> Result<u64, SqlError> {
-        match input.finish().await {
+        match self.serve(std::pin::pin!(input.finish())).await {
             Err(e) => Err(self.confirm_error(e).await),
             rows => rows,
         }
@@ -123,7 +124,7 @@ impl Session {
         begun?;
         let mut input = self.copy.take().expect("COPY has begun").input;
         for piece in data.pieces() {
-            input.feed(piece).await?;
+            self.serve(std::pin::pin!(input.feed(piece))).await?;
         }
         Ok(input)
     }

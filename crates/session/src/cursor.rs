@@ -45,6 +45,7 @@ fn tables_to_itself(ddl: &Ddl) -> (&'static str, Vec<&TableRef>) {
         }
         Ddl::Truncate { tables, .. } => ("TRUNCATE", tables.iter().collect()),
         Ddl::Drop(dropped) => ("DROP TABLE", dropped.tables.iter().collect()),
+        Ddl::DropIndex { indexes } => ("DROP INDEX", indexes.iter().map(|(table, _)| table).collect()),
         Ddl::CreateIndex { table, .. } => ("CREATE INDEX", vec![table]),
         Ddl::AlterTable { table, actions } => {
             let is_name = |action: &AlterAction| {
@@ -83,9 +84,11 @@ impl Session {
         let statement = Arc::new(self.statement(query, params)?);
         let plan = plan_of_cursor(query);
         let locks = !query.is_read_only && !query.writes_by_calls;
-        let mut running = Running::start(statement, if locks { Some(false) } else { scroll }).await?;
+        let mut running = self
+            .serve(std::pin::pin!(Running::start(statement, if locks { Some(false) } else { scroll })))
+            .await?;
         if hold {
-            running.finish().await?;
+            self.serve(std::pin::pin!(running.finish())).await?;
         }
         self.check_read()?;
         let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.now()));
@@ -107,17 +110,21 @@ impl Session {
             if let PortalState::Running(running) = &mut portal.state
                 && outcome.is_ok()
             {
-                outcome = running.keep().await;
+                outcome = self.serve(std::pin::pin!(running.keep())).await;
             }
             self.portals.insert(&name, portal);
         }
         outcome
     }
 
-    /// Refuses a schema change while a cursor of the transaction reads what it is about.
+    /// Refuses a schema change while a cursor or a running query of the transaction reads what it is about.
     pub(crate) fn check_unused(&self, ddl: &Ddl) -> Result<(), SqlError> {
         let (what, tables) = tables_to_itself(ddl);
-        let Some(used) = tables.into_iter().find(|t| self.portals.any(|portal| portal.uses(t.id))) else {
+        let is_used = |table: &&TableRef| {
+            self.portals.any(|portal| portal.uses(table.id))
+                || self.transaction.as_ref().is_some_and(|t| t.calls.uses(table, &self.snapshot()))
+        };
+        let Some(used) = tables.into_iter().find(is_used) else {
             return Ok(());
         };
         let message = format!(
@@ -252,11 +259,11 @@ impl Session {
             return Ok(running.is_on_row().into());
         }
         let reads = running.is_reading();
-        let (is_forward, wanted) = running.aim(direction).await?;
+        let (is_forward, wanted) = self.serve(std::pin::pin!(running.aim(direction))).await?;
         let mut taken = 0;
-        while taken < wanted
-            && let Some(batch) = running.next(is_forward, wanted - taken).await?
-        {
+        while taken < wanted {
+            let batch = self.serve(std::pin::pin!(running.next(is_forward, wanted - taken))).await?;
+            let Some(batch) = batch else { break };
             self.cancel.check()?;
             if reads {
                 self.check_read()?;

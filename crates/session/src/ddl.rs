@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_catalog::{JobSession, TableDesc};
+use meridian_catalog::{ColumnId, Draft, JobSession, TableDesc, TableId, TableRef};
 use meridian_datum::{Batch, DataType, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::SessionView;
 use meridian_plan::ddl::{Ddl, needs_transaction};
@@ -75,6 +75,8 @@ impl Session {
             statement_job,
             activate_at,
             planned_on: None,
+            block: None,
+            lock_timeout: effective.lock_timeout,
             temporary: self.temporary.as_ref().map(|temporary| temporary.objects.clone()),
         }
     }
@@ -296,23 +298,22 @@ impl Session {
         if ddl.is_temporary() {
             self.begin_temporary();
         }
-        let statement = self.statement(planned, Vec::new())?;
-        let t = self.transaction.as_ref().expect("a transaction is open");
-        let committed = t.lease.as_ref().expect("the catalog is leased").committed().clone();
-        let (statement_text, planned_on) = (plan.text(), Some(plan.catalog_version()));
-        let services = DdlServices { statement_text, planned_on, ..self.ddl_services() };
-        let outcome = services.run_in_transaction(ddl, &statement, &committed).await?;
+        let params = self.transaction.as_mut().map(|t| std::mem::take(&mut t.calls.params));
+        let statement = self.statement(planned, params.unwrap_or_default())?;
         let t = self.transaction.as_mut().expect("a transaction is open");
-        if let Some((change, snapshot)) = outcome.changed.clone() {
-            let concerned = t.changed_catalog.is_some_and(|earlier| earlier.concerns_plans);
-            let concerns_plans = change.concerns_plans || concerned;
-            t.changed_catalog = Some(BlockChange { concerns_plans, ..change });
-            t.lease.as_mut().expect("the catalog is leased").set_private(Some(snapshot));
-        } else if let (Some(snapshot), Some(lease)) = (&outcome.temporary, &mut t.lease)
-            && lease.private().is_some()
-        {
-            lease.set_private(Some(snapshot.clone()));
+        if let (true, Some(lease)) = (ddl.is_temporary(), &mut t.lease) {
+            // PREPARE TRANSACTION refuses a transaction that has used a temporary object.
+            lease.note_used(&[meridian_catalog::SchemaId::TEMPORARY.into()]);
         }
+        t.calls.has_effects |= !matches!(ddl, Ddl::Truncate { .. });
+        let lease = t.lease.as_ref().expect("the catalog is leased");
+        let committed = lease.committed().clone();
+        let begin = || BlockChange::new(Draft::new(lease.base().clone()).into());
+        let block = Some(t.changed_catalog.get_or_insert_with(begin).clone());
+        let (statement_text, planned_on) = (plan.text(), Some(committed.version()));
+        let services = DdlServices { statement_text, planned_on, block, ..self.ddl_services() };
+        let change = std::pin::pin!(services.run_in_transaction(ddl, &statement, &committed));
+        let outcome = self.serve(change).await?;
         if let (true, Some(temporary)) = (ddl.is_temporary(), &mut self.temporary) {
             temporary.note_change();
         }
@@ -322,6 +323,29 @@ impl Session {
             t.new_tables.extend(outcome.made.as_deref().cloned());
         }
         Ok(outcome)
+    }
+
+    /// ANALYZE of the named tables, or of all. It reads committed rows, so a table that this transaction has created or
+    /// altered is left to the background.
+    pub(crate) async fn analyze_tables(
+        &mut self,
+        named: &[TableRef],
+        columns: &[(TableId, Vec<ColumnId>)],
+    ) -> Result<(), SqlError> {
+        let (own, shared) = (self.snapshot(), self.shared.catalog.latest());
+        let is_committed =
+            |table: &&TableRef| shared.table(table.id).is_some_and(|t| t.version >= table.version);
+        let all: Vec<&TableRef> =
+            if named.is_empty() { own.tables().collect() } else { named.iter().collect() };
+        for table in all.into_iter().filter(|table| self.has_private_catalog() || !is_committed(table)) {
+            self.shared.written.ask(table.id);
+        }
+        let now: Vec<TableRef> = named.iter().filter(is_committed).cloned().collect();
+        if named.is_empty() || !now.is_empty() {
+            self.ddl_services().analyze(&self.database, &now, columns).await?;
+            self.shared.note_upkeep_of(&self.database, &now, meridian_kv_api::Upkeep::Analyze);
+        }
+        Ok(())
     }
 
     /// Splits newly committed tables into `shards_per_table` shards. A failure is only logged, since the table works

@@ -1,5 +1,6 @@
 //! Running one planned statement in the open transaction.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -221,6 +222,9 @@ impl Session {
         }
         if let StatementPlan::Ddl(ddl) = &planned.plan {
             self.check_unused(ddl)?;
+            if let Some(t) = &mut self.transaction {
+                t.calls.params = params;
+            }
             self.adopt_read_only();
             Box::pin(self.run_ddl_with_triggers(ddl, plan, sink)).await?;
             return Ok(Flow::Done);
@@ -238,7 +242,7 @@ impl Session {
             _ => {
                 let point =
                     plan.point.as_ref().expect("the codecs of a point statement are made with its plan");
-                let (batch, affected) = point.run(&statement).await?;
+                let (batch, affected) = self.serve(pin!(point.run(&statement))).await?;
                 self.check_read()?;
                 if describes && let Some(rows) = &rows {
                     sink.describe(rows);
@@ -308,10 +312,13 @@ impl Session {
             t.lock_timeout = effective.lock_timeout;
         }
         match &t.kv {
+            // To the store, a function's command is a part of the query that has called the function.
+            _ if t.calls.command.is_some() => {}
             Some(kv) if t.kv_read_only => kv.read_nearby(catalog.are_global(&planned.uses)),
             Some(kv) => {
                 kv.begin_statement();
                 t.deferred.begin_statement();
+                t.calls.has_effects = false;
                 let writes = matches!(planned.tag, Tag::Insert | Tag::Update | Tag::Delete);
                 kv.leave_locks(writes && effective.staleness != Staleness::Strong);
             }
@@ -330,7 +337,11 @@ impl Session {
             params,
             deferred: t.deferred.clone(),
         };
-        Ok(Statement::new(planned.clone(), environment))
+        let statement = Statement::new(planned.clone(), environment);
+        Ok(match &t.calls.command {
+            Some(command) => statement.in_place_of(command),
+            None => statement,
+        })
     }
 
     async fn run_query(
@@ -347,7 +358,7 @@ impl Session {
         let mut sent = 0u64;
         let mut described = !describes;
         loop {
-            let batch = execution.next().await?;
+            let batch = self.serve(pin!(execution.next())).await?;
             // The first batch has chosen the timestamp.
             if sent == 0 {
                 self.check_read()?;
@@ -394,9 +405,8 @@ impl Session {
 
     /// Runs the statement of EXPLAIN ANALYZE and discards its rows. Returns the plan with the measured statistics.
     async fn analyze(&mut self, explain: &Explain, outer: &Statement) -> Result<Vec<String>, SqlError> {
-        self.statement(&Arc::new(explain.statement.clone()), outer.params.clone())?
-            .explain_analyze(explain.form)
-            .await
+        let statement = self.statement(&Arc::new(explain.statement.clone()), outer.params.clone())?;
+        self.serve(pin!(statement.explain_analyze(explain.form))).await
     }
 
     async fn run_copy(&mut self, statement: Statement, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
@@ -436,7 +446,7 @@ impl Session {
             sink.copy_data(&lines);
             lines.clear();
         }
-        while let Some(batch) = execution.next().await? {
+        while let Some(batch) = self.serve(pin!(execution.next())).await? {
             if rows == 0 {
                 self.check_read()?;
             }

@@ -412,7 +412,7 @@ impl Session {
         let planned = portal.plan.planned.clone();
         self.preserve_cursor_snapshots().await?;
         let statement = Arc::new(self.statement(&planned, portal.params.clone())?);
-        let running = Running::start(statement, Some(false)).await?;
+        let running = self.serve(std::pin::pin!(Running::start(statement, Some(false)))).await?;
         portal.state = PortalState::Running(Box::new(running));
         Ok(())
     }
@@ -439,7 +439,7 @@ impl Session {
         let mut left = if max_rows == 0 { usize::MAX } else { max_rows as usize };
         let mut sent = 0u64;
         loop {
-            let batch = running.next(true, left as u64).await?;
+            let batch = self.serve(std::pin::pin!(running.next(true, left as u64))).await?;
             if sent == 0 {
                 self.check_read()?;
             }

@@ -232,6 +232,8 @@ impl SessionFactory {
             statement_job: None,
             activate_at: None,
             planned_on: None,
+            block: None,
+            lock_timeout: None,
             temporary: None,
         })
     }

@@ -184,7 +184,7 @@ impl Driver for Rerun<'_> {
             Action::Run(call) => session.replay_call(call, step.seed, sink).await,
             Action::Copy { call, data } => {
                 let input = session.replay_copy(call, step.seed, data, sink).await?;
-                let rows = input.finish().await?;
+                let rows = session.serve(std::pin::pin!(input.finish())).await?;
                 session.complete(sink, CommandTag::Copy(rows));
                 Ok(())
             }

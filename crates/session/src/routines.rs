@@ -1,23 +1,26 @@
 //! DO and CALL. The session runs their statements, so they can also change schemas and settings.
 
+mod commands;
+
+use std::pin::pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use meridian_catalog::SessionInfo;
 use meridian_datum::{Batch, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::SessionView;
+use meridian_exec::Statement;
 use meridian_exec::routine::{Host, Outcome, call, run_block, run_statement};
-use meridian_exec::{CompiledPoint, Statement};
 use meridian_plan::routine::Routine;
 use meridian_plan::routine::syntax::{Block, Level};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{Expr, PlannedStatement, StatementPlan};
 
 use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed};
-use crate::cache::CachedPlan;
 use crate::execute::write_placeholder;
 use crate::portal::Portal;
 use crate::session::Session;
+pub(crate) use commands::Calls;
 
 /// The savepoint of an exception clause: no client can write such a name.
 const MARK: &str = "\0exception";
@@ -83,7 +86,8 @@ impl Session {
         let caller = self.statement_with(params)?;
         let mut values = Vec::with_capacity(args.len());
         for e in args {
-            values.push(caller.ctx().constant(e).await?);
+            let ctx = caller.ctx();
+            values.push(self.serve(pin!(ctx.constant(e))).await?);
         }
         drop(caller);
         let desc = &routine.desc;
@@ -120,21 +124,20 @@ impl Session {
 impl TopLevel<'_> {
     async fn run_statement(
         &mut self,
-        text: &Arc<str>,
         planned: Arc<PlannedStatement>,
         params: Vec<Datum>,
     ) -> Result<Outcome, SqlError> {
         let session = &mut *self.session;
-        for notice in &planned.notices {
-            let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice.clone());
-            session.notice(self.sink, Severity::Notice, &notice);
-        }
         match &planned.plan {
             StatementPlan::Query(_)
             | StatementPlan::PointSelect(_)
             | StatementPlan::PointInsert(_)
             | StatementPlan::PointUpdate(_)
             | StatementPlan::PointDelete(_) => {
+                for notice in &planned.notices {
+                    let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice.clone());
+                    session.notice(self.sink, Severity::Notice, &notice);
+                }
                 if !planned.is_read_only && session.portals.any(Portal::has_pending_reads) {
                     Box::pin(session.materialize_cursors()).await?;
                 }
@@ -144,35 +147,20 @@ impl TopLevel<'_> {
                     session.preserve_cursor_snapshots().await?;
                     // This checks privileges and the access mode.
                     let statement = session.statement(&planned, params.clone())?;
-                    match run_statement(statement.drawing_from(&self.statement)).await {
+                    let running = pin!(run_statement(statement.drawing_from(&self.statement)));
+                    match session.serve(running).await {
                         Err(e) if session.restart_statement(&e, drawn) => {}
                         done => return done,
                     }
                 }
             }
-            StatementPlan::Session(s) => refuse(s)?,
-            StatementPlan::Explain(explain) if explain.analyze => {
-                session.preserve_cursor_snapshots().await?;
-                let statement = session.statement(&Arc::new(explain.statement.clone()), params)?;
-                let lines = statement.drawing_from(&self.statement).explain_analyze(explain.form).await?;
-                return Ok(Outcome::of_explain(&lines));
+            StatementPlan::Explain(explain) if !explain.analyze => {
+                return Ok(Outcome::of_explain(&explain.lines));
             }
-            StatementPlan::Explain(explain) => return Ok(Outcome::of_explain(&explain.lines)),
-            StatementPlan::Ddl(_) => {}
+            StatementPlan::Explain(_) | StatementPlan::Session(_) | StatementPlan::Ddl(_) => {}
         }
-        let catalog = session.snapshot();
-        let point = CompiledPoint::new(&planned.plan, &catalog)?;
-        let private = session.private_catalog();
-        let plan =
-            CachedPlan::new(PlannedStatement::clone(&planned), None, point, &catalog, private.as_ref());
-        let rows = plan.rows.clone();
-        let mut answer = Answer::new(self.sink);
-        let plan = Arc::new(plan);
-        session
-            .run_in_routine(&plan, params, rows, &mut answer)
-            .await
-            .map_err(|e| e.with_context(|| format!("SQL statement \"{text}\"")))?;
-        let outcome = answer.outcome;
+        session.send_warnings(self.sink);
+        let outcome = session.run_for_routine(&planned, params, Some(&mut *self.sink)).await?;
         let next = self.session.routine_statement()?;
         self.statement = next.drawing_from(&self.statement);
         Ok(outcome)
@@ -185,13 +173,23 @@ impl Host for TopLevel<'_> {
         &self.statement
     }
 
+    fn catch_up(&mut self) -> bool {
+        let Some(next) = self.statement.caught_up() else { return false };
+        self.statement = next;
+        true
+    }
+
+    async fn compute(&mut self, expr: &Expr, variables: &[Datum]) -> Result<Datum, SqlError> {
+        self.session.serve(pin!(meridian_exec::routine::compute(&self.statement, expr, variables))).await
+    }
+
     async fn run(
         &mut self,
         text: &Arc<str>,
         planned: Arc<PlannedStatement>,
         params: Vec<Datum>,
     ) -> Result<Outcome, SqlError> {
-        let result = self.run_statement(text, planned.clone(), params).await;
+        let result = self.run_statement(planned.clone(), params).await;
         self.session.audit(&planned, || text.clone(), &result);
         result
     }
@@ -252,6 +250,8 @@ impl Host for TopLevel<'_> {
 
     fn tell(&mut self, level: Level, message: SqlError) {
         if let Some(severity) = severity(level) {
+            // Messages of the functions that it has called come first.
+            self.session.send_warnings(self.sink);
             self.session.notice(self.sink, severity, &message);
         }
     }
@@ -298,14 +298,16 @@ fn refuse(statement: &SessionStatement) -> Result<(), SqlError> {
 
 /// A sink that keeps rows for the routine, and sends notices on.
 pub(crate) struct Answer<'s> {
-    inner: &'s mut dyn ResultSink,
+    /// `None` within a query, whose notices wait in `locks` until it ends.
+    inner: Option<&'s mut dyn ResultSink>,
+    locks: Option<Arc<crate::advisory::SessionLocks>>,
     outcome: Outcome,
     pub(crate) tag: Option<CommandTag>,
 }
 
 impl<'s> Answer<'s> {
     pub(crate) fn new(inner: &'s mut dyn ResultSink) -> Self {
-        Answer { inner, outcome: Outcome::default(), tag: None }
+        Answer { inner: Some(inner), locks: None, outcome: Outcome::default(), tag: None }
     }
 }
 
@@ -328,11 +330,16 @@ impl ResultSink for Answer<'_> {
     fn suspended(&mut self) {}
 
     fn notice(&mut self, severity: Severity, notice: &SqlError) {
-        self.inner.notice(severity, notice);
+        match &mut self.inner {
+            Some(inner) => inner.notice(severity, notice),
+            None => self.locks.iter().for_each(|locks| locks.tell(severity, notice.clone())),
+        }
     }
 
     fn parameter_status(&mut self, name: &str, value: &str) {
-        self.inner.parameter_status(name, value);
+        if let Some(inner) = &mut self.inner {
+            inner.parameter_status(name, value);
+        }
     }
 
     fn copy_in(&mut self, _: CopyHeader) {}
@@ -346,23 +353,26 @@ impl ResultSink for Answer<'_> {
     fn copy_out_done(&mut self) {}
 
     fn position(&self) -> u64 {
-        self.inner.position()
+        self.inner.as_ref().map_or(0, |inner| inner.position())
     }
 
     fn rewind(&mut self, position: u64) -> bool {
-        self.inner.rewind(position)
+        self.inner.as_mut().is_some_and(|inner| inner.rewind(position))
     }
 
     fn appended(&self, position: u64) -> Option<&[u8]> {
-        self.inner.appended(position)
+        self.inner.as_ref()?.appended(position)
     }
 
     fn is_full(&self) -> bool {
-        self.inner.is_full()
+        self.inner.as_ref().is_some_and(|inner| inner.is_full())
     }
 
     async fn flush(&mut self) -> Result<(), SinkClosed> {
-        self.inner.flush().await
+        match &mut self.inner {
+            Some(inner) => inner.flush().await,
+            None => Ok(()),
+        }
     }
 }
 

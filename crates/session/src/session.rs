@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use crate::advisory::SessionLocks;
 use crate::api::{Flow, ResultSink, SessionParams, Severity, TransactionStatus};
 use crate::cache::{CachedPlan, PlanCache};
-use crate::catalog_access::{Lease, PastCatalog};
+use crate::catalog_access::PastCatalog;
 use crate::copy::KeptCopy;
 use crate::factory::{SessionInfo, Shared};
 use crate::held::SessionMemory;
@@ -312,8 +312,7 @@ impl Session {
 
     /// `true` if the open transaction has changed descriptors.
     pub(crate) fn has_private_catalog(&self) -> bool {
-        let lease = self.transaction.as_ref().and_then(|t| t.lease.as_ref());
-        lease.and_then(Lease::private).is_some()
+        self.transaction.as_ref().is_some_and(Txn::has_draft)
     }
 
     pub(crate) fn cached(

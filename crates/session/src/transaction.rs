@@ -52,7 +52,7 @@ impl Session {
         effective: &Effective,
     ) -> Result<(), SqlError> {
         let t = self.transaction.as_mut().expect("a transaction of the session is open");
-        if !t.needs_new_kv(planned)? {
+        if (t.calls.command.is_some() && t.kv.is_some()) || !t.needs_new_kv(planned)? {
             return Ok(());
         }
         let past = self.past.current.as_ref().map(|past| past.at);
@@ -185,6 +185,8 @@ impl Session {
                 return e;
             }
             let t = self.transaction.as_ref().filter(|t| t.savepoints.is_empty() && !t.kv_read_only);
+            // A function's handler may catch the error. If none does, the outermost statement confirms it.
+            let t = t.filter(|t| !t.calls.is_nested());
             let Some(kv) = t.and_then(|t| t.kv.clone()) else { return e };
             match self.cancel.guard(kv.rollback_confirmed()).await {
                 Ok(Ok(())) => e,

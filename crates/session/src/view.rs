@@ -178,6 +178,14 @@ impl SessionView for View {
         self.settings.lock().set(name, value, true)
     }
 
+    fn mark_settings(&self) -> meridian_exec::routine::SessionMark {
+        Box::new(self.settings.lock().mark())
+    }
+
+    fn restore_settings(&self, mark: &meridian_exec::routine::SessionMark) {
+        self.settings.lock().restore(mark.downcast_ref().expect("the mark is one of settings"));
+    }
+
     fn long_statements(&self) -> Option<&Handle> {
         self.shared.server.long_statements.as_ref()
     }

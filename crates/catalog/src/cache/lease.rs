@@ -152,6 +152,11 @@ impl SchemaLease {
         self.newest().limit()
     }
 
+    /// The announced activation of a version that is not known yet.
+    pub(super) fn newest_fence(&self) -> Option<Timestamp> {
+        self.newest().fence()
+    }
+
     /// `true` if the last refresh found the node's licence withdrawn.
     pub fn has_left(&self) -> bool {
         self.has_left

@@ -212,6 +212,26 @@ impl CatalogCache {
         self.refresh_unless(|_, _| false).await
     }
 
+    /// If an activation is announced for less than `within` from now, waits until its outcome is known. A commit that
+    /// began now would have to end before it.
+    pub async fn pass_fence(&self, within: Duration) -> Result<(), CatalogError> {
+        let Some(fence) = self.state.lock().newest_fence() else { return Ok(()) };
+        let left = fence.since(self.kv.now()?.earliest().min(fence));
+        if left < within {
+            tokio::time::sleep(left.into()).await;
+            self.refresh_unless(|_, state| state.newest_fence() != Some(fence)).await?;
+        }
+        Ok(())
+    }
+
+    /// The newest stored catalog, which may not be in force yet. Refreshes first, unless `version` is known.
+    pub async fn newest(&self, version: u64) -> Result<Arc<CatalogSnapshot>, CatalogError> {
+        if self.state.lock().newest_version() < version {
+            self.refresh_unless(|_, state| state.newest_version() >= version).await?;
+        }
+        Ok(Arc::clone(self.state.lock().newest_snapshot()))
+    }
+
     /// Waits for running refreshes, and then refreshes unless `is_done` holds.
     async fn refresh_unless(
         &self,

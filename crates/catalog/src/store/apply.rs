@@ -52,21 +52,21 @@ pub(super) async fn apply(
 
 /// A name that a descriptor occupies: its own, or that of one of its indexes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct NameEntry {
-    kind: ObjectKind,
-    parent: u32,
-    name: String,
+pub(super) struct NameEntry {
+    pub(super) kind: ObjectKind,
+    pub(super) parent: u32,
+    pub(super) name: String,
     index: Option<IndexId>,
 }
 
 impl NameEntry {
-    fn key(&self) -> SystemKey {
+    pub(super) fn key(&self) -> SystemKey {
         let name = self.kind.stored_name(&self.name);
         SystemKey::Name { parent: DescriptorId::new(u64::from(self.parent)), name }
     }
 }
 
-fn names_of(descriptor: &Descriptor) -> Vec<NameEntry> {
+pub(super) fn names_of(descriptor: &Descriptor) -> Vec<NameEntry> {
     let one = |kind, parent, name: &String| vec![NameEntry { kind, parent, name: name.clone(), index: None }];
     match descriptor {
         Descriptor::Database(d) => one(ObjectKind::Database, 0, &d.name),
@@ -254,7 +254,8 @@ impl Applier<'_> {
     /// Like `read`, and also returns the catalog version that wrote the descriptor.
     async fn read_with_version(&self, kind: ObjectKind, id: u32) -> Result<(Descriptor, u64), CatalogError> {
         let key = descriptor_key(id).encode();
-        let Some(bytes) = self.txn.get(key.clone(), Locking::EXCLUSIVE).await? else {
+        // The version's lock keeps other changes out. Prepared transactions hold shared locks on descriptors.
+        let Some(bytes) = self.txn.get(key.clone(), Locking::SHARED).await? else {
             return Err(CatalogError::Gone { kind, id });
         };
         let (found, changed) = Descriptor::decode_changed(&bytes).map_err(|e| corrupt(&key, &e))?;

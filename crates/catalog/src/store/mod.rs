@@ -18,13 +18,16 @@
 //! - Equal versions have equal contents.
 //!
 //! They hold because a change first locks the version record exclusively, and then checks its preconditions again
-//! (`apply`). That serialises schema changes. Other statements do not wait for the lock, because they read the catalog
+//! (`apply`). That serialises the commits of schema changes. An open transaction keeps its changes in a [`Draft`], and
+//! locks only its [`Claims`]. Other statements do not wait for these locks, because they read the catalog
 //! from a [`CatalogCache`](crate::CatalogCache).
 //!
 //! The caller must publish a new version to the nodes, and must create the job that deletes a dropped table's rows.
 
 mod apply;
+mod claims;
 mod codec;
+mod draft;
 mod error;
 #[cfg(test)]
 mod tests;
@@ -39,8 +42,10 @@ use meridian_kv_api::{
 };
 use meridian_types::{Key, Span, Timestamp, limits};
 
+pub use claims::Claims;
 use codec::Changes;
 pub(crate) use codec::{CodecError, Descriptor, data_type};
+pub use draft::Draft;
 pub use error::{CatalogError, ObjectKind};
 
 use crate::descriptor::{DatabaseDesc, SchemaDesc, TableDesc};
@@ -143,6 +148,14 @@ impl CatalogStore {
     /// The version at the transaction's snapshot; 0 before bootstrap.
     pub async fn version(txn: &dyn KvTxn) -> Result<CatalogVersion, CatalogError> {
         Ok(Self::read_version(txn, Locking::SHARED).await?.0)
+    }
+
+    /// Locks the version record, so that no other change commits before `txn` ends.
+    pub async fn lock_version(
+        txn: &dyn KvTxn,
+        wait: meridian_kv_api::LockWait,
+    ) -> Result<CatalogVersion, CatalogError> {
+        Ok(Self::read_version(txn, Locking { wait, ..Locking::EXCLUSIVE }).await?.0)
     }
 
     async fn read_version(
@@ -410,6 +423,8 @@ impl CatalogStore {
         planned_on: &CatalogSnapshot,
         used: &[ObjectId],
     ) -> Result<bool, CatalogError> {
+        // Changes wait here, before they take the version's lock.
+        Claims::needing(used).lock(txn).await?;
         for &id in used {
             let (table, object) = (planned_on.table(TableId(id.0)), planned_on.object(id));
             if table.is_none() && object.is_none() {

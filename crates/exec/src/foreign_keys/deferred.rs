@@ -1,7 +1,7 @@
 //! What a transaction does later: keys that it looks at again at SET CONSTRAINTS or before it commits, constraint triggers that it
 //! calls then, notifications, and its change log.
 
-use crate::routine::Cursors;
+use crate::routine::{Commands, Cursors};
 use meridian_types::Key;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -32,6 +32,7 @@ struct Shared {
     log: Mutex<Log>,
     /// The tables that were written, and the objects that statements of functions and triggers were planned on.
     used: Mutex<SmallVec<[ObjectId; 4]>>,
+    commands: Commands,
 }
 
 #[derive(Debug, Default)]
@@ -46,7 +47,12 @@ impl Default for Deferred {
         // processors do not fight over its count.
         thread_local!(static NOTHING: Arc<State> = Arc::default());
         let state = Mutex::new(NOTHING.with(Arc::clone));
-        Deferred(Arc::new(Shared { state, log: Mutex::default(), used: Mutex::default() }))
+        Deferred(Arc::new(Shared {
+            state,
+            log: Mutex::default(),
+            used: Mutex::default(),
+            commands: Commands::default(),
+        }))
     }
 }
 
@@ -87,6 +93,11 @@ impl State {
 }
 
 impl Deferred {
+    /// The way from the transaction's functions to its session.
+    pub fn commands(&self) -> &Commands {
+        &self.0.commands
+    }
+
     /// Whether a constraint is not looked at now.
     pub(crate) fn waits(&self, constraint: (u32, Timing)) -> bool {
         self.0.state.lock().waits(constraint)

@@ -107,6 +107,18 @@ impl SessionView for AsOwner {
         self.session.restore_setting(name, value)
     }
 
+    fn mark_settings(&self) -> super::SessionMark {
+        self.session.mark_settings()
+    }
+
+    fn restore_settings(&self, mark: &super::SessionMark) {
+        self.session.restore_settings(mark);
+    }
+
+    fn definer(&self) -> Option<&str> {
+        Some(&self.owner)
+    }
+
     fn is_replica(&self) -> bool {
         self.session.is_replica()
     }

@@ -1,8 +1,8 @@
 //! Functions and procedures that users write.
 //!
 //! A body runs where its caller is: in the caller's transaction, within its memory and its time. What it does besides
-//! computing, it asks of its [`Host`]: a statement around it ([`within`]), which can read and write, or the session, which can also
-//! change schemas and end transactions.
+//! computing, it asks of its [`Host`]: a statement around it ([`within`]), or the session, which can also end
+//! transactions. A statement reads and writes by itself, and passes all else on to the session ([`commands`]).
 //!
 //! ```text
 //!   SELECT f(x) ── Statement ── within::Within ─┐
@@ -11,6 +11,7 @@
 //! ```
 
 mod assign;
+mod commands;
 mod cursors;
 mod definer;
 mod errors;
@@ -36,7 +37,10 @@ pub(crate) use definer::AsOwner;
 pub(crate) use within::Within;
 pub use within::run_statement;
 
+pub use commands::{Command, Commands, Present, Request, SchemaBefore, Served, SessionMark};
+pub(crate) use commands::{Enclosing, take_settings};
 pub use cursors::{Cursor, Cursors, only_forward};
+pub use sql::compute;
 pub use stack::grown;
 pub use steps::Run;
 pub(crate) use trigger::{TriggerCall, fire, plan_context};
@@ -51,13 +55,15 @@ pub struct Outcome {
     pub rows: Vec<Vec<Datum>>,
     /// How many it wrote, or gave.
     pub affected: u64,
+    /// For EXECUTE, the prepared statement, which has the columns of the rows.
+    pub prepared: Option<Arc<PlannedStatement>>,
 }
 
 impl Outcome {
     /// The lines of a plan, from which functions read estimates.
     pub fn of_explain(lines: &[String]) -> Outcome {
         let rows: Vec<_> = lines.iter().map(|line| vec![Datum::text(line.as_str())]).collect();
-        Outcome { affected: rows.len() as u64, rows }
+        Outcome { affected: rows.len() as u64, rows, prepared: None }
     }
 }
 
@@ -66,6 +72,14 @@ impl Outcome {
 pub trait Host: Send {
     /// The statement that its values are computed in. It may be another one after [`Host::run`].
     fn statement(&self) -> &Statement;
+
+    /// Brings [`Host::statement`] up to date with the commands that functions have run. Returns `true` if there were any.
+    fn catch_up(&mut self) -> bool;
+
+    /// Computes an expression that may call volatile functions.
+    async fn compute(&mut self, expr: &meridian_plan::Expr, variables: &[Datum]) -> Result<Datum> {
+        compute(self.statement(), expr, variables).await
+    }
 
     /// Runs a statement.
     async fn run(

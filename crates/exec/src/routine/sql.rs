@@ -97,8 +97,11 @@ impl Rows {
 }
 
 impl<'h, 'b> Run<'h, 'b> {
-    /// Where names are looked for now.
+    /// Where names are looked for now. All planning begins here, so this also takes up changes of the catalog.
     pub(super) fn path(&mut self) -> Arc<Path> {
+        if self.host.catch_up() {
+            (self.path, self.authority) = (None, None);
+        }
         if let Some(path) = &self.path {
             return path.clone();
         }
@@ -138,7 +141,7 @@ impl<'h, 'b> Run<'h, 'b> {
             eval: &stmt.eval,
             variables,
             random_serials: false,
-            checks_bodies: false,
+            checks_bodies: stmt.session.setting("check_function_bodies").is_none_or(|value| value == "on"),
             steering: Default::default(),
         })
     }
@@ -148,6 +151,7 @@ impl<'h, 'b> Run<'h, 'b> {
         let types = variables.types();
         let source = if is_value { format!("SELECT {text}") } else { text.to_owned() };
         let mut statement = parse_one(&source)?;
+        check_not_alone(&statement)?;
         if self.keeps_keys {
             statement = statement.with_keys();
         }
@@ -207,15 +211,15 @@ impl<'h, 'b> Run<'h, 'b> {
         params: Vec<Datum>,
     ) -> Result<Rows> {
         self.authorize(&planned.needs)?;
-        let (columns, query) = (planned.columns.clone(), (text.clone(), planned.clone()));
-        let Outcome { rows, affected } = self
+        let Outcome { rows, affected, prepared } = self
             .host
-            .run(text, planned, params)
+            .run(text, planned.clone(), params)
             .await
             .map_err(|e| e.without_position().with_context(|| format!("SQL statement \"{text}\"")))?;
         // It may have set where names are looked for, also by a function.
         self.path = None;
-        let columns = columns.as_deref();
+        let planned = prepared.unwrap_or(planned);
+        let (columns, query) = (planned.columns.as_deref(), (text.clone(), planned.clone()));
         let fields = columns.unwrap_or_default().iter().map(|c| (Arc::from(c.name.as_str()), c.ty.clone()));
         Ok(Rows { query, fields: fields.collect(), rows, affected, has_rows: columns.is_some() })
     }
@@ -243,15 +247,33 @@ impl<'h, 'b> Run<'h, 'b> {
             types.push(ty);
             values.push(value);
         }
-        let path = self.path();
-        let mut statement = parse_one(&command)?;
-        if self.keeps_keys {
-            statement = statement.with_keys();
+        let statements = meridian_plan::parse(&command).map_err(SqlError::without_position)?;
+        if self.keeps_keys && statements.len() != 1 {
+            let message = "cannot open multi-query plan as cursor";
+            return Err(SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, message));
         }
-        let planned = self.with_context(&path, &NO_VARIABLES, &types, |ctx| plan_statement(ctx, &statement));
-        let planned = planned
-            .map_err(|e| e.without_position().with_context(|| format!("SQL statement \"{command}\"")))?;
-        self.run(&command, Arc::new(planned), values).await
+        let mut last = None;
+        // Each is planned after those before it have run, because they may create what it names.
+        for mut statement in statements {
+            self.host.statement().checkpoint().await?;
+            check_not_alone(&statement)?;
+            if self.keeps_keys {
+                statement = statement.with_keys();
+            }
+            let path = self.path();
+            let planned =
+                self.with_context(&path, &NO_VARIABLES, &types, |ctx| plan_statement(ctx, &statement));
+            let planned = planned
+                .map_err(|e| e.without_position().with_context(|| format!("SQL statement \"{command}\"")))?;
+            last = Some(self.run(&command, Arc::new(planned), values.clone()).await?);
+        }
+        Ok(last.unwrap_or_else(|| Rows {
+            query: (command, self.host.statement().planned.clone()),
+            fields: Vec::new().into(),
+            rows: Vec::new(),
+            affected: 0,
+            has_rows: false,
+        }))
     }
 
     /// The rows of a query, however it is written.
@@ -276,10 +298,10 @@ impl<'h, 'b> Run<'h, 'b> {
             Form::Value(planned) => {
                 self.authorize(&planned.needs)?;
                 let values = self.frame.values();
-                let ctx = self.host.statement().ctx();
-                let row = Row::Values(&values);
-                let resolved = ctx.resolve_row([&planned.expr], row).await?;
-                let value = ctx.scope_with(&resolved).datum(&planned.expr, row)?;
+                let value = match planned.expr.is_volatile() {
+                    true => self.host.compute(&planned.expr, &values).await?,
+                    false => compute(self.host.statement(), &planned.expr, &values).await?,
+                };
                 Ok((value, planned.expr.ty()))
             }
             Form::Statement(planned) => {
@@ -394,6 +416,26 @@ impl<'h, 'b> Run<'h, 'b> {
         kept.put(Arc::new(PlannedType { catalog, path, ty: ty.clone() }));
         Ok(ty)
     }
+}
+
+/// The value of an expression over the variables of a routine.
+///
+/// # Errors
+/// Those of the expression.
+pub async fn compute(
+    statement: &crate::Statement,
+    expr: &meridian_plan::Expr,
+    variables: &[Datum],
+) -> Result<Datum> {
+    let (ctx, row) = (statement.ctx(), Row::Values(variables));
+    let resolved = ctx.resolve_row([expr], row).await?;
+    ctx.scope_with(&resolved).datum(expr, row)
+}
+
+/// Refuses a statement that needs a transaction of its own.
+fn check_not_alone(statement: &ParsedStatement) -> Result<()> {
+    let Some(what) = statement.stands_alone() else { return Ok(()) };
+    Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{what} cannot be executed from a function")))
 }
 
 /// `true` if a type is a domain, or has one among its fields at any depth.

@@ -294,6 +294,7 @@ impl<'h, 'b> Run<'h, 'b> {
         };
         self.host.statement().cancel.check()?;
         self.host.undo().await?;
+        self.path = None;
         self.frame.enter("");
         for (name, value) in [("sqlstate", error.state.code()), ("sqlerrm", &*error.message)] {
             self.frame.declare(Slot::value(name, DataType::Text, Datum::from(value)));

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use meridian_catalog::RoutineDesc;
 use meridian_datum::{Datum, Result, SqlError, SqlState};
-use meridian_kv_api::Savepoint;
+use meridian_kv_api::{KvTxn, Savepoint};
 use meridian_plan::planned::CommandTag;
 use meridian_plan::routine::syntax::Level;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
 
 use super::definer::AsOwner;
-use super::{Host, Outcome, only_reads};
+use super::{Command, Host, Outcome, SchemaBefore, SessionMark, only_reads};
 use crate::context::{Environment, Statement};
 use crate::foreign_keys::DeferredMark;
 use crate::kv_error::sql_error;
@@ -24,11 +24,20 @@ pub(crate) struct Within<'s> {
     /// What the function's values are computed in: the statement, or one like it that runs with the owner's rights.
     own: Option<Statement>,
     outer: &'s Statement,
-    marks: Vec<(Option<Savepoint>, DeferredMark)>,
+    marks: Vec<Mark>,
     /// Why it may not write.
     only_reads: bool,
     /// Settings as they were before the function's own.
     settings: Vec<(String, Option<String>)>,
+}
+
+/// The state at the start of a block with exception handlers.
+struct Mark {
+    /// Has its transaction, because the wrapper for temporary tables numbers savepoints anew.
+    savepoint: Option<(Arc<dyn KvTxn>, Savepoint)>,
+    deferred: DeferredMark,
+    settings: SessionMark,
+    schema: SchemaBefore,
 }
 
 impl<'s> Within<'s> {
@@ -120,9 +129,15 @@ impl Host for Within<'_> {
         self.own.as_ref().unwrap_or(self.outer)
     }
 
+    fn catch_up(&mut self) -> bool {
+        let Some(next) = self.statement().caught_up() else { return false };
+        self.own = Some(next);
+        true
+    }
+
     async fn run(
         &mut self,
-        _text: &Arc<str>,
+        text: &Arc<str>,
         planned: Arc<PlannedStatement>,
         params: Vec<Datum>,
     ) -> Result<Outcome> {
@@ -140,28 +155,17 @@ impl Host for Within<'_> {
                 _ => {}
             }
         }
-        let (planned, analyzed) = match &planned.plan {
-            StatementPlan::Explain(explain) if explain.analyze => {
-                (Arc::new(explain.statement.clone()), Some(explain.form))
+        let is_command = match &planned.plan {
+            StatementPlan::Explain(explain) if !explain.analyze => {
+                return Ok(Outcome::of_explain(&explain.lines));
             }
-            StatementPlan::Explain(explain) => return Ok(Outcome::of_explain(&explain.lines)),
-            _ => (planned, None),
+            StatementPlan::Explain(_) | StatementPlan::Ddl(_) | StatementPlan::Session(_) => true,
+            _ => false,
         };
         let name = name_of(&planned);
-        match &planned.plan {
-            StatementPlan::Query(_)
-            | StatementPlan::PointSelect(_)
-            | StatementPlan::PointInsert(_)
-            | StatementPlan::PointUpdate(_)
-            | StatementPlan::PointDelete(_) => {}
-            _ => {
-                let what = format!("{name} in a function that a query calls");
-                return Err(SqlError::unsupported(what)
-                    .with_hint("Use DO or a procedure, whose statements are the session's."));
-            }
-        }
-        let writes = !planned.is_read_only && !planned.writes_by_calls;
-        if self.only_reads && writes {
+        let is_of_session = matches!(planned.plan, StatementPlan::Session(_));
+        let writes = !planned.is_read_only && !planned.writes_by_calls && !is_of_session;
+        if self.only_reads && (writes || is_command) {
             let message = format!("{name} is not allowed in a non-volatile function");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
@@ -174,34 +178,43 @@ impl Host for Within<'_> {
         }
         stmt.deferred.note_used(&planned.uses);
         let statement = stmt.nested(planned, stmt.within(params), stmt.depth);
-        match analyzed {
-            Some(form) => Ok(Outcome::of_explain(&statement.explain_analyze(form).await?)),
-            None => run_statement(statement).await,
+        if is_command {
+            return stmt.deferred.commands().ask(name, Command::Run(text.clone(), Arc::new(statement))).await;
         }
+        run_statement(statement).await
     }
 
     async fn mark(&mut self) -> Result<()> {
-        let stmt = self.statement();
-        let writes = stmt.txn.id().is_some();
-        let mark = (writes.then(|| stmt.txn.savepoint()), stmt.deferred.mark());
+        // The savepoint must cover the rows of a temporary table that has just been created.
+        let newer = self.statement().caught_up();
+        let stmt = newer.as_ref().unwrap_or(self.statement());
+        let mark = Mark {
+            savepoint: stmt.txn.id().map(|_| (stmt.txn.clone(), stmt.txn.savepoint())),
+            deferred: stmt.deferred.mark(),
+            settings: stmt.session.mark_settings(),
+            schema: stmt.deferred.commands().before_next(),
+        };
         self.marks.push(mark);
         Ok(())
     }
 
     async fn undo(&mut self) -> Result<()> {
-        let (savepoint, deferred) = self.marks.pop().expect("a mark was set");
+        let mark = self.marks.pop().expect("a mark was set");
         let stmt = self.statement();
-        stmt.deferred.restore(&deferred);
-        match savepoint {
-            Some(savepoint) => stmt.txn.rollback_to(savepoint).await.map_err(sql_error),
-            None => Ok(()),
+        stmt.deferred.restore(&mark.deferred);
+        stmt.session.restore_settings(&mark.settings);
+        if let Some((txn, savepoint)) = mark.savepoint {
+            txn.rollback_to(savepoint).await.map_err(sql_error)?;
         }
+        if mark.schema.get().is_some() {
+            stmt.deferred.commands().ask("ROLLBACK", Command::Undo(mark.schema)).await?;
+        }
+        Ok(())
     }
 
     async fn keep(&mut self) -> Result<()> {
-        let (savepoint, _) = self.marks.pop().expect("a mark was set");
-        if let Some(savepoint) = savepoint {
-            self.statement().txn.release(savepoint);
+        if let Some((txn, savepoint)) = self.marks.pop().expect("a mark was set").savepoint {
+            txn.release(savepoint);
         }
         Ok(())
     }

@@ -359,6 +359,8 @@ pub fn needs_transaction(table: &TableDesc, actions: &[AlterAction]) -> bool {
     actions.iter().any(|action| match action {
         AlterAction::AddForeignKey(key) => makes_index_of(key) || moves_rows(),
         AlterAction::ValidateForeignKey { .. } => moves_rows(),
+        // A job commits only its table, and could not bring the dependents back if it failed.
+        AlterAction::DropUsers(_) => moves_rows() || actions.iter().any(AlterAction::reads_rows),
         _ => false,
     })
 }

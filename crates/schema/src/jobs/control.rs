@@ -301,9 +301,10 @@ impl DdlServices {
     /// Waits for the jobs on these tables, because only one change of a table runs at a time. Fails with 40001 if it
     /// had to wait, so that the statement is planned on the new descriptor.
     pub(crate) async fn wait_turn(&self, tables: &[TableId]) -> Result<()> {
-        let mut waited = false;
+        let (mut waited, begun) = (false, tokio::time::Instant::now());
         while self.job_on(tables).await?.is_some() {
             waited = true;
+            self.check_wait(begun.elapsed())?;
             self.cancel.guard(tokio::time::sleep(POLL_INTERVAL)).await?;
         }
         if waited { Err(outdated_plan()) } else { Ok(()) }
@@ -329,7 +330,7 @@ impl DdlServices {
             let is_open = !job.state.is_over() && !matches!(job.work, JobWork::Clean { .. });
             is_open && job.table.is_some_and(|table| tables.contains(&table))
         };
-        Ok(self.jobs().await?.into_iter().find(concerns))
+        Ok(self.cancel.guard(self.jobs()).await??.into_iter().find(concerns))
     }
 
     /// Claims jobs that have no runner, with at most `room` clean-up jobs among them, and deletes old records. Every

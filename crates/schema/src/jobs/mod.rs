@@ -262,7 +262,15 @@ impl DdlServices {
     pub(crate) fn detached(&self) -> DdlServices {
         let cancel = Default::default();
         let (statement_job, activate_at, planned_on) = (None, None, None);
-        DdlServices { cancel, notices: None, statement_job, activate_at, planned_on, ..self.clone() }
+        DdlServices {
+            cancel,
+            lock_timeout: None,
+            notices: None,
+            statement_job,
+            activate_at,
+            planned_on,
+            ..self.clone()
+        }
     }
 
     /// A job claimed by this node, to store with the first step of a change. A deferred statement reuses its own job.

@@ -67,7 +67,8 @@ impl Session {
         if !args.is_empty() {
             let statement = self.statement(&plan.planned, Vec::new())?;
             for ((arg, from), to) in args.iter().zip(types).zip(&wanted) {
-                let value = statement.ctx().constant(arg).await?;
+                let ctx = statement.ctx();
+                let value = self.serve(std::pin::pin!(ctx.constant(arg))).await?;
                 params.push(cast(&statement.eval, value, from, to, CastContext::Assignment)?);
             }
         }
@@ -82,6 +83,10 @@ impl Session {
             (own, _) => own.clone(),
         };
         let plan = self.plan_for(plan, &params)?;
+        if self.transaction.as_ref().is_some_and(|t| t.calls.is_nested()) {
+            // The journal has the statement that has called the routine.
+            return self.run_in_routine(&plan, params, rows, sink).await;
+        }
         Box::pin(self.run_plan(&plan, params, rows, describes, sink)).await
     }
 

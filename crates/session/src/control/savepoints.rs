@@ -23,16 +23,14 @@ impl Session {
         let temporary = self.temporary_mark();
         let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
         let kv = t.kv.as_ref().filter(|_| !t.kv_read_only).map(|kv| kv.savepoint());
-        let catalog = t.lease.as_ref().and_then(|lease| lease.private().cloned());
-        let changed_catalog = t.changed_catalog;
+        let draft = t.draft();
         let deferred = t.deferred.mark();
         t.savepoints.push(Mark {
             name: name.to_owned(),
             kv,
             settings,
             portals,
-            changed_catalog,
-            catalog,
+            draft,
             temporary,
             deferred,
             read_only: t.modes.read_only,
@@ -89,11 +87,8 @@ impl Session {
         };
         outcome.map_err(meridian_exec::sql_error)?;
         let mark = &t.savepoints[at];
-        t.changed_catalog = mark.changed_catalog;
+        t.restore_draft(mark.draft.clone());
         t.deferred.restore(&mark.deferred);
-        if let Some(lease) = &mut t.lease {
-            lease.set_private(mark.catalog.clone());
-        }
         if let Some(temporary) = &mut self.temporary {
             temporary.restore(mark.temporary.clone());
         }

@@ -53,10 +53,9 @@ impl Session {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_hint("Finish the upgrade with SET CLUSTER SETTING version = 3."));
         }
-        let has_private_catalog = t.lease.as_ref().is_some_and(|lease| lease.private().is_some());
         let obstacles = [
             (used.iter().any(|id| id.is_temporary()), "operated on temporary objects"),
-            (t.changed_catalog.is_some() || has_private_catalog, "changed the schema"),
+            (t.has_draft(), "changed the schema"),
             (t.deferred.notifications().is_some(), "executed LISTEN, UNLISTEN, or NOTIFY"),
             (self.portals.any(|p| p.is_holdable() && !p.is_held_over()), "created a cursor WITH HOLD"),
             (self.locks.has_transaction_locks(), "taken a transaction-level advisory lock"),

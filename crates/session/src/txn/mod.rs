@@ -25,7 +25,7 @@ pub(crate) mod turns;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::{CatalogSnapshot, TableDesc, Temporary};
+use meridian_catalog::{Draft, TableDesc, Temporary};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::{Deferred, DeferredMark};
 use meridian_kv_api::{KvTxn, Reads, Savepoint};
@@ -76,7 +76,8 @@ pub(crate) struct Txn {
     pub(crate) timer: Option<Timer>,
     /// A statement has read or written, so SET TRANSACTION comes too late.
     pub(crate) has_run: bool,
-    /// The schema change that the commit must activate.
+    pub(crate) calls: crate::routines::Calls,
+    /// The schema changes that the commit must store. `None` until the first one begins; it may stay empty.
     pub(crate) changed_catalog: Option<BlockChange>,
     /// The temporary objects that a rollback restores.
     pub(crate) temporary: Option<Temporary>,
@@ -116,9 +117,8 @@ pub(crate) struct Mark {
     pub(crate) settings: SettingsMark,
     /// The number of portals created before the savepoint.
     pub(crate) portals: u64,
-    /// The uncommitted schema change at the savepoint. `catalog` includes it.
-    pub(crate) changed_catalog: Option<BlockChange>,
-    pub(crate) catalog: Option<Arc<CatalogSnapshot>>,
+    /// The uncommitted schema changes at the savepoint.
+    pub(crate) draft: Option<Draft>,
     /// The session's temporary objects.
     pub(crate) temporary: Option<Temporary>,
     pub(crate) deferred: DeferredMark,
@@ -153,6 +153,7 @@ impl Txn {
             started,
             timer: None,
             has_run: false,
+            calls: Default::default(),
             changed_catalog: None,
             temporary,
             new_tables: Vec::new(),
@@ -174,9 +175,9 @@ impl Txn {
         kv.read_timestamp()
     }
 
-    /// `true` in an explicit or implicit block.
+    /// `true` in an explicit or implicit block, and for a utility statement of a routine.
     pub(crate) fn is_block(&self) -> bool {
-        self.is_explicit || self.is_implicit_block
+        self.is_explicit || self.is_implicit_block || self.calls.is_nested()
     }
 
     /// Makes this the transaction of a query string with several statements.

@@ -295,7 +295,7 @@ impl Txn {
     /// later times. After a write it does: it may show the transaction's own rows, which the replay has computed again.
     fn may_differ(&self, step: &Step, weakest: Isolation) -> bool {
         let Action::Run(call) = &step.action else { return false };
-        let has_written = self.kv.as_ref().is_some_and(|kv| kv.written_bytes() > 0);
+        let has_written = self.kv.as_ref().is_some_and(|kv| kv.written_bytes() > 0) || self.has_draft();
         self.modes.reads(weakest) == Reads::Statement && call.plan.planned.is_read_only && !has_written
     }
 
@@ -309,7 +309,8 @@ impl Txn {
         locks: &SessionLocks,
         sequences: &SessionSequences,
     ) -> bool {
-        let restarts = is_retry(error) && self.kv.as_ref().is_some_and(|kv| kv.begin_again());
+        let restarts =
+            is_retry(error) && !self.calls.has_effects && self.kv.as_ref().is_some_and(|kv| kv.begin_again());
         if restarts {
             self.deferred.restart_statement();
             locks.restart_statement();

@@ -185,7 +185,7 @@ impl DdlBinder<'_> {
         names: &[ast::Ident],
         d: &mut Definition,
     ) -> Result<crate::physical::Plan> {
-        let scope = Scope::default();
+        let scope = Scope { from: crate::bind::variables_scope(self.ctx.variables), ..Scope::default() };
         let bound = self.with_binder(|b| b.query(q, &scope))?;
         if names.len() > bound.columns.len() {
             let message = "too many column names were specified";

@@ -1,0 +1,212 @@
+//! What a schema change relies on: the source of its locks, and of its conflicts with other changes
+//! (docs/decisions/0072).
+//!
+//! Locks only make changes wait for each other. [`Claims::check`] keeps the catalog consistent, also beside nodes that
+//! take no such locks.
+
+use std::collections::BTreeSet;
+
+use meridian_keys::{DescriptorId, SystemKey};
+use meridian_kv_api::{KvTxn, Locking};
+use meridian_types::Key;
+use rpds::RedBlackTreeSetSync;
+
+use super::apply::names_of;
+use super::{CatalogChange, CatalogError, Descriptor};
+use crate::ids::{DatabaseId, ObjectId, SchemaId, TableId};
+use crate::role::RoleDesc;
+use crate::snapshot::CatalogSnapshot;
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Claim {
+    /// Replaces or drops a descriptor.
+    Changes(u32),
+    /// Refers to an object for the first time.
+    Needs(u32),
+    /// Drops a schema or a database.
+    Closes(u32),
+    /// Puts something into a schema or a database.
+    Enters(u32),
+    /// Takes or frees a stored name below a parent.
+    Name(u32, String),
+    /// Creates, changes or drops a role.
+    Role(String),
+}
+
+impl Claim {
+    /// The key to lock. It names a parent beyond all oids and is never written, so the lock holds up no reader of
+    /// descriptors.
+    fn key(&self) -> Key {
+        let (space, id, name): (u64, u32, &str) = match self {
+            Claim::Changes(id) | Claim::Needs(id) => (1, *id, ""),
+            Claim::Closes(id) | Claim::Enters(id) => (2, *id, ""),
+            Claim::Name(parent, name) => (3, *parent, name),
+            Claim::Role(name) => (4, 0, name),
+        };
+        SystemKey::Name { parent: DescriptorId::new((space << 32) | u64::from(id)), name: name.to_owned() }
+            .encode()
+    }
+}
+
+/// The objects and names that some changes of the catalog rely on. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct Claims(RedBlackTreeSetSync<Claim>);
+
+impl Claims {
+    /// The claims of changes to `catalog`. Statistics, jobs and the removal of dropped tables have none.
+    pub fn of(changes: &[CatalogChange], catalog: &CatalogSnapshot) -> Self {
+        let mut claims = Vec::new();
+        for change in changes {
+            match change {
+                CatalogChange::CreateRole(role) | CatalogChange::ReplaceRole(role) => {
+                    claims.push(Claim::Role(role.name.clone()));
+                }
+                CatalogChange::DropRole(name) => claims.push(Claim::Role(name.clone())),
+                _ => {}
+            }
+            if let Some((id, new)) = change.descriptor() {
+                claims.extend(claims_of(id, catalog.stored(id).as_ref(), new.as_ref()));
+            }
+        }
+        Claims(claims.into_iter().collect())
+    }
+
+    pub(super) fn needing(objects: &[ObjectId]) -> Self {
+        Claims(objects.iter().map(|id| Claim::Needs(id.0)).collect())
+    }
+
+    /// `true` if the changes can conflict with no other.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn add(&mut self, more: &Claims) {
+        more.0.iter().for_each(|claim| self.0.insert_mut(claim.clone()));
+    }
+
+    /// Waits for the transactions with conflicting claims, and keeps later ones waiting until `txn` ends.
+    pub async fn lock(&self, txn: &dyn KvTxn) -> Result<(), CatalogError> {
+        for (locking, is_shared) in [(Locking::EXCLUSIVE, false), (Locking::SHARED, true)] {
+            let claims =
+                self.0.iter().filter(|c| matches!(c, Claim::Needs(_) | Claim::Enters(_)) == is_shared);
+            let keys: Vec<Key> = claims.map(Claim::key).collect();
+            if !keys.is_empty() {
+                txn.multi_get(keys, locking).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that changes which were planned on `base` are still right on `newest`.
+    ///
+    /// # Errors
+    /// [`CatalogError::Overtaken`] if a version in between conflicts with them.
+    pub fn check(&self, base: &CatalogSnapshot, newest: &CatalogSnapshot) -> Result<(), CatalogError> {
+        if base.version() == newest.version() || self.is_empty() {
+            return Ok(());
+        }
+        let has = |claim| self.0.contains(&claim);
+        let conflicts = |other: Claim| match other {
+            Claim::Changes(id) => {
+                has(other) || (has(Claim::Needs(id)) && !base.means_the_same(newest, ObjectId(id)))
+            }
+            Claim::Needs(id) => has(Claim::Changes(id)),
+            Claim::Closes(id) => has(Claim::Enters(id)),
+            Claim::Enters(id) => has(Claim::Closes(id)),
+            Claim::Name(..) | Claim::Role(_) => has(other),
+        };
+        let others = |id| claims_of(id, base.stored(id).as_ref(), newest.stored(id).as_ref());
+        let has_other_role = |claim: &Claim| matches!(claim, Claim::Role(name) if base.roles().named(name) != newest.roles().named(name));
+        if differing(base, newest).into_iter().flat_map(others).any(conflicts)
+            || self.0.iter().any(has_other_role)
+        {
+            return Err(CatalogError::Overtaken { planned_on: base.version(), found: newest.version() });
+        }
+        Ok(())
+    }
+}
+
+/// The claims of replacing one descriptor by another. `None` stands for one that does not exist.
+fn claims_of(id: u32, old: Option<&Descriptor>, new: Option<&Descriptor>) -> Vec<Claim> {
+    let names = |d: Option<&Descriptor>| -> BTreeSet<Claim> {
+        d.into_iter().flat_map(names_of).map(|n| Claim::Name(n.parent, n.kind.stored_name(&n.name))).collect()
+    };
+    let references = |d: Option<&Descriptor>| match d {
+        Some(Descriptor::Table(table)) if table.dropped_at.is_none() => table.references(),
+        Some(Descriptor::Object(object)) => object.references(),
+        _ => Vec::new(),
+    };
+    let mut claims: Vec<Claim> = names(old).symmetric_difference(&names(new)).cloned().collect();
+    let known = references(old);
+    claims.extend(references(new).iter().filter(|r| !known.contains(r)).map(|r| Claim::Needs(r.to.0.0)));
+    let home = new.and_then(Descriptor::home).filter(|home| old.and_then(Descriptor::home) != Some(*home));
+    claims.extend(home.map(|(_, home)| Claim::Enters(home)));
+    claims.extend(old.map(|_| Claim::Changes(id)));
+    if let (Some(Descriptor::Database(_) | Descriptor::Schema(_)), None) = (old, new) {
+        claims.push(Claim::Closes(id));
+    }
+    claims
+}
+
+/// The ids whose descriptors differ between two committed catalogs.
+pub(super) fn differing(one: &CatalogSnapshot, other: &CatalogSnapshot) -> BTreeSet<u32> {
+    let mut ids = BTreeSet::new();
+    for (a, b) in [(one, other), (other, one)] {
+        ids.extend(a.databases().filter(|d| b.database_by_id(d.id) != Some(*d)).map(|d| d.id.0));
+        ids.extend(a.schemas().filter(|s| b.schema_by_id(s.id) != Some(*s)).map(|s| s.id.0));
+        ids.extend(
+            a.tables().filter(|t| b.table(t.id).is_none_or(|o| o.version != t.version)).map(|t| t.id.0),
+        );
+        // Snapshots share most of their descriptors, and then the addresses are equal.
+        let is_same =
+            |o: &crate::Object| b.object(o.id()).is_some_and(|p| std::ptr::eq(p.head(), o.head()) || p == o);
+        ids.extend(a.objects().filter(|o| !is_same(o)).map(|o| o.id().0));
+    }
+    ids
+}
+
+impl CatalogChange {
+    /// The id of the descriptor that the change writes, and its new value; `None` as the value deletes it.
+    pub(super) fn descriptor(&self) -> Option<(u32, Option<Descriptor>)> {
+        use CatalogChange as C;
+        let new = match self {
+            C::CreateDatabase(d) | C::ReplaceDatabase(d) => Descriptor::Database(d.clone()),
+            C::CreateSchema(s) | C::ReplaceSchema(s) => Descriptor::Schema(s.clone()),
+            C::CreateTable(t) => Descriptor::Table(t.clone()),
+            C::ReplaceTable(t) => {
+                let mut table = t.clone();
+                table.notes.retain(|part| t.has(part));
+                Descriptor::Table(table)
+            }
+            C::CreateObject(o) | C::ReplaceObject(o) => Descriptor::Object(o.clone()),
+            C::DropDatabase(DatabaseId(id)) | C::DropSchema(SchemaId(id)) | C::DropObject(ObjectId(id)) => {
+                return Some((*id, None));
+            }
+            C::RemoveTable(_)
+            | C::SetStatistics(..)
+            | C::SetJob(_)
+            | C::CreateRole(_)
+            | C::ReplaceRole(_)
+            | C::DropRole(_)
+            | C::BeginChangeLog => return None,
+        };
+        Some((new.id(), Some(new)))
+    }
+}
+
+impl CatalogSnapshot {
+    /// A copy of the descriptor with this id, unless it is dropped.
+    pub(super) fn stored(&self, id: u32) -> Option<Descriptor> {
+        let table = self.table(TableId(id)).map(|t| Descriptor::Table(Box::new((**t).clone())));
+        table
+            .or_else(|| self.object(ObjectId(id)).cloned().map(Descriptor::Object))
+            .or_else(|| self.schema_by_id(SchemaId(id)).map(|s| Descriptor::Schema((**s).clone())))
+            .or_else(|| self.database_by_id(DatabaseId(id)).map(|d| Descriptor::Database((**d).clone())))
+    }
+
+    /// `true` if the role owns the object, or is named by its privileges or policies.
+    pub(super) fn names_role(&self, id: u32, role: &RoleDesc) -> bool {
+        self.owned(ObjectId(id)).is_some_and(|(.., owner)| owner == role.name)
+            || self.notes(ObjectId(id)).is_some_and(|notes| notes.mention(role.id))
+    }
+}

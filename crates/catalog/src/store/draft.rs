@@ -1,0 +1,212 @@
+//! The schema changes of an open transaction (docs/decisions/0072).
+//!
+//! They stay in memory until the commit, so the transaction needs the lock on the version record only then.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use meridian_kv_api::KvTxn;
+use rpds::{RedBlackTreeMapSync, VectorSync};
+
+use super::apply::{NameEntry, names_of};
+use super::claims::{Claims, differing};
+use super::{
+    CatalogChange, CatalogError, CatalogStore, CatalogVersion, Descriptor, ObjectKind, corrupt,
+    descriptor_key,
+};
+use crate::ids::{DatabaseId, SchemaId, TableId};
+use crate::role::{RoleDesc, Roles};
+use crate::snapshot::{CatalogSnapshot, Relation};
+
+/// Uncommitted changes, and the catalog that results from them. Cheap to clone, for savepoints.
+#[derive(Clone, Debug)]
+pub struct Draft {
+    base: Arc<CatalogSnapshot>,
+    catalog: Arc<CatalogSnapshot>,
+    /// The changes in order. Each step leaves a consistent catalog.
+    steps: VectorSync<Vec<CatalogChange>>,
+    /// The outcome of all steps; `None` for what they have dropped.
+    descriptors: RedBlackTreeMapSync<u32, Option<Descriptor>>,
+    roles: RedBlackTreeMapSync<String, Option<RoleDesc>>,
+    claims: Claims,
+    /// A change can invalidate plans of other sessions, so the commit needs an announced activation.
+    pub concerns_plans: bool,
+}
+
+impl Draft {
+    /// A draft without changes.
+    pub fn new(base: Arc<CatalogSnapshot>) -> Self {
+        Draft {
+            catalog: base.clone(),
+            base,
+            steps: VectorSync::new_sync(),
+            descriptors: RedBlackTreeMapSync::new_sync(),
+            roles: RedBlackTreeMapSync::new_sync(),
+            claims: Claims::default(),
+            concerns_plans: false,
+        }
+    }
+
+    /// `true` if there is nothing to store.
+    pub fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    /// The catalog with the changes.
+    pub fn catalog(&self) -> &Arc<CatalogSnapshot> {
+        &self.catalog
+    }
+
+    /// Adds a step with its claims.
+    ///
+    /// # Errors
+    /// A name is taken, or a table is not the one that its change was made for. The draft is then unchanged.
+    pub fn apply(&mut self, changes: Vec<CatalogChange>, claims: &Claims) -> Result<(), CatalogError> {
+        let (mut next, mut roles) = (BTreeMap::new(), Vec::new());
+        for change in &changes {
+            match change {
+                CatalogChange::CreateRole(role) | CatalogChange::ReplaceRole(role) => {
+                    roles.push((role.name.clone(), Some((**role).clone())));
+                }
+                CatalogChange::DropRole(name) => roles.push((name.clone(), None)),
+                CatalogChange::ReplaceTable(table) => {
+                    let id = table.id.0;
+                    let found = match next.get(&id) {
+                        Some(Some(Descriptor::Table(earlier))) => Some(earlier.version),
+                        _ => self
+                            .catalog
+                            .table(table.id)
+                            .or(self.catalog.dropped_table(table.id))
+                            .map(|t| t.version),
+                    };
+                    let found = found.ok_or(CatalogError::Gone { kind: ObjectKind::Relation, id })?;
+                    if found + 1 != table.version {
+                        return Err(CatalogError::Outdated {
+                            id,
+                            expected: table.version.saturating_sub(1),
+                            found,
+                        });
+                    }
+                }
+                _ => {}
+            }
+            if let Some((id, new)) = change.descriptor() {
+                // The transaction must see what others will read: without memos of the old descriptor, for example.
+                let new = new.map(|new| Descriptor::decode(&new.encode(0))).transpose();
+                next.insert(id, new.map_err(|e| corrupt(&descriptor_key(id).encode(), &e))?);
+            }
+        }
+        self.check_names(&next)?;
+        let mut catalog = changed(&self.catalog, 1, next.iter());
+        if !roles.is_empty() {
+            roles.into_iter().for_each(|(name, role)| self.roles.insert_mut(name, role));
+            catalog = self.with_roles(catalog);
+        }
+        self.catalog = Arc::new(catalog);
+        next.into_iter().for_each(|(id, new)| self.descriptors.insert_mut(id, new));
+        self.claims.add(claims);
+        self.steps.push_back_mut(changes);
+        Ok(())
+    }
+
+    fn check_names(&self, next: &BTreeMap<u32, Option<Descriptor>>) -> Result<(), CatalogError> {
+        let mut taken = BTreeSet::new();
+        for descriptor in next.values().flatten() {
+            for name in names_of(descriptor) {
+                let is_held = self.holder(descriptor, &name).is_some_and(|id| !next.contains_key(&id));
+                if is_held || !taken.insert(name.key().encode()) {
+                    return Err(CatalogError::Duplicate { kind: name.kind, name: name.name });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The id of the descriptor that has a name which `wanting` is to get.
+    fn holder(&self, wanting: &Descriptor, name: &NameEntry) -> Option<u32> {
+        let catalog = &self.catalog;
+        Some(match wanting {
+            Descriptor::Database(_) => catalog.database(&name.name)?.id.0,
+            Descriptor::Schema(_) => catalog.schema(DatabaseId(name.parent), &name.name)?.id.0,
+            Descriptor::Object(new) if name.kind != ObjectKind::Relation => {
+                let mut alike = catalog
+                    .objects()
+                    .filter(|o| o.head().schema.0 == name.parent && o.head().name == new.head().name);
+                alike.find(|o| ObjectKind::of(o) == name.kind && o.unique_name() == name.name)?.id().0
+            }
+            _ => match catalog.relation_in(SchemaId(name.parent), &name.name)? {
+                Relation::Table(table) | Relation::Index(table, _) => table.id.0,
+                Relation::Object(object) => object.id().0,
+                Relation::Virtual(_) => return None,
+            },
+        })
+    }
+
+    fn with_roles(&self, catalog: CatalogSnapshot) -> CatalogSnapshot {
+        let others = catalog.roles().iter().filter(|role| !self.roles.contains_key(&role.name));
+        let all: Vec<RoleDesc> =
+            others.map(|role| &**role).chain(self.roles.values().flatten()).cloned().collect();
+        catalog.with_roles(Roles::new(all))
+    }
+
+    fn over(&self, base: &CatalogSnapshot) -> CatalogSnapshot {
+        let catalog = changed(base, self.steps.len() as u64, self.descriptors.iter());
+        if self.roles.is_empty() { catalog } else { self.with_roles(catalog) }
+    }
+
+    /// Lays the changes over another catalog, which has passed [`Draft::check`].
+    pub fn rebase(&mut self, base: &Arc<CatalogSnapshot>) {
+        if !Arc::ptr_eq(&self.base, base) {
+            self.catalog = if self.is_empty() { base.clone() } else { Arc::new(self.over(base)) };
+            self.base = base.clone();
+        }
+    }
+
+    /// Checks that the changes, which are right on `base`, are right on `newest` too.
+    ///
+    /// # Errors
+    /// [`CatalogError::Overtaken`] if a version in between conflicts with them.
+    pub fn check(&self, base: &CatalogSnapshot, newest: &CatalogSnapshot) -> Result<(), CatalogError> {
+        if self.is_empty() || base.version() == newest.version() {
+            return Ok(());
+        }
+        self.claims.check(base, newest)?;
+        // One side has dropped or renamed a role, and the other has given it something.
+        let is_orphaning = base.roles().iter().any(|role| {
+            let lacks =
+                |catalog: &CatalogSnapshot| catalog.roles().named(&role.name).is_none_or(|r| r.id != role.id);
+            (lacks(newest) && self.descriptors.keys().any(|id| self.catalog.names_role(*id, role)))
+                || (lacks(&self.catalog)
+                    && differing(base, newest).iter().any(|id| newest.names_role(*id, role)))
+        });
+        // A new publication may cover a new table, whose rows the transaction has not logged.
+        let misses_rows = newest.has_publications() && {
+            let after = self.over(newest);
+            !self.descriptors.keys().all(|id| self.catalog.logs_the_same(&after, TableId(*id)))
+        };
+        if is_orphaning || misses_rows {
+            return Err(CatalogError::Overtaken { planned_on: base.version(), found: newest.version() });
+        }
+        Ok(())
+    }
+
+    /// Writes the changes, and returns the new version. The caller has locked the version record, and has checked the
+    /// draft against that version.
+    pub async fn store(&self, txn: &dyn KvTxn) -> Result<CatalogVersion, CatalogError> {
+        let mut stored = CatalogVersion::default();
+        for step in 0..self.steps.len() {
+            stored = CatalogStore::apply_planned(txn, None, self.steps[step].clone()).await?;
+        }
+        Ok(stored)
+    }
+}
+
+/// `catalog` after so many steps, which have left these descriptors. Tables keep their statistics.
+fn changed<'d>(
+    catalog: &CatalogSnapshot,
+    steps: u64,
+    descriptors: impl Iterator<Item = (&'d u32, &'d Option<Descriptor>)>,
+) -> CatalogSnapshot {
+    let next = descriptors.map(|(id, new)| (*id, new.clone(), catalog.shared_statistics(TableId(*id))));
+    catalog.changed(catalog.version() + steps, catalog.read_at(), next.collect())
+}

@@ -1,0 +1,174 @@
+//! Statements of functions that only the session can run: schema changes, SET, CALL and the like.
+//!
+//! A query cannot borrow its session, and may run on another thread. So the function posts a [`Request`] and waits. The
+//! session is waiting for the query at that time. It takes the request, runs it in the open transaction, and replies.
+//!
+//! The calling query keeps its plan and its catalog. Statements that functions plan afterwards use the [`Present`].
+
+use std::any::Any;
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::task::Context;
+
+use futures::task::AtomicWaker;
+use meridian_catalog::CatalogSnapshot;
+use meridian_datum::{EvalContext, Result, SqlError};
+use meridian_kv_api::KvTxn;
+use meridian_plan::PlannedStatement;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::Outcome;
+use crate::context::Statement;
+
+/// State of the session that an exception handler brings back. Only the session knows its type.
+pub type SessionMark = Box<dyn Any + Send + Sync>;
+
+/// The session's schema before a command. It stays empty until a command runs, so most handlers cost the session
+/// nothing.
+pub type SchemaBefore = Arc<OnceLock<SessionMark>>;
+
+/// What a function asks of the session.
+pub enum Command {
+    /// Runs a statement, which has this text and was prepared as a nested statement of the function.
+    Run(Arc<str>, Arc<Statement>),
+    /// Takes back the schema changes of a block whose exception was caught.
+    Undo(SchemaBefore),
+}
+
+/// A command, and the way back to its function.
+pub struct Request {
+    /// What to do.
+    pub command: Command,
+    /// The session fills this before it runs the command.
+    pub before: Option<SchemaBefore>,
+    /// Takes the result.
+    pub reply: oneshot::Sender<Result<Outcome>>,
+}
+
+/// The session's state after the last command.
+pub struct Present {
+    /// The transaction, which the first temporary table replaces by a wrapper.
+    pub txn: Arc<dyn KvTxn>,
+    /// The catalog with the changes so far.
+    pub catalog: Arc<CatalogSnapshot>,
+    /// Has the time zone and the output formats.
+    pub eval: EvalContext,
+}
+
+/// The mailbox between the functions of one transaction and its session.
+#[derive(Default)]
+pub struct Commands {
+    is_served: AtomicBool,
+    /// The number of commands that have run.
+    count: AtomicU64,
+    session: AtomicWaker,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    requests: VecDeque<Request>,
+    before: Option<SchemaBefore>,
+    present: Option<Arc<Present>>,
+}
+
+impl std::fmt::Debug for Commands {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Commands").field("count", &self.count()).finish_non_exhaustive()
+    }
+}
+
+/// Ends a call of [`Commands::set_served`] when dropped.
+pub struct Served<'c> {
+    commands: &'c Commands,
+    was_served: bool,
+}
+
+impl Drop for Served<'_> {
+    fn drop(&mut self) {
+        self.commands.is_served.store(self.was_served, Ordering::Release);
+        if !self.was_served {
+            // A request of an abandoned query must not run as a part of the next one.
+            self.commands.state.lock().requests.clear();
+        }
+    }
+}
+
+impl Commands {
+    /// Says whether the session takes requests. While it does not, they fail instead of waiting forever.
+    pub fn set_served(&self, is_served: bool) -> Served<'_> {
+        Served { commands: self, was_served: self.is_served.swap(is_served, Ordering::AcqRel) }
+    }
+
+    /// The next request. Without one, the task is woken when one arrives.
+    pub fn take(&self, cx: &Context<'_>) -> Option<Request> {
+        self.session.register(cx.waker());
+        self.state.lock().requests.pop_front()
+    }
+
+    /// Records the state that a command has left.
+    pub fn publish(&self, present: Present) {
+        self.state.lock().present = Some(Arc::new(present));
+        self.count.fetch_add(1, Ordering::Release);
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.count.load(Ordering::Acquire)
+    }
+
+    pub(super) fn before_next(&self) -> SchemaBefore {
+        self.state.lock().before.get_or_insert_default().clone()
+    }
+
+    pub(super) async fn ask(&self, name: &str, command: Command) -> Result<Outcome> {
+        let refused =
+            || SqlError::unsupported(format!("{name} in a function that an online schema change calls"));
+        let (reply, answer) = oneshot::channel();
+        {
+            let mut state = self.state.lock();
+            if !self.is_served.load(Ordering::Acquire) {
+                return Err(refused());
+            }
+            let before = state.before.take();
+            state.requests.push_back(Request { command, before, reply });
+        }
+        self.session.wake();
+        answer.await.map_err(|_| refused())?
+    }
+}
+
+/// The plans of the statements around a nested one, innermost first.
+pub(crate) struct Enclosing {
+    pub(crate) planned: Arc<PlannedStatement>,
+    pub(crate) outer: Option<Arc<Enclosing>>,
+}
+
+impl Statement {
+    /// A copy of this statement on the session's present state; `None` if no command has run since it was made.
+    pub fn caught_up(&self) -> Option<Statement> {
+        let commands = self.deferred.commands();
+        let count = commands.count();
+        if count == self.commands_seen {
+            return None;
+        }
+        let present = commands.state.lock().present.clone()?;
+        let mut environment = self.within(Vec::new());
+        (environment.txn, environment.catalog) = (present.txn.clone(), present.catalog.clone());
+        take_settings(&mut environment.eval, &present.eval);
+        let mut next = self.nested(self.planned.clone(), environment, self.depth);
+        next.commands_seen = count;
+        Some(next)
+    }
+
+    /// The plans of the running statements that have called this one.
+    pub fn enclosing_plans(&self) -> impl Iterator<Item = &PlannedStatement> {
+        std::iter::successors(self.enclosing.as_deref(), |e| e.outer.as_deref()).map(|e| &*e.planned)
+    }
+}
+
+/// Copies the parts of an evaluation context that SET changes.
+pub(crate) fn take_settings(eval: &mut EvalContext, from: &EvalContext) {
+    (eval.time_zone, eval.date_style, eval.formats) = (from.time_zone.clone(), from.date_style, from.formats);
+}

@@ -1,0 +1,198 @@
+//! Runs the utility statements of routines, also of the functions and triggers that a running query calls.
+
+use std::ops::ControlFlow;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::Poll;
+
+use futures::future::BoxFuture;
+use meridian_catalog::{CatalogSnapshot, Draft, TableDesc, Temporary};
+use meridian_datum::{Datum, SqlError, SqlState};
+use meridian_exec::routine::{Command, Outcome, Present, Request, grown};
+use meridian_exec::{Deferred, Statement};
+use meridian_plan::session::SessionStatement;
+use meridian_plan::{PlannedStatement, StatementPlan};
+
+use super::{Answer, is_routine, refuse};
+use crate::api::ResultSink;
+use crate::cache::CachedPlan;
+use crate::session::Session;
+
+/// Where in routines the transaction's current statement runs.
+#[derive(Default)]
+pub(crate) struct Calls {
+    /// The statement that a function has asked for, while the session runs it in the middle of a query.
+    pub(crate) command: Option<Arc<Statement>>,
+    /// A routine runs a utility statement other than DO and CALL.
+    is_in_utility: bool,
+    /// The statement has effects that the store does not know of, so it cannot be restarted alone.
+    pub(crate) has_effects: bool,
+    /// The parameters of the schema change that is about to run, for the query of CREATE TABLE AS.
+    pub(crate) params: Vec<Datum>,
+}
+
+impl Calls {
+    /// `true` if the statement is a part of another one, which counts as a transaction block around it.
+    pub(crate) fn is_nested(&self) -> bool {
+        self.is_in_utility || self.command.is_some()
+    }
+
+    /// `true` if a query that waits for the current command uses the table, or routes rows to it.
+    pub(crate) fn uses(&self, table: &TableDesc, catalog: &CatalogSnapshot) -> bool {
+        let parent = |id: &_| Some(catalog.table(*id)?.partition.as_ref()?.parent);
+        self.command.iter().flat_map(|command| command.enclosing_plans()).any(|planned| {
+            std::iter::successors(Some(table.id), parent).any(|id| planned.uses.contains(&id.into()))
+        })
+    }
+}
+
+/// The schema at the start of a function's block with exception handlers.
+struct SchemaMark {
+    draft: Option<Draft>,
+    temporary: Option<Temporary>,
+    new_tables: usize,
+}
+
+impl Session {
+    /// Awaits work of the executor, and meanwhile runs the commands of the functions that it calls.
+    pub(crate) async fn serve<F: Future>(&mut self, mut work: Pin<&mut F>) -> F::Output {
+        let Some(deferred) = self.transaction.as_ref().map(|t| t.deferred.clone()) else { return work.await };
+        let _served = deferred.commands().set_served(true);
+        loop {
+            let next = std::future::poll_fn(|cx| match work.as_mut().poll(cx) {
+                Poll::Ready(done) => Poll::Ready(ControlFlow::Break(done)),
+                Poll::Pending => match deferred.commands().take(cx) {
+                    Some(request) => Poll::Ready(ControlFlow::Continue(request)),
+                    None => Poll::Pending,
+                },
+            });
+            let request = match next.await {
+                ControlFlow::Break(done) => return done,
+                ControlFlow::Continue(request) => request,
+            };
+            self.answer_request(request, &deferred).await;
+        }
+    }
+
+    #[cold]
+    fn answer_request<'a>(&'a mut self, request: Request, deferred: &'a Deferred) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let busy = deferred.commands().set_served(false);
+            let t = self.transaction.as_ref().expect("a query is running");
+            if let Some(before) = request.before {
+                let (draft, new_tables) = (t.draft(), t.new_tables.len());
+                before.get_or_init(|| {
+                    Box::new(SchemaMark { draft, temporary: self.temporary_mark(), new_tables })
+                });
+            }
+            let result = match request.command {
+                Command::Run(text, command) => {
+                    let result = grown(self.run_for_function(&command)).await;
+                    self.audit(&command.planned, || text.clone(), &result);
+                    result
+                }
+                Command::Undo(before) => {
+                    self.restore_schema(
+                        before.get().and_then(|mark| mark.downcast_ref()).expect("it was filled above"),
+                    );
+                    Ok(Outcome::default())
+                }
+            };
+            if let Some(txn) = self.transaction.as_ref().and_then(|t| t.kv.clone()) {
+                deferred.commands().publish(Present {
+                    txn,
+                    catalog: self.snapshot(),
+                    eval: self.eval_context(),
+                });
+            }
+            // A function on another thread may send its next request as soon as it has the reply.
+            drop(busy);
+            let _unless_abandoned = request.reply.send(result);
+        })
+    }
+
+    fn restore_schema(&mut self, mark: &SchemaMark) {
+        let t = self.transaction.as_mut().expect("a query is running");
+        t.restore_draft(mark.draft.clone());
+        t.new_tables.truncate(mark.new_tables);
+        if let Some(temporary) = &mut self.temporary {
+            temporary.restore(mark.temporary.clone());
+        }
+        self.bump_settings();
+        self.note_superuser();
+    }
+
+    async fn run_for_function(&mut self, command: &Arc<Statement>) -> Result<Outcome, SqlError> {
+        let is_repeatable = match &command.planned.plan {
+            StatementPlan::Session(statement) => {
+                refuse_in_query(statement)?;
+                matches!(
+                    **statement,
+                    SessionStatement::Set { .. }
+                        | SessionStatement::Show(_)
+                        | SessionStatement::LockTable { .. }
+                )
+            }
+            _ => false,
+        };
+        let calls = &mut self.transaction.as_mut().expect("a query is running").calls;
+        calls.has_effects |= !is_repeatable;
+        let outer = calls.command.replace(command.clone());
+        let (definer, last_tag) = (self.settings.lock().definer(), self.last_tag);
+        if let Some(owner) = command.session.definer() {
+            self.settings.lock().set_definer(Some(owner.into()));
+        }
+        let done = self.run_for_routine(&command.planned, command.params.clone(), None).await;
+        if command.session.definer().is_some() {
+            self.settings.lock().set_definer(definer);
+            self.bump_settings();
+            self.note_superuser();
+        }
+        self.last_tag = last_tag;
+        if let Some(t) = &mut self.transaction {
+            t.calls.command = outer;
+        }
+        done
+    }
+
+    /// Runs a utility statement of a routine in the open transaction.
+    pub(super) async fn run_for_routine(
+        &mut self,
+        planned: &PlannedStatement,
+        params: Vec<Datum>,
+        sink: Option<&mut dyn ResultSink>,
+    ) -> Result<Outcome, SqlError> {
+        let mut outcome = Outcome::default();
+        if let StatementPlan::Session(statement) = &planned.plan {
+            refuse(statement)?;
+            if let SessionStatement::Execute { name, explain: None, .. } = &**statement {
+                let prepared = self.statements.find(name)?;
+                outcome.prepared = Some(self.current_plan(&prepared)?.planned.clone());
+            }
+        }
+        let (catalog, private) = (self.snapshot(), self.private_catalog());
+        let plan = Arc::new(CachedPlan::new(planned.clone(), None, None, &catalog, private.as_ref()));
+        let mut answer = Answer { inner: sink, locks: Some(self.locks.clone()), outcome, tag: None };
+        let calls = &mut self.transaction.as_mut().expect("a routine runs in a transaction").calls;
+        let outer = (calls.is_in_utility, std::mem::take(&mut calls.params));
+        calls.is_in_utility |= !is_routine(planned);
+        let done =
+            meridian_exec::contained(self.run_in_routine(&plan, params, plan.rows.clone(), &mut answer))
+                .await;
+        if let Some(t) = &mut self.transaction {
+            (t.calls.is_in_utility, t.calls.params) = outer;
+        }
+        done.map(|_| answer.outcome)
+    }
+}
+
+/// Refuses the commands that act outside the transaction: a retry of the query would repeat them.
+fn refuse_in_query(statement: &SessionStatement) -> Result<(), SqlError> {
+    let what = match statement {
+        SessionStatement::Backup(_) => "a statement about backups",
+        SessionStatement::Subscription(statement) => statement.tag(),
+        SessionStatement::SetCluster { .. } => "SET CLUSTER SETTING",
+        _ => return Ok(()),
+    };
+    Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{what} cannot be executed from a function")))
+}
