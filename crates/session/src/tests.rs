@@ -30,6 +30,7 @@ mod schema_time;
 mod sequences;
 mod setting_rights;
 mod several;
+mod side_by_side;
 mod slow;
 mod small_tables;
 mod streams;
