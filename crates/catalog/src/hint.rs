@@ -30,10 +30,19 @@ pub enum Hint {
     Parameters = 9,
     /// Of a column: the name behind COLLATE. All collations order by bytes.
     Collation = 10,
+    /// Of a column or a check: the table has it only because a parent has.
+    Inherited = 120,
+    /// Of a check: `NO INHERIT`.
+    NoInherit = 121,
+    /// Of a column: its options, such as `n_distinct`, in the form of the settings.
+    Options = 122,
 }
 
 impl Hint {
-    const ALL: [Hint; 10] = [
+    const ALL: [Hint; 13] = [
+        Hint::Inherited,
+        Hint::NoInherit,
+        Hint::Options,
         Hint::Statistics,
         Hint::Storage,
         Hint::Compression,
@@ -72,7 +81,7 @@ impl HintRecord {
 
 /// The names and values in a [`Hint::Settings`].
 pub fn settings_in(hints: &std::collections::BTreeMap<(crate::Part, Hint), String>) -> Vec<(String, String)> {
-    pairs(hints.get(&(Part::Whole, Hint::Settings)))
+    hint_pairs(hints.get(&(Part::Whole, Hint::Settings)))
 }
 
 /// The value of a [`Hint::Parameters`]; `None` where there are none.
@@ -82,9 +91,20 @@ pub fn index_parameters_text(parameters: &[(String, String)]) -> Option<String> 
 }
 
 impl TableDesc {
+    /// The options of one of its columns.
+    pub fn column_options(&self, column: ColumnId) -> Vec<(String, String)> {
+        hint_pairs(self.notes.hints.get(&(Part::Column(column), Hint::Options)))
+    }
+
+    /// The column's `n_distinct`, which ANALYZE records instead of its own estimate.
+    pub fn stated_distinct(&self, column: ColumnId) -> Option<f64> {
+        let (_, value) = self.column_options(column).into_iter().find(|(name, _)| name == "n_distinct")?;
+        value.parse().ok().filter(|distinct| *distinct != 0.0)
+    }
+
     /// The storage parameters of one of its indexes.
     pub fn index_parameters(&self, index: IndexId) -> Vec<(String, String)> {
-        pairs(self.notes.hints.get(&(Part::Index(index), Hint::Parameters)))
+        hint_pairs(self.notes.hints.get(&(Part::Index(index), Hint::Parameters)))
     }
 
     /// The collation that one of its columns names.
@@ -106,7 +126,8 @@ impl TableDesc {
     }
 }
 
-fn pairs(text: Option<&String>) -> Vec<(String, String)> {
+/// The names and values in a hint that has the form of the settings.
+pub fn hint_pairs(text: Option<&String>) -> Vec<(String, String)> {
     let all = text.into_iter().flat_map(|text| text.split_terminator('\0'));
     all.filter_map(|pair| pair.split_once('='))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))

@@ -29,6 +29,7 @@ mod functions;
 mod hint;
 mod ids;
 mod information_schema;
+mod inheritance;
 mod job;
 mod memo;
 mod notes;
@@ -75,8 +76,9 @@ pub use functions::{
     CatalogFunction, CursorPlace, SEQUENCE_PARAMETERS, SessionInfo, evaluate, lookup_catalog_function,
     parse_reg, quote_ident, reg_input, reg_output, reg_text,
 };
-pub use hint::{Hint, index_parameters_text, settings_in};
+pub use hint::{Hint, hint_pairs, index_parameters_text, settings_in};
 pub use ids::{ColumnId, DatabaseId, FIRST_USER_OID, IndexId, ObjectId, SchemaId, TableId};
+pub use inheritance::{Lineage, NamedPart};
 pub use job::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, Transition};
 pub use memo::Memo;
 pub use notes::{Notes, Part};

@@ -7,6 +7,7 @@ use prost::Message;
 use crate::descriptor::{DatabaseDesc, SchemaDesc, TableDesc};
 use crate::hint::{Hint, HintRecord};
 use crate::ids::{ColumnId, DatabaseId, IndexId, ObjectId, SchemaId, TableId};
+use crate::inheritance::{Lineage, LineageRecord};
 use crate::placement::{Placement, PlacementRecord};
 use crate::policy::{RowSecurity, SecurityRecord};
 use crate::privilege::{AccessList, Grant, Privileges, Securable};
@@ -54,6 +55,8 @@ pub struct Notes {
     pub switched: BTreeMap<u32, Enabled>,
     /// Of a table: `DISABLE TRIGGER ALL`. Foreign keys, which are triggers in PostgreSQL, do not look at writes to it.
     pub skips_keys: bool,
+    /// Of a table: its parents, and its type. Only ALTER TABLE changes them, because plans depend on them.
+    pub lineage: Lineage,
     /// Of a database: the extensions that were made in it, and in which schema.
     pub extensions: BTreeMap<String, SchemaId>,
     /// Of a table: what PostgreSQL is told of how to keep it. Of a database: how many may connect to it.
@@ -196,6 +199,8 @@ pub(crate) struct NotesRecord {
     revocations: u64,
     #[prost(message, optional, tag = "5")]
     security: Option<SecurityRecord>,
+    #[prost(message, optional, tag = "120")]
+    lineage: Option<LineageRecord>,
     #[prost(message, repeated, tag = "6")]
     extensions: Vec<ExtensionRecord>,
     #[prost(message, repeated, tag = "7")]
@@ -309,6 +314,7 @@ impl NotesRecord {
             defaults: notes.defaults.iter().map(default).collect(),
             revocations: notes.revocations,
             skips_keys: notes.skips_keys,
+            lineage: LineageRecord::of(&notes.lineage),
             security: SecurityRecord::of(&notes.security),
             regions: notes.regions.as_ref().map(RegionsRecord::of),
             locality: notes.locality.as_ref().map(LocalityRecord::of),
@@ -344,6 +350,7 @@ impl NotesRecord {
             triggers: triggers.into_iter().map(TriggerRecord::trigger).collect::<Result<_, _>>()?,
             switched: switched.iter().map(SwitchRecord::switch).collect(),
             security: security.map(SecurityRecord::security).transpose()?.unwrap_or_default(),
+            lineage: record.lineage.map(LineageRecord::lineage).unwrap_or_default(),
             regions: regions.map(RegionsRecord::regions).transpose()?,
             locality: locality.map(LocalityRecord::locality).transpose()?,
             placements: placements.into_iter().map(PlacementRecord::placement).collect::<Result<_, _>>()?,

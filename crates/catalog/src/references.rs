@@ -133,6 +133,7 @@ impl TableDesc {
         parent
             .into_iter()
             .chain(partitioned)
+            .chain(self.notes.lineage.references(self.id))
             .chain(keys)
             .chain(types)
             .chain(classes)

@@ -1,7 +1,7 @@
 //! Row types: every table and view is also the composite type of its rows.
 //!
-//! A row type has the oid of its relation. So what names the type needs the relation, and nothing has to be stored. Its values are
-//! never stored either: fields lie by position, and the relation's columns come and go.
+//! A row type has the oid of its relation. So what names the type needs the relation, and nothing has to be stored. Stored values
+//! have their fields by position, so a table keeps its columns and their types while a column has its row type.
 
 use std::sync::Arc;
 
@@ -53,6 +53,22 @@ pub(crate) fn by_oid(snapshot: &CatalogSnapshot, oid: u32) -> Option<DataType> {
 }
 
 impl CatalogSnapshot {
+    /// The relations whose rows a value of this type can contain, at any depth.
+    pub fn relations_within(&self, ty: &DataType) -> Vec<ObjectId> {
+        let (mut open, mut seen, mut found) = (vec![ty], Vec::new(), Vec::new());
+        while let Some(ty) = open.pop() {
+            let Some(user) = ty.user_type().filter(|user| !seen.contains(&user.oid)) else { continue };
+            seen.push(user.oid);
+            found.extend(self.relation_of_type(ty));
+            match &user.kind {
+                UserKind::Composite(fields) => open.extend(fields.iter().map(|field| &field.ty)),
+                UserKind::Domain(base) => open.push(base),
+                _ => {}
+            }
+        }
+        found
+    }
+
     /// The relation whose row type this is, or an array over it.
     pub fn relation_of_type(&self, ty: &DataType) -> Option<ObjectId> {
         let id = ObjectId(ty.user_type()?.oid);

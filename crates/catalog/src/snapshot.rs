@@ -187,7 +187,10 @@ impl CatalogSnapshot {
         let is_type = |id: u32| matches!(self.object(ObjectId(id)), Some(Object::Type(_)));
         let has_types = |id: u32| self.names.get(&SchemaId(id)).is_some_and(|names| !names.types.is_empty());
         let names_new = |o: &Object| o.signature_types().into_iter().any(|oid| self.types.get(oid).is_none());
-        ids.iter().any(|id| is_type(*id) || has_types(*id))
+        let stores_new =
+            |t: &TableRef| crate::types::column_types(t).any(|oid| self.types.get(oid).is_none());
+        ids.iter()
+            .any(|id| is_type(*id) || has_types(*id) || self.table(TableId(*id)).is_some_and(stores_new))
             || ids
                 .iter()
                 .any(|id| self.types.get(*id).is_some() || self.object(ObjectId(*id)).is_some_and(names_new))

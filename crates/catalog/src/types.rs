@@ -37,11 +37,13 @@ impl Types {
             if matches!(object, Object::Type(_)) {
                 making.get(object.id().0);
             }
-            // Row types are kept only where a signature names them: others are made when they are asked for.
+            // Row types are kept only where a signature or a column names them: others are made when they are asked for.
             for oid in object.signature_types() {
-                making.get(oid & !row_type::ARRAY);
                 making.get(oid);
             }
+        }
+        for oid in snapshot.tables().flat_map(|table| column_types(table)) {
+            making.get(oid);
         }
         let Making { arrays, mut made, .. } = making;
         for (array, element) in arrays {
@@ -109,6 +111,12 @@ pub(crate) fn names_user_type(object: &Object) -> bool {
         || !object.signature_types().is_empty()
 }
 
+/// The oids of the users' types and row types that a table's columns have, or will have after a rewrite.
+pub(crate) fn column_types(table: &TableDesc) -> impl Iterator<Item = u32> + '_ {
+    let columns = table.columns.iter().chain(table.successor.iter().flat_map(|s| &s.table.columns));
+    columns.filter_map(|c| Some(c.ty.user_type()?.oid))
+}
+
 /// Whether a table names a user's type anywhere.
 pub(crate) fn has_user_type(table: &TableDesc) -> bool {
     table.columns.iter().any(|c| c.ty.user_type().is_some())
@@ -131,6 +139,11 @@ impl Making<'_> {
         }
         if let Some(element) = self.arrays.get(&oid).copied() {
             return self.get(element.0).map(DataType::array);
+        }
+        if oid & row_type::ARRAY != 0 {
+            let array = DataType::array(self.get(oid & !row_type::ARRAY)?);
+            self.made.insert(oid, array.clone());
+            return Some(array);
         }
         let snapshot = self.snapshot;
         let Some(Object::Type(desc)) = snapshot.object(ObjectId(oid)) else {

@@ -203,6 +203,7 @@ states! {
     AMBIGUOUS_ALIAS = b"42P09", "ambiguous_alias";
     INVALID_COLUMN_REFERENCE = b"42P10", "invalid_column_reference";
     INVALID_TABLE_DEFINITION = b"42P16", "invalid_table_definition";
+    INVALID_SCHEMA_DEFINITION = b"42P15", "invalid_schema_definition";
     INVALID_OBJECT_DEFINITION = b"42P17", "invalid_object_definition";
     INDETERMINATE_DATATYPE = b"42P18", "indeterminate_datatype";
     INVALID_RECURSION = b"42P19", "invalid_recursion";

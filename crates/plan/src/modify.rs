@@ -43,7 +43,8 @@ impl Modify {
 
     /// How many columns a row has that is written.
     pub fn width(&self) -> usize {
-        self.table.columns.len() + if self.routing.is_some() { EXTRA_COLUMNS } else { 0 }
+        self.table.columns.len()
+            + self.routing.as_ref().map_or(0, |routing| EXTRA_COLUMNS + routing.carried.len())
     }
 }
 

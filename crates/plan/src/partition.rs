@@ -4,6 +4,7 @@
 //! by which that knows them, if it has no primary key ([`EXTRA_COLUMNS`]).
 
 use meridian_catalog::{PartitionMap, TableRef};
+use meridian_datum::DataType;
 
 use crate::expr::Expr;
 use crate::modify::Modify;
@@ -24,11 +25,18 @@ pub const DEFAULT_PARTITION_CHECK: &str = "\0default partition";
 /// the name of the foreign key.
 pub const UNREFERENCED_CHECK: &str = "\0unreferenced ";
 
+/// The name of the check that a table is empty before it becomes a view.
+pub const EMPTY_CHECK: &str = "\0empty";
+
 /// The partitions of a partitioned table, with all below them.
 #[derive(Clone, Debug)]
 pub struct Routing {
-    /// The table itself.
-    pub root: Level,
+    /// The table itself. `None` for the parent of inheriting tables: it is the first leaf, and no row changes its table.
+    pub root: Option<Level>,
+    /// The number of the table's own columns.
+    pub own_columns: usize,
+    /// The types of further places at the end of a row, for the columns that only inheriting tables have.
+    pub carried: Vec<DataType>,
     /// The partitions that have rows.
     pub leaves: Vec<Leaf>,
 }

@@ -46,8 +46,8 @@ pub(crate) struct Alteration {
     new_sequences: Vec<Arc<SequenceDesc>>,
     /// Changes of existing sequences that the table's columns own.
     sequences: Vec<CatalogChange>,
-    /// Partitioned tables that this table is attached to or detached from.
-    partitioned_parents: Vec<TableRef>,
+    /// Tables that gain or lose this one as a partition or a child.
+    parents: Vec<TableRef>,
 }
 
 #[derive(Clone, Debug)]
@@ -225,6 +225,10 @@ pub(crate) fn is_violated(stmt: &Statement, table: &TableDesc, check: &str) -> S
             .with_table(stmt.catalog.schema_name(table), table.name.clone())
             .with_constraint(key);
     }
+    if check == meridian_plan::partition::EMPTY_CHECK {
+        let message = format!("could not convert table \"{}\" to a view because it is not empty", table.name);
+        return SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+    }
     let own = match check {
         PARTITION_CHECK => {
             Some(format!("partition constraint of relation \"{}\" is violated by some row", table.name))
@@ -269,12 +273,17 @@ pub(crate) async fn plan(
         publications: Vec::new(),
         new_sequences: Vec::new(),
         sequences: Vec::new(),
-        partitioned_parents: Vec::new(),
+        parents: Vec::new(),
     };
     for action in actions {
         a.apply(services, statement, action).await?;
     }
     a.table.columns = a.slots.iter().filter_map(|s| s.column.clone()).collect();
+    for action in actions {
+        if let AlterAction::SetHint(part, hint, value) = action {
+            a.table.set_hint(part, *hint, value.clone());
+        }
+    }
     a.settle_keys(services, &statement.catalog, table).await?;
     if a.rewrites {
         a.table.storage = services.allocate_table(table.schema).await?;
@@ -321,6 +330,11 @@ impl Alteration {
                 let (schema, table) = (self.table.schema, self.table.id);
                 let slot = self.slots.last_mut().expect("a column has just been added");
                 let desc = slot.column.as_mut().expect("it is not dropped yet");
+                if let Some(shared) = sequence::of_ancestor(&statement.catalog, &self.table, column) {
+                    desc.default = Some(format!("nextval('{shared}'::regclass)"));
+                    slot.default = slot.default.take().map(|e| sequence::with_sequence(e, shared));
+                    return Ok(());
+                }
                 let sequence = services.sequence_of(column.sequence.as_deref(), schema, table, desc).await?;
                 if let Some(sequence) = sequence {
                     let planned = slot.default.take();
@@ -416,12 +430,17 @@ impl Alteration {
             AlterAction::Attach { parent, bound } => {
                 let of = PartitionOf { parent: parent.id, bound: bound.clone() };
                 self.table.partition = Some(Box::new(of));
-                self.partitioned_parents.push(parent.clone());
+                self.parents.push(parent.clone());
+            }
+            AlterAction::SetHint(..) => {}
+            AlterAction::SetLineage(lineage) => {
+                self.table.notes.lineage = lineage.clone();
+                self.parents.extend(statement.catalog.parents_of(&self.table).cloned());
             }
             AlterAction::Detach { parent } => {
                 self.table.partition = None;
                 self.table.notes.switched.clear();
-                self.partitioned_parents.push(parent.clone());
+                self.parents.push(parent.clone());
             }
             AlterAction::DropCheck { name } => self.table.checks.retain(|c| c.name != *name),
             AlterAction::AddForeignKey(new) => {
@@ -489,7 +508,7 @@ impl Alteration {
         let is_new = |k: &&ForeignKeyDesc| old.foreign_keys.iter().all(|o| o.oid != k.oid);
         let new = self.table.foreign_keys.iter().filter(is_new);
         self.related = foreign_key::related(services, catalog, new, &self.foreign, old.id).await?;
-        for whole in &self.partitioned_parents {
+        for whole in &self.parents {
             let is_there =
                 |c: &CatalogChange| matches!(c, CatalogChange::ReplaceTable(t) if t.id == whole.id);
             if !self.related.iter().any(is_there) {

@@ -99,6 +99,14 @@ impl DdlServices {
             match ddl {
                 Ddl::Nothing => return Ok(outcome),
                 Ddl::Several(changes) => return self.run_several(changes, statement, committed).await,
+                Ddl::CreateSchema { name, owner, elements, .. } if !elements.is_empty() => {
+                    let changes = self.simple_changes(ddl, &statement.catalog).await?;
+                    self.apply(statement, committed, changes, &mut outcome).await?;
+                    let owner = owner.as_deref().map_or_else(|| self.owner.clone(), Arc::from);
+                    let services = DdlServices { owner, ..self.clone() };
+                    Box::pin(services.run_elements(name, elements, statement, committed, &mut outcome))
+                        .await?;
+                }
                 Ddl::Truncate { tables, restart } => {
                     let triggers: Vec<Triggers> =
                         tables.iter().filter_map(|table| Triggers::of(statement, table)).collect();
@@ -240,12 +248,7 @@ impl DdlServices {
                 .statement(statement.txn.clone(), catalog.clone(), &statement.planned)
                 .deferring_to(statement);
             let outcome = Box::pin(self.run_in_transaction(&change.on(&catalog), &step, committed)).await?;
-            all.notices.extend(outcome.notices);
-            all.made = outcome.made.or(all.made);
-            if let Some(next) = outcome.after {
-                catalog = next.clone();
-                all.after = Some(next);
-            }
+            all.absorb(outcome, &mut catalog);
         }
         Ok(all)
     }

@@ -103,7 +103,8 @@ pub(crate) async fn table(
         next_column += i.expressions.len() as u32;
         indexes.push(index(services, i, IndexId(n), &ids, IndexState::Public).await?);
     }
-    let mut notes = Notes { locality: new.locality.clone(), ..Notes::default() };
+    let mut notes =
+        Notes { lineage: new.lineage.clone(), locality: new.locality.clone(), ..Notes::default() };
     for (column, text) in &new.comments {
         notes.comment(Part::Column(ids[*column]), Some(text.clone()));
     }
@@ -156,6 +157,9 @@ pub(crate) async fn table(
     for (index, id) in new.indexes.iter().zip(2..) {
         table.set_index_parameters(IndexId(id), &index.parameters);
     }
+    for (part, hint, value) in &new.hints {
+        table.set_hint(part, *hint, Some(value.clone()));
+    }
     foreign_key::add_finders(services, &mut table).await?;
     Ok((table, sequences))
 }
@@ -188,6 +192,12 @@ pub(crate) fn changes(catalog: &CatalogSnapshot, desc: TableDesc) -> Result<Vec<
     }
     if let Some(parent) = parent.filter(|parent| !is_referenced(parent)) {
         changes.push(CatalogChange::ReplaceTable(Box::new(parent.next())));
+    }
+    // Plans that read a parent must learn of its new child.
+    for above in catalog.parents_of(&desc) {
+        if !changes.iter().any(|c| matches!(c, CatalogChange::ReplaceTable(t) if t.id == above.id)) {
+            changes.push(CatalogChange::ReplaceTable(Box::new(above.next())));
+        }
     }
     changes.push(CatalogChange::CreateTable(Box::new(desc)));
     Ok(changes)

@@ -56,13 +56,15 @@ impl DdlServices {
                 changes.push(CatalogChange::DropDatabase(*database));
                 changes
             }
-            Ddl::CreateSchema { database, name, owner } => vec![CatalogChange::CreateSchema(SchemaDesc {
-                id: SchemaId(self.allocate().await?),
-                database: *database,
-                name: name.clone(),
-                owner: owner.clone().unwrap_or_else(|| self.owner.to_string()),
-                notes: Notes::default(),
-            })],
+            Ddl::CreateSchema { database, name, owner, .. } => {
+                vec![CatalogChange::CreateSchema(SchemaDesc {
+                    id: SchemaId(self.allocate().await?),
+                    database: *database,
+                    name: name.clone(),
+                    owner: owner.clone().unwrap_or_else(|| self.owner.to_string()),
+                    notes: Notes::default(),
+                })]
+            }
             Ddl::RenameSchema { schema, name } => {
                 vec![CatalogChange::ReplaceSchema(SchemaDesc { name: name.clone(), ..schema.clone() })]
             }
@@ -174,6 +176,11 @@ impl DdlServices {
                 }
                 vec![CatalogChange::CreateObject(object)]
             }
+            // A table becomes a view under the same id, by which other objects already refer to it.
+            Ddl::ReplaceObject(view) if catalog.table(TableId(view.id().0)).is_some() => vec![
+                CatalogChange::RemoveTable(TableId(view.id().0)),
+                CatalogChange::CreateObject(view.clone()),
+            ],
             Ddl::ReplaceObject(object) => vec![CatalogChange::ReplaceObject(object.clone())],
             Ddl::AlterSequence { sequence, restart } => vec![self.alter_sequence(sequence, *restart).await?],
             Ddl::RenameIndex { table, index, name } => {

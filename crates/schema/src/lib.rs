@@ -40,6 +40,7 @@ mod constrain;
 mod create;
 mod descriptors;
 mod domain;
+mod elements;
 mod foreign_key;
 mod index;
 mod jobs;
@@ -410,7 +411,11 @@ impl DdlServices {
             // A job could move or change the table that the new one is interleaved in, refers to, or is a partition of.
             Ddl::CreateTable(table) => {
                 let referenced = table.foreign_keys.iter().filter_map(|k| Some(k.parent.as_ref()?.id));
-                let whole = table.partition.iter().map(|(parent, _)| *parent);
+                let whole = table
+                    .partition
+                    .iter()
+                    .map(|(parent, _)| *parent)
+                    .chain(table.lineage.parents.iter().copied());
                 table.interleave.iter().map(|i| i.parent).chain(referenced).chain(whole).collect()
             }
         })

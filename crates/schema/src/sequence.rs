@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    CatalogChange, ColumnDesc, ColumnId, Object, ObjectId, SchemaId, SequenceDesc, TableId,
+    CatalogChange, CatalogSnapshot, ColumnDesc, ColumnId, Object, ObjectId, SchemaId, SequenceDesc, TableId,
 };
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::Expr;
@@ -130,4 +130,22 @@ pub(crate) fn dropped_with<'c>(
 ) -> impl Iterator<Item = CatalogChange> + 'c {
     let sequences = columns.iter().flat_map(move |column| catalog.sequences_of(table, *column));
     sequences.map(|sequence| CatalogChange::DropObject(sequence.head.id))
+}
+
+/// The sequence of a serial column that an ancestor of the table got earlier in the same statement.
+pub(crate) fn of_ancestor(
+    catalog: &CatalogSnapshot,
+    table: &meridian_catalog::TableDesc,
+    column: &NewColumn,
+) -> Option<ObjectId> {
+    column.sequence.as_ref()?;
+    let mut open: Vec<_> = catalog.parents_of(table).collect();
+    while let Some(above) = open.pop() {
+        let Some(same) = above.visible_column(&column.name) else { continue };
+        if let Some(sequence) = catalog.sequences_of(above.id, same.id).next() {
+            return Some(sequence.head.id);
+        }
+        open.extend(catalog.parents_of(above));
+    }
+    None
 }

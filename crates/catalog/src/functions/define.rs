@@ -219,6 +219,11 @@ fn constraint_def(table: &TableRef, kind: &Kind<'_>, is_pretty: bool, scope: Sco
         Kind::Exclusion(index, excluded) => {
             exclusion_def(table, index, *excluded, is_pretty) + deferral(index)
         }
+        Kind::Check(check) if table.inheritable_checks().all(|other| other.oid != check.oid) => {
+            check_def(&check.expr, true, is_pretty)
+                + " NO INHERIT"
+                + if check.validated { "" } else { " NOT VALID" }
+        }
         Kind::Check(check) => check_def(&check.expr, check.validated, is_pretty),
         Kind::Foreign { parent, key } => foreign_key_def(table, parent, key, scope),
     }

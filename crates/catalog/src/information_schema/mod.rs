@@ -100,7 +100,14 @@ fn tables(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     // This schema, which is the standard's, knows no materialized views.
     for (t, schema) in ctx.tables().filter(|(t, _)| t.materialized.is_none()) {
         let kind = text(if t.id.is_temporary() { "LOCAL TEMPORARY" } else { "BASE TABLE" });
-        rows.push([catalog(ctx), text(&*schema.name), text(&*t.name), kind, yes_no(true), yes_no(false)]);
+        rows.push([
+            catalog(ctx),
+            text(&*schema.name),
+            text(&*t.name),
+            kind,
+            yes_no(true),
+            yes_no(t.notes.lineage.of_type.is_some()),
+        ]);
     }
     for (v, schema) in views::views(ctx) {
         let (schema, name) = (text(&*schema.name), text(&*v.head.name));

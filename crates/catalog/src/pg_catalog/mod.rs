@@ -12,6 +12,7 @@ pub(crate) mod dependencies;
 pub(crate) mod descriptions;
 mod focus;
 pub(crate) mod identity;
+mod inheritance;
 pub(crate) mod maker;
 mod partitions;
 mod policies;
@@ -256,6 +257,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         _ => Vec::new(),
     };
     let rows = partitions::with_partitions(ctx, table, rows);
+    let rows = inheritance::with_lineage(ctx.scope.snapshot, table, rows);
     access::with_lists(ctx, table, rows)
 }
 

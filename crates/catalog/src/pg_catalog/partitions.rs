@@ -27,6 +27,9 @@ pub(super) fn pg_inherits(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "inhrelid inhparent inhseqno");
     let snapshot = ctx.scope.snapshot;
     for (t, _) in ctx.tables() {
+        for (parent, number) in snapshot.parents_of(t).zip(1i64..) {
+            rows.push([oid(t.id.oid()), oid(parent.id.oid()), int(number)]);
+        }
         let Some(parent) = snapshot.partitioned_parent(t) else { continue };
         rows.push([oid(t.id.oid()), oid(parent.id.oid()), int(1)]);
         for index in listed(t) {

@@ -156,10 +156,10 @@ impl<'a> Chooser<'a> {
     pub(super) fn tables(&mut self, tables: &[TableId], into: DatabaseId) -> Result<()> {
         let mut wanted: BTreeSet<TableId> = tables.iter().copied().collect();
         loop {
-            let parts = self
-                .old
-                .tables()
-                .filter(|t| t.partition.as_ref().is_some_and(|p| wanted.contains(&p.parent)));
+            let parts = self.old.tables().filter(|t| {
+                t.partition.as_ref().is_some_and(|p| wanted.contains(&p.parent))
+                    || t.notes.lineage.parents.iter().any(|p| wanted.contains(p))
+            });
             let more: Vec<TableId> = parts.map(|t| t.id).filter(|id| !wanted.contains(id)).collect();
             if more.is_empty() {
                 break;
@@ -180,6 +180,21 @@ impl<'a> Chooser<'a> {
                     "table \"{}\" is restored as a table of its own, no partition",
                     table.name
                 ));
+            }
+            for parent in self.old.parents_of(table).filter(|p| !wanted.contains(&p.id)) {
+                self.choice.left_out.push((table.id, Part::Whole));
+                self.choice.notices.push(format!(
+                    "table \"{}\" is restored without its parent \"{}\"",
+                    table.name, parent.name
+                ));
+            }
+            // Stored rows of another table are read by its columns as they were at the backup.
+            let mut stored = table.columns.iter().flat_map(|c| self.old.relations_within(&c.ty));
+            if let Some(other) = stored.find(|id| !wanted.contains(&TableId(id.0))) {
+                return Err(SqlError::unsupported(
+                    "restoring a column of a row type without that type's table",
+                )
+                .with_hint(format!("Name table \"{}\", too.", self.name(other.0))));
             }
             for key in table.foreign_keys.iter().filter(|key| !wanted.contains(&key.parent)) {
                 let (name, of) = (&key.name, &table.name);

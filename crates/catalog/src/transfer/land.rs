@@ -135,6 +135,10 @@ impl Landing {
                             part => t.remove(part),
                         }
                     }
+                    t.notes.lineage.parents.retain(|parent| made.contains(&parent.0));
+                    if t.notes.lineage.parents.is_empty() {
+                        t.notes.hints.retain(|(_, hint), _| *hint != crate::Hint::Inherited);
+                    }
                     let unproven = t.foreign_keys.iter_mut().filter(|key| unproven.contains(&key.oid));
                     unproven.for_each(|key| key.validated = false);
                     (t.version, t.quiet_changes, t.valid_from) = (1, 0, Timestamp::ZERO);

@@ -3,6 +3,7 @@
 //! Each descriptor is taken apart whole, so that a field that is added to one does not compile until it is clear whether it
 //! holds a number. They are descriptors as they were read: users' types in them are nothing but numbers yet.
 
+use crate::inheritance::Lineage;
 use crate::object::{Callee, CastDesc, OperatorDesc, ROUTINE_MARK};
 use crate::row_type;
 use std::collections::BTreeMap;
@@ -133,6 +134,7 @@ impl Renumber<'_> {
 
     fn notes(&self, notes: Notes) -> Notes {
         let Notes {
+            lineage: Lineage { parents, of_type },
             comments,
             grants,
             defaults,
@@ -157,6 +159,10 @@ impl Renumber<'_> {
                 enabled,
                 forced,
                 policies: policies.into_iter().map(|policy| self.policy(policy)).collect(),
+            },
+            lineage: Lineage {
+                parents: parents.into_iter().map(|id| self.of_table(id)).collect(),
+                of_type: of_type.map(|id| self.of_object(id)),
             },
             triggers: triggers.into_iter().map(|trigger| self.trigger(trigger)).collect(),
             switched: switched.into_iter().map(|(oid, enabled)| ((self.id)(oid), enabled)).collect(),

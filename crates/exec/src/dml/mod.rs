@@ -132,7 +132,8 @@ impl<'a> Target<'a> {
             if !deletes && event != TriggerEvent::Update {
                 continue;
             }
-            for table in catalog.partition_tree(self.plan.table.id).into_iter().chain([&self.plan.table]) {
+            let leaves = self.plan.routing.iter().flat_map(|routing| &routing.leaves);
+            for table in leaves.map(|leaf| &leaf.write.table).chain([&self.plan.table]) {
                 if table.partitioning.is_none() {
                     catalog.check_replica_identity(table, deletes)?;
                 }
@@ -298,9 +299,10 @@ impl<'a> Target<'a> {
                 }
                 batch
             }
-            Some(_) => {
+            Some(parts) => {
                 let types: Vec<DataType> = self.plan.table.columns.iter().map(|c| c.ty.clone()).collect();
-                let types = types.iter().chain([&DataType::Oid, &DataType::Int8]);
+                let types =
+                    types.iter().chain([&DataType::Oid, &DataType::Int8]).chain(&parts.routing.carried);
                 let mut batch = Batch::with_capacity(types, rows.len());
                 rows.iter().for_each(|row| batch.push_row(row));
                 batch

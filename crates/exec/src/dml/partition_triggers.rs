@@ -139,7 +139,7 @@ impl Parts<'_> {
         let old = old.map(|old| self.lower(leaf, old)).transpose()?;
         let new = new.map(|new| self.lower(leaf, new)).transpose()?;
         let changed = self.lower_columns(leaf, changed);
-        triggers.after(self.ctx.stmt, event, old.as_slice(), new.as_slice(), &changed).await
+        triggers.queue_after(self.ctx.stmt, event, old.as_slice(), new.as_slice(), &changed).await
     }
 
     /// Ordinals of the table as ordinals of a partition.

@@ -1,4 +1,4 @@
-//! Writes to partitioned tables.
+//! Writes to partitioned tables, and to tables together with those that inherit from them.
 //!
 //! ```text
 //!   a row of the table --key--> partition --columns by name--> a row of the partition, written like any other
@@ -59,7 +59,7 @@ impl<'a> Parts<'a> {
 
     /// The partition where a row that was read lies.
     pub(super) fn home(&self, row: &[Datum]) -> Result<usize> {
-        let oid = row[row.len() - 2].as_int();
+        let oid = row[self.routing.own_columns].as_int();
         let is_home = |leaf: &Leaf| Some(i64::from(leaf.write.table.id.0)) == oid;
         let found = self.routing.leaves.iter().position(is_home);
         found.ok_or_else(|| SqlError::internal("a row was read from a partition that is none"))
@@ -67,7 +67,7 @@ impl<'a> Parts<'a> {
 
     /// The partition where a row belongs.
     pub(super) fn place(&self, row: &[Datum]) -> Result<usize> {
-        let mut level = &self.routing.root;
+        let Some(mut level) = self.routing.root.as_ref() else { return self.home(row) };
         loop {
             let scope = self.ctx.scope();
             let value = |e: &Expr| scope.datum(e, Row::Values(row));
@@ -127,14 +127,13 @@ impl<'a> Parts<'a> {
     /// Puts values that the partition has given back into the row.
     pub(super) fn raise(&self, leaf: usize, own: &[Datum], row: &mut TableRow) {
         let Leaf { write, columns } = &self.routing.leaves[leaf];
-        row.resize(self.routing.root.table.columns.len() + 2, Datum::Null);
+        row.resize(self.routing.own_columns + 2 + self.routing.carried.len(), Datum::Null);
         for (value, at) in own.iter().zip(columns) {
             if let Some(at) = at {
                 row[*at] = value.clone();
             }
         }
-        let width = row.len();
-        row[width - 2] = Datum::Int(i64::from(write.table.id.0));
+        row[self.routing.own_columns] = Datum::Int(i64::from(write.table.id.0));
     }
 
     /// What tells a row that was read from others.

@@ -190,6 +190,18 @@ impl Triggers {
         changed: &[usize],
     ) -> Result<()> {
         self.keep(stmt, event, old, new)?;
+        self.queue_after(stmt, event, old, new, changed).await
+    }
+
+    /// Like [`Self::after`], for rows that are already in the transition tables.
+    pub(super) async fn queue_after(
+        &self,
+        stmt: &Statement,
+        event: TriggerEvent,
+        old: &[TableRow],
+        new: &[TableRow],
+        changed: &[usize],
+    ) -> Result<()> {
         if self.meant(TriggerTime::After, true, event).next().is_none() {
             return Ok(());
         }

@@ -90,7 +90,10 @@ fn columns(target: &Target<'_>) -> (Vec<usize>, Vec<usize>) {
     let (_, assigned) = target.events_and_columns();
     let changed = match target.has_before_triggers(TriggerEvent::Update) {
         // A BEFORE trigger may change any column.
-        true => (0..target.plan.table.columns.len()).collect(),
+        true => {
+            let own = target.plan.table.columns.len();
+            (0..own).chain(own + meridian_plan::partition::EXTRA_COLUMNS..target.plan.width()).collect()
+        }
         false => target.writer.changed(assigned.clone()),
     };
     (assigned, changed)

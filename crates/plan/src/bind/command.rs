@@ -46,9 +46,16 @@ impl Binder<'_> {
             }
             Command::Rebuild { what, .. } => self.rebuild(what)?,
             Command::Lock { tables, exclusive, nowait, enough } => {
-                let tables = tables.iter().map(|t| self.command_table(t)).collect::<Result<Vec<_>>>()?;
-                tables.iter().try_for_each(|t| self.may_lock(t, *enough))?;
-                let tables = self.resolver.with_partitions(tables);
+                let mut all = Vec::new();
+                for name in tables {
+                    let table = self.command_table(name)?;
+                    self.may_lock(&table, *enough)?;
+                    all.push(table.clone());
+                    if !self.is_only(name.position) {
+                        all.extend(self.ctx.snapshot.descendants(table.id).into_iter().cloned());
+                    }
+                }
+                let tables = self.resolver.with_partitions(all);
                 SessionStatement::LockTable { tables, exclusive: *exclusive, nowait: *nowait }
             }
             Command::Prepare { name, types, statement } => {

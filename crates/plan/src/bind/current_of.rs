@@ -54,7 +54,9 @@ impl Binder<'_> {
         let (Some(Relation::Table(table)), false) = (self.resolver.find_relation(&parts)?, is_named) else {
             return Ok(Vec::new());
         };
-        if lacks_key(&table) {
+        if lacks_key(&table)
+            || self.ctx.snapshot.has_heirs(table.id) && !self.is_only(super::position_of(name))
+        {
             return Ok(Vec::new());
         }
         let key = table.key_ordinals().into_iter().enumerate();
@@ -75,6 +77,9 @@ impl Binder<'_> {
             return Err(SqlError::unsupported(
                 "WHERE CURRENT OF with a partitioned table without a primary key",
             ));
+        }
+        if table.partitioning.is_none() && cols.len() > table.columns.len() {
+            return Err(SqlError::unsupported("WHERE CURRENT OF with a table that others inherit from"));
         }
         // A cursor of the routine that the statement stands in comes before the session's.
         let variables = self.ctx.variables;

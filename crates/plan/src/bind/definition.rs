@@ -1,7 +1,8 @@
 //! A table definition, stored or under construction, as the scope of its defaults, checks and index expressions.
 
 use meridian_catalog::{
-    CatalogSnapshot, ColumnDesc, ColumnId, IndexDesc, RelationNames, SchemaId, TableDesc,
+    CatalogSnapshot, ColumnDesc, ColumnId, Hint, IndexDesc, Lineage, NamedPart, RelationNames, SchemaId,
+    TableDesc,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
@@ -34,9 +35,21 @@ pub(super) struct Definition {
     pub(super) constraints: Vec<String>,
     /// Column comments, by ordinal.
     pub(super) comments: Vec<(usize, String)>,
+    pub(super) lineage: Lineage,
+    /// Hints about new columns and checks.
+    pub(super) hints: Vec<(NamedPart, Hint, String)>,
 }
 
 impl Definition {
+    pub(super) fn hint(&self, part: &NamedPart, hint: Hint) -> Option<&String> {
+        self.hints.iter().find(|own| own.0 == *part && own.1 == hint).map(|own| &own.2)
+    }
+
+    pub(super) fn set_hint(&mut self, part: &NamedPart, hint: Hint, value: Option<String>) {
+        self.hints.retain(|own| own.0 != *part || own.1 != hint);
+        self.hints.extend(value.map(|value| (part.clone(), hint, value)));
+    }
+
     /// Frees the name of a dropped index or constraint for later actions of the statement.
     pub(super) fn free_relation(&mut self, name: &str) {
         self.taken.free(name);
@@ -174,6 +187,7 @@ pub(super) fn definition_of(snapshot: &CatalogSnapshot, table: &TableDesc) -> De
         keys,
         has_primary,
         is_temporary: table.id.is_temporary(),
+        lineage: table.notes.lineage.clone(),
         ..Definition::default()
     }
 }

@@ -293,9 +293,7 @@ impl Binder<'_> {
                     return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                         .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
                 }
-                if self.is_only(at) {
-                    self.refuse_kept_only(&t, at)?;
-                } else if t.partitioning.is_some() {
+                if self.has_tables_below(&t) && !self.is_only(at) {
                     return self.partitioned_item(&t, alias);
                 }
                 let mut rel = self.get(&t, Locking::PLAIN);

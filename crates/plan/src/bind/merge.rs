@@ -47,7 +47,7 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("MERGE into something other than a table"));
         };
         let table = self.merge_target(name)?;
-        let routed = self.is_routed(&table, name);
+        let routed = self.is_routed(&table, name)?;
         let alias = alias.as_ref().map(|a| name_of(&a.name));
         let (target, old_cols) = self.locked_target(&table, routed, meridian_kv_api::Locking::ROW)?;
         let target = self.guarded(&table, target, &old_cols)?;

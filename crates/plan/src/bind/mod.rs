@@ -48,6 +48,7 @@ mod from;
 mod func;
 mod group;
 mod hstore;
+mod inheritance;
 mod inline;
 mod insert;
 mod interval;

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use meridian_catalog::{ColumnDesc, PartitionMap, Reader, TableRef};
-use meridian_datum::{DataType, Datum, Result, SqlError};
+use meridian_datum::{DataType, Datum, Result};
 use meridian_kv_api::Locking;
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
 use super::from::{FromItem, named, table_columns, tableoid_column};
+use super::inheritance::Family;
 use super::scope::{FromScope, Scope, ScopeTable};
 use super::stored::bind_text;
-use super::{At, Binder, Resolver};
+use super::{Binder, Resolver};
 use crate::expr::Expr;
 use crate::logical::{ColId, LogicalSetOp, Rel};
 use crate::modify::{Check, InsertSource, Modify, ModifyAction};
@@ -41,12 +42,7 @@ impl Binder<'_> {
         self.clauses.is_only(at)
     }
 
-    /// `true` if a write to the table under this name goes to its partitions.
-    pub(super) fn is_routed(&self, table: &TableRef, name: &ast::ObjectName) -> bool {
-        table.partitioning.is_some() && !self.is_only(super::position_of(name))
-    }
-
-    /// A partitioned table in FROM.
+    /// A partitioned table in FROM, or a table with its descendants.
     pub(super) fn partitioned_item(
         &mut self,
         table: &TableRef,
@@ -77,7 +73,11 @@ impl Binder<'_> {
     ) -> Result<Rows> {
         self.effects.note_table(table);
         let mut inputs = Vec::new();
-        self.partition_rows(table, table, &[], (locking, for_update), &mut inputs)?;
+        if table.partitioning.is_some() {
+            self.partition_rows(table, table, &[], (locking, for_update), &mut inputs)?;
+        } else {
+            inputs = self.family_rows(table, locking, for_update);
+        }
         Ok(match inputs.len() {
             0 => self.no_rows(table),
             _ => self.append(inputs),
@@ -176,7 +176,8 @@ impl Binder<'_> {
 
     /// Identities for a row of the target of a write.
     pub(super) fn row_cols(&mut self, table: &TableRef, routed: bool) -> Vec<ColId> {
-        let extra = if routed { EXTRA_COLUMNS } else { 0 };
+        let extra =
+            if routed { EXTRA_COLUMNS + Family::of(self.ctx.snapshot, table).carried.len() } else { 0 };
         self.draft.new_cols(table.columns.len() + extra)
     }
 
@@ -198,9 +199,17 @@ impl Binder<'_> {
 
     /// Plans the routing of rows to partitions. `updates` is `true` for ON CONFLICT DO UPDATE.
     pub(crate) fn routing(&mut self, table: &TableRef, updates: bool) -> Result<Box<Routing>> {
+        if table.partitioning.is_none() {
+            return self.family_routing(table);
+        }
         let mut leaves = Vec::new();
         let root = self.routing_level(table, table, updates, &mut leaves)?;
-        Ok(Box::new(Routing { root, leaves }))
+        Ok(Box::new(Routing {
+            root: Some(root),
+            own_columns: table.columns.len(),
+            carried: Vec::new(),
+            leaves,
+        }))
     }
 
     fn routing_level(
@@ -229,7 +238,7 @@ impl Binder<'_> {
         Ok(Level { table: table.clone(), map, keys, below })
     }
 
-    fn leaf(&mut self, root: &TableRef, table: &TableRef, updates: bool) -> Result<Leaf> {
+    pub(super) fn leaf(&mut self, root: &TableRef, table: &TableRef, updates: bool) -> Result<Leaf> {
         let snapshot = self.ctx.snapshot;
         let mut texts: Vec<(String, String)> =
             table.checks.iter().map(|c| (c.name.clone(), c.expr.clone())).collect();
@@ -252,29 +261,20 @@ impl Binder<'_> {
             action: ModifyAction::Insert { source: InsertSource::Rows(Vec::new()), on_conflict: None },
             checks,
             returning: None,
-            parent: None,
-            children: Vec::new(),
+            parent: table.interleave.and_then(|i| snapshot.table(i.parent).cloned()),
+            children: snapshot.children(table.id).cloned().collect(),
             has_keys: !concerned.is_empty() || !snapshot.triggers(table).is_empty(),
             routing: None,
         };
         Ok(Leaf { write, columns: places(root, table) })
     }
-
-    /// Refuses ONLY where a text is kept that can't say it.
-    pub(super) fn refuse_kept_only(&self, table: &TableRef, at: u32) -> Result<()> {
-        if table.partitioning.is_some() && self.findings.is_some() {
-            let what = "ONLY before a partitioned table in a stored query";
-            return Err(SqlError::unsupported(what).at(at));
-        }
-        Ok(())
-    }
 }
 
 /// The rows of a relation, and their columns.
-type Rows = (Rel, Vec<ColId>);
+pub(super) type Rows = (Rel, Vec<ColId>);
 
 /// The column by which a table without primary key knows its rows.
-fn row_id(table: &TableRef) -> Option<usize> {
+pub(super) fn row_id(table: &TableRef) -> Option<usize> {
     table.has_row_id().then(|| table.key_ordinals()[0])
 }
 

@@ -29,7 +29,7 @@ impl Binder<'_> {
         let is_named = matches!(parts.as_slice(), [single] if parent.cte(single).is_some());
         // The key tells rows apart; those of partitions and of the catalog are told apart by all columns.
         let key = match self.resolver.find_relation(&parts)? {
-            Some(Relation::Table(table)) if !is_named && table.partitioning.is_none() => {
+            Some(Relation::Table(table)) if !is_named && !self.has_tables_below(&table) => {
                 table.key_ordinals().to_vec()
             }
             Some(Relation::Table(_)) if !is_named => Vec::new(),

@@ -45,6 +45,15 @@ impl Binder<'_> {
         if desc.partitioning.is_some() && desc.has_row_id() {
             return Ok(None);
         }
+        // Descendants with a primary key have no row id that could stand in for the parent's.
+        let is_expanded =
+            table.columns.iter().any(|c| &*c.name == "tableoid" && matches!(c.expr, Expr::Column { .. }));
+        if is_expanded
+            && desc.has_row_id()
+            && self.ctx.snapshot.descendants(desc.id).iter().any(|t| !t.has_row_id())
+        {
+            return Ok(None);
+        }
         let mut args: Vec<Expr> =
             desc.key_ordinals().into_iter().map(|ordinal| table.columns[ordinal].expr.clone()).collect();
         let Some(first) = args.first() else { return Ok(None) };

@@ -100,7 +100,7 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("a write to something other than a table"));
         };
         let table = self.target(name, write)?;
-        let routed = self.is_routed(&table, name);
+        let routed = self.is_routed(&table, name)?;
         Ok((table, alias.as_ref().map(|a| name_of(&a.name)), routed))
     }
 

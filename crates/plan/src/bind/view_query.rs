@@ -131,6 +131,7 @@ impl Binder<'_> {
         let ctx = PlanContext { search_path: &[], param_types: &[], ..self.ctx.clone() };
         let mut inner = Binder::new(&ctx, &parsed.source);
         inner.resolver.stored = Some(sql.refs.as_slice().into());
+        inner.clauses = &parsed.clauses;
         inner.only_defines = self.only_defines;
         inner.draft = std::mem::take(&mut self.draft);
         inner.nesting = self.nesting.for_stored_sql();

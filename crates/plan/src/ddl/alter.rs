@@ -1,7 +1,8 @@
 //! The actions of ALTER TABLE, and what they ask of rows and of writers.
 
 use meridian_catalog::{
-    Bound, ColumnId, Identity, IndexId, SchemaId, SequenceDesc, TableDesc, TableId, TableRef, Timing,
+    Bound, ColumnId, Hint, Identity, IndexId, Lineage, NamedPart, SchemaId, SequenceDesc, TableDesc, TableId,
+    TableRef, Timing,
 };
 use meridian_datum::DataType;
 
@@ -187,6 +188,10 @@ pub enum AlterAction {
     },
     /// `SET (...)`, `RESET (...)`: storage parameters.
     SetStorageParameters(Vec<(String, Option<String>)>),
+    /// `INHERIT`, `NO INHERIT`, `OF`, `NOT OF`: the table's parents and type from now on.
+    SetLineage(Lineage),
+    /// Sets or removes a hint, after all other actions.
+    SetHint(NamedPart, Hint, Option<String>),
     /// `SET SCHEMA`
     SetSchema {
         /// Where to.
@@ -361,6 +366,9 @@ pub fn needs_transaction(table: &TableDesc, actions: &[AlterAction]) -> bool {
         AlterAction::ValidateForeignKey { .. } => moves_rows(),
         // A job commits only its table, and could not bring the dependents back if it failed.
         AlterAction::DropUsers(_) => moves_rows() || actions.iter().any(AlterAction::reads_rows),
+        // Jobs commit only the table itself, and a rewrite keeps the hints that it finds.
+        AlterAction::SetLineage(_) => true,
+        AlterAction::SetHint(..) => moves_rows(),
         _ => false,
     })
 }

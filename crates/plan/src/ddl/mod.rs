@@ -79,6 +79,8 @@ pub enum Ddl {
         name: String,
         /// Its owner (`AUTHORIZATION`), where that is not the current role.
         owner: Option<String>,
+        /// The statements inside it, in the order in which they run. Each is planned when its turn comes.
+        elements: Vec<Arc<crate::ParsedStatement>>,
     },
     /// `ALTER SCHEMA ... RENAME TO`
     RenameSchema {

@@ -1,9 +1,9 @@
 //! A table that is to be made, and its parts: columns, indexes and constraints.
 
 use meridian_catalog::{
-    AccessMethod, Bound, Direction, Excluded, Identity, KeyAction, Locality, Matching, Materialized,
-    OnCommit, PartitionKey, Partitioning, SchemaId, SequenceDesc, Strategy, TableDesc, TableId, TableRef,
-    Timing,
+    AccessMethod, Bound, Direction, Excluded, Hint, Identity, KeyAction, Lineage, Locality, Matching,
+    Materialized, NamedPart, OnCommit, PartitionKey, Partitioning, SchemaId, SequenceDesc, Strategy,
+    TableDesc, TableId, TableRef, Timing,
 };
 use meridian_datum::DataType;
 use meridian_datum::plain::near::Distance;
@@ -191,6 +191,10 @@ pub struct CreateTable {
     pub partitioning: Option<NewPartitioning>,
     /// `LOCALITY`
     pub locality: Option<Locality>,
+    /// `INHERITS` and `OF`
+    pub lineage: Lineage,
+    /// Hints about its columns and checks.
+    pub hints: Vec<(NamedPart, Hint, String)>,
 }
 
 /// What makes a table to be a partitioned one.

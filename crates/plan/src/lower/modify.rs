@@ -127,7 +127,14 @@ impl Lowerer<'_> {
         };
         let mut own = checks.to_vec();
         own.extend(self.checks(&clause.checks, &m.new_cols, false)?);
-        let write = action.map(|action| self.write(m, action, own, None, m.routing.clone()));
+        let mut routing = m.routing.clone();
+        // Without partitions, new rows go to the named table itself.
+        if let Some(family) =
+            routing.take_if(|r| r.root.is_none() && matches!(clause.action, MergeAction::Insert(_)))
+        {
+            own.extend(family.leaves[0].write.checks.iter().cloned());
+        }
+        let write = action.map(|action| self.write(m, action, own, None, routing));
         Ok(MergeClause { matched: clause.matched, condition, allowed, write })
     }
 

@@ -13,6 +13,7 @@ pub(super) fn lock(c: &mut Cursor<'_>) -> Result<Command> {
     loop {
         let _ = c.word("ONLY");
         tables.push(table_name(c)?);
+        c.token(&Token::Mul);
         if !c.token(&Token::Comma) {
             break;
         }

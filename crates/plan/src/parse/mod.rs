@@ -78,7 +78,7 @@ pub(crate) use domains::{DomainChange, DomainRule, DomainSyntax};
 pub(crate) use event_triggers::EventTriggerSyntax;
 pub(crate) use explain::ExplainOption;
 pub(crate) use grants::{GrantSyntax, GrantTarget, PrivilegeSyntax};
-pub(crate) use hints::{HintSyntax, HintedPart};
+pub(crate) use hints::HintSyntax;
 pub(crate) use keywords::{Category, all as key_words, key_word};
 pub use lexer::with_escape_strings;
 pub(crate) use limits::too_complex;
@@ -101,7 +101,7 @@ pub(crate) use routines::{
 pub(crate) use sequences::{IdentityChange, SequenceChange, SequenceOption, SequenceOptions};
 pub(crate) use subject::Subject;
 pub(crate) use triggers::{CreateTrigger, TriggerAction, TriggerSyntax};
-pub(crate) use types::{Beside, TypeChange, TypeSyntax};
+pub(crate) use types::{Beside, FieldChange, TypeChange, TypeSyntax};
 pub(crate) use views::{AlterView, CreateMaterialized, CreateView, Refresh, ViewAction};
 
 static DIALECT: dialect::Postgres = dialect::Postgres { is_lenient: false };
@@ -325,6 +325,9 @@ fn parse_statement(
     let mut clauses = rewrite::statement(&mut tokens, source)?;
     let mut c = Cursor::new(&tokens, source);
     let explain = explain::options(&mut c)?;
+    if ["CREATE", "ALTER", "COPY", "LOCK"].iter().any(|word| c.is_word(word)) {
+        clauses.note_only(c);
+    }
     if explain.is_some() {
         // PREPARE may contain an EXPLAIN, so the reverse would allow unlimited recursion.
         if ["EXPLAIN", "DESC", "PREPARE"].iter().any(|word| c.is_word(word)) {

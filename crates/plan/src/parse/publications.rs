@@ -110,7 +110,7 @@ fn members(c: &mut Cursor<'_>) -> Result<Vec<MemberSyntax>> {
     }
 }
 
-/// `[ONLY] name [*] [(columns)] [WHERE (condition)]`. A table has no tables below it that ONLY could leave out.
+/// `[ONLY] name [*] [(columns)] [WHERE (condition)]`.
 fn table(c: &mut Cursor<'_>) -> Result<MemberSyntax> {
     let in_parentheses = c.word("ONLY") && c.token(&Token::LParen);
     let name = table_name(c)?;

@@ -7,6 +7,7 @@ use sqlparser::tokenizer::Token;
 
 use super::commands::{Command, TableName, table_name};
 use super::cursor::Cursor;
+use super::ddl::{ColumnChange, ColumnDef, ColumnOption, TableAction, names::identifier};
 use super::domains::with_parser;
 
 /// A statement about a type.
@@ -33,12 +34,15 @@ pub(crate) enum TypeChange {
     Rename(String),
     /// `SET SCHEMA`
     SetSchema(String),
-    /// `RENAME ATTRIBUTE`
-    RenameField { from: String, to: String },
-    /// `ADD ATTRIBUTE`
-    AddField(String, DataType),
-    /// `DROP ATTRIBUTE`
-    DropField { name: String, if_exists: bool },
+    /// `ADD`, `DROP`, `ALTER` and `RENAME ATTRIBUTE`
+    Fields(Vec<FieldChange>),
+}
+
+/// A change of a composite type's field, as the action that it means for tables of that type.
+#[derive(Debug)]
+pub(crate) struct FieldChange {
+    pub(crate) action: TableAction,
+    pub(crate) cascade: bool,
 }
 
 /// On which side of another label.
@@ -127,16 +131,10 @@ fn alter(c: &mut Cursor<'_>) -> Result<Option<TypeSyntax>> {
         let from = string(c)?;
         c.expect_word("TO")?;
         TypeChange::RenameValue { from, to: string(c)? }
-    } else if c.words(&["RENAME", "ATTRIBUTE"]) {
-        let from = c.ident()?;
-        c.expect_word("TO")?;
-        TypeChange::RenameField { from, to: c.ident()? }
-    } else if c.words(&["ADD", "ATTRIBUTE"]) {
-        let name = c.ident()?;
-        TypeChange::AddField(name, with_parser(c, Parser::parse_data_type)?)
-    } else if c.words(&["DROP", "ATTRIBUTE"]) {
-        let if_exists = c.words(&["IF", "EXISTS"]);
-        TypeChange::DropField { name: c.ident()?, if_exists }
+    } else if c.is_phrase("RENAME ATTRIBUTE") {
+        TypeChange::Fields(vec![field_change(c, true)?])
+    } else if ["ADD ATTRIBUTE", "DROP ATTRIBUTE", "ALTER ATTRIBUTE"].iter().any(|p| c.is_phrase(p)) {
+        TypeChange::Fields(c.list(|c| field_change(c, false))?)
     } else if c.words(&["RENAME", "TO"]) {
         TypeChange::Rename(c.ident()?)
     } else if c.words(&["SET", "SCHEMA"]) {
@@ -145,6 +143,30 @@ fn alter(c: &mut Cursor<'_>) -> Result<Option<TypeSyntax>> {
         return Ok(None);
     };
     Ok(Some(TypeSyntax::Alter { name, change }))
+}
+
+fn field_change(c: &mut Cursor<'_>, may_rename: bool) -> Result<FieldChange> {
+    let collation = |c: &mut Cursor<'_>| c.word("COLLATE").then(|| table_name(c)).transpose();
+    let action = if may_rename && c.phrase("RENAME ATTRIBUTE") {
+        let from = identifier(c)?;
+        c.expect_word("TO")?;
+        TableAction::RenameColumn { from, to: identifier(c)? }
+    } else if c.phrase("ADD ATTRIBUTE") {
+        let (name, data_type) = (identifier(c)?, c.data_type()?);
+        let options = collation(c)?.map(ColumnOption::Collation).into_iter().collect();
+        TableAction::AddColumn { column: ColumnDef { name, data_type, options }, if_not_exists: false }
+    } else if c.phrase("DROP ATTRIBUTE") {
+        TableAction::DropColumn { if_exists: c.phrase("IF EXISTS"), column: identifier(c)?, cascade: true }
+    } else {
+        c.expect_words(&["ALTER", "ATTRIBUTE"])?;
+        let column = identifier(c)?;
+        c.phrase("SET DATA");
+        c.expect_word("TYPE")?;
+        let change =
+            ColumnChange::SetType { data_type: c.data_type()?, collation: collation(c)?, using: None };
+        TableAction::AlterColumn { column, change }
+    };
+    Ok(FieldChange { action, cascade: c.one_of(&["CASCADE", "RESTRICT"]) == Some("CASCADE") })
 }
 
 /// A text in quotes.

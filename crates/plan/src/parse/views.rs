@@ -17,6 +17,8 @@ use super::{ParsedStatement, error, parse_query, parser, rewrite};
 pub(crate) struct CreateView {
     pub(crate) name: TableName,
     pub(crate) or_replace: bool,
+    /// It is written as the rule `_RETURN` of an existing table or view.
+    pub(crate) is_rule: bool,
     pub(crate) is_temporary: bool,
     /// Names for the first columns, with their positions.
     pub(crate) columns: Vec<(String, u32)>,
@@ -78,6 +80,30 @@ pub(super) fn create(
         return materialized(c, source, range).map(Some);
     }
     let or_replace = c.words(&["OR", "REPLACE"]);
+    if c.word("RULE") {
+        if c.ident()? != "_RETURN" || !c.phrase("AS ON SELECT TO") {
+            c.at = start;
+            return Ok(None);
+        }
+        let name = table_name(c)?;
+        if !c.phrase("DO INSTEAD") || c.is_word("NOTHING") {
+            c.at = start;
+            return Ok(None);
+        }
+        let query = Arc::new(parse_query(c.tokens[c.at..].to_vec(), source, range)?);
+        let (columns, options) = (Vec::new(), Vec::new());
+        let view = CreateView {
+            name,
+            or_replace,
+            is_rule: true,
+            is_temporary: false,
+            columns,
+            options,
+            query,
+            check_option: None,
+        };
+        return Ok(Some(Command::CreateView(Box::new(view))));
+    }
     let _ = c.word("LOCAL") || c.word("GLOBAL");
     let is_temporary = c.word("TEMPORARY") || c.word("TEMP");
     let is_recursive = c.word("RECURSIVE");
@@ -117,7 +143,8 @@ pub(super) fn create(
         query = rewrite::recursive_view(&name, &list, query);
     }
     let query = Arc::new(parse_query(query, source, range)?);
-    let view = CreateView { name, or_replace, is_temporary, columns, options, query, check_option };
+    let view =
+        CreateView { name, or_replace, is_rule: false, is_temporary, columns, options, query, check_option };
     Ok(Some(Command::CreateView(Box::new(view))))
 }
 
@@ -136,7 +163,16 @@ fn materialized(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) ->
     }
     let query = Arc::new(parse_query(c.tokens[c.at..end].to_vec(), source, range)?);
     let (or_replace, is_temporary) = (false, false);
-    let view = CreateView { name, or_replace, is_temporary, columns, options, query, check_option: None };
+    let view = CreateView {
+        name,
+        or_replace,
+        is_rule: false,
+        is_temporary,
+        columns,
+        options,
+        query,
+        check_option: None,
+    };
     Ok(Command::CreateMaterialized(Box::new(CreateMaterialized { view, if_not_exists, with_data })))
 }
 

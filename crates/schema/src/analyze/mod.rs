@@ -126,7 +126,9 @@ impl DdlServices {
             let column = &table.columns[ordinal];
             let values = read(&statement, &table, &[ordinal], &sampled)?;
             let values = values.into_iter().map(|mut row| row.remove(0)).collect();
-            found = found.with_column(column, &summary::of_column(&column.ty, values, total, target));
+            let mut summary = summary::of_column(&column.ty, values, total, target);
+            summary.distinct = table.stated_distinct(column.id).unwrap_or(summary.distinct);
+            found = found.with_column(column, &summary);
         }
         for columns in groups(&statement.catalog, &table) {
             if sampled.is_empty() {

@@ -234,7 +234,9 @@ impl Historian<'_> {
         let scope = self.previous.covers();
         if scope.kind == Scope::TABLES {
             plan.tables.extend(self.previous.tables.iter().map(|table| table.id));
-            let partitions = plan.tables.iter().flat_map(|id| catalog.partition_tree(TableId(*id)));
+            let partitions = plan.tables.iter().flat_map(|id| {
+                [catalog.partition_tree(TableId(*id)), catalog.descendants(TableId(*id))].concat()
+            });
             let partitions: Vec<u32> = partitions.map(|table| table.id.0).collect();
             plan.tables.extend(partitions);
         } else {

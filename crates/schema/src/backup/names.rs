@@ -98,9 +98,10 @@ impl Names<'_> {
                 tables.dedup_by(|a, b| a.1.id == b.1.id);
                 let names = tables.iter().map(|(name, _)| name.clone()).collect();
                 let mut ids: BTreeSet<u32> = tables.iter().map(|(_, table)| table.id.0).collect();
-                // The rows of a partitioned table are those of its partitions.
+                // The rows of a partitioned table are those of its partitions, and a parent's include those of its children.
                 let is_part = |t: &TableDesc, ids: &BTreeSet<u32>| {
-                    t.partition.as_ref().is_some_and(|p| ids.contains(&p.parent.0)) && !ids.contains(&t.id.0)
+                    let mut parents = t.partition.iter().map(|p| &p.parent).chain(&t.notes.lineage.parents);
+                    parents.any(|parent| ids.contains(&parent.0)) && !ids.contains(&t.id.0)
                 };
                 while let Some(part) = catalog.tables().find(|t| is_part(t, &ids)) {
                     ids.insert(part.id.0);

@@ -26,6 +26,8 @@ struct Table {
     name: String,
     /// The version of the catalog in which the table was looked up last; the fields below are of that one.
     looked_up: Option<u64>,
+    /// `ONLY `, unless it is partitioned: the changes of inheriting tables come under their own names.
+    only: &'static str,
     /// Changes from this place on are not in the copy; `None` for a table that is not followed.
     from: Option<u64>,
     /// The publisher's columns that are `GENERATED ALWAYS AS IDENTITY` here.
@@ -230,7 +232,7 @@ impl Applier {
                     let set = set.collect::<Vec<_>>().join(", ");
                     let condition = condition(table, before)?;
                     let found = found(table, &condition, values.len());
-                    let sql = format!("UPDATE {} SET {set} WHERE {found}", table.name);
+                    let sql = format!("UPDATE {}{} SET {set} WHERE {found}", table.only, table.name);
                     values.extend(condition.values);
                     self.run(sql, values).await?;
                 }
@@ -239,14 +241,14 @@ impl Applier {
                 if let Some(table) = self.wanted(id)? {
                     let condition = condition(table, &row)?;
                     let found = found(table, &condition, 0);
-                    let sql = format!("DELETE FROM {} WHERE {found}", table.name);
+                    let sql = format!("DELETE FROM {}{} WHERE {found}", table.only, table.name);
                     self.run(sql, condition.values).await?;
                 }
             }
             Change::Truncate { tables, restarts } => {
                 let mut names = Vec::with_capacity(tables.len());
                 for id in tables {
-                    names.extend(self.wanted(id)?.map(|table| table.name.clone()));
+                    names.extend(self.wanted(id)?.map(|table| format!("{}{}", table.only, table.name)));
                 }
                 if !names.is_empty() {
                     self.begin().await?;
@@ -262,7 +264,8 @@ impl Applier {
 
     fn meet(&mut self, remote: Remote) {
         let name = format!("{}.{}", quote_ident(&remote.schema), quote_ident(&remote.name));
-        let table = Table { remote, name, looked_up: None, from: None, drawn: Vec::new(), own_key: None };
+        let table =
+            Table { remote, name, looked_up: None, only: "", from: None, drawn: Vec::new(), own_key: None };
         self.tables.insert(table.remote.id, table);
     }
 
@@ -293,6 +296,7 @@ impl Applier {
                     .any(|c| c.name == columns[*at].name && c.identity == Some(Identity::Always))
             };
             table.drawn = (0..columns.len()).filter(is_drawn).collect();
+            table.only = if own.partitioning.is_some() { "" } else { "ONLY " };
             table.own_key = own_key(&own, &table.remote);
             table.from = known.and_then(|known| known.copied);
             table.looked_up = Some(catalog.version());

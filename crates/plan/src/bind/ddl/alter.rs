@@ -1,6 +1,6 @@
 //! ALTER TABLE.
 
-use meridian_catalog::{CheckDesc, IndexId, TableDesc, TableRef, quote_ident};
+use meridian_catalog::{CheckDesc, Hint, IndexId, NamedPart, TableDesc, TableRef, quote_ident};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -29,10 +29,24 @@ impl DdlBinder<'_> {
         let Some(table) = self.altered(&name.parts, name.position, a.if_exists)? else {
             return Ok(Ddl::Nothing);
         };
+        a.actions.iter().try_for_each(|op| super::typed_table::refuse_own_columns(&table, op))?;
+        self.alter_with_tables_below(table, &a.actions, a.table.only)
+    }
+
+    /// Binds the actions for a table, and for its partitions or descendants.
+    pub(super) fn alter_with_tables_below(
+        &mut self,
+        table: TableRef,
+        operations: &[TableAction],
+        is_only: bool,
+    ) -> Result<Ddl> {
         if table.partition.is_some() || table.partitioning.is_some() {
-            return self.alter_partitioned(table, &a.actions, a.table.only);
+            return self.alter_partitioned(table, operations, is_only);
         }
-        let actions = self.alter_actions(&table, &a.actions)?;
+        if !table.notes.lineage.parents.is_empty() || self.ctx.snapshot.has_heirs(table.id) {
+            return self.alter_family(table, operations, is_only);
+        }
+        let actions = self.alter_actions(&table, operations)?;
         Ok(if actions.is_empty() { Ddl::Nothing } else { Ddl::AlterTable { table, actions } })
     }
 
@@ -53,6 +67,7 @@ impl DdlBinder<'_> {
             self.alter_action(table, op, &mut d, &mut actions)?;
         }
         self.read_again(table, &d, &mut actions)?;
+        self.check_row_type(table, &actions)?;
         Ok(actions)
     }
 
@@ -225,6 +240,25 @@ impl DdlBinder<'_> {
                 Ok(())
             }
             TableAction::AlterColumn { column, change } => self.alter_column(table, column, change, d, out),
+            TableAction::Inherit(parent) => self.add_parent(table, parent, d, out),
+            TableAction::NoInherit(parent) => self.drop_parent(table, parent, d, out),
+            TableAction::OfType(ty) => {
+                self.set_table_type(table, ty.as_ref(), d).map(|action| out.push(action))
+            }
+            TableAction::Hint(part, hint, value) => {
+                super::hint::check_hint(table, d, part, *hint, value.as_deref())?;
+                out.push(AlterAction::SetHint(part.clone(), *hint, value.clone()));
+                Ok(())
+            }
+            TableAction::Parameters(Some(column), changes) => {
+                column_of(table, column, d)?;
+                super::hint::column_options(table, &name_of(column), changes, out)
+                    .map(|action| out.push(action))
+            }
+            TableAction::Parameters(None, changes) => {
+                out.push(AlterAction::SetStorageParameters(changes.clone()));
+                changes.iter().try_for_each(|(name, value)| check_parameter(name, value.as_deref()))
+            }
             TableAction::Unsupported { what, position } => Err(SqlError::unsupported(what).at(*position)),
         }
     }
@@ -505,6 +539,11 @@ impl DdlBinder<'_> {
             }
             ColumnChange::SetType { data_type, collation, using } => {
                 out.push(self.set_type(table, column, data_type, using.as_deref(), d)?);
+                let part = NamedPart::Column(name_of(ident));
+                let of_old_type = [Hint::Storage, Hint::Compression]
+                    .into_iter()
+                    .filter(|hint| table.hint(&part, *hint).is_some());
+                out.extend(of_old_type.map(|hint| AlterAction::SetHint(part.clone(), hint, None)));
                 out.extend(self.retype_identity(table, column, &d.columns[column].ty)?);
                 if let Some(name) = collation {
                     let collation = crate::bind::collation::of_column(name, &d.columns[column].ty)?;
@@ -544,6 +583,7 @@ fn flush_constraints(table: &TableRef, d: &mut Definition, out: &mut Vec<AlterAc
     }
     out.extend(d.indexes.drain(..).map(|index| AlterAction::AddUnique { index }));
     out.extend(d.checks.drain(..).map(AlterAction::AddCheck));
+    out.extend(d.hints.drain(..).map(|(part, hint, value)| AlterAction::SetHint(part, hint, Some(value))));
     out.extend(d.foreign_keys.drain(..).map(AlterAction::AddForeignKey));
     Ok(())
 }

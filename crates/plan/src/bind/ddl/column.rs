@@ -84,6 +84,10 @@ impl DdlBinder<'_> {
     ) -> Result<()> {
         match option {
             ColumnOption::Null => *said_null = true,
+            ColumnOption::Hint(hint, value) => {
+                super::hint::check_for_type(*hint, value.as_deref(), &d.columns[ordinal].ty)?;
+                super::inherit::merge_hint(&d.columns[ordinal].name.clone(), *hint, value.as_ref(), d)?;
+            }
             ColumnOption::NotNull => d.columns[ordinal].nullable = false,
             ColumnOption::Default(e) => {
                 if d.columns[ordinal].default.is_some() {
@@ -229,7 +233,12 @@ impl DdlBinder<'_> {
             let message = format!("column \"{name}\" has pseudo-type {ty}");
             return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
-        if self.ctx.snapshot.relation_of_type(ty).is_some() {
+        // CREATE OR REPLACE VIEW could make a view's rows contain themselves. The last release resolves no row type in a column.
+        let snapshot = self.ctx.snapshot;
+        if snapshot
+            .relation_of_type(ty)
+            .is_some_and(|id| snapshot.object(id).is_some() || !snapshot.logs_changes())
+        {
             return Err(SqlError::unsupported(format!("storing rows of relation {ty} in \"{name}\""))
                 .with_hint("Use a composite type of CREATE TYPE, or to_jsonb()."));
         }

@@ -1,6 +1,6 @@
 //! Primary keys, unique constraints and checks of CREATE TABLE and ALTER TABLE.
 
-use meridian_catalog::{AccessMethod, Direction, Excluded, Timing};
+use meridian_catalog::{AccessMethod, Direction, Excluded, Hint, NamedPart, Timing};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -38,7 +38,15 @@ impl DdlBinder<'_> {
                 }
                 Ok(())
             }
-            ConstraintKind::Check { condition, .. } => self.check(name, condition, not_valid, d),
+            ConstraintKind::Check { condition, no_inherit } => {
+                self.check(name, condition, not_valid, d)?;
+                // Nodes of the last release accept the clause, but could not read the hint.
+                if *no_inherit && self.ctx.snapshot.logs_changes() {
+                    let name = d.checks.last().expect("it was just defined").name.clone();
+                    d.set_hint(&NamedPart::Check(name), Hint::NoInherit, Some(String::new()));
+                }
+                Ok(())
+            }
             ConstraintKind::ForeignKey(key) => self.foreign_key(key, name, c.timing, not_valid, d),
             ConstraintKind::Exclude(exclude) => self.exclusion(exclude, name, c.timing, d),
             // ALTER TABLE binds this kind itself.

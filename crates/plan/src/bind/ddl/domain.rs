@@ -34,7 +34,8 @@ impl DdlBinder<'_> {
     fn create_domain(&mut self, name: &TableName, base: &ast::DataType, rules: &[DomainRule]) -> Result<Ddl> {
         let (schema, own) = self.new_type_name(name)?;
         let base = self.resolver.data_type(base)?;
-        if self.ctx.snapshot.relation_of_type(&base).is_some() {
+        if self.ctx.snapshot.relation_of_type(&base).is_some() && self.check_storable("value", &base).is_err()
+        {
             return Err(SqlError::unsupported(format!("a domain over the rows of relation {base}")));
         }
         if matches!(base, DataType::Unknown | DataType::Record | DataType::Void) {

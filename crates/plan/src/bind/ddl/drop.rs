@@ -294,6 +294,9 @@ impl DdlBinder<'_> {
             several => self.effects.notices.push(format!("drop cascades to {several} other objects")),
         }
         parts.retain(|(id, _)| !gone.contains(id));
+        for (id, _) in parts.iter().filter(|(_, part)| matches!(part, Part::Column(_))) {
+            self.refuse_stored(*id, &gone)?;
+        }
         let mut tables: Vec<TableRef> =
             gone.iter().filter_map(|id| snapshot.table(TableId(id.0))).cloned().collect();
         tables.dedup_by_key(|t| t.id);

@@ -1,11 +1,13 @@
 //! What ALTER TABLE tells PostgreSQL of how to keep a table, and how many may connect to a database.
 
-use meridian_catalog::{Hint, IndexDesc, Part, TableDesc, must_be_owner};
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_catalog::{Hint, IndexDesc, NamedPart, Part, TableDesc, index_parameters_text, must_be_owner};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::DdlBinder;
-use crate::ddl::Ddl;
-use crate::parse::{HintSyntax, HintedPart};
+use super::parameters::check_column_option;
+use crate::bind::definition::{Definition, definition_of};
+use crate::ddl::{AlterAction, Ddl};
+use crate::parse::HintSyntax;
 
 /// `CONNECTION LIMIT`, unless it is none.
 pub(super) fn connection_hint(limit: i32) -> Option<((Part, Hint), String)> {
@@ -61,37 +63,73 @@ impl DdlBinder<'_> {
         if !self.resolver.authority().is(&table.owner) {
             return Err(must_be_owner("table", &table.name));
         }
-        let part = match &s.part {
-            HintedPart::Whole => Part::Whole,
-            HintedPart::Column(name) => match table.column_by_name(name).filter(|(_, c)| !c.hidden) {
-                Some((_, column)) => Part::Column(column.id),
-                None => {
-                    let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
-                    return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
-                }
-            },
-            HintedPart::Index(name) => match table.all_indexes().find(|i| i.name == *name) {
-                Some(index) => {
-                    if s.hint == Hint::Identity {
-                        check_identity(&table, index)?;
-                    }
-                    Part::Index(index.id)
-                }
-                None => {
-                    let message = format!("index \"{name}\" for table \"{}\" does not exist", table.name);
-                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-                }
-            },
-        };
-        let mut hints = table.notes.hints.clone();
-        // A table has one of each of these.
-        if matches!(s.hint, Hint::Identity | Hint::Clustered) {
-            hints.retain(|(_, hint), _| *hint != s.hint);
-        }
-        hints.remove(&(part, s.hint));
-        hints.extend(s.value.clone().map(|value| ((part, s.hint), value)));
-        Ok(Ddl::Hint { table: table.id.into(), hints })
+        check_hint(&table, &definition_of(self.ctx.snapshot, &table), &s.part, s.hint, s.value.as_deref())?;
+        let mut next = TableDesc::clone(&table);
+        next.set_hint(&s.part, s.hint, s.value.clone());
+        Ok(Ddl::Hint { table: table.id.into(), hints: next.notes.hints })
     }
+}
+
+/// Refuses a hint about a part that does not exist, or that it does not fit.
+pub(super) fn check_hint(
+    table: &TableDesc,
+    d: &Definition,
+    part: &NamedPart,
+    hint: Hint,
+    value: Option<&str>,
+) -> Result<()> {
+    match part {
+        NamedPart::Whole | NamedPart::Check(_) => Ok(()),
+        NamedPart::Column(name) => {
+            let Some(column) = d.columns.iter().find(|c| c.name == *name && !c.hidden) else {
+                let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
+                return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+            };
+            check_for_type(hint, value, &column.ty)
+        }
+        NamedPart::Index(name) => {
+            let Some(index) = table.all_indexes().find(|i| i.name == *name) else {
+                let message = format!("index \"{name}\" for table \"{}\" does not exist", table.name);
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+            };
+            if hint == Hint::Identity { check_identity(table, index) } else { Ok(()) }
+        }
+    }
+}
+
+/// Refuses compression for a type of fixed length, as PostgreSQL would when it loads the dump.
+pub(super) fn check_for_type(hint: Hint, value: Option<&str>, ty: &DataType) -> Result<()> {
+    if hint != Hint::Compression || value.is_none() || ty.len() < 0 {
+        return Ok(());
+    }
+    Err(SqlError::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        format!("column data type {ty} does not support compression"),
+    ))
+}
+
+/// `ALTER COLUMN ... SET (...)` and `RESET (...)`, after the statement's `earlier` actions.
+pub(super) fn column_options(
+    table: &TableDesc,
+    column: &str,
+    changes: &[(String, Option<String>)],
+    earlier: &[AlterAction],
+) -> Result<AlterAction> {
+    let part = NamedPart::Column(column.to_owned());
+    let changed = earlier.iter().rev().find_map(|action| match action {
+        AlterAction::SetHint(other, Hint::Options, text) if *other == part => Some(text.as_ref()),
+        _ => None,
+    });
+    let mut options =
+        meridian_catalog::hint_pairs(changed.unwrap_or_else(|| table.hint(&part, Hint::Options)));
+    for (name, value) in changes {
+        options.retain(|(other, _)| other != name);
+        if let Some(value) = value {
+            check_column_option(name, value)?;
+            options.push((name.clone(), value.clone()));
+        }
+    }
+    Ok(AlterAction::SetHint(part, Hint::Options, index_parameters_text(&options)))
 }
 
 /// Refuses an index by whose columns rows can't be told apart.

@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{Bond, ColumnDesc, ColumnId, IndexDesc, Part, TableDesc, TableRef};
+use meridian_catalog::{
+    Bond, ColumnDesc, ColumnId, Hint, IndexDesc, NamedPart, Object, Part, Relation, TableDesc, TableRef,
+};
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::DdlBinder;
 use super::column::room_for_column;
+use super::inherit::Heritage;
 use super::name::choose_name;
 use super::sequence::NEXT_OF_NEW;
 use crate::bind::definition::Definition;
@@ -22,26 +25,43 @@ pub(super) struct LikeSource {
 
 impl DdlBinder<'_> {
     /// Copies the columns. [`Self::like_rest`] must follow when the new table has all its columns.
-    pub(super) fn like_columns(&mut self, clause: &LikeClause, d: &mut Definition) -> Result<LikeSource> {
-        let table = self.resolver.stored_table(&clause.table.parts, clause.table.position)?;
+    pub(super) fn like_columns(
+        &mut self,
+        clause: &LikeClause,
+        heritage: &mut Heritage,
+        d: &mut Definition,
+    ) -> Result<LikeSource> {
+        let table = match self.resolver.find_relation(&clause.table.parts)? {
+            Some(Relation::Object(Object::View(view))) => Arc::new(view.as_table()),
+            _ => self.resolver.stored_table(&clause.table.parts, clause.table.position)?,
+        };
 
         if !self.resolver.authority().is(&table.owner) {
             self.may_use(table.id.into(), meridian_catalog::Privileges::SELECT)?;
         }
         let mut places = Vec::new();
         for column in table.columns.iter().filter(|c| !c.hidden) {
-            if d.columns.iter().any(|known| known.name == column.name) {
+            let merged = heritage.claim(&column.name, d);
+            let ordinal = merged.unwrap_or(d.columns.len());
+            if merged.is_none() && d.columns.iter().any(|known| known.name == column.name) {
                 let message = format!("column \"{}\" specified more than once", column.name);
                 return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
             }
             room_for_column(d.columns.len())?;
             let new = self.like_column(clause, &table, column, d)?;
-            places.push((column.id, d.columns.len()));
+            places.push((column.id, ordinal));
             if let Some(text) = table.notes.comments.get(&Part::Column(column.id)).filter(|_| clause.comments)
             {
-                d.comments.push((d.columns.len(), text.clone()));
+                d.comments.push((ordinal, text.clone()));
             }
-            d.columns.push(new);
+            let wanted = [(Hint::Storage, clause.storage), (Hint::Compression, clause.compression)];
+            for (hint, _) in wanted.into_iter().filter(|(_, is_wanted)| *is_wanted) {
+                super::inherit::copy_hint(&table, &column.name, hint, d)?;
+            }
+            match merged {
+                Some(ordinal) => self.merge_declared(ordinal, new, heritage, d)?,
+                None => d.columns.push(new),
+            }
         }
         Ok(LikeSource { clause: clause.clone(), table, places })
     }
@@ -90,8 +110,11 @@ impl DdlBinder<'_> {
         for check in table.checks.iter().filter(|_| clause.constraints) {
             let ast = crate::parse::parse_expression(&check.expr)?;
             self.check(Some(check.name.clone()), &ast, false, d)?;
+            let part = NamedPart::Check(check.name.clone());
+            d.set_hint(&part, Hint::NoInherit, table.hint(&part, Hint::NoInherit).cloned());
         }
-        let indexes = table.all_indexes().filter(|i| table.is_named(i));
+        let is_stored = self.ctx.snapshot.table(table.id).is_some();
+        let indexes = table.all_indexes().filter(|i| is_stored && table.is_named(i));
         for index in indexes.filter(|_| clause.indexes) {
             self.like_index((table, index), places, d)?;
         }

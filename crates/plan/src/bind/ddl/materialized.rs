@@ -45,6 +45,8 @@ impl DdlBinder<'_> {
             b.rows_of(&query)
         })?;
         let table = CreateTable {
+            lineage: Default::default(),
+            hints: Vec::new(),
             schema,
             name,
             columns: d.columns,
@@ -143,6 +145,8 @@ pub(super) fn check_action(table: &TableRef, op: &TableAction) -> Result<()> {
     let action = match op {
         TableAction::RenameTable { .. }
         | TableAction::RenameColumn { .. }
+        | TableAction::Hint(..)
+        | TableAction::Parameters(..)
         | TableAction::Unsupported { .. } => return Ok(()),
         TableAction::AddColumn { .. } => "ADD COLUMN",
         TableAction::DropColumn { .. } => "DROP COLUMN",

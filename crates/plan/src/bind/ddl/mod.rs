@@ -26,10 +26,12 @@ mod drop;
 mod event_trigger;
 mod exclusion;
 mod extension;
+mod fields;
 mod foreign_key;
 mod grant;
 mod hint;
 mod index;
+mod inherit;
 mod like;
 mod materialized;
 mod name;
@@ -56,9 +58,11 @@ mod subject;
 mod table;
 mod trigger;
 mod truncate;
+mod typed_table;
 mod user_type;
 mod users;
 mod view;
+mod view_rule;
 
 use std::mem::swap;
 

@@ -35,31 +35,51 @@ pub(super) fn storage_parameters(list: &[Parameter]) -> Result<Vec<(String, Stri
 
 /// Checks one table parameter. `value` is `None` for RESET.
 pub(super) fn check_parameter(name: &str, value: Option<&str>) -> Result<()> {
-    let known = name == "fillfactor"
-        || name == "parallel_workers"
-        || name == "toast_tuple_target"
-        || name == "vacuum_truncate"
-        || name.ends_with("vacuum_index_cleanup")
-        || name == "toast.vacuum_truncate"
-        || name.starts_with("autovacuum_")
-        || name.starts_with("toast.autovacuum_");
-    if !known {
-        return Err(unrecognized(name));
-    }
-    if name == "fillfactor"
-        && let Some(v) = value
-    {
-        let n: i64 = v.parse().map_err(|_| {
-            SqlError::invalid_parameter(format!("invalid value for integer option \"fillfactor\": {v}"))
-        })?;
-        if !(10..=100).contains(&n) {
-            return Err(SqlError::invalid_parameter(format!(
-                "value {v} out of bounds for option \"fillfactor\""
-            ))
-            .with_detail("Valid values are between \"10\" and \"100\"."));
+    let Some(value) = value else { return Ok(()) };
+    let own = name.strip_prefix("toast.").filter(|own| own.contains("vacuum")).unwrap_or(name);
+    let is_switch = || {
+        matches!(
+            &*value.to_ascii_lowercase(),
+            "on" | "off" | "true" | "false" | "yes" | "no" | "t" | "f" | "1" | "0"
+        )
+    };
+    let most = f64::from(i32::MAX);
+    let (kind, range) = match own {
+        "vacuum_index_cleanup" if value.eq_ignore_ascii_case("auto") => return Ok(()),
+        "autovacuum_enabled" | "vacuum_truncate" | "vacuum_index_cleanup" | "user_catalog_table" => {
+            return if is_switch() { Ok(()) } else { Err(invalid_value("boolean", own, value)) };
         }
+        "fillfactor" => ("integer", 10.0..=100.0),
+        "parallel_workers" => ("integer", 0.0..=1024.0),
+        "toast_tuple_target" => ("integer", 128.0..=8160.0),
+        "log_autovacuum_min_duration" => ("integer", -1.0..=most),
+        _ if !own.starts_with("autovacuum_") => return Err(unrecognized(name)),
+        _ if own.ends_with("_scale_factor") || own.ends_with("_cost_delay") => {
+            ("floating point", 0.0..=100.0)
+        }
+        _ => ("integer", -1.0..=most),
+    };
+    check_number(kind, own, value, range)
+}
+
+/// Checks an option of a column. A negative number of distinct values is a share of the rows.
+pub(super) fn check_column_option(name: &str, value: &str) -> Result<()> {
+    match name {
+        "n_distinct" | "n_distinct_inherited" => check_number("floating point", name, value, -1.0..=f64::MAX),
+        _ => Err(unrecognized(name)),
     }
-    Ok(())
+}
+
+fn check_number(kind: &str, name: &str, value: &str, range: std::ops::RangeInclusive<f64>) -> Result<()> {
+    if range.contains(&value.parse::<f64>().map_err(|_| invalid_value(kind, name, value))?) {
+        return Ok(());
+    }
+    Err(SqlError::invalid_parameter(format!("value {value} out of bounds for option \"{name}\""))
+        .with_detail(format!("Valid values are between \"{}\" and \"{}\".", range.start(), range.end())))
+}
+
+fn invalid_value(kind: &str, name: &str, value: &str) -> SqlError {
+    SqlError::invalid_parameter(format!("invalid value for {kind} option \"{name}\": {value}"))
 }
 
 /// Checks the parameters of CREATE INDEX, except for vector indexes.
@@ -97,7 +117,7 @@ fn check_index_parameter(method: AccessMethod, name: &str, value: &str) -> Resul
     if is_valid {
         return Ok(());
     }
-    Err(SqlError::invalid_parameter(format!("invalid value for {kind} option \"{name}\": {value}")))
+    Err(invalid_value(kind, name, value))
 }
 
 impl DdlBinder<'_> {

@@ -131,9 +131,9 @@ impl DdlBinder<'_> {
             }
             Ddl::Truncate { tables, .. } => tables.iter().try_for_each(|t| {
                 let may = who.may(self.ctx.snapshot, t.id.into(), Part::Whole);
-                // The privilege on a partitioned table covers its partitions.
-                let is_covered =
-                    t.partition.as_ref().is_some_and(|p| tables.iter().any(|other| other.id == p.parent));
+                // The privilege on a partitioned table covers its partitions, and that on a parent its children.
+                let mut parents = t.partition.iter().map(|p| &p.parent).chain(&t.notes.lineage.parents);
+                let is_covered = parents.any(|parent| tables.iter().any(|other| other.id == *parent));
                 let is_allowed = is_covered || may.has(Privileges::TRUNCATE);
                 if is_allowed { Ok(()) } else { Err(permission_denied(Securable::Table.word(), &t.name)) }
             }),

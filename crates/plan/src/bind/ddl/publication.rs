@@ -242,23 +242,30 @@ impl DdlBinder<'_> {
                     }
                 }
                 MemberSyntax::Table { name, columns, filter } => {
-                    let table = self.published_table(name)?;
-                    if let Some((_, known)) = found.tables.iter().find(|(t, _)| t.id == table.id) {
-                        let conflict = if filter.is_some() || known.filter.is_some() {
-                            "WHERE clauses"
-                        } else if !columns.is_empty() || !known.columns.is_empty() {
-                            "column lists"
-                        } else {
-                            continue;
-                        };
-                        let message =
-                            format!("conflicting or redundant {conflict} for table \"{}\"", table.name);
-                        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                    let named = self.published_table(name)?;
+                    let is_only = self.clauses.is_only(name.position);
+                    let below = if is_only { Vec::new() } else { self.ctx.snapshot.descendants(named.id) };
+                    for table in
+                        std::iter::once(&named).chain(below).filter(|t| !t.id.is_temporary()).cloned()
+                    {
+                        self.owner_of(table.id.into())?;
+                        if let Some((_, known)) = found.tables.iter().find(|(t, _)| t.id == table.id) {
+                            let conflict = if filter.is_some() || known.filter.is_some() {
+                                "WHERE clauses"
+                            } else if !columns.is_empty() || !known.columns.is_empty() {
+                                "column lists"
+                            } else {
+                                continue;
+                            };
+                            let message =
+                                format!("conflicting or redundant {conflict} for table \"{}\"", table.name);
+                            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                        }
+                        let columns = published_columns(&table, columns)?;
+                        let filter = filter.as_ref().map(|e| self.published_rows(e, &table)).transpose()?;
+                        let member = Member { table: table.id, columns, filter };
+                        found.tables.push((table, member));
                     }
-                    let columns = published_columns(&table, columns)?;
-                    let filter = filter.as_ref().map(|e| self.published_rows(e, &table)).transpose()?;
-                    let member = Member { table: table.id, columns, filter };
-                    found.tables.push((table, member));
                 }
             }
         }

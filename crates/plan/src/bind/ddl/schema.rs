@@ -7,6 +7,7 @@ use super::DdlBinder;
 use crate::bind::At;
 use crate::bind::resolver::undefined_schema;
 use crate::ddl::Ddl;
+use crate::parse::ddl::SchemaElement;
 use crate::parse::{RoleName, TableName};
 
 impl DdlBinder<'_> {
@@ -15,6 +16,7 @@ impl DdlBinder<'_> {
         name: Option<&str>,
         owner: Option<&RoleName>,
         if_not_exists: bool,
+        elements: &[SchemaElement],
     ) -> Result<Ddl> {
         let owner = owner.map(|owner| self.new_owner(owner)).transpose()?;
         let name = name.or(owner.as_deref()).unwrap_or_default().to_owned();
@@ -29,7 +31,17 @@ impl DdlBinder<'_> {
             let message = format!("database \"{}\" does not exist", self.ctx.database);
             SqlError::new(SqlState::INVALID_CATALOG_NAME, message)
         })?;
-        Ok(Ddl::CreateSchema { database, name, owner })
+        if let Some(other) =
+            elements.iter().filter_map(|(_, schema)| schema.as_ref()).find(|other| **other != name)
+        {
+            let message =
+                format!("CREATE specifies a schema ({other}) different from the one being created ({name})");
+            return Err(SqlError::new(SqlState::INVALID_SCHEMA_DEFINITION, message));
+        }
+        let statements = elements.iter().map(|(statement, _)| statement.clone()).collect();
+        let schema = Ddl::CreateSchema { database, name, owner, elements: statements };
+        // Several changes share one transaction.
+        Ok(if elements.is_empty() { schema } else { Ddl::Several(vec![schema]) })
     }
 
     /// Refuses a schema name that is reserved or taken.

@@ -81,7 +81,11 @@ impl DdlBinder<'_> {
                 if as_of.is_some() {
                     return Err(SqlError::unsupported("AS OF SYSTEM TIME in a view"));
                 }
-                (self.create_view(v)?, "CREATE VIEW")
+                if v.is_rule {
+                    (self.view_rule(v)?, "CREATE RULE")
+                } else {
+                    (self.create_view(v)?, "CREATE VIEW")
+                }
             }
             Command::AlterMaterialized(statement) => {
                 (self.alter_materialized(statement)?, "ALTER MATERIALIZED VIEW")
@@ -119,9 +123,10 @@ impl DdlBinder<'_> {
             DdlStatement::RenameIndex { index, if_exists, to } => {
                 (self.alter_index(index, *if_exists, to)?, "ALTER INDEX")
             }
-            DdlStatement::CreateSchema { name, owner, if_not_exists } => {
-                (self.create_schema(name.as_deref(), owner.as_ref(), *if_not_exists)?, "CREATE SCHEMA")
-            }
+            DdlStatement::CreateSchema { name, owner, if_not_exists, elements } => (
+                self.create_schema(name.as_deref(), owner.as_ref(), *if_not_exists, elements)?,
+                "CREATE SCHEMA",
+            ),
             DdlStatement::RenameSchema { schema, to } => (self.rename_schema(schema, to)?, "ALTER SCHEMA"),
             DdlStatement::CreateExtension(c) => (self.create_extension(c)?, "CREATE EXTENSION"),
             DdlStatement::Drop(d) => self.drop(d)?,

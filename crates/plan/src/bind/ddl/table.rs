@@ -15,6 +15,7 @@ use crate::bind::{At, name_of};
 use crate::ddl::{CreateTable, Ddl, NewColumn, NewIndex, NewInterleave};
 use crate::logical::Rel;
 use crate::lower::Lowerer;
+use crate::parse::TableName;
 use crate::parse::ddl::{
     ColumnOption, Constraint, ConstraintKind, CreateTableSyntax, InterleaveClause, TableBody, TableElement,
 };
@@ -56,6 +57,10 @@ impl DdlBinder<'_> {
         if self.ctx.snapshot.relation_in(schema, &name).is_some() {
             return Ok((self.already_exists(&name, c.if_not_exists)?, tag));
         }
+        if c.unlogged && schema == SchemaId::TEMPORARY {
+            let message = "only temporary relations may be created in temporary schemas";
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
         let mut d = Definition {
             schema: self.ctx.snapshot.schema_by_id(schema).map_or_else(String::new, |s| s.name.clone()),
             table: name.clone(),
@@ -66,7 +71,16 @@ impl DdlBinder<'_> {
         d.taken.push(name.clone());
         let (mut parent, mut query) = (None, None);
         match &c.body {
-            TableBody::Elements(elements) => self.define(elements, &mut d)?,
+            TableBody::Elements(elements) => {
+                if !options.inherits.is_empty() && options.partition_by.is_some() {
+                    let message = "cannot create partitioned table as inheritance child";
+                    return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+                }
+                self.define(elements, &options.inherits, &mut d)?
+            }
+            TableBody::Typed { of, columns, constraints } => {
+                self.define_typed(of, columns, constraints, &mut d)?
+            }
             TableBody::Partition(of) => {
                 let table = self.partition_parent(&of.parent, &d)?;
                 self.define_partition(of, &table, &mut d)?;
@@ -118,6 +132,8 @@ impl DdlBinder<'_> {
             checks: d.checks,
             foreign_keys: d.foreign_keys,
             comments: d.comments,
+            lineage: d.lineage,
+            hints: d.hints,
             interleave,
             storage_parameters: storage_parameters(&options.parameters)?,
             materialized: None,
@@ -142,14 +158,17 @@ impl DdlBinder<'_> {
     }
 
     /// Binds all columns first, because checks, foreign keys and generation expressions may name later ones.
-    fn define(&mut self, elements: &[TableElement], d: &mut Definition) -> Result<()> {
+    fn define(&mut self, elements: &[TableElement], parents: &[TableName], d: &mut Definition) -> Result<()> {
+        let mut heritage = self.inherit_columns(parents, d)?;
         let (mut constraints, mut generated, mut sources) = (Vec::new(), Vec::new(), Vec::new());
         for element in elements {
             match element {
-                TableElement::Like(clause) => sources.push(self.like_columns(clause, d)?),
+                TableElement::Like(clause) => sources.push(self.like_columns(clause, &mut heritage, d)?),
                 TableElement::Constraint(k) => constraints.push((Pass::of_table_constraint(k), k)),
                 TableElement::Column(column) => {
                     let mut now = Vec::new();
+                    let name = name_of(&column.name);
+                    let merged = heritage.claim(&name, d);
                     for option in &column.options {
                         match option {
                             ColumnOption::Constraint(k) => match k.kind {
@@ -159,11 +178,16 @@ impl DdlBinder<'_> {
                                 }
                                 _ => now.push(option),
                             },
-                            ColumnOption::Generated(e) => generated.push((d.columns.len(), e)),
+                            ColumnOption::Generated(e) => {
+                                generated.push((merged.unwrap_or(d.columns.len()), e))
+                            }
                             _ => now.push(option),
                         }
                     }
-                    self.column_def(column, &now, d)?;
+                    match merged {
+                        Some(ordinal) => self.redeclare(ordinal, column, &now, &mut heritage, d)?,
+                        None => self.column_def(column, &now, d)?,
+                    }
                 }
             }
         }
@@ -176,7 +200,8 @@ impl DdlBinder<'_> {
             self.like_rest(like_source, d)?;
         }
         constraints.sort_by_key(|(pass, _)| *pass);
-        constraints.into_iter().try_for_each(|(_, k)| self.constraint(k, false, d))
+        constraints.into_iter().try_for_each(|(_, k)| self.constraint(k, false, d))?;
+        self.inherit_checks(&heritage, d)
     }
 
     fn table_as(

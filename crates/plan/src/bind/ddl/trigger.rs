@@ -394,6 +394,11 @@ fn refuse_form(new: &CreateTrigger, table: &TableRef, kind: &str) -> Result<()> 
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                 .with_detail("Triggers on views cannot have transition tables."));
         }
+        if new.is_of_rows && !table.notes.lineage.parents.is_empty() {
+            return unsupported(
+                "ROW triggers with transition tables are not supported on inheritance children",
+            );
+        }
         if new.is_of_rows && table.partition.is_some() {
             return unsupported("ROW triggers with transition tables are not supported on partitions");
         }

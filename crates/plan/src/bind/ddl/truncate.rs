@@ -21,7 +21,10 @@ impl DdlBinder<'_> {
                             "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
                         ));
                     }
+                    self.may_use(table.id.into(), meridian_catalog::Privileges::TRUNCATE)?;
+                    let below = if n.only { Vec::new() } else { self.ctx.snapshot.descendants(table.id) };
                     tables.push(table);
+                    tables.extend(below.into_iter().cloned());
                 }
                 None if t.if_exists => {}
                 None => return Err(undefined_table(parts).at(n.name.position)),

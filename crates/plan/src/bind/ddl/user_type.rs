@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    CompositeDesc, Head, LabelPosition, Notes, Object, ObjectId, Part, Relation, SchemaId, TableId, TypeDesc,
-    TypeKind,
+    CompositeDesc, Head, LabelPosition, Notes, Object, ObjectId, Relation, SchemaId, TypeDesc, TypeKind,
 };
 use meridian_datum::{Field, Result, SqlError, SqlState};
 use sqlparser::ast;
@@ -53,7 +52,7 @@ impl DdlBinder<'_> {
         Ok(new_type(schema, own, TypeKind::Composite(CompositeDesc { relation: 0, fields: made })))
     }
 
-    fn new_field(&self, others: &[Field], name: &str, ty: &ast::DataType) -> Result<Field> {
+    pub(super) fn new_field(&self, others: &[Field], name: &str, ty: &ast::DataType) -> Result<Field> {
         if others.iter().any(|f| f.name == name) {
             let message = format!("column \"{name}\" specified more than once");
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
@@ -61,92 +60,6 @@ impl DdlBinder<'_> {
         let ty = self.resolver.data_type(ty)?;
         self.check_storable(name, &ty)?;
         Ok(Field { name: name.to_owned(), ty })
-    }
-
-    /// A type and those that have it within.
-    fn with_types_over(&self, id: ObjectId) -> Vec<ObjectId> {
-        let snapshot = self.ctx.snapshot;
-        let (mut types, mut next) = (vec![id], 0);
-        while let Some(&id) = types.get(next) {
-            next += 1;
-            for user in snapshot.users(id) {
-                let over = user.from.0;
-                if matches!(snapshot.object(over), Some(Object::Type(_))) && !types.contains(&over) {
-                    types.push(over);
-                }
-            }
-        }
-        types
-    }
-
-    /// Refuses to change the fields of a type while values of it are stored, be it within others.
-    fn refuse_stored(&self, desc: &TypeDesc) -> Result<()> {
-        let snapshot = self.ctx.snapshot;
-        let types = self.with_types_over(desc.head.id);
-        let of_table = types.iter().flat_map(|id| snapshot.users(*id)).find_map(|user| {
-            let table = snapshot.table(TableId(user.from.0.0))?;
-            let Part::Column(id) = user.from.1 else { return None };
-            Some((table, table.columns.iter().find(|c| c.id == id)?))
-        });
-        let Some((table, column)) = of_table else { return Ok(()) };
-        let what = format!("column \"{}.{}\" uses it", table.name, column.name);
-        let message = format!("cannot alter type \"{}\" because {what}", desc.head.name);
-        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
-    }
-
-    fn alter_fields(&mut self, desc: &mut TypeDesc, change: &TypeChange) -> Result<()> {
-        let own = desc.head.name.clone();
-        let missing = |name: &str| {
-            let message = format!("column \"{name}\" of relation \"{own}\" does not exist");
-            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-        };
-        // Stored rows have their fields by position. One that is added at the end is NULL in them.
-        if matches!(change, TypeChange::DropField { .. }) {
-            self.refuse_stored(desc)?;
-        }
-        let TypeKind::Composite(composite) = &mut desc.kind else {
-            return Err(SqlError::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!("\"{own}\" is not a composite type"),
-            ));
-        };
-        let fields = &mut composite.fields;
-        match change {
-            TypeChange::RenameField { from, to } => {
-                if fields.iter().any(|f| f.name == *to) {
-                    let message = format!("column \"{to}\" of relation \"{own}\" already exists");
-                    return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
-                }
-                let field = fields.iter_mut().find(|f| f.name == *from).ok_or_else(|| missing(from))?;
-                field.name.clone_from(to);
-            }
-            TypeChange::AddField(name, ty) => {
-                if fields.iter().any(|f| f.name == *name) {
-                    let message = format!("column \"{name}\" of relation \"{own}\" already exists");
-                    return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
-                }
-                let field = self.new_field(&[], name, ty)?;
-                let within = field.ty.user_type().map(|t| ObjectId(t.oid));
-                if within.is_some_and(|id| self.with_types_over(desc.head.id).contains(&id)) {
-                    let message = format!("composite type {own} cannot be made a member of itself");
-                    return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-                }
-                fields.push(field);
-            }
-            TypeChange::DropField { name, if_exists } => {
-                let before = fields.len();
-                fields.retain(|f| f.name != *name);
-                if fields.len() == before {
-                    let missing = missing(name);
-                    if !if_exists {
-                        return Err(missing);
-                    }
-                    self.effects.notices.push(format!("{}, skipping", missing.message));
-                }
-            }
-            _ => {}
-        }
-        Ok(())
     }
 
     /// The schema in which a new type goes, and its name, which is free.
@@ -209,9 +122,7 @@ impl DdlBinder<'_> {
                 }
                 desc.rename_label(from, to.clone());
             }
-            TypeChange::RenameField { .. } | TypeChange::AddField(..) | TypeChange::DropField { .. } => {
-                self.alter_fields(&mut desc, change)?;
-            }
+            TypeChange::Fields(changes) => return self.alter_fields(desc, changes),
             TypeChange::Rename(to) => {
                 self.check_type_name(desc.head.schema, to)?;
                 desc.head.name = to.clone();

@@ -246,7 +246,7 @@ fn check_option(name: &str, value: Option<&str>) -> Result<()> {
 }
 
 /// A new query of a view may add columns behind those that there are.
-fn check_columns(known: &[ViewColumn], next: &[ViewColumn]) -> Result<()> {
+pub(super) fn check_columns(known: &[ViewColumn], next: &[ViewColumn]) -> Result<()> {
     let invalid = |message: String| SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message);
     if next.len() < known.len() {
         return Err(invalid("cannot drop columns from view".to_owned()));

@@ -137,6 +137,8 @@ impl<'q> Writer<'_, 'q> {
                     Some(Relation::Object(o)) => (self.mark(o.id(), Part::Whole), None),
                     _ => (fixed_name(name)?, names_of(name)?.pop()),
                 };
+                let is_only = relation.is_some() && self.b.is_only(crate::bind::position_of(name));
+                self.text(if is_only { "ONLY " } else { "" });
                 self.text(&text);
                 has_alias = alias.is_some() || own != shown;
             }

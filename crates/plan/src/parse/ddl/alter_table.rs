@@ -1,11 +1,10 @@
 //! `ALTER TABLE [IF EXISTS] [ONLY] name action, ...`
 //!
-//! Actions on columns and constraints can be combined, and become a [`TableAction`] each. Any other action must be
+//! Most actions can be combined, and become a [`TableAction`] each. Any other action must be
 //! the only one of its statement, and becomes a [`Command`].
 
 use meridian_catalog::Identity;
 use meridian_datum::Result;
-use sqlparser::tokenizer::Token;
 
 use super::drop::cascade;
 use super::names::{any_target_table, identifier, name, qualified_name, target_table, unqualified_name};
@@ -19,10 +18,6 @@ use crate::parse::{
 
 /// Actions that Meridian does not have.
 const UNSUPPORTED: &[&str] = &[
-    "INHERIT",
-    "NO INHERIT",
-    "SET TABLESPACE",
-    "SET ACCESS METHOD",
     "ENABLE RULE",
     "ENABLE ALWAYS RULE",
     "ENABLE REPLICA RULE",
@@ -34,7 +29,6 @@ const UNSUPPORTED: &[&str] = &[
 /// Actions that PostgreSQL allows in a list, and Meridian only alone.
 const ONLY_ALONE: &[&str] = &[
     "ALTER CONSTRAINT",
-    "CLUSTER ON",
     "DISABLE ROW LEVEL SECURITY",
     "DISABLE TRIGGER",
     "ENABLE ALWAYS TRIGGER",
@@ -44,11 +38,6 @@ const ONLY_ALONE: &[&str] = &[
     "FORCE ROW LEVEL SECURITY",
     "NO FORCE ROW LEVEL SECURITY",
     "OWNER TO",
-    "REPLICA IDENTITY",
-    "SET LOGGED",
-    "SET UNLOGGED",
-    "SET WITHOUT CLUSTER",
-    "SET WITHOUT OIDS",
 ];
 
 /// Reads the statement after ALTER TABLE or ALTER MATERIALIZED VIEW.
@@ -101,7 +90,9 @@ fn single_action(c: &mut Cursor<'_>, target: &TargetTable, if_exists: bool) -> R
 
 fn action(c: &mut Cursor<'_>) -> Result<TableAction> {
     let position = c.position();
-    if let Some(what) = unsupported_action(c)? {
+    if let Some(action) = property(c)? {
+        Ok(action)
+    } else if let Some(what) = unsupported_action(c) {
         c.at = c.end_of_item();
         Ok(TableAction::Unsupported { what, position })
     } else if c.word("ADD") {
@@ -121,7 +112,11 @@ fn action(c: &mut Cursor<'_>) -> Result<TableAction> {
         })
     } else if c.word("ALTER") {
         c.word("COLUMN");
-        Ok(TableAction::AlterColumn { column: identifier(c)?, change: column_change(c)? })
+        let column = identifier(c)?;
+        Ok(match storage::parameter_changes(c)? {
+            Some(changes) => TableAction::Parameters(Some(column), changes),
+            None => TableAction::AlterColumn { column, change: column_change(c)? },
+        })
     } else if c.word("RENAME") {
         rename(c)
     } else {
@@ -131,17 +126,39 @@ fn action(c: &mut Cursor<'_>) -> Result<TableAction> {
 }
 
 /// If the next action is not supported here, reads its first words and returns its name for the error.
-fn unsupported_action(c: &mut Cursor<'_>) -> Result<Option<String>> {
-    Ok(if let Some(action) = c.one_of(UNSUPPORTED) {
-        Some(format!("ALTER TABLE {action}"))
-    } else if c.one_of(&["OF", "NOT OF"]).is_some() {
-        Some("a typed table".to_owned())
-    } else if let Some(action) = c.one_of(ONLY_ALONE) {
-        Some(format!("{action} together with other actions"))
+fn unsupported_action(c: &mut Cursor<'_>) -> Option<String> {
+    let missing = c.one_of(UNSUPPORTED).map(|action| format!("ALTER TABLE {action}"));
+    missing.or_else(|| c.one_of(ONLY_ALONE).map(|action| format!("{action} together with other actions")))
+}
+
+/// Reads an action on the table's parents, type, hints or parameters, if one follows.
+fn property(c: &mut Cursor<'_>) -> Result<Option<TableAction>> {
+    let start = c.at;
+    if let Some((part, hint, value)) = hints::action(c)? {
+        return Ok(Some(TableAction::Hint(part, hint, value)));
+    }
+    c.at = start;
+    Ok(Some(if c.word("INHERIT") {
+        TableAction::Inherit(qualified_name(c)?)
+    } else if c.phrase("NO INHERIT") {
+        TableAction::NoInherit(qualified_name(c)?)
+    } else if c.word("OF") {
+        TableAction::OfType(Some(qualified_name(c)?))
+    } else if c.phrase("NOT OF") {
+        TableAction::OfType(None)
+    } else if let Some(changes) = storage::parameter_changes(c)? {
+        TableAction::Parameters(None, changes)
+    } else if c.word("SET")
+        && (c.phrase("WITHOUT OIDS")
+            || storage::tablespace(c)?
+            || c.word("ACCESS") && storage::only_choice(c, "METHOD", "access method", "heap")?)
+    {
+        // Each of these names what holds for every table.
+        TableAction::Parameters(None, Vec::new())
     } else {
-        storage::parameter_changes(c)?
-            .map(|_| "SET or RESET of parameters together with other actions".to_owned())
-    })
+        c.at = start;
+        return Ok(None);
+    }))
 }
 
 fn add(c: &mut Cursor<'_>) -> Result<TableAction> {
@@ -173,7 +190,6 @@ fn rename(c: &mut Cursor<'_>) -> Result<TableAction> {
 
 /// The change after `ALTER [COLUMN] name`.
 fn column_change(c: &mut Cursor<'_>) -> Result<ColumnChange> {
-    let start = *c;
     Ok(if c.phrase("SET NOT NULL") {
         ColumnChange::SetNotNull
     } else if c.phrase("DROP NOT NULL") {
@@ -194,10 +210,6 @@ fn column_change(c: &mut Cursor<'_>) -> Result<ColumnChange> {
         ColumnChange::AddIdentity(kind, column::identity(c)?)
     } else if let Some(change) = sequences::identity_change(c)? {
         ColumnChange::Identity(change)
-    } else if let Some(action) = c.one_of(&["SET STATISTICS", "SET STORAGE", "SET COMPRESSION"]) {
-        return Err(start.unsupported(&format!("{action} together with other actions")));
-    } else if c.one_of(&["SET", "RESET"]).is_some() && c.is(&Token::LParen) {
-        return Err(start.unsupported("an option of a column"));
     } else {
         return Err(c.error());
     })

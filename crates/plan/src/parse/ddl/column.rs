@@ -31,7 +31,7 @@ fn option(c: &mut Cursor<'_>, column: &Ident) -> Result<Option<ColumnOption>> {
     // As in PostgreSQL, any option may have a name, but only keys and checks keep it.
     let is_named = c.word("CONSTRAINT");
     let name = is_named.then(|| name(c)).transpose()?;
-    c.refuse("column option ", &["COMPRESSION", "COMMENT", "CHARACTER SET"])?;
+    c.refuse("column option ", &["COMMENT", "CHARACTER SET"])?;
     Ok(Some(if c.phrase("NOT NULL") {
         ColumnOption::NotNull
     } else if c.word("NULL") {
@@ -40,6 +40,8 @@ fn option(c: &mut Cursor<'_>, column: &Ident) -> Result<Option<ColumnOption>> {
         ColumnOption::Default(Box::new(c.default_expression()?))
     } else if c.word("COLLATE") {
         ColumnOption::Collation(qualified_name(c)?)
+    } else if let Some((hint, value)) = crate::parse::hints::of_values(c)? {
+        ColumnOption::Hint(hint, value)
     } else if c.word("GENERATED") {
         generated(c)?
     } else if let Some(constraint) = constraint::of_column(c, name, column)? {

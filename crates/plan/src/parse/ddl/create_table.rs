@@ -1,5 +1,6 @@
 //! ```text
-//! CREATE TABLE [IF NOT EXISTS] name ({column | constraint | LIKE table}, ...) options
+//! CREATE TABLE [IF NOT EXISTS] name ({column | constraint | LIKE table}, ...) [INHERITS (parent, ...)] options
+//! CREATE TABLE [IF NOT EXISTS] name OF type [({column options | constraint}, ...)] options
 //! CREATE TABLE [IF NOT EXISTS] name PARTITION OF parent [({column options | constraint}, ...)] bound options
 //! CREATE TABLE [IF NOT EXISTS] name [(name, ...)] options AS query [WITH [NO] DATA]
 //! ```
@@ -11,8 +12,8 @@ use sqlparser::tokenizer::Token;
 
 use super::names::{column_list, identifier, qualified_name};
 use super::{
-    CreateTableSyntax, InterleaveClause, LikeClause, PartitionOf, TableBody, TableElement, TableOptions,
-    column, constraint, legacy, storage,
+    ColumnOption, Constraint, CreateTableSyntax, InterleaveClause, LikeClause, PartitionOf, TableBody,
+    TableElement, TableOptions, column, constraint, legacy, storage,
 };
 use crate::parse::commands::table_name;
 use crate::parse::cursor::Cursor;
@@ -27,8 +28,13 @@ pub(super) fn read(
 ) -> Result<CreateTableSyntax> {
     let if_not_exists = c.phrase("IF NOT EXISTS");
     let name = qualified_name(c)?;
-    if c.is_word("OF") {
-        return Err(c.unsupported("a typed table"));
+    if c.word("OF") {
+        let (of, mut columns, mut constraints) = (table_name(c)?, Vec::new(), Vec::new());
+        options_of_columns(c, &mut columns, &mut constraints)?;
+        let mut options = TableOptions::default();
+        table_options(c, &mut options)?;
+        let body = TableBody::Typed { of, columns, constraints };
+        return Ok(CreateTableSyntax { name, temporary, unlogged, if_not_exists, body, options });
     }
     if c.is_word("LIKE") {
         return Err(c.unsupported("CREATE TABLE ... LIKE without parentheses"));
@@ -43,8 +49,13 @@ pub(super) fn read(
     } else {
         let has_elements = !c.empty_parentheses() && c.is(&Token::LParen);
         let elements = if has_elements { c.list_in_parentheses(element)? } else { Vec::new() };
+        if c.word("INHERITS") {
+            options.inherits = c.list_in_parentheses(qualified_name)?;
+        }
         table_options(c, &mut options)?;
-        if c.is_phrase("PARTITION OF") {
+        if !options.inherits.is_empty() {
+            TableBody::Elements(elements)
+        } else if c.is_phrase("PARTITION OF") {
             let partition = partition_of(c, elements)?;
             table_options(c, &mut options)?;
             TableBody::Partition(partition)
@@ -77,6 +88,8 @@ fn like(c: &mut Cursor<'_>) -> Result<LikeClause> {
         generated: false,
         identity: false,
         indexes: false,
+        storage: false,
+        compression: false,
     };
     while let Some(verb) = c.one_of(&["INCLUDING", "EXCLUDING"]) {
         let properties = [
@@ -86,9 +99,11 @@ fn like(c: &mut Cursor<'_>) -> Result<LikeClause> {
             ("GENERATED", &mut clause.generated),
             ("IDENTITY", &mut clause.identity),
             ("INDEXES", &mut clause.indexes),
+            ("STORAGE", &mut clause.storage),
+            ("COMPRESSION", &mut clause.compression),
         ];
-        // These three tune PostgreSQL's storage and planner, and are not copied.
-        let mut is_known = ["STORAGE", "STATISTICS", "COMPRESSION"].iter().any(|word| c.is_word(word));
+        // Extended statistics are not copied.
+        let mut is_known = c.is_word("STATISTICS");
         for (word, property) in properties {
             if c.is_word(word) || c.is_word("ALL") {
                 (*property, is_known) = (verb == "INCLUDING", true);
@@ -114,6 +129,16 @@ fn partition_of(c: &mut Cursor<'_>, before: Vec<TableElement>) -> Result<Partiti
     }
     c.expect_words(&["PARTITION", "OF"])?;
     let parent = table_name(c)?;
+    options_of_columns(c, &mut columns, &mut constraints)?;
+    Ok(PartitionOf { parent, columns, constraints, bound: partitions::bound(c)? })
+}
+
+/// `[({column [WITH OPTIONS] options | constraint}, ...)]`, for a table whose columns come from elsewhere.
+fn options_of_columns(
+    c: &mut Cursor<'_>,
+    columns: &mut Vec<(Ident, Vec<ColumnOption>)>,
+    constraints: &mut Vec<Constraint>,
+) -> Result<()> {
     if !c.empty_parentheses() && c.is(&Token::LParen) {
         c.list_in_parentheses(|c| {
             if constraint::follows(c) {
@@ -127,7 +152,7 @@ fn partition_of(c: &mut Cursor<'_>, before: Vec<TableElement>) -> Result<Partiti
             Ok(())
         })?;
     }
-    Ok(PartitionOf { parent, columns, constraints, bound: partitions::bound(c)? })
+    Ok(())
 }
 
 fn as_query(
@@ -152,7 +177,6 @@ fn as_query(
 /// Reads the options in any order.
 fn table_options(c: &mut Cursor<'_>, options: &mut TableOptions) -> Result<()> {
     loop {
-        c.refuse("", &["INHERITS"])?;
         c.refuse("CREATE TABLE ... ", &["COMMENT", "ON CLUSTER", "ORDER BY"])?;
         if options.partition_by.is_none() && c.phrase("PARTITION BY") {
             options.partition_by = Some(partitions::key(c)?);

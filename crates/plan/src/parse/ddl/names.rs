@@ -10,7 +10,7 @@ use crate::parse::cursor::Cursor;
 use crate::parse::{Category, TableName, key_word};
 
 /// Any word. Unlike PostgreSQL, Meridian also accepts a string as a quoted identifier.
-pub(super) fn identifier(c: &mut Cursor<'_>) -> Result<Ident> {
+pub(in crate::parse) fn identifier(c: &mut Cursor<'_>) -> Result<Ident> {
     let Some(next) = c.tokens.get(c.at) else { return Err(c.error()) };
     let ident = match &next.token {
         Token::Word(word) => word.clone().into_ident(next.span),

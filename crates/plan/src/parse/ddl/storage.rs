@@ -61,7 +61,7 @@ pub(in crate::parse) fn table_method(c: &mut Cursor<'_>) -> Result<bool> {
     only_choice(c, "USING", "access method", "heap")
 }
 
-fn only_choice(c: &mut Cursor<'_>, word: &str, kind: &str, existing: &str) -> Result<bool> {
+pub(super) fn only_choice(c: &mut Cursor<'_>, word: &str, kind: &str, existing: &str) -> Result<bool> {
     if !c.word(word) {
         return Ok(false);
     }

@@ -80,13 +80,10 @@ fn a_syntax_error_points_at_the_offending_token() {
 #[test]
 fn an_unsupported_clause_is_named_but_does_not_fail_parsing() {
     for (sql, name) in [
-        ("CREATE TABLE t () INHERITS (u)", "INHERITS"),
-        ("CREATE TABLE t OF ty", "typed table"),
-        ("CREATE TABLE t (a text COMPRESSION lz4)", "COMPRESSION"),
         ("CREATE TABLE t (a int REFERENCES u MATCH PARTIAL)", "MATCH PARTIAL"),
         ("CREATE TABLE t (a int UNIQUE WITH (fillfactor = 50))", "storage parameter"),
         ("CREATE INDEX ON t USING gist (a tsvector_ops (siglen = 8))", "operator class"),
-        ("CREATE SCHEMA s CREATE TABLE t ()", "CREATE SCHEMA"),
+        ("CREATE SCHEMA IF NOT EXISTS s CREATE TABLE t ()", "CREATE SCHEMA"),
         ("ALTER INDEX i SET TABLESPACE s", "SET TABLESPACE"),
     ] {
         let statement = parse(sql).unwrap().remove(0);

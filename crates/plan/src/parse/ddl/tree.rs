@@ -3,7 +3,7 @@
 //! A name that is a `String` is already folded to lower case and cut to the maximum length. An `Ident` is as written,
 //! and has a position for error messages.
 
-use meridian_catalog::{Direction, Identity, KeyAction, Matching, OnCommit, Timing};
+use meridian_catalog::{Direction, Hint, Identity, KeyAction, Matching, NamedPart, OnCommit, Timing};
 use sqlparser::ast::{DataType, Expr, Ident, Query};
 
 use crate::parse::{
@@ -25,6 +25,8 @@ pub(crate) enum DdlStatement {
         name: Option<String>,
         owner: Option<RoleName>,
         if_not_exists: bool,
+        /// The statements inside it, each with the schema that it names for its object.
+        elements: Vec<SchemaElement>,
     },
     RenameSchema {
         schema: TableName,
@@ -34,6 +36,8 @@ pub(crate) enum DdlStatement {
     Drop(DropObjects),
     Truncate(Truncate),
 }
+
+pub(crate) type SchemaElement = (std::sync::Arc<crate::ParsedStatement>, Option<String>);
 
 /// `[ONLY] name [*]`
 #[derive(Clone, Debug)]
@@ -58,6 +62,12 @@ pub(crate) struct CreateTableSyntax {
 pub(crate) enum TableBody {
     Elements(Vec<TableElement>),
     Partition(PartitionOf),
+    /// `OF type`, with options for its columns.
+    Typed {
+        of: TableName,
+        columns: Vec<(Ident, Vec<ColumnOption>)>,
+        constraints: Vec<Constraint>,
+    },
     /// `AS query`. `columns` renames the query's first columns.
     Query {
         columns: Vec<Ident>,
@@ -86,6 +96,7 @@ pub(crate) struct PartitionOf {
 /// The clauses after the column list of CREATE TABLE.
 #[derive(Debug, Default)]
 pub(crate) struct TableOptions {
+    pub(crate) inherits: Vec<TableName>,
     pub(crate) partition_by: Option<KeySyntax>,
     pub(crate) parameters: Vec<Parameter>,
     pub(crate) on_commit: Option<OnCommit>,
@@ -111,6 +122,8 @@ pub(crate) struct LikeClause {
     pub(crate) generated: bool,
     pub(crate) identity: bool,
     pub(crate) indexes: bool,
+    pub(crate) storage: bool,
+    pub(crate) compression: bool,
 }
 
 /// A storage parameter. The value is `true` if none is written.
@@ -134,6 +147,8 @@ pub(crate) enum ColumnOption {
     NotNull,
     Default(Box<Expr>),
     Collation(TableName),
+    /// `STORAGE` or `COMPRESSION`
+    Hint(Hint, Option<String>),
     Identity(Identity, SequenceOptions),
     /// `GENERATED ALWAYS AS (expression) STORED`
     Generated(Box<Expr>),
@@ -270,6 +285,13 @@ pub(crate) enum TableAction {
         from: String,
         to: String,
     },
+    Inherit(TableName),
+    NoInherit(TableName),
+    /// `OF type` or `NOT OF`
+    OfType(Option<TableName>),
+    Hint(NamedPart, Hint, Option<String>),
+    /// `SET (...)` or `RESET (...)`, of a column if one is named.
+    Parameters(Option<Ident>, Vec<(String, Option<String>)>),
     /// The binder refuses this action after it has found the table, so that IF EXISTS can skip it.
     Unsupported {
         what: String,
@@ -340,9 +362,10 @@ impl TableBody {
                     }
                 }
             }
-            TableBody::Partition(of) => {
-                let options = of.columns.iter().flat_map(|(_, options)| options);
-                all.extend(options.filter_map(ColumnOption::constraint).chain(&of.constraints));
+            TableBody::Partition(PartitionOf { columns, constraints, .. })
+            | TableBody::Typed { columns, constraints, .. } => {
+                let options = columns.iter().flat_map(|(_, options)| options);
+                all.extend(options.filter_map(ColumnOption::constraint).chain(constraints));
             }
             TableBody::Query { .. } => {}
         }

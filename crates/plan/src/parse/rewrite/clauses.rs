@@ -32,6 +32,18 @@ impl ExtraClauses {
         self.column_parts.get(index(column, COLUMN_PART)?)
     }
 
+    /// Notes each ONLY in a definition, whose queries are parsed apart from the statement but bound with it.
+    pub(in crate::parse) fn note_only(&mut self, mut c: crate::parse::cursor::Cursor<'_>) {
+        while !c.at_end() {
+            if c.word("ONLY") {
+                c.token(&sqlparser::tokenizer::Token::LParen);
+                self.only.push(c.position());
+            } else {
+                c.at += 1;
+            }
+        }
+    }
+
     /// `true` if ONLY precedes the table name at this position.
     pub(crate) fn is_only(&self, position: u32) -> bool {
         self.only.contains(&position)

@@ -3,7 +3,7 @@
 //! The statement is bound once for each table, against that table's columns. Checks and foreign keys get the same names
 //! as in the parent. All changes take effect together.
 
-use meridian_catalog::{IndexId, TableRef};
+use meridian_catalog::{Hint, IndexId, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -47,6 +47,7 @@ impl DdlBinder<'_> {
         let mut changes = Vec::new();
         if !is_only {
             for partition in &below {
+                operations.iter().try_for_each(|op| refuse_key(partition, op))?;
                 let reaching = self.reaching(&table, partition, operations, &actions)?;
                 let mut own = self.alter_actions(partition, &reaching)?;
                 copy_constraint_names(&actions, &mut own);
@@ -198,7 +199,10 @@ impl DdlBinder<'_> {
                     partition.checks.iter().any(|c| c.name == name)
                         || partition.foreign_keys.iter().any(|k| k.name == name)
                 }
-                TableAction::RenameTable { .. } => false,
+                TableAction::RenameTable { .. } | TableAction::Parameters(..) | TableAction::OfType(_) => {
+                    false
+                }
+                TableAction::Hint(_, hint, _) => matches!(hint, Hint::Statistics | Hint::Storage),
                 TableAction::AlterColumn {
                     change: ColumnChange::Identity(IdentityChange::DropExpression { .. }),
                     ..

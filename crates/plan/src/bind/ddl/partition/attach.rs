@@ -63,12 +63,18 @@ impl DdlBinder<'_> {
             let message = format!("\"{}\" is already a partition", table.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
-        if table.id.is_temporary() {
-            let message = format!(
-                "cannot attach a temporary relation as partition of permanent relation \"{}\"",
-                parent.name
-            );
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        self.owner_of(table.id.into())?;
+        super::check_persistence("attach", table.id.is_temporary(), parent)?;
+        let roles = [
+            (table.notes.lineage.of_type.is_some(), "a typed table"),
+            (!table.notes.lineage.parents.is_empty(), "inheritance child"),
+            (self.ctx.snapshot.has_heirs(table.id), "inheritance parent"),
+        ];
+        if let Some((_, what)) = roles.iter().find(|(holds, _)| *holds) {
+            return Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("cannot attach {what} as partition"),
+            ));
         }
         if table.materialized.is_some() || table.interleave.is_some() {
             return Err(SqlError::unsupported(format!(

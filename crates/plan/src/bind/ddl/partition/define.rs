@@ -82,9 +82,7 @@ impl DdlBinder<'_> {
                 "cannot use \"list\" partition strategy with more than one column".to_owned(),
             ));
         }
-        if d.is_temporary {
-            return Err(SqlError::unsupported("a temporary partitioned table"));
-        }
+
         if d.indexes
             .iter()
             .any(|index| matches!(index.excluded, Some(meridian_catalog::Excluded::Duplicate(_))))
@@ -167,13 +165,7 @@ impl DdlBinder<'_> {
         if parent.partitioning.is_none() {
             return Err(invalid(format!("\"{}\" is not partitioned", parent.name)));
         }
-        if d.is_temporary {
-            let message = format!(
-                "cannot create a temporary relation as partition of permanent relation \"{}\"",
-                parent.name
-            );
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-        }
+        super::check_persistence("create", d.is_temporary, &parent)?;
         Ok(parent)
     }
 

@@ -1,0 +1,183 @@
+//! Changes of the fields of composite types and of row types.
+//!
+//! Stored values have their fields by position. A field that is added at the end reads as NULL in them, and a name can
+//! change. Any other change is refused while a column has the type.
+
+use std::sync::Arc;
+
+use meridian_catalog::{Object, ObjectId, Part, TableId, TableRef, TypeDesc, TypeKind};
+use meridian_datum::{DataType, Field, Result, SqlError, SqlState};
+
+use super::DdlBinder;
+use crate::bind::name_of;
+use crate::ddl::{AlterAction, Ddl};
+use crate::parse::FieldChange;
+use crate::parse::ddl::{ColumnChange, TableAction};
+
+impl DdlBinder<'_> {
+    /// `ALTER TYPE ... ATTRIBUTE`, with the same change of the tables that are `OF` the type.
+    pub(super) fn alter_fields(&mut self, mut desc: TypeDesc, changes: &[FieldChange]) -> Result<Ddl> {
+        let (id, name) = (desc.head.id, desc.head.name.clone());
+        self.owner_of(id)?;
+        let TypeKind::Composite(composite) = &mut desc.kind else {
+            return Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("\"{name}\" is not a composite type"),
+            ));
+        };
+        let mut actions: Vec<TableAction> = changes.iter().map(|change| change.action.clone()).collect();
+        actions.sort_by_key(|action| !matches!(action, TableAction::DropColumn { .. }));
+        for action in &actions {
+            self.alter_field(id, &name, &mut composite.fields, action)?;
+        }
+        let mut all = vec![Ddl::ReplaceObject(Object::Type(Arc::new(desc)))];
+        for table in self.ctx.snapshot.typed_tables(id) {
+            if changes.iter().any(|change| !change.cascade) {
+                let message = format!("cannot alter type \"{name}\" because it is the type of a typed table");
+                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_hint("Use ALTER ... CASCADE to alter the typed tables too."));
+            }
+            all.push(self.alter_with_tables_below(table.clone(), &actions, false)?);
+        }
+        Ok(if all.len() == 1 { all.remove(0) } else { Ddl::Several(all) })
+    }
+
+    fn alter_field(
+        &mut self,
+        id: ObjectId,
+        own: &str,
+        fields: &mut Vec<Field>,
+        action: &TableAction,
+    ) -> Result<()> {
+        let error = |state, name: &str, what: &str| {
+            SqlError::new(state, format!("column \"{name}\" of relation \"{own}\" {what}"))
+        };
+        let find = |name: &str| {
+            fields
+                .iter()
+                .position(|f| f.name == name)
+                .ok_or_else(|| error(SqlState::UNDEFINED_COLUMN, name, "does not exist"))
+        };
+        let unused = |name: String| match find(&name) {
+            Ok(_) => Err(error(SqlState::DUPLICATE_COLUMN, &name, "already exists")),
+            Err(_) => Ok(name),
+        };
+        match action {
+            TableAction::RenameColumn { from, to } => {
+                let (at, name) = (find(&name_of(from))?, unused(name_of(to))?);
+                fields[at].name = name;
+            }
+            TableAction::AddColumn { column, .. } => {
+                let field = self.new_field(&[], &unused(name_of(&column.name))?, &column.data_type)?;
+                super::column::room_for_column(fields.len())?;
+                self.refuse_own_member(id, own, &field.ty)?;
+                fields.push(field);
+            }
+            TableAction::DropColumn { column, if_exists, .. } => match find(&name_of(column)) {
+                Err(missing) if *if_exists => {
+                    self.effects.notices.push(format!("{}, skipping", missing.message))
+                }
+                found => {
+                    fields.remove(found?);
+                    self.refuse_stored(id, &[])?;
+                }
+            },
+            TableAction::AlterColumn { column, change: ColumnChange::SetType { data_type, .. } } => {
+                let at = find(&name_of(column))?;
+                fields[at] = self.new_field(&[], &name_of(column), data_type)?;
+                self.refuse_own_member(id, own, &fields[at].ty)?;
+                self.refuse_stored(id, &[])?;
+                self.refuse_computed(id, own)?;
+            }
+            _ => return Err(SqlError::internal("this action is not one of a type")),
+        }
+        Ok(())
+    }
+
+    /// Refuses the actions of ALTER TABLE that stored values of the table's row type could not follow.
+    pub(super) fn check_row_type(&self, table: &TableRef, actions: &[AlterAction]) -> Result<()> {
+        let id = table.id.into();
+        for action in actions {
+            let (ty, changes_values) = match action {
+                AlterAction::AddColumn { column, default } => (Some(&column.ty), default.is_some()),
+                AlterAction::SetType { ty, .. } => (Some(ty), true),
+                AlterAction::DropColumn { .. } => (None, true),
+                _ => continue,
+            };
+            ty.map_or(Ok(()), |ty| self.refuse_own_member(id, &table.name, ty))?;
+            if changes_values {
+                self.refuse_stored(id, &[])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// An object, and transitively the dependents that `follows` selects.
+    fn with_dependents(
+        &self,
+        id: ObjectId,
+        follows: impl Fn(Option<&Object>, Part) -> bool,
+    ) -> Vec<ObjectId> {
+        let snapshot = self.ctx.snapshot;
+        let (mut found, mut next) = (vec![id], 0);
+        while let Some(&id) = found.get(next) {
+            next += 1;
+            for (user, part) in snapshot.users(id).iter().map(|r| r.from) {
+                if follows(snapshot.object(user), part) && !found.contains(&user) {
+                    found.push(user);
+                }
+            }
+        }
+        found
+    }
+
+    /// A type, and the types and tables that contain it.
+    fn with_types_over(&self, id: ObjectId) -> Vec<ObjectId> {
+        self.with_dependents(id, |object, part| {
+            matches!((object, part), (Some(Object::Type(_)), Part::Whole) | (None, Part::Column(_)))
+        })
+    }
+
+    fn refuse_own_member(&self, id: ObjectId, name: &str, member: &DataType) -> Result<()> {
+        if member.user_type().is_some_and(|t| self.with_types_over(id).contains(&ObjectId(t.oid))) {
+            let message = format!("composite type {name} cannot be made a member of itself");
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        Ok(())
+    }
+
+    /// Fails if a table stores values of the type, be it within others. Tables that are `gone` do not count.
+    pub(super) fn refuse_stored(&self, id: ObjectId, gone: &[ObjectId]) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let users = self.with_types_over(id).into_iter().flat_map(|id| snapshot.users(id));
+        let stored = users.filter(|user| !gone.contains(&user.from.0)).find_map(|user| {
+            let table = snapshot.table(TableId(user.from.0.0))?;
+            Some((table, table.columns.iter().find(|c| Part::Column(c.id) == user.from.1)?))
+        });
+        let Some((table, column)) = stored else { return Ok(()) };
+        let (kind, name, _) = snapshot.owned(id).unwrap_or_default();
+        let used = if snapshot.object(id).is_some() { "it" } else { "its row type" };
+        let message = format!(
+            "cannot alter {kind} \"{name}\" because column \"{}.{}\" uses {used}",
+            table.name, column.name
+        );
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+    }
+
+    /// Fails if a view or an index computes with the type, because these have noted the types of their results.
+    fn refuse_computed(&self, id: ObjectId, name: &str) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let sources = self
+            .with_dependents(id, |object, _| matches!(object, Some(Object::Type(_) | Object::Routine(_))));
+        let computes = |(id, part): &(ObjectId, Part)| match snapshot.table(TableId(id.0)) {
+            Some(table) => table.materialized.is_some() || matches!(part, Part::Index(_)),
+            None => matches!(snapshot.object(*id), Some(Object::View(_))),
+        };
+        let Some(user) = sources.iter().flat_map(|id| snapshot.users(*id)).map(|r| r.from).find(computes)
+        else {
+            return Ok(());
+        };
+        let message = format!("cannot alter type \"{name}\" because {} uses it", self.describe(user));
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+    }
+}
