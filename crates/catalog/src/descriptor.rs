@@ -146,11 +146,13 @@ pub struct IndexColumn {
     pub column: ColumnId,
     /// Its order.
     pub direction: Direction,
-    /// The oid of the operator class that the index names, if it is not the type's usual one. All order texts by their bytes.
+    /// The oid of the operator class that the index names, if it is not the type's usual one.
     pub class: Option<u32>,
     /// NULLS FIRST was said of ascending values, or NULLS LAST of descending ones. Definitions say so; entries lie as always, and
     /// the planner relies on that alone.
     pub nulls_apart: bool,
+    /// Its collation, if it names one or has the order of a language.
+    pub collation: Option<crate::collation::KeyCollation>,
 }
 
 impl IndexColumn {

@@ -45,6 +45,7 @@ pub(crate) fn index(id: u32, oid: u32, name: &str, constraint: Option<u32>, colu
         direction: Direction::Ascending,
         class: None,
         nulls_apart: false,
+        collation: None,
     };
     IndexDesc {
         id: IndexId(id),

@@ -5,8 +5,10 @@
 //! stored nowhere: of the parent a unique index of just the referenced columns, of the table itself one that begins with the
 //! constraint's columns. Where the table has none, one is made for the constraint ([`IndexDesc::is_internal`]).
 
+use meridian_datum::collation::Collator;
 use prost::Message;
 
+use crate::collation::CollatorRecord;
 use crate::descriptor::{IndexDesc, IndexState, TableDesc, TableRef};
 use crate::ids::{ColumnId, IndexId, ObjectId, TableId};
 use crate::notes::Part;
@@ -91,9 +93,16 @@ pub struct ForeignKeyDesc {
     pub timing: Timing,
     /// Existing rows are known to satisfy it.
     pub validated: bool,
+    /// For each column, the nondeterministic collator by which the parent's key compares it. Empty if none has one.
+    pub equalities: Vec<Option<Collator>>,
 }
 
 impl ForeignKeyDesc {
+    /// The nondeterministic collator by which one of its columns is compared with the parent's.
+    pub fn equality(&self, column: ColumnId) -> Option<Collator> {
+        *self.equalities.get(self.columns.iter().position(|c| *c == column)?)?
+    }
+
     /// The columns that the deletion of a parent sets.
     pub fn set_on_delete(&self) -> &[ColumnId] {
         if self.set_columns.is_empty() { &self.columns } else { &self.set_columns }
@@ -108,11 +117,12 @@ fn begins_with(index: &IndexDesc, columns: &[ColumnId]) -> bool {
 }
 
 impl TableDesc {
-    /// The index by which rows are found that have values in these columns; the smallest.
+    /// The index by which rows are found that have given values in a foreign key's columns; the smallest.
     ///
     /// Rows from before a column that is about to be added have NULL there, and refer to nothing: an index of such a column has all
     /// the entries that anybody looks for as soon as writers maintain it.
-    pub fn finder(&self, columns: &[ColumnId]) -> Option<&IndexDesc> {
+    pub fn finder(&self, key: &ForeignKeyDesc) -> Option<&IndexDesc> {
+        let columns = &key.columns;
         let is_new = self.columns.iter().any(|c| c.hidden && columns.contains(&c.id));
         let is_ready = |i: &&IndexDesc| match i.state {
             IndexState::Public => true,
@@ -121,7 +131,11 @@ impl TableDesc {
         };
         // Where keys begin with a bucket, the rows of some columns have no place of their own.
         let has_places = |i: &&IndexDesc| i.buckets == 0 && begins_with(i, columns);
-        let found = self.all_indexes().filter(is_ready).filter(has_places);
+        let compares_alike = |i: &&IndexDesc| {
+            let mut parts = i.columns.iter().take(columns.len());
+            parts.all(|c| c.equality().map(Collator::name) == key.equality(c.column).map(Collator::name))
+        };
+        let found = self.all_indexes().filter(is_ready).filter(has_places).filter(compares_alike);
         found.min_by_key(|i| (i.columns.len(), i.is_internal, i.id))
     }
 
@@ -129,13 +143,15 @@ impl TableDesc {
     pub fn unique_on(&self, columns: &[ColumnId]) -> Option<&IndexDesc> {
         let is_key =
             |i: &&IndexDesc| i.unique && i.state == IndexState::Public && i.columns.len() == columns.len();
-        self.all_indexes().filter(is_key).find(|i| begins_with(i, columns))
+        let has_own_collations =
+            |i: &&IndexDesc| i.columns.iter().all(|c| c.collation.is_none_or(|c| !c.is_named));
+        self.all_indexes().filter(is_key).filter(has_own_collations).find(|i| begins_with(i, columns))
     }
 
     /// Indexes that were made for foreign keys which do not need them any more.
     pub fn idle_finders(&self) -> Vec<IndexId> {
         let needed: Vec<IndexId> =
-            self.foreign_keys.iter().filter_map(|k| self.finder(&k.columns)).map(|i| i.id).collect();
+            self.foreign_keys.iter().filter_map(|k| self.finder(k)).map(|i| i.id).collect();
         let idle = |i: &&IndexDesc| i.is_internal && i.state == IndexState::Public && !needed.contains(&i.id);
         self.indexes.iter().filter(idle).map(|i| i.id).collect()
     }
@@ -197,6 +213,8 @@ pub(crate) struct ForeignKeyRecord {
     timing: u32,
     #[prost(bool, tag = "11")]
     validated: bool,
+    #[prost(message, repeated, tag = "115")]
+    equalities: Vec<CollatorRecord>,
 }
 
 fn action_number(action: KeyAction) -> u32 {
@@ -242,6 +260,7 @@ impl ForeignKeyRecord {
                 Timing::Deferred => 3,
             },
             validated: k.validated,
+            equalities: k.equalities.iter().copied().map(CollatorRecord::of).collect(),
         }
     }
 
@@ -268,6 +287,11 @@ impl ForeignKeyRecord {
                 value => return Err(CodecError::Unknown { field: "timing", value: u64::from(value) }),
             },
             validated: self.validated,
+            equalities: self
+                .equalities
+                .into_iter()
+                .map(CollatorRecord::collator)
+                .collect::<Result<_, _>>()?,
         })
     }
 }
@@ -290,6 +314,7 @@ mod tests {
             on_delete: KeyAction::SetNull,
             set_columns: ids(&columns[..1]),
             timing: Timing::Deferred,
+            equalities: Vec::new(),
             validated: false,
         }
     }
@@ -307,9 +332,9 @@ mod tests {
         let (customers, mut orders) = (customers(), orders());
         assert_eq!(customers.unique_on(&[ColumnId(2)]).map(|i| i.id), Some(IndexId(2)));
         assert!(orders.unique_on(&[ColumnId(1)]).is_none(), "a part of a key is not unique");
-        assert_eq!(orders.finder(&[ColumnId(1)]).map(|i| i.id), Some(IndexId::PRIMARY));
-        assert_eq!(orders.finder(&[ColumnId(2), ColumnId(1)]).map(|i| i.id), Some(IndexId::PRIMARY));
-        assert!(orders.finder(&[ColumnId(2)]).is_none());
+        assert_eq!(orders.finder(&key(&[1], customers.id, &[1])).map(|i| i.id), Some(IndexId::PRIMARY));
+        assert_eq!(orders.finder(&key(&[2, 1], customers.id, &[2, 1])).map(|i| i.id), Some(IndexId::PRIMARY));
+        assert!(orders.finder(&key(&[2], customers.id, &[2])).is_none());
         orders.indexes[0].is_internal = true;
         assert_eq!(orders.idle_finders(), [IndexId(2)]);
         orders.foreign_keys.push(key(&[3], CUSTOMERS, &[1]));

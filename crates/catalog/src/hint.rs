@@ -28,8 +28,10 @@ pub enum Hint {
     Settings = 8,
     /// Of an index: its storage parameters, in the form of the settings.
     Parameters = 9,
-    /// Of a column: the name behind COLLATE. All collations order by bytes.
+    /// Of a column or a domain: the stored name of the collation behind COLLATE.
     Collation = 10,
+    /// Of a database: the locale of its default collation.
+    Locale = 115,
     /// Of a column or a check: the table has it only because a parent has.
     Inherited = 120,
     /// Of a check: `NO INHERIT`.
@@ -39,7 +41,7 @@ pub enum Hint {
 }
 
 impl Hint {
-    const ALL: [Hint; 13] = [
+    const ALL: [Hint; 14] = [
         Hint::Inherited,
         Hint::NoInherit,
         Hint::Options,
@@ -53,6 +55,7 @@ impl Hint {
         Hint::Settings,
         Hint::Parameters,
         Hint::Collation,
+        Hint::Locale,
     ];
 }
 
@@ -120,9 +123,7 @@ impl TableDesc {
 
     /// Gives a column a collation, or the default one.
     pub fn set_collation(&mut self, column: ColumnId, name: Option<String>) {
-        let key = (Part::Column(column), Hint::Collation);
-        self.notes.hints.remove(&key);
-        self.notes.hints.extend(name.map(|name| (key, name)));
+        self.notes.set_collation(Part::Column(column), name);
     }
 }
 

@@ -19,6 +19,7 @@
 mod access_method;
 pub mod advisory;
 mod cache;
+pub mod collation;
 mod descriptor;
 mod directory;
 mod extensions;
@@ -98,6 +99,7 @@ pub use partition::{
     is_empty_range,
 };
 pub use pg_catalog::identity::Identified;
+pub use pg_catalog::types::opclass_name;
 pub use pg_catalog::{
     Rows, SEQUENCE_COLUMNS, operator_class, sequence_rows, virtual_rows, virtual_rows_with,
 };

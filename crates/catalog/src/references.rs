@@ -65,7 +65,11 @@ impl Reference {
 /// with such a text calls this, so that DROP, restores and the order of dumps agree.
 pub(crate) fn of_text(from: (ObjectId, Part), text: &str) -> impl Iterator<Item = Reference> + '_ {
     let constants = stored_oids::objects(text).filter(move |id| id.0 >= FIRST_USER_OID && *id != from.0);
-    let named = types_in(text).chain(extensions_in(text)).chain(routines_in(text)).chain(constants);
+    let named = types_in(text)
+        .chain(extensions_in(text))
+        .chain(routines_in(text))
+        .chain(crate::collation::named_in(text))
+        .chain(constants);
     named.map(move |to| Reference { from, to: (to, Part::Whole), bond: Bond::Normal })
 }
 
@@ -137,6 +141,7 @@ impl TableDesc {
             .chain(keys)
             .chain(types)
             .chain(classes)
+            .chain(self.collation_references())
             .chain(named)
             .chain(query)
             .chain(policies)

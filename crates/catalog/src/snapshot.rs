@@ -263,7 +263,11 @@ impl CatalogSnapshot {
                         same.sort_unstable();
                         names.routines.insert_mut(head.name.clone(), same);
                     }
-                    Space::Publications | Space::Operators | Space::Casts | Space::Statistics => {}
+                    Space::Publications
+                    | Space::Operators
+                    | Space::Casts
+                    | Space::Statistics
+                    | Space::Collations => {}
                 }
                 self.directory.insert(o.id().0, directory::of_object(&o));
                 self.objects.insert_mut(o.id(), o);
@@ -310,7 +314,7 @@ impl CatalogSnapshot {
                 Space::Publications => {
                     self.publications.remove(&object.id());
                 }
-                Space::Statistics => {}
+                Space::Statistics | Space::Collations => {}
                 Space::Operators | Space::Casts => {
                     self.operators_and_casts.remove(&object.id());
                 }

@@ -38,6 +38,15 @@ pub fn check_dimensions(count: usize) -> Result<()> {
 }
 
 impl ArrayValue {
+    /// An array of the same shape with other elements.
+    pub(crate) fn mapped(&self, element_type: DataType, f: impl Fn(&Datum) -> Datum) -> ArrayValue {
+        ArrayValue {
+            element_type,
+            dimensions: self.dimensions.clone(),
+            elements: self.elements.iter().map(f).collect(),
+        }
+    }
+
     /// A one-dimensional array that counts from 1.
     pub fn new(element_type: DataType, elements: Vec<Datum>) -> Self {
         Self::with_lower_bound(element_type, elements, 1)

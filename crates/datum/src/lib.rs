@@ -5,6 +5,7 @@ pub mod agg;
 pub mod array;
 pub mod calendar;
 pub mod cast;
+pub mod collation;
 pub mod column;
 pub mod compare;
 mod context;

@@ -66,6 +66,8 @@ pub(crate) fn seeded_hash(value: &Datum, seed: u64) -> u64 {
         Datum::Text(s) => hash_bytes(s.as_bytes()),
         Datum::Char(s) => hash_bytes(s.trim_end_matches(' ').as_bytes()),
         Datum::Bytea(b) => hash_bytes(b),
+        // The sort key of a text.
+        Datum::Plain(key) => hash_bytes(key.ordered()),
         Datum::Uuid(b) => hash_bytes(b),
         // Intervals that are equal have one hash: a month is 30 days.
         Datum::Interval(i) => {

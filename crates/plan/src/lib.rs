@@ -17,6 +17,7 @@
 
 pub mod backup;
 mod bind;
+mod collated;
 pub mod ddl;
 mod explain;
 pub mod expr;

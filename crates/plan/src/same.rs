@@ -69,7 +69,7 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
             f == g && (volatile || !f.is_volatile()) && list(x, y)
         }
         (E::Routine { routine: f, args: x }, E::Routine { routine: g, args: y }) => {
-            f.desc.head.id == g.desc.head.id
+            (f.desc.head.id, f.collation) == (g.desc.head.id, g.collation)
                 && (volatile || f.desc.volatility != meridian_catalog::RoutineVolatility::Volatile)
                 && list(x, y)
         }

@@ -288,6 +288,7 @@ pub(crate) async fn plan(
     if a.rewrites {
         a.table.storage = services.allocate_table(table.schema).await?;
         a.table.columns.iter_mut().for_each(|c| c.missing = None);
+        a.table.renew_collators()?;
         // The rewrite builds all indexes, so none needs a backfill of its own.
         a.new_indexes.clear();
     }
@@ -478,6 +479,12 @@ impl Alteration {
                 let id = self.column_mut(*column)?.id;
                 self.table.set_collation(id, collation.clone());
             }
+            AlterAction::SetKeyCollation { index, part, collation } => {
+                let indexes = std::iter::once(&mut self.table.primary).chain(&mut self.table.indexes);
+                let parts = indexes.filter(|i| i.oid == *index).map(|i| &mut i.columns[*part]);
+                parts.for_each(|c| c.collation = *collation);
+            }
+            AlterAction::Reindex => {}
             AlterAction::SetExpressionType { expression, ty } => {
                 let expressions = self.table.indexes.iter_mut().flat_map(|i| &mut i.expressions);
                 expressions.filter(|e| e.id == *expression).for_each(|e| e.ty = ty.clone());

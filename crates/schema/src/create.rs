@@ -55,6 +55,7 @@ pub(crate) async fn index(
                 direction: *direction,
                 class: new.parts.get(at).and_then(|part| part.class),
                 nulls_apart: new.parts.get(at).is_some_and(|part| part.nulls_apart),
+                collation: new.parts.get(at).and_then(|part| part.collation),
             })
             .collect(),
         storing: new.storing.iter().map(|o| columns[*o]).collect(),
@@ -161,6 +162,8 @@ pub(crate) async fn table(
         table.set_hint(part, *hint, Some(value.clone()));
     }
     foreign_key::add_finders(services, &mut table).await?;
+    // Its indexes may be copies of older ones.
+    table.renew_collators()?;
     Ok((table, sequences))
 }
 
@@ -171,7 +174,11 @@ fn partitioning(new: &NewPartitioning, ids: &[ColumnId]) -> Partitioning {
             PartitionKey::Expression { text: e.text.clone(), ty: e.ty.clone(), is_call: e.is_call }
         }
     };
-    Partitioning { strategy: new.strategy, keys: new.keys.iter().map(part).collect() }
+    Partitioning {
+        strategy: new.strategy,
+        keys: new.keys.iter().map(part).collect(),
+        collations: new.collations.clone(),
+    }
 }
 
 /// What makes a table. One whose rows lie among another's gives that one another version, so that the two meet where its rows

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use meridian_catalog::collation::{self, KeyCollation};
 use meridian_catalog::{
     AccessMethod, CatalogChange, CatalogSnapshot, ColumnId, Direction, ForeignKeyDesc, IndexColumn,
     IndexDesc, IndexId, IndexState, Part, TableDesc, TableId, TableRef,
@@ -27,12 +28,14 @@ pub(crate) async fn desc(
     ids: &[ColumnId],
 ) -> Result<ForeignKeyDesc> {
     let of_parent = |o: &usize| new.parent.as_ref().map_or_else(|| ids[*o], |parent| parent.columns[*o].id);
+    let referenced: Vec<ColumnId> = new.referenced.iter().map(of_parent).collect();
     Ok(ForeignKeyDesc {
         oid: services.allocate().await?,
         name: new.name.clone(),
         columns: new.columns.iter().map(|o| ids[*o]).collect(),
         parent: new.parent.as_ref().map_or(table, |parent| parent.id),
-        referenced: new.referenced.iter().map(of_parent).collect(),
+        equalities: new.parent.as_ref().map_or_else(Vec::new, |parent| parent.equalities(&referenced)),
+        referenced,
         matching: new.matching,
         on_update: new.on_update,
         on_delete: new.on_delete,
@@ -46,8 +49,12 @@ pub(crate) async fn desc(
 pub(crate) async fn add_finders(services: &DdlServices, table: &mut TableDesc) -> Result<Vec<IndexId>> {
     let mut made = Vec::new();
     for at in 0..table.foreign_keys.len() {
+        // A key of the table itself may be as new as the foreign key.
+        if table.foreign_keys[at].parent == table.id {
+            table.foreign_keys[at].equalities = table.equalities(&table.foreign_keys[at].referenced);
+        }
         let key = &table.foreign_keys[at];
-        if table.finder(&key.columns).is_some() {
+        if table.finder(key).is_some() {
             continue;
         }
         let column = |id: &ColumnId| IndexColumn {
@@ -55,6 +62,11 @@ pub(crate) async fn add_finders(services: &DdlServices, table: &mut TableDesc) -
             direction: Direction::Ascending,
             class: None,
             nulls_apart: false,
+            collation: key.equality(*id).map(|collator| KeyCollation {
+                oid: collation::DEFAULT,
+                is_named: true,
+                collator: Some(collator),
+            }),
         };
         let index = IndexDesc {
             id: IndexId(table.next_index),
@@ -88,6 +100,7 @@ pub(crate) fn name_finder(table: &mut TableDesc, new: &NewIndex) -> bool {
         && !new.unique
         && new.expressions.is_empty()
         && new.storing.is_empty()
+        && new.parts.iter().all(|part| part.collation.is_none())
         && new.predicate.is_none()
         && new.parameters.is_empty()
         && new.buckets == 0;
@@ -98,7 +111,10 @@ pub(crate) fn name_finder(table: &mut TableDesc, new: &NewIndex) -> bool {
     let key: Vec<(ColumnId, Direction)> = new.columns.iter().map(column).collect();
     let is_same = |i: &&mut IndexDesc| {
         let own = i.columns.iter().map(|c| (c.column, c.direction));
-        i.is_internal && i.state == IndexState::Public && own.eq(key.iter().copied())
+        i.is_internal
+            && i.state == IndexState::Public
+            && own.eq(key.iter().copied())
+            && i.columns.iter().all(|c| c.collation.is_none())
     };
     let Some(index) = table.indexes.iter_mut().find(is_same) else { return false };
     (index.is_internal, index.name) = (false, new.name.clone());
@@ -109,7 +125,7 @@ pub(crate) fn name_finder(table: &mut TableDesc, new: &NewIndex) -> bool {
 pub(crate) fn remove_index(table: &mut TableDesc, id: IndexId) -> bool {
     let Some(at) = table.indexes.iter().position(|i| i.id == id) else { return false };
     let mut index = table.indexes.remove(at);
-    let needing = table.foreign_keys.iter().find(|k| table.finder(&k.columns).is_none());
+    let needing = table.foreign_keys.iter().find(|k| table.finder(k).is_none());
     let Some(key) = needing else { return true };
     (index.is_internal, index.name) = (true, key.name.clone());
     table.indexes.insert(at, index);
@@ -121,7 +137,7 @@ pub(crate) fn needs_another(table: &TableDesc, id: IndexId) -> bool {
     let mut rest = table.clone();
     rest.indexes.retain(|i| i.id != id);
     let is_unique = table.index(id).is_some_and(|i| i.unique);
-    is_unique && table.foreign_keys.iter().any(|k| rest.finder(&k.columns).is_none())
+    is_unique && table.foreign_keys.iter().any(|k| rest.finder(k).is_none())
 }
 
 /// Refuses a table whose foreign keys refer to what is not unique, or not any more.

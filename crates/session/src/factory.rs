@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::{BoxFuture, FutureExt};
+use meridian_catalog::collation::{Locale, TEMPLATE};
 use meridian_catalog::{CatalogCache, CursorPlace, RoleDesc};
 use meridian_datum::{DataType, SqlError, SqlState};
 use meridian_exec::{CancelHandle, MemoryLimits, TemporaryFiles, sql_error};
@@ -285,6 +286,9 @@ impl SessionFactory {
     /// # Errors
     /// 3D000 for an unknown database; the errors of `SET` for settings of the start-up packet.
     pub async fn open(&self, params: SessionParams) -> Result<Session, SqlError> {
+        if params.database == TEMPLATE && self.shared.catalog.latest().database(TEMPLATE).is_none() {
+            self.create_template().await?;
+        }
         let catalog = self.shared.catalog.acquire().await.map_err(sql_error)?;
         let Some(database) = catalog.snapshot().database(&params.database).cloned() else {
             let message = format!("database \"{}\" does not exist", params.database);
@@ -296,11 +300,20 @@ impl SessionFactory {
         login.settings.splice(..0, meridian_catalog::settings_in(&database.notes.hints));
         let replicates = params.replicates;
         let mut session = self.open_as(params, login)?;
+        let locale = database.locale();
+        if locale != Locale::of_cluster() {
+            session.settings.lock().note_locale(&locale.collate, &locale.ctype);
+        }
         if replicates {
             session.check_may_replicate()?;
             session.replication = Some(Replication::default());
         }
         Ok(session)
+    }
+
+    /// Creates `template1` in a cluster that an earlier release has made.
+    fn create_template(&self) -> BoxFuture<'_, Result<String, SqlError>> {
+        Box::pin(self.ask("CREATE DATABASE IF NOT EXISTS template1"))
     }
 
     /// Begins a session of a role that is let in.

@@ -120,7 +120,8 @@ pub(crate) fn index_def(
                 (Direction::Descending, true) => " DESC NULLS LAST",
             };
             let class = c.class.map_or_else(String::new, |class| format!(" {}", class_text(class, scope)));
-            format!("{}{class}{order}", column_name(table, c.column, is_pretty))
+            let collation = crate::collation::KeyCollation::clause(c.collation);
+            format!("{}{collation}{class}{order}", column_name(table, c.column, is_pretty))
         })
         .collect();
     let method = index.method.name();

@@ -5,6 +5,7 @@
 //! the session as [`SessionInfo`]. A question about a kind of object that this database cannot have gets the answer
 //! that PostgreSQL gives when there is no such object.
 
+mod collation;
 mod counts;
 mod define;
 mod describe;
@@ -164,6 +165,9 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         F::False => Ok(Datum::Bool(false)),
         F::StandbyLsn | F::Never => Ok(Datum::Null),
         F::IsVisible => Ok(Datum::Bool(true)),
+        F::CollationIsVisible | F::CollationVersion | F::DatabaseCollationVersion => {
+            Ok(collation::evaluate(function, args, scope))
+        }
         F::TemporarySchema => {
             let schema = scope.snapshot.schema_by_id(crate::ids::SchemaId::TEMPORARY);
             Ok(Datum::Int(schema.map_or(0, |schema| schema.id.oid().into())))

@@ -9,7 +9,7 @@ use crate::extensions::{extension_of, extension_of_type};
 use crate::ids::{ObjectId, SchemaId};
 use crate::object::{Object, RoutineDesc};
 use crate::objects;
-use crate::pg_catalog::{COLLATIONS, pseudo_type, role_name, schema_name, schema_oid};
+use crate::pg_catalog::{pseudo_type, role_name, schema_name, schema_oid};
 use crate::procs;
 use crate::row_type;
 use crate::snapshot::{CatalogSnapshot, Relation};
@@ -84,9 +84,7 @@ pub fn reg_text(oid: u32, ty: &DataType, snapshot: &CatalogSnapshot, session: &d
         DataType::RegOper | DataType::RegOperator => signed::operator_text(oid, ty, scope),
         _ if oid == 0 => Some("-".to_owned()),
         DataType::RegProcedure => signed::procedure_text(oid, scope),
-        DataType::RegCollation => {
-            COLLATIONS.iter().find(|(id, _)| *id == oid).map(|(_, name)| quote_ident(name))
-        }
+        DataType::RegCollation => super::collation::text(oid, scope),
         DataType::RegClass => class_text(oid, scope),
         DataType::RegType => type_text_in(oid, scope),
         DataType::RegProc => match super::routine::routine(scope, oid) {
@@ -146,6 +144,7 @@ pub(crate) fn stored_text(text: &str, scope: Scope<'_>) -> String {
         ("type", oid) => type_text_in(oid.parse().ok()?, scope),
         ("function", name) => Some(function_text(name, scope)),
         ("routine", oid) => Some(routine_text(super::routine::routine(scope, oid.parse().ok()?)?, scope)),
+        ("collation", oid) => super::collation::text(oid.parse().ok()?, scope),
         ("row", star) => Some(star.to_owned()),
         _ => None,
     })
@@ -282,11 +281,12 @@ impl Names<'_> {
             },
             DataType::RegProcedure => self.procedure(text),
             DataType::RegOper | DataType::RegOperator => self.operator(text, to),
-            DataType::RegCollation => {
-                let mut parts = split_name(text)?;
-                let name = parts.pop().filter(|_| parts.iter().all(|schema| schema == "pg_catalog"));
-                Ok(COLLATIONS.iter().find(|(_, own)| name.as_deref() == Some(*own)).map(|(id, _)| *id))
-            }
+            DataType::RegCollation => Ok(self.snapshot.find_collation(
+                self.database,
+                self.search_path,
+                self.user,
+                &split_name(text)?,
+            )),
             DataType::RegNamespace => {
                 let name = single_name(text)?;
                 Ok(schema_oid(self.snapshot, self.database, &name))

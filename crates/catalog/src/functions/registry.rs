@@ -423,7 +423,7 @@ catalog_functions! {
     FunctionIsVisible -> Bool: "pg_function_is_visible"(Oid);
     /// All of these lie in `pg_catalog`.
     IsVisible -> Bool: "pg_operator_is_visible"(Oid), "pg_opclass_is_visible"(Oid), "pg_opfamily_is_visible"(Oid),
-        "pg_collation_is_visible"(Oid), "pg_conversion_is_visible"(Oid), "pg_statistics_obj_is_visible"(Oid),
+        "pg_conversion_is_visible"(Oid), "pg_statistics_obj_is_visible"(Oid),
         "pg_ts_config_is_visible"(Oid), "pg_ts_dict_is_visible"(Oid), "pg_ts_parser_is_visible"(Oid),
         "pg_ts_template_is_visible"(Oid);
     /// The name of an encoding.
@@ -539,6 +539,12 @@ catalog_functions! {
     RegcollationIn -> RegCollation: "regcollationin"(Text);
     /// The cast of `regcollation` to a text.
     RegcollationOut -> Text: "regcollationout"(Oid);
+    /// Whether the search path finds a collation.
+    CollationIsVisible -> Bool: "pg_collation_is_visible"(Oid);
+    /// The version of a collation's order in this release.
+    CollationVersion -> Text: "pg_collation_actual_version"(Oid);
+    /// The same of a database's default collation.
+    DatabaseCollationVersion -> Text: "pg_database_collation_actual_version"(Oid);
 }
 
 impl CatalogFunction {

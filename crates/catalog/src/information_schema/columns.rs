@@ -24,7 +24,7 @@ struct Column<'a> {
     ty: &'a DataType,
     /// Of a table with storage.
     desc: Option<&'a ColumnDesc>,
-    collation: Option<String>,
+    collation: Option<u32>,
     /// Of a view: its default, and whether it can be written.
     of_view: Option<(Option<&'a str>, bool)>,
     /// An identity's.
@@ -51,7 +51,7 @@ pub(super) fn all_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 number,
                 ty: &c.ty,
                 desc: Some(c),
-                collation: t.collation(c.id),
+                collation: t.notes.collation(crate::Part::Column(c.id)),
                 of_view: None,
                 sequence: ctx.scope.snapshot.sequences_of(t.id, c.id).find(|_| c.identity.is_some()),
             };
@@ -70,7 +70,7 @@ pub(super) fn all_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 number,
                 ty: &c.ty,
                 desc: None,
-                collation: None,
+                collation: v.head.notes.collation(crate::Part::Column(crate::ColumnId(number as u32))),
                 of_view,
                 sequence: None,
             };
@@ -111,8 +111,9 @@ fn push_column(rows: &mut Maker, ctx: Context<'_>, c: &Column<'_>) {
     let shape = shape(&base);
     let if_domain = |d: Datum| if domain { d } else { Datum::Null };
     // Only a collation that is not the default shows; `name` has one.
-    let collated = *c.ty == DataType::Name || c.collation.is_some();
-    let if_collated = |d: Datum| if collated { d } else { Datum::Null };
+    let collation = c.collation.unwrap_or_else(|| ctx.scope.snapshot.type_collation(c.ty));
+    let collation =
+        ctx.scope.snapshot.collation_name(collation).filter(|_| collation != crate::collation::DEFAULT);
     let identity = c.desc.and_then(|d| d.identity);
     let default = c.desc.and_then(shown_default).or_else(|| c.of_view?.0);
     let if_identity = |s: String| if identity.is_some() { text(s) } else { Datum::Null };
@@ -138,9 +139,9 @@ fn push_column(rows: &mut Maker, ctx: Context<'_>, c: &Column<'_>) {
         shape.scale,
         shape.fraction,
         shape.fields,
-        if_collated(catalog(ctx)),
-        if_collated(text("pg_catalog")),
-        if_collated(text(c.collation.as_deref().unwrap_or("C"))),
+        collation.map_or(Datum::Null, |_| catalog(ctx)),
+        collation.map(|(schema, _)| schema).into(),
+        collation.map(|(_, name)| name).into(),
         catalog(ctx),
         text(type_schema(ctx, &base)),
         text(&*base.pg_name()),

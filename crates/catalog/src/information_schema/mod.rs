@@ -41,6 +41,9 @@ pub(crate) fn rows(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "usage_privileges" | "role_usage_grants" => privileges::usage(ctx, table),
         "enabled_roles" => privileges::enabled_roles(ctx, table),
         "applicable_roles" | "administrable_role_authorizations" => privileges::applicable_roles(ctx, table),
+        "collations" | "collation_character_set_applicability" => {
+            crate::pg_catalog::collations::standard_view(ctx, table)
+        }
         "character_sets" => character_sets(ctx, table),
         "column_udt_usage" | "column_domain_usage" => part_of(ctx, table, "columns"),
         "domains" => types::domains(ctx, table),

@@ -41,6 +41,7 @@ pub use user_type::{CompositeDesc, DomainCheck, DomainDesc, LabelPosition, TypeD
 pub use view::{CheckOption, Materialized, Sql, ViewColumn, ViewDesc};
 pub(crate) use view::{MaterializedRecord, SqlRecord};
 
+use crate::collation::{CollationDesc, Locale};
 use crate::ids::{ColumnId, DatabaseId, ObjectId, SchemaId};
 use crate::notes::{Notes, NotesRecord, Part};
 use crate::privilege::Securable;
@@ -74,6 +75,7 @@ pub enum Object {
     Publication(Arc<PublicationDesc>),
     Operator(Arc<OperatorDesc>),
     Cast(Arc<CastDesc>),
+    Collation(Arc<CollationDesc>),
     /// Extended statistics on correlated columns (CREATE STATISTICS).
     Statistics(Arc<StatisticsDesc>),
 }
@@ -84,6 +86,7 @@ pub enum Space {
     /// Tables, views, sequences and indexes.
     Relations,
     Types,
+    Collations,
     /// Functions and procedures, which may share a name when their arguments differ.
     Routines,
     /// Event triggers of a database.
@@ -104,6 +107,7 @@ impl Object {
             Object::View(v) => &v.head,
             Object::Sequence(s) => &s.head,
             Object::Type(t) => &t.head,
+            Object::Collation(c) => &c.head,
             Object::Routine(r) => &r.head,
             Object::EventTrigger(t) => &t.head,
             Object::Publication(p) => &p.head,
@@ -119,6 +123,7 @@ impl Object {
             Object::View(v) => &mut Arc::make_mut(v).head,
             Object::Sequence(s) => &mut Arc::make_mut(s).head,
             Object::Type(t) => &mut Arc::make_mut(t).head,
+            Object::Collation(c) => &mut Arc::make_mut(c).head,
             Object::Routine(r) => &mut Arc::make_mut(r).head,
             Object::EventTrigger(t) => &mut Arc::make_mut(t).head,
             Object::Publication(p) => &mut Arc::make_mut(p).head,
@@ -137,6 +142,7 @@ impl Object {
         match self {
             Object::View(_) | Object::Sequence(_) => Space::Relations,
             Object::Type(_) => Space::Types,
+            Object::Collation(_) => Space::Collations,
             Object::Routine(_) => Space::Routines,
             Object::EventTrigger(_) => Space::EventTriggers,
             Object::Publication(_) => Space::Publications,
@@ -152,6 +158,7 @@ impl Object {
             Object::View(_) => "view",
             Object::Sequence(_) => "sequence",
             Object::Type(_) => "type",
+            Object::Collation(_) => "collation",
             Object::Routine(r) if r.is_procedure => "procedure",
             Object::Routine(_) => "function",
             Object::EventTrigger(_) => "event trigger",
@@ -172,7 +179,7 @@ impl Object {
             // Operators and casts have no privileges of their own: those of their functions count.
             Object::Routine(_) | Object::Operator(_) | Object::Cast(_) => Securable::Function,
             // These have an owner, but no privileges to grant.
-            Object::Publication(_) | Object::Statistics(_) => Securable::Publication,
+            Object::Publication(_) | Object::Statistics(_) | Object::Collation(_) => Securable::Publication,
         }
     }
 
@@ -199,9 +206,10 @@ impl Object {
     /// The objects that this one depends on. DROP follows these references.
     pub fn references(&self) -> Vec<Reference> {
         match self {
+            Object::Collation(_) => Vec::new(),
             Object::View(v) => v.references(),
             Object::Sequence(s) => s.references(),
-            Object::Type(t) => t.references(),
+            Object::Type(t) => t.references().into_iter().chain(t.head.collation_references()).collect(),
             Object::Routine(r) => r.references(),
             Object::EventTrigger(t) => t.references(),
             Object::Publication(p) => p.references(),
@@ -243,7 +251,8 @@ impl Object {
             | Object::Type(_)
             | Object::Routine(_)
             | Object::Operator(_)
-            | Object::Statistics(_) => None,
+            | Object::Statistics(_)
+            | Object::Collation(_) => None,
         }
     }
 
@@ -262,7 +271,9 @@ impl Object {
                 let c = Arc::make_mut(c);
                 vec![&mut c.from, &mut c.to]
             }
-            Object::Sequence(_) | Object::Publication(_) | Object::Statistics(_) => Vec::new(),
+            Object::Sequence(_) | Object::Publication(_) | Object::Statistics(_) | Object::Collation(_) => {
+                Vec::new()
+            }
         }
     }
 
@@ -274,9 +285,11 @@ impl Object {
             Object::Routine(r) => r.types().collect(),
             Object::Operator(o) => o.operands.iter().chain([&o.result]).collect(),
             Object::Cast(c) => vec![&c.from, &c.to],
-            Object::Type(_) | Object::Sequence(_) | Object::Publication(_) | Object::Statistics(_) => {
-                Vec::new()
-            }
+            Object::Type(_)
+            | Object::Sequence(_)
+            | Object::Publication(_)
+            | Object::Statistics(_)
+            | Object::Collation(_) => Vec::new(),
         };
         types
             .into_iter()
@@ -329,6 +342,8 @@ pub(crate) struct ObjectRecord {
     cast: Option<cast::CastRecord>,
     #[prost(message, optional, tag = "17")]
     statistics: Option<statistics::StatisticsRecord>,
+    #[prost(message, optional, tag = "115")]
+    collation: Option<Locale>,
 }
 
 impl ObjectRecord {
@@ -343,6 +358,7 @@ impl ObjectRecord {
             ..ObjectRecord::default()
         };
         match object {
+            Object::Collation(c) => record.collation = Some(c.locale.clone()),
             Object::View(v) => record.view = Some(view::ViewRecord::of(v)),
             Object::Sequence(s) => record.sequence = Some(sequence::SequenceRecord::of(s)),
             Object::Type(t) => record.user_type = Some(user_type::TypeRecord::of(t)),
@@ -365,6 +381,8 @@ impl ObjectRecord {
             notes: NotesRecord::notes(self.notes)?,
         };
         let kinds = [
+            self.collation
+                .map(|locale| Ok(Object::Collation(Arc::new(CollationDesc { head: head.clone(), locale })))),
             self.view.map(|r| r.desc(head.clone()).map(|d| Object::View(Arc::new(d)))),
             self.sequence.map(|r| r.desc(head.clone()).map(|d| Object::Sequence(Arc::new(d)))),
             self.user_type.map(|r| r.desc(head.clone()).map(|d| Object::Type(Arc::new(d)))),

@@ -291,6 +291,7 @@ mod tests {
     fn partitions_stand_for_themselves_or_for_the_whole() {
         let (mut whole, mut part) = (customers(), log());
         whole.partitioning = Some(Box::new(Partitioning {
+            collations: Vec::new(),
             strategy: Strategy::List,
             keys: vec![PartitionKey::Column(ColumnId(1))],
         }));

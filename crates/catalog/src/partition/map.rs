@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use meridian_datum::collation::Collator;
 use meridian_datum::{Datum, Result, partition_hash};
 
 use super::{Bound, Edge, Strategy, ValueBound};
@@ -17,6 +18,8 @@ pub struct PartitionMap {
     default: Option<usize>,
     /// Of lists: the values with the partitions that have them, ascending. NULL is the last.
     values: Vec<(Datum, usize)>,
+    /// The collators of the key's parts, whose sort keys the bounds hold. Empty if none has one.
+    collators: Vec<Option<Collator>>,
 }
 
 fn compare(a: &[Edge<Datum>], b: &[Edge<Datum>]) -> Ordering {
@@ -74,8 +77,8 @@ impl PartitionMap {
         let strategy = table.partitioning.as_ref().map_or(Strategy::Range, |p| p.strategy);
         let mut partitions = Vec::new();
         for partition in snapshot.partitions(table.id) {
-            if let Some(of) = &partition.partition {
-                partitions.push((partition.clone(), of.values(table)?));
+            if let (Some(of), Some(partitioning)) = (&partition.partition, &table.partitioning) {
+                partitions.push((partition.clone(), partitioning.collated(of.values(table)?)));
             }
         }
         partitions.sort_by(|(_, a), (_, b)| order(a, b));
@@ -87,7 +90,14 @@ impl PartitionMap {
             }
         }
         values.sort_by(|(a, _), (b, _)| by_value(a, b));
-        Ok(PartitionMap { strategy, partitions, default, values })
+        let collators =
+            table.partitioning.iter().flat_map(|p| &p.collations).map(|c| (*c)?.collator).collect();
+        Ok(PartitionMap { strategy, partitions, default, values, collators })
+    }
+
+    /// The collator of a part of the key.
+    pub fn collator(&self, part: usize) -> Option<Collator> {
+        *self.collators.get(part)?
     }
 
     /// The partitions with their bounds, in order.
@@ -107,6 +117,13 @@ impl PartitionMap {
 
     /// The partition of a key.
     pub fn find(&self, key: &[Datum]) -> Option<usize> {
+        let collated = self
+            .collators
+            .iter()
+            .zip(key)
+            .map(|(c, value)| c.map_or_else(|| value.clone(), |c| c.key(value)));
+        let collated: Vec<Datum> = collated.collect();
+        let key = if collated.is_empty() { key } else { &collated };
         let found = match self.strategy {
             Strategy::Hash => {
                 let hash = partition_hash(key);

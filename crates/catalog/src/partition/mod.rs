@@ -15,7 +15,9 @@ mod record;
 mod text;
 
 use meridian_datum::DataType;
+use meridian_datum::collation::Collator;
 
+use crate::collation::KeyCollation;
 use crate::descriptor::{IndexDesc, TableDesc, TableRef};
 use crate::foreign_key::ForeignKeyDesc;
 use crate::ids::{ColumnId, IndexId, TableId};
@@ -76,6 +78,8 @@ pub struct Partitioning {
     pub strategy: Strategy,
     /// By what.
     pub keys: Vec<PartitionKey>,
+    /// The collations of the key's parts. Empty if none has one.
+    pub collations: Vec<Option<KeyCollation>>,
 }
 
 /// An end of a range in one part of the key.
@@ -145,6 +149,29 @@ pub struct PartitionOf {
 }
 
 impl Partitioning {
+    /// The collation of a part of the key.
+    pub fn collation(&self, part: usize) -> Option<KeyCollation> {
+        *self.collations.get(part)?
+    }
+
+    /// The collator by which a part of the key is compared with bounds.
+    pub fn collator(&self, part: usize) -> Option<Collator> {
+        self.collation(part)?.collator
+    }
+
+    /// A bound as it is compared: with sort keys in the places of collated texts.
+    pub fn collated(&self, bound: ValueBound) -> ValueBound {
+        if self.collations.is_empty() {
+            return bound;
+        }
+        let Ok(keys) = bound.try_map(&mut |value, at| {
+            Ok::<_, std::convert::Infallible>(
+                self.collator(at).map_or_else(|| value.clone(), |c| c.key(value)),
+            )
+        });
+        keys
+    }
+
     /// The types of the key's parts.
     pub fn types(&self, table: &TableDesc) -> Vec<DataType> {
         let ty = |part: &PartitionKey| match part {
@@ -303,7 +330,15 @@ fn is_alike((a, one): (&TableDesc, &IndexDesc), (b, other): (&TableDesc, &IndexD
     let key = |t: &TableDesc, i: &IndexDesc| -> Vec<_> {
         i.columns
             .iter()
-            .map(|c| (t.part_name(t.ordinal(c.column)), c.direction, c.class, c.nulls_apart))
+            .map(|c| {
+                (
+                    t.part_name(t.ordinal(c.column)),
+                    c.direction,
+                    c.class,
+                    c.nulls_apart,
+                    c.collation.map(|c| c.oid),
+                )
+            })
             .collect()
     };
     let stored = |t: &TableDesc, i: &IndexDesc| -> Vec<_> {

@@ -3,6 +3,7 @@
 use prost::Message;
 
 use super::{Bound, Edge, PartitionKey, PartitionOf, Partitioning, Strategy};
+use crate::collation::KeyCollationRecord;
 use crate::ids::{ColumnId, TableId};
 use crate::store::CodecError;
 use crate::store::data_type;
@@ -14,6 +15,8 @@ pub(crate) struct PartitioningRecord {
     strategy: u32,
     #[prost(message, repeated, tag = "2")]
     keys: Vec<KeyPartRecord>,
+    #[prost(message, repeated, tag = "115")]
+    collations: Vec<KeyCollationRecord>,
 }
 
 /// A column, or 0 and a text.
@@ -77,7 +80,9 @@ impl PartitioningRecord {
             Strategy::List => 2,
             Strategy::Hash => 3,
         };
-        PartitioningRecord { strategy, keys: p.keys.iter().map(key).collect() }
+        let collations =
+            p.collations.iter().map(|c| c.map(KeyCollationRecord::of).unwrap_or_default()).collect();
+        PartitioningRecord { strategy, keys: p.keys.iter().map(key).collect(), collations }
     }
 
     pub(crate) fn partitioning(self) -> Result<Partitioning, CodecError> {
@@ -99,6 +104,11 @@ impl PartitioningRecord {
                 value => return Err(CodecError::Unknown { field: "strategy", value: u64::from(value) }),
             },
             keys: self.keys.into_iter().map(key).collect::<Result<_, CodecError>>()?,
+            collations: self
+                .collations
+                .into_iter()
+                .map(KeyCollationRecord::collation)
+                .collect::<Result<_, _>>()?,
         })
     }
 }
@@ -174,7 +184,7 @@ mod tests {
         let text = "lower(a)".to_owned();
         let expression = PartitionKey::Expression { text, ty: DataType::Text, is_call: true };
         let keys = vec![PartitionKey::Column(ColumnId(3)), expression];
-        let partitioning = Partitioning { strategy: Strategy::Hash, keys };
+        let partitioning = Partitioning { strategy: Strategy::Hash, keys, collations: Vec::new() };
         assert_eq!(PartitioningRecord::of(&partitioning).partitioning().unwrap(), partitioning);
     }
 }

@@ -3,6 +3,7 @@
 use meridian_datum::{DataType, Datum, EvalContext, Result, to_text};
 
 use super::{Bound, Edge, PartitionKey, PartitionMap, Partitioning, Strategy, ValueBound};
+use crate::collation::KeyCollation;
 use crate::descriptor::TableDesc;
 use crate::functions::quote_ident;
 use crate::snapshot::CatalogSnapshot;
@@ -18,7 +19,7 @@ pub enum Reader {
 
 /// A constant; where the text is bound again, with its type.
 fn constant(value: &Datum, ty: &DataType, is_typed: bool) -> String {
-    let text = to_text(&EvalContext::default(), value, ty);
+    let text = to_text(&EvalContext::default(), &meridian_datum::collation::text_of(value, ty), ty);
     let is_plain = match ty {
         _ if value.is_null() => return "NULL".to_owned(),
         DataType::Bool => return if value.as_bool() == Some(true) { "true" } else { "false" }.to_owned(),
@@ -63,7 +64,8 @@ pub(crate) fn key_text(partitioning: &Partitioning, table: &TableDesc) -> String
         PartitionKey::Expression { text, is_call: true, .. } => text.clone(),
         PartitionKey::Expression { text, .. } => format!("({text})"),
     };
-    let parts: Vec<String> = partitioning.keys.iter().map(part).collect();
+    let collated = |(at, key)| part(key) + &KeyCollation::clause(partitioning.collation(at));
+    let parts: Vec<String> = partitioning.keys.iter().enumerate().map(collated).collect();
     format!("{} ({})", partitioning.strategy.word().to_uppercase(), parts.join(", "))
 }
 
@@ -109,7 +111,12 @@ impl CatalogSnapshot {
         reader: Reader,
     ) -> Result<Vec<String>> {
         let Some(partitioning) = &parent.partitioning else { return Ok(Vec::new()) };
-        let keys = Keys { texts: partitioning.texts(parent), types: partitioning.types(parent) };
+        let collated = |(at, text): (usize, String)| match KeyCollation::clause(partitioning.collation(at)) {
+            clause if clause.is_empty() => text,
+            clause => format!("({text}{clause})"),
+        };
+        let texts = partitioning.texts(parent).into_iter().enumerate().map(collated).collect();
+        let keys = Keys { texts, types: partitioning.types(parent) };
         Ok(match bound {
             Bound::Hash { modulus, remainder } => {
                 let key = keys.texts.join(", ");

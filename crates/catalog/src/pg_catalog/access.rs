@@ -37,13 +37,17 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
     let (id, list) = (at(columns.0), at(columns.1));
     let secured = (table.name == "pg_class").then(|| (at("relrowsecurity"), at("relforcerowsecurity")));
     let number = (table.name == "pg_attribute").then(|| at("attnum"));
+    let collated = match table.name {
+        "pg_attribute" => Some((at("atttypid"), at("attcollation"))),
+        "pg_type" => Some((id, at("typcollation"))),
+        _ => None,
+    };
     let hinted: &[(Hint, &str)] = match table.name {
         "pg_class" => &[(Hint::Identity, "relreplident")],
         "pg_attribute" => &[
             (Hint::Statistics, "attstattarget"),
             (Hint::Storage, "attstorage"),
             (Hint::Compression, "attcompression"),
-            (Hint::Collation, "attcollation"),
         ],
         _ => &[],
     };
@@ -74,12 +78,14 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
             if let Some(value) = value {
                 row[*column] = match hint {
                     Hint::Statistics => Datum::Int(value.parse().unwrap_or(-1)),
-                    Hint::Collation => {
-                        let known = super::COLLATIONS.iter().find(|(_, name)| name == value);
-                        known.map_or(row[*column].clone(), |(oid, _)| Datum::Int(i64::from(*oid)))
-                    }
                     _ => text(&**value),
                 };
+            }
+        }
+        if let Some((ty, collation)) = collated.filter(|(_, at)| row[*at] != Datum::Int(0)) {
+            let of_domain = || Some(snapshot.type_collation(&snapshot.user_type(row[ty].as_int()? as u32)?));
+            if let Some(own) = notes.and_then(|notes| notes.collation(part)).or_else(of_domain) {
+                row[collation] = oid(own);
             }
         }
         let own = notes.and_then(|notes| notes.grants.get(&part));

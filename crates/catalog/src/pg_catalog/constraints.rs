@@ -137,6 +137,7 @@ fn of_interleave(table: &TableRef, parent: &TableRef, i: Interleave) -> ForeignK
         columns: key(table),
         parent: parent.id,
         referenced: key(parent),
+        equalities: Vec::new(),
         matching: Matching::Simple,
         on_update: KeyAction::NoAction,
         on_delete: if i.cascade { KeyAction::Cascade } else { KeyAction::NoAction },

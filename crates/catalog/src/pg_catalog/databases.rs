@@ -16,20 +16,25 @@ const DEFAULT_TABLESPACE: u32 = 1663;
 pub(super) fn pg_database(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(
         table,
-        "oid datname datdba encoding datlocprovider datallowconn datconnlimit dattablespace datcollate datctype",
+        "oid datname datdba encoding datlocprovider datallowconn datconnlimit dattablespace datcollate datctype \
+         daticulocale datcollversion datistemplate",
     );
     for d in ctx.scope.snapshot.databases() {
+        let locale = d.locale();
         rows.push([
             oid(d.id.oid()),
             text(&*d.name),
             ctx.role(&d.owner),
             encoding(),
-            text("c"),
+            text(locale.provider()),
             flag(true),
             int(d.connection_limit().and_then(|limit| i32::try_from(limit).ok()).unwrap_or(-1)),
             oid(DEFAULT_TABLESPACE),
-            text("C"),
-            text("C.UTF-8"),
+            text(locale.collate),
+            text(locale.ctype),
+            locale.icu.into(),
+            locale.version.into(),
+            flag(d.name == crate::collation::TEMPLATE),
         ]);
     }
     rows.finish()

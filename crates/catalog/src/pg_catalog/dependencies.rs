@@ -65,6 +65,7 @@ pub(super) fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) 
     }
     let class = match snapshot.object(id).map(Object::space) {
         Some(Space::Types) => TYPE,
+        Some(Space::Collations) => super::collations::COLLATION,
         Some(Space::Routines) => super::descriptions::PROC,
         Some(Space::EventTriggers) => super::defined::EVENT_TRIGGER,
         Some(Space::Publications) => super::descriptions::PUBLICATION,
@@ -324,6 +325,7 @@ pub(super) fn pg_shdepend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         let class = match o.space() {
             Space::Relations => CLASS_OID,
             Space::Types => TYPE,
+            Space::Collations => super::collations::COLLATION,
             Space::Routines => super::descriptions::PROC,
             Space::EventTriggers => super::defined::EVENT_TRIGGER,
             Space::Publications => super::descriptions::PUBLICATION,

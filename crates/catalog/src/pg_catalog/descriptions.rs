@@ -42,6 +42,7 @@ fn address(object: &Object, part: Part) -> Option<(u32, u32, u32)> {
     let class = match object.space() {
         Space::Relations => CLASS_OID,
         Space::Types => TYPE,
+        Space::Collations => super::collations::COLLATION,
         Space::Routines => PROC,
         Space::EventTriggers => super::defined::EVENT_TRIGGER,
         Space::Publications => PUBLICATION,
@@ -135,6 +136,10 @@ fn of_class(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<&str> {
         },
         TYPE => {
             let object = snapshot.object(ObjectId(id)).filter(|o| o.space() == Space::Types)?;
+            comment(&object.head().notes, Part::Whole)
+        }
+        super::collations::COLLATION => {
+            let object = snapshot.object(ObjectId(id)).filter(|o| o.space() == Space::Collations)?;
             comment(&object.head().notes, Part::Whole)
         }
         PROC => {

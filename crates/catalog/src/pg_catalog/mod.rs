@@ -5,6 +5,7 @@
 //! tables without rows, since clients join them whether or not there is anything.
 
 mod access;
+pub(crate) mod collations;
 pub(crate) mod constraints;
 mod databases;
 mod defined;
@@ -40,7 +41,7 @@ pub use self::focus::virtual_rows_with;
 pub use self::relations::SEQUENCE_COLUMNS;
 pub use self::sequences::sequence_rows;
 pub use self::types::operator_class;
-pub(crate) use self::types::{COLLATIONS, pseudo_type};
+pub(crate) use self::types::pseudo_type;
 use crate::descriptor::{SchemaDesc, TableRef};
 use crate::functions::{Scope, SessionInfo, stored_text};
 use crate::ids::DatabaseId;
@@ -198,7 +199,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "pg_cast" => {
             [ctx.constant("pg_cast", || types::pg_cast(table)), defined::pg_cast(ctx, table)].concat()
         }
-        "pg_collation" => types::pg_collation(table),
+        "pg_collation" => collations::pg_collation(ctx, table),
         "pg_opclass" => types::pg_opclass(table),
         "pg_opfamily" => types::pg_opfamily(table),
         "pg_proc" => {

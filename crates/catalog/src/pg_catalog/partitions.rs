@@ -67,6 +67,7 @@ pub(super) fn pg_partitioned_table(ctx: Context<'_>, table: &VirtualTable) -> Ro
         });
         let texts: Vec<&str> = texts.collect();
         let types = partitioning.types(t);
+        let collation = |(at, ty)| partitioning.collation(at).map_or_else(|| collation_of(ty), |own| own.oid);
         rows.push([
             oid(t.id.oid()),
             text(strategy),
@@ -74,7 +75,7 @@ pub(super) fn pg_partitioned_table(ctx: Context<'_>, table: &VirtualTable) -> Ro
             oid(default),
             vector(DataType::Int2, partitioning.keys.iter().map(number)),
             vector(DataType::Oid, types.iter().map(|ty| i64::from(opclass_of(AccessMethod::Btree, ty)))),
-            vector(DataType::Oid, types.iter().map(|ty| i64::from(collation_of(ty)))),
+            vector(DataType::Oid, types.iter().enumerate().map(collation).map(i64::from)),
             if texts.is_empty() { Datum::Null } else { text(texts.join(", ")) },
         ]);
     }

@@ -356,13 +356,15 @@ fn index_option(column: &IndexColumn) -> i64 {
     i64::from(column.direction == Direction::Descending) + 2 * i64::from(column.nulls_first())
 }
 
-fn index_row(rows: &mut Maker, t: &TableRef, i: &IndexDesc) {
+fn index_row(ctx: Context<'_>, rows: &mut Maker, t: &TableRef, i: &IndexDesc) {
     let ty = |c: ColumnId| t.part_type(t.ordinal(c));
     // An expression has no number.
     let number = |c: ColumnId| if i.expressions.iter().any(|e| e.id == c) { 0 } else { i64::from(c.0) };
     let has = |hint| flag(t.notes.hints.contains_key(&(Part::Index(i.id), hint)));
     let expressions: Vec<&str> = i.expressions.iter().map(|e| e.text.as_str()).collect();
     let key = || i.columns.iter().map(|c| c.column);
+    let of_column = |id| ctx.scope.snapshot.column_collation(&t.notes, id, ty(id));
+    let collation = |c: &IndexColumn| c.collation.map_or_else(|| of_column(c.column), |own| own.oid);
     rows.push([
         oid(i.oid),
         oid(t.id.oid()),
@@ -375,7 +377,7 @@ fn index_row(rows: &mut Maker, t: &TableRef, i: &IndexDesc) {
         flag(i.state != IndexState::DeleteOnly),
         flag(true),
         vector(DataType::Int2, key().chain(i.storing.iter().copied()).map(number)),
-        vector(DataType::Oid, key().map(|c| i64::from(collation_of(ty(c))))),
+        vector(DataType::Oid, i.columns.iter().map(collation).map(i64::from)),
         vector(
             DataType::Oid,
             i.columns
@@ -402,7 +404,7 @@ pub(super) fn pg_index(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     );
     for (t, _) in ctx.tables() {
         for i in listed(t) {
-            index_row(&mut rows, t, i);
+            index_row(ctx, &mut rows, t, i);
         }
     }
     rows.finish()

@@ -1,4 +1,4 @@
-//! Types and what hangs on them: `pg_type`, `pg_cast`, `pg_collation`, `pg_opclass`, `pg_opfamily`.
+//! Types and what hangs on them: `pg_type`, `pg_cast`, `pg_opclass`, `pg_opfamily`.
 
 use std::sync::OnceLock;
 
@@ -12,15 +12,6 @@ use crate::access_method::{AccessMethod, near_class};
 use crate::extensions::{Extension, types_of};
 use crate::functions::UTF8;
 use crate::virtual_table::VirtualTable;
-
-/// `default`, `C` and `POSIX` in `pg_collation`.
-const DEFAULT_COLLATION: u32 = 100;
-const C_COLLATION: u32 = 950;
-const POSIX_COLLATION: u32 = 951;
-
-/// Their numbers and names.
-pub(crate) const COLLATIONS: [(u32, &str); 3] =
-    [(DEFAULT_COLLATION, "default"), (C_COLLATION, "C"), (POSIX_COLLATION, "POSIX")];
 
 /// Casts have numbers from here on.
 const FIRST_CAST: u32 = 10_000;
@@ -185,7 +176,7 @@ pub fn operator_class(method: AccessMethod, name: &str, ty: &DataType) -> Result
 }
 
 /// The name of an operator class.
-pub(crate) fn opclass_name(oid: u32) -> &'static str {
+pub fn opclass_name(oid: u32) -> &'static str {
     let ordered = opclass_rows().iter().find(|r| r.oid == oid).map(|r| r.name);
     let near =
         || Distance::ALL.into_iter().find(|distance| near_class(*distance) == oid).map(Distance::class);
@@ -208,7 +199,7 @@ pub(super) fn of_extension(table: &VirtualTable, extension: &'static Extension, 
     let mut rows = Maker::new(table, TYPE_COLUMNS);
     for ty in types_of(extension) {
         let info = ty.info();
-        let collation = if ty.category() == TypeCategory::String { DEFAULT_COLLATION } else { 0 };
+        let collation = if ty.category() == TypeCategory::String { crate::collation::DEFAULT } else { 0 };
         for (oid, name, functions) in
             [(info.oid, info.name, [0; 8]), (info.array_oid, info.array_name, OF_ARRAYS)]
         {
@@ -291,31 +282,6 @@ pub(super) fn pg_cast(table: &VirtualTable) -> Rows {
             id += 1;
             rows.push([oid(id), oid(from.oid()), oid(to.oid()), text(letter), method]);
         }
-    }
-    rows.finish()
-}
-
-pub(super) fn pg_collation(table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(
-        table,
-        "oid collname collnamespace collowner collprovider collisdeterministic collencoding collcollate collctype",
-    );
-    for (id, name, provider) in
-        [(DEFAULT_COLLATION, "default", "d"), (C_COLLATION, "C", "c"), (POSIX_COLLATION, "POSIX", "c")]
-    {
-        let locale = || if provider == "d" { Datum::Null } else { text(name) };
-        let (schema, owner) = (oid(PG_CATALOG), oid(ROOT_OID));
-        rows.push([
-            oid(id),
-            text(name),
-            schema,
-            owner,
-            text(provider),
-            flag(true),
-            int(-1),
-            locale(),
-            locale(),
-        ]);
     }
     rows.finish()
 }

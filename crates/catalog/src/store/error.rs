@@ -23,6 +23,8 @@ pub enum ObjectKind {
     Role,
     /// An event trigger.
     EventTrigger,
+    /// A collation.
+    Collation,
     /// A publication.
     Publication,
     /// An operator.
@@ -38,6 +40,7 @@ impl ObjectKind {
         match object.space() {
             Space::Relations => ObjectKind::Relation,
             Space::Types => ObjectKind::Type,
+            Space::Collations => ObjectKind::Collation,
             Space::Routines => ObjectKind::Routine,
             Space::EventTriggers => ObjectKind::EventTrigger,
             Space::Publications => ObjectKind::Publication,
@@ -51,6 +54,7 @@ impl ObjectKind {
     /// no name has.
     pub(super) fn stored_name(self, name: &str) -> String {
         match self {
+            ObjectKind::Collation => format!("\0collation {name}"),
             ObjectKind::Type => format!("\0type {name}"),
             ObjectKind::Routine => format!("\0routine {name}"),
             ObjectKind::EventTrigger => format!("\0event trigger {name}"),
@@ -75,6 +79,7 @@ impl ObjectKind {
             ObjectKind::Schema => "schema",
             ObjectKind::Relation => "relation",
             ObjectKind::Type => "type",
+            ObjectKind::Collation => "collation",
             ObjectKind::Routine => "function",
             ObjectKind::Role => "role",
             ObjectKind::EventTrigger => "event trigger",
@@ -93,6 +98,7 @@ impl ObjectKind {
             ObjectKind::Type
             | ObjectKind::Role
             | ObjectKind::EventTrigger
+            | ObjectKind::Collation
             | ObjectKind::Publication
             | ObjectKind::Cast
             | ObjectKind::Statistics => SqlState::DUPLICATE_OBJECT,
@@ -108,6 +114,7 @@ impl ObjectKind {
             ObjectKind::Type
             | ObjectKind::Role
             | ObjectKind::EventTrigger
+            | ObjectKind::Collation
             | ObjectKind::Publication
             | ObjectKind::Cast
             | ObjectKind::Statistics => SqlState::UNDEFINED_OBJECT,

@@ -347,16 +347,18 @@ impl CatalogStore {
         })
     }
 
-    /// Creates the databases `defaultdb` and `postgres`, each with the schema `public`. Returns `false` if the catalog
-    /// already exists.
+    /// Creates the databases `defaultdb`, `postgres` and `template1`, each with the schema `public`. Returns `false`
+    /// if the catalog already exists.
     pub async fn bootstrap(txn: &dyn KvTxn) -> Result<bool, CatalogError> {
         if Self::read_version(txn, Locking::EXCLUSIVE).await?.0.version > 0 {
             return Ok(false);
         }
         let mut changes = Vec::new();
-        for (id, public, name) in
-            [(POSTGRES_DATABASE, SchemaId(51), "postgres"), (DEFAULT_DATABASE, SchemaId(52), "defaultdb")]
-        {
+        for (id, public, name) in [
+            (POSTGRES_DATABASE, SchemaId(51), "postgres"),
+            (DEFAULT_DATABASE, SchemaId(52), "defaultdb"),
+            (DatabaseId(53), SchemaId(54), crate::collation::TEMPLATE),
+        ] {
             changes.push(CatalogChange::CreateDatabase(DatabaseDesc {
                 id,
                 name: name.to_owned(),

@@ -64,7 +64,7 @@ async fn bootstrap_is_idempotent() {
     let snapshot = load(&kv).await;
     assert_eq!(snapshot.version(), 1);
     let names: Vec<&str> = snapshot.databases().map(|d| d.name.as_str()).collect();
-    assert_eq!(names, ["postgres", "defaultdb"]);
+    assert_eq!(names, ["postgres", "defaultdb", "template1"]);
     for d in snapshot.databases() {
         assert!(snapshot.schema(d.id, "public").is_some());
     }

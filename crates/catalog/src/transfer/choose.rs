@@ -320,6 +320,7 @@ impl<'a> Chooser<'a> {
         let (head, schema) = (object.head(), place(object.head().schema));
         let there = schema.and_then(|schema| match object {
             Object::Type(_) => self.now.type_in(schema, &head.name).cloned(),
+            Object::Collation(_) => self.now.collation_in(schema, &head.name).cloned(),
             Object::Routine(routine) => {
                 let types =
                     |r: &crate::object::RoutineDesc| r.inputs().map(|p| p.ty.to_string()).collect::<Vec<_>>();
@@ -345,6 +346,13 @@ impl<'a> Chooser<'a> {
             },
         });
         let Some(there) = there else { return Ok(false) };
+        if let (Object::Collation(old), Object::Collation(there)) = (object, &there)
+            && old.locale.rules()? != there.locale.rules()?
+        {
+            let message =
+                format!("collation \"{}\" already exists, and is another one than in the backup", head.name);
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
         if let (Object::Type(old), Object::Type(there)) = (object, &there) {
             let element =
                 |of: &CatalogSnapshot, id: ObjectId| of.user_type(id.0).and_then(|ty| element_of(&ty.base()));

@@ -61,6 +61,7 @@ impl CatalogSnapshot {
             | Object::Type(_)
             | Object::Routine(_)
             | Object::Operator(_)
+            | Object::Collation(_)
             | Object::Statistics(_) => is_in(object.head().schema),
             Object::Publication(publication) => databases.contains(&publication.database()),
             Object::Cast(cast) => databases.contains(&cast.database()),

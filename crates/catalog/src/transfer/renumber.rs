@@ -3,6 +3,7 @@
 //! Each descriptor is taken apart whole, so that a field that is added to one does not compile until it is clear whether it
 //! holds a number. They are descriptors as they were read: users' types in them are nothing but numbers yet.
 
+use crate::collation::{self, CollationDesc, KeyCollation};
 use crate::inheritance::Lineage;
 use crate::object::{Callee, CastDesc, OperatorDesc, ROUTINE_MARK};
 use crate::row_type;
@@ -85,7 +86,13 @@ impl Renumber<'_> {
     /// SQL text, which names types and relations by their numbers.
     fn text(&self, text: String) -> String {
         let text = stored_oids::with_names(&text, &|oid, _| (self.id)(oid).to_string()).into_owned();
-        self.marked(self.marked(text, TYPE), ROUTINE_MARK)
+        self.marked(self.marked(self.marked(text, TYPE), ROUTINE_MARK), collation::MARK)
+    }
+
+    fn collation(&self, of_key: &mut Option<KeyCollation>) {
+        if let Some(own) = of_key.as_mut().filter(|c| c.oid >= crate::ids::FIRST_USER_OID) {
+            own.oid = (self.id)(own.oid);
+        }
     }
 
     /// The text with the numbers behind a mark renumbered.
@@ -167,7 +174,10 @@ impl Renumber<'_> {
             triggers: triggers.into_iter().map(|trigger| self.trigger(trigger)).collect(),
             switched: switched.into_iter().map(|(oid, enabled)| ((self.id)(oid), enabled)).collect(),
             extensions: extensions.into_iter().map(|(name, schema)| (name, self.schema(schema))).collect(),
-            hints: hints.into_iter().map(|((part, hint), text)| ((self.part(part), hint), text)).collect(),
+            hints: hints
+                .into_iter()
+                .map(|((part, hint), text)| ((self.part(part), hint), self.marked(text, collation::MARK)))
+                .collect(),
             revocations,
             skips_keys,
             regions,
@@ -200,7 +210,8 @@ impl Renumber<'_> {
         ColumnDesc { ty: self.ty(column.ty.clone()), default, ..column }
     }
 
-    fn index(&self, index: IndexDesc) -> IndexDesc {
+    fn index(&self, mut index: IndexDesc) -> IndexDesc {
+        index.columns.iter_mut().for_each(|c| self.collation(&mut c.collation));
         let expression = |e: ExpressionDesc| {
             let ExpressionDesc { id, name, text, ty, is_call } = e;
             ExpressionDesc { id, name, text: self.text(text), ty: self.ty(ty), is_call }
@@ -284,8 +295,9 @@ impl Renumber<'_> {
                 Box::new(PartitionOf { parent: self.of_table(parent), bound })
             }),
             partitioning: partitioning.map(|p| {
-                let Partitioning { strategy, keys } = *p;
-                Box::new(Partitioning { strategy, keys: keys.into_iter().map(of_key).collect() })
+                let Partitioning { strategy, keys, mut collations } = *p;
+                collations.iter_mut().for_each(|c| self.collation(c));
+                Box::new(Partitioning { strategy, keys: keys.into_iter().map(of_key).collect(), collations })
             }),
             next_column,
             next_index,
@@ -315,6 +327,10 @@ impl Renumber<'_> {
             }
             Object::Publication(p) => {
                 Object::Publication(Arc::new(self.publication(Arc::unwrap_or_clone(p))))
+            }
+            Object::Collation(c) => {
+                let CollationDesc { head, locale } = Arc::unwrap_or_clone(c);
+                Object::Collation(Arc::new(CollationDesc { head: self.head(head), locale }))
             }
             Object::Operator(o) => {
                 let OperatorDesc { head, operands, result, function, planning } = Arc::unwrap_or_clone(o);

@@ -39,6 +39,7 @@ pub(super) fn key(schema: &str, table: &str, column: &str) -> Option<Key> {
         | ("pg_type", "oid" | "typname")
         | ("pg_proc", "oid" | "proname")
         | ("pg_operator", "oid")
+        | ("pg_collation", "oid" | "collname")
         | ("pg_aggregate", "aggfnoid")
         | ("pg_enum", "enumtypid")
         | ("pg_range", "rngtypid")

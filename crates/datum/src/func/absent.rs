@@ -18,7 +18,7 @@ const ABSENT: &str = "\
     pg_log_backend_memory_contexts pg_relation_filepath pg_filenode_relation pg_tablespace_databases \
     pg_column_compression brin_summarize_* brin_desummarize_range gin_clean_pending_list pg_mcv_list_items \
     has_foreign_data_wrapper_privilege has_server_privilege has_parameter_privilege \
-    pg_import_system_collations pg_collation_actual_version pg_database_collation_actual_version pg_collation_for \
+    pg_import_system_collations \
     pg_identify_object* pg_get_object_address pg_get_catalog_foreign_keys pg_index_has_property \
     pg_indexam_has_property pg_settings_get_flags makeaclitem current_query setseed to_ascii ts_stat \
     hash_record* hash_range* hash_multirange* jsonb_hash* hashenum*";

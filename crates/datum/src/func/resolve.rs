@@ -92,6 +92,9 @@ pub fn lookup_function(name: &str, args: &[DataType]) -> Result<ResolvedFunction
 pub fn lookup_operator(symbol: &str, left: Option<&DataType>, right: &DataType) -> Result<ResolvedFunction> {
     let symbol = if symbol == "!=" { "<>" } else { symbol };
     let args: Vec<DataType> = left.into_iter().chain([right]).cloned().collect();
+    if let Some(of_keys) = crate::plain::collated::operator(symbol, &args) {
+        return Ok(of_keys);
+    }
     let all = candidates(operators(), symbol, &args);
     // An untyped literal beside a typed operand is taken to be of that type, where such an operator exists.
     if let [l, r] = args.as_slice()

@@ -5,6 +5,7 @@
 
 mod bits;
 mod citext;
+pub(crate) mod collated;
 pub(crate) mod geometry;
 mod hstore;
 mod inet;

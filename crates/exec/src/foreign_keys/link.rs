@@ -11,7 +11,7 @@ use super::follow::Cause;
 use super::parents::{Parents, same_columns};
 use crate::context::Statement;
 use crate::dml::{TableRow, WRITE_ROWS};
-use crate::table::{Decoded, IndexReader, IndexWriter, Prefix, push_datum};
+use crate::table::{Decoded, IndexReader, IndexWriter, Prefix};
 
 /// Whose values a list is of; always in the order of the constraint's columns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -154,13 +154,14 @@ impl Link {
 
     /// The way back to rows that refer.
     pub(super) fn finder(&self, stmt: &Statement) -> Result<Finder<'_>> {
-        let index = self.child.finder(&self.key.columns).ok_or_else(|| broken(&self.key, "its index"))?;
+        let index = self.child.finder(&self.key).ok_or_else(|| broken(&self.key, "its index"))?;
         // Columns that are about to be added: what rows from before read there has no entry yet.
         let is_unfilled =
             |o: &usize| self.child.columns[*o].hidden && self.child.columns[*o].missing.is_some();
         if self.from.iter().any(is_unfilled) {
             return Err(crate::table::outdated_plan());
         }
+        self.child.check_collators()?;
         Finder::new(stmt, self, index)
     }
 }
@@ -214,7 +215,7 @@ impl<'a> Finder<'a> {
         let mut key = self.prefix.start();
         for (position, (at, direction)) in self.order.iter().enumerate() {
             self.prefix.before_column(&mut key, position);
-            push_datum(&mut key, &own[*at], *direction);
+            self.prefix.push(&mut key, position, &own[*at], *direction);
         }
         if self.has_more {
             self.prefix.before_column(&mut key, self.order.len());

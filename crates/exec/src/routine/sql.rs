@@ -28,6 +28,8 @@ pub(super) struct Path {
     user: String,
     schemas: Vec<String>,
     row_security: bool,
+    /// The collation of the call's arguments, which the variables have.
+    collation: Option<u32>,
 }
 
 /// What was made of a text.
@@ -109,6 +111,7 @@ impl<'h, 'b> Run<'h, 'b> {
         let path = Arc::new(Path {
             user: session.user().into_owned(),
             schemas: session.search_path(),
+            collation: self.routine.as_ref().and_then(|routine| routine.collation),
             row_security: session.setting("row_security").is_none_or(|value| value == "on"),
         });
         self.path = Some(path.clone());
@@ -130,6 +133,8 @@ impl<'h, 'b> Run<'h, 'b> {
             &path.user,
             path.schemas.clone(),
         );
+        let collated = path.collation.map(|collation| variables.clone().collated(collation));
+        let variables = collated.as_ref().unwrap_or(variables);
         plan(&PlanContext {
             snapshot: &stmt.catalog,
             database: stmt.session.database(),

@@ -20,7 +20,7 @@ use crate::memory::Reservation;
 /// A routine that is running.
 pub struct Run<'h, 'b> {
     pub(super) host: &'h mut dyn Host,
-    routine: Option<Arc<Routine>>,
+    pub(super) routine: Option<Arc<Routine>>,
     arguments: Vec<Datum>,
     pub(super) frame: Frame<'b>,
     pub(super) path: Option<Arc<Path>>,

@@ -1,6 +1,7 @@
 //! Values in keys.
 
 use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexId, TableDesc};
+use meridian_datum::collation::Collator;
 use meridian_datum::{Column, DataType, Datum, IntKind, Result, SqlError, TimeType};
 use meridian_keys::{self as keys, KeyBuilder, KeyReader, Nulls};
 use smallvec::{SmallVec, smallvec};
@@ -61,6 +62,11 @@ pub(crate) fn is_exact_in_key(ty: &DataType) -> bool {
         | DataType::Unknown => true,
         DataType::Plain(t) => t.is_exact_in_key(),
     }
+}
+
+/// Whether the keys of an index give back the value at a position, which is of this type.
+pub(super) fn is_exact_at(index: &IndexDesc, position: usize, ty: &DataType) -> bool {
+    is_exact_in_key(ty) && index.columns.get(position).is_none_or(|c| c.collator().is_none())
 }
 
 /// Appends a value.
@@ -158,6 +164,8 @@ pub struct Prefix {
     buckets: u32,
     /// The index's own columns, which decide on the bucket.
     own: usize,
+    /// The collators of those columns. Empty if none has one, and in a fragment, which makes no keys.
+    collators: Vec<Option<Collator>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -188,7 +196,24 @@ impl Prefix {
                 interleave = parent.interleave;
             }
         }
-        Ok(Prefix { levels, index: index_id, buckets: index.buckets, own: index.columns.len() })
+        let collators = index.columns.iter().map(|c| c.collator());
+        let collators = if collators.clone().any(|c| c.is_some()) { collators.collect() } else { Vec::new() };
+        Ok(Prefix { levels, index: index_id, buckets: index.buckets, own: index.columns.len(), collators })
+    }
+
+    /// Appends the value of column `position`: its sort key, if the column has a collator.
+    #[inline]
+    pub(crate) fn push(&self, key: &mut KeyBuilder, position: usize, value: &Datum, direction: Direction) {
+        match self.collators.get(position) {
+            Some(Some(collator)) => push_datum(key, &collator.key(value), direction),
+            _ => push_datum(key, value, direction),
+        }
+    }
+
+    /// Fails if the stored keys of the index may differ from those that [`Prefix::push`] makes.
+    pub(crate) fn check_collators(&self, index: &str) -> Result<()> {
+        let outdated = self.collators.iter().flatten().find(|collator| !collator.is_current());
+        outdated.map_or(Ok(()), |collator| Err(meridian_datum::collation::outdated_index(index, *collator)))
     }
 
     /// As numbers, for another node: index, buckets, own columns, and of each level its table and the columns above it.
@@ -206,7 +231,13 @@ impl Prefix {
             |pair: &[u64]| Level { table: keys::TableId::new(pair[0]), columns_before: pair[1] as usize };
         let levels: SmallVec<_> = levels.chunks_exact(2).map(level).collect();
         let (index, buckets) = (keys::IndexId::new((*index).try_into().ok()?), (*buckets).try_into().ok()?);
-        (!levels.is_empty()).then_some(Prefix { levels, index, buckets, own: *own as usize })
+        (!levels.is_empty()).then_some(Prefix {
+            levels,
+            index,
+            buckets,
+            own: *own as usize,
+            collators: Vec::new(),
+        })
     }
 
     /// A key without columns.
@@ -233,8 +264,8 @@ impl Prefix {
             return Ok(None);
         }
         let mut own = KeyBuilder::new();
-        for (value, direction) in columns.take(self.own) {
-            push_datum(&mut own, value, direction);
+        for (position, (value, direction)) in columns.take(self.own).enumerate() {
+            self.push(&mut own, position, value, direction);
         }
         Ok(Some(keys::bucket(own.as_bytes(), self.buckets)))
     }

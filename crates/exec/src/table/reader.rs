@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::columns::{self, Source};
 use super::corrupted;
-use super::key::{Prefix, is_exact_in_key, key_direction, read_datum, read_into};
+use super::key::{Prefix, is_exact_at, key_direction, read_datum, read_into};
 use super::sketch::sketch_of;
 
 /// One column of a key, in key order.
@@ -65,7 +65,8 @@ pub(crate) fn key_columns(table: &TableDesc, index: &IndexDesc) -> Vec<(usize, D
     if index.id != IndexId::PRIMARY {
         for c in &table.primary.columns {
             let ordinal = table.ordinal(c.column);
-            if !columns.iter().any(|(o, _)| *o == ordinal) {
+            // A nondeterministic sort key may be the same for two rows.
+            if !own.iter().any(|part| part.column == c.column && part.equality().is_none()) {
                 columns.push((ordinal, Direction::Ascending));
             }
         }
@@ -100,9 +101,9 @@ impl IndexReader {
         let prefix = Prefix::of(catalog, table, index)?;
         let is_primary = index.id == IndexId::PRIMARY;
         let token = index.is_inverted().then_some((Direction::Ascending, None));
-        let part = |(ordinal, direction)| {
+        let part = |(at, (ordinal, direction))| {
             let output = columns.iter().position(|&c| c == ordinal);
-            (direction, output.filter(|_| is_exact_in_key(table.part_type(ordinal))))
+            (direction, output.filter(|_| is_exact_at(index, at, table.part_type(ordinal))))
         };
         let column = |&ordinal: &usize| {
             // Only primary rows can lack a column. Secondary entries hold the actual value.
@@ -114,7 +115,10 @@ impl IndexReader {
             )
         };
         Ok(IndexReader::of(Layout {
-            key: token.into_iter().chain(key_columns(table, index).into_iter().map(part)).collect(),
+            key: token
+                .into_iter()
+                .chain(key_columns(table, index).into_iter().enumerate().map(part))
+                .collect(),
             suffix_from: (!is_primary && index.unique).then_some(index.columns.len()),
             columns: columns.iter().map(column).collect(),
             has_children: is_primary && (prefix.is_interleaved() || catalog.has_rows_of_children(table.id)),

@@ -7,7 +7,7 @@ use meridian_plan::Expr;
 use meridian_plan::physical::{SpanBound, SpanKey, SpanRange, Spans};
 use meridian_types::{Key, Span};
 
-use super::key::{Prefix, key_direction, push_datum};
+use super::key::{Prefix, key_direction};
 use crate::context::Ctx;
 
 /// The most keys that several arrays are multiplied out to.
@@ -142,12 +142,12 @@ impl Builder<'_> {
                         return Ok(Vec::new());
                     }
                     for key in &mut keys {
-                        push_datum(key, &value, direction);
+                        self.prefix.push(key, position, &value, direction);
                     }
                 }
                 SpanKey::Null => {
                     for key in &mut keys {
-                        push_datum(key, &Datum::Null, direction);
+                        self.prefix.push(key, position, &Datum::Null, direction);
                     }
                 }
                 SpanKey::AnyOf(e) => {
@@ -157,7 +157,7 @@ impl Builder<'_> {
                     for value in array.elements().iter().filter(|v| !v.is_null()) {
                         for key in &keys {
                             let mut key = key.clone();
-                            push_datum(&mut key, value, direction);
+                            self.prefix.push(&mut key, position, value, direction);
                             next.push(key);
                         }
                     }
@@ -197,7 +197,9 @@ impl Builder<'_> {
             for bucket in buckets {
                 let mut key = self.prefix.start();
                 self.prefix.push_bucket(&mut key, bucket);
-                columns.clone().for_each(|(value, direction)| push_datum(&mut key, value, direction));
+                for (position, (value, direction)) in columns.clone().enumerate() {
+                    self.prefix.push(&mut key, position, value, direction);
+                }
                 keys.push(key);
             }
         }
@@ -244,7 +246,7 @@ impl Builder<'_> {
             let nulls_first = key_direction(direction).1 == meridian_keys::Nulls::First;
             let with = |d: &Datum| -> Result<Key> {
                 let mut key = prefix.clone();
-                push_datum(&mut key, d, direction);
+                self.prefix.push(&mut key, position, d, direction);
                 Ok(key.finish())
             };
             let start = match first {

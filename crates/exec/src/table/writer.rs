@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 
 use super::entries::all_entries;
 use super::generated::Generated;
-use super::key::{Prefix, is_exact_in_key, push_datum, push_token};
+use super::key::{Prefix, is_exact_at, push_token};
 use super::reader::key_columns;
 use super::sketch::{list_token, push_sketch};
 use super::stored::Stored;
@@ -73,7 +73,7 @@ impl IndexWriter {
         for ordinal in 0..table.columns.len() + table.expressions().count() {
             let id = table.part_id(ordinal);
             let position = key.iter().position(|(o, _)| *o == ordinal);
-            let inexact = position.is_some() && !is_exact_in_key(table.part_type(ordinal));
+            let inexact = position.is_some_and(|at| !is_exact_at(index, at, table.part_type(ordinal)));
             let is_kept = if is_primary { position.is_none() } else { index.storing.contains(&id) };
             let is_kept = is_kept && ordinal < table.columns.len();
             let in_suffix = position.is_some_and(|p| p >= own);
@@ -262,7 +262,7 @@ impl IndexWriter {
         let columns = if self.is_primary || self.has_unique_key(full) { self.own } else { self.key.len() };
         for (position, (ordinal, direction)) in self.key[..columns].iter().enumerate() {
             self.prefix.before_column(key, position);
-            push_datum(key, &full[*ordinal], *direction);
+            self.prefix.push(key, position, &full[*ordinal], *direction);
         }
         Ok(())
     }
@@ -272,6 +272,7 @@ impl IndexWriter {
     /// # Errors
     /// 0A000 for a prefix of a hash-sharded key, because the bucket depends on all columns.
     pub(crate) fn key_of_values(&self, values: &[Datum]) -> Result<Key> {
+        self.prefix.check_collators(&self.name)?;
         let mut key = self.prefix.start();
         if self.prefix.buckets() > 0 {
             let columns = values.iter().zip(&self.key).map(|(value, (_, direction))| (value, *direction));
@@ -281,7 +282,7 @@ impl IndexWriter {
         }
         for (position, (value, (_, direction))) in values.iter().zip(&self.key).enumerate() {
             self.prefix.before_column(&mut key, position);
-            push_datum(&mut key, value, *direction);
+            self.prefix.push(&mut key, position, value, *direction);
         }
         Ok(key.finish())
     }
@@ -410,6 +411,7 @@ impl TableWriter {
     /// 40001 while a schema change has locked the table for a rewrite.
     pub fn new(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
         super::conflict::check_writable(table)?;
+        table.check_collators()?;
         Ok(TableWriter { log: TableLog::of(catalog, table)?, ..Self::ignoring_lock(catalog, table)? })
     }
 

@@ -35,7 +35,8 @@ pub(super) struct Enclosing {
 impl Binder<'_> {
     pub(super) fn aggregate(&mut self, call: &CallSyntax<'_>, cx: &mut Cx<'_, '_>) -> Result<Expr> {
         let at = call.position;
-        let bound = self.aggregate_call(call, cx)?;
+        let mut bound = self.aggregate_call(call, cx)?;
+        let outcome = self.collate_aggregate(&mut bound).at(at)?;
         let ty = bound.function.result_type();
         if let Some(level) = self.level_of(&bound, cx)? {
             let enclosing = &mut self.nesting.enclosing[level];
@@ -44,7 +45,7 @@ impl Binder<'_> {
             }
             let id = self.draft.new_col();
             enclosing.aggregates.push((id, bound));
-            return Ok(Expr::column(id, ty));
+            return self.collated_outcome(Expr::column(id, ty), outcome);
         }
         let Some(aggregates) = cx.aggregates.as_mut() else { return Err(misplaced(cx.clause).at(at)) };
         let known = aggregates.calls.iter().find(|(_, c)| same_call(c, &bound)).map(|(id, _)| *id);
@@ -56,7 +57,7 @@ impl Binder<'_> {
                 id
             }
         };
-        Ok(Expr::column(id, ty))
+        self.collated_outcome(Expr::column(id, ty), outcome)
     }
 
     /// The enclosing query whose rows an aggregate is over: the nearest one that its arguments name columns of. `None` is

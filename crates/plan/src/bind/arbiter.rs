@@ -20,6 +20,8 @@ struct Wanted {
     expressions: Vec<Expr>,
     /// The conjuncts of its condition.
     conds: Vec<Expr>,
+    /// The collations that its elements name.
+    collations: Vec<u32>,
 }
 
 impl Binder<'_> {
@@ -36,15 +38,26 @@ impl Binder<'_> {
         let cols = self.draft.new_cols(table.columns.len());
         let row = Row { table, cols: &cols };
         let scope = Scope { from: self.written_scope(table, alias, &cols)?.0, ..Scope::default() };
-        let mut wanted = Wanted { columns: Vec::new(), expressions: Vec::new(), conds: Vec::new() };
+        let mut wanted = Wanted {
+            columns: Vec::new(),
+            expressions: Vec::new(),
+            conds: Vec::new(),
+            collations: Vec::new(),
+        };
         match self.clauses.conflict_target(names) {
             Some(target) => {
-                for e in &target.elements {
+                for mut e in &target.elements {
+                    if let ast::Expr::Collate { expr, collation } = super::expr::strip_nested(e) {
+                        wanted.collations.push(self.resolver.collation(&super::names_of(collation)?)?);
+                        e = expr;
+                    }
                     match super::expr::strip_nested(e) {
                         ast::Expr::Identifier(name) => self.want_column(row, name, &scope, &mut wanted)?,
                         other => {
                             let mut cx = Cx::new(&scope, Clause::IndexExpression);
-                            wanted.expressions.push(self.typed_expr(other, &mut cx)?);
+                            let mut bound = self.typed_expr(other, &mut cx)?;
+                            crate::collated::unlabel(&mut bound);
+                            wanted.expressions.push(bound);
                         }
                     }
                 }
@@ -106,7 +119,15 @@ impl Binder<'_> {
         let mut columns = row.table.index_ordinals(index);
         columns.retain(|o| *o < row.cols.len());
         columns.sort_unstable();
-        if columns != wanted.columns {
+        let collation = |c: &meridian_catalog::IndexColumn| {
+            let ty = row.table.part_type(row.table.ordinal(c.column));
+            c.collation.map_or_else(
+                || self.ctx.snapshot.column_collation(&row.table.notes, c.column, ty),
+                |own| own.oid,
+            )
+        };
+        let has_collation = |oid: &u32| index.columns.iter().any(|c| collation(c) == *oid);
+        if columns != wanted.columns || !wanted.collations.iter().all(has_collation) {
             return Ok(false);
         }
         let expressions = partial::expressions(self.ctx.snapshot, row, index)?;

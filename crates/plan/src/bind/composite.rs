@@ -115,7 +115,9 @@ impl Binder<'_> {
         let result_type = ty.fields()[number].ty.of_values();
         let arg_types = vec![DataType::Record, DataType::Int4];
         let function = ResolvedFunction { def: &FIELD, arg_types, result_type };
-        self.call(function, vec![value, Expr::Const(Datum::Int(number as i64), DataType::Int4)], at)
+        let field =
+            self.call(function, vec![value, Expr::Const(Datum::Int(number as i64), DataType::Int4)], at)?;
+        self.collated_field(field, &ty, number)
     }
 }
 

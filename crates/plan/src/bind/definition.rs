@@ -29,6 +29,8 @@ pub(super) struct Definition {
     pub(super) keys: Vec<Vec<usize>>,
     pub(super) has_primary: bool,
     pub(super) is_temporary: bool,
+    /// The default collation of the table's database.
+    pub(super) collation: Option<meridian_catalog::collation::Collation>,
     /// Names of relations that are taken: by the schema, and by this definition.
     pub(super) taken: Taken,
     /// Names of constraints that are taken.
@@ -121,7 +123,7 @@ impl Binder<'_> {
     /// A condition over a row of the table, and the ordinals that it reads.
     pub(super) fn row_condition(&mut self, e: &ast::Expr, d: &Definition) -> Result<(Expr, Vec<usize>)> {
         let cols = self.draft.new_cols(d.columns.len());
-        let scope = row_scope(d, &cols);
+        let scope = self.collated_row(d, &cols);
         let condition = self.condition(e, &mut Cx::new(&scope, Clause::Check))?;
         let used = condition.cols();
         let ordinals = (0..cols.len()).filter(|i| used.contains(cols[*i])).collect();
@@ -188,6 +190,7 @@ pub(super) fn definition_of(snapshot: &CatalogSnapshot, table: &TableDesc) -> De
         has_primary,
         is_temporary: table.id.is_temporary(),
         lineage: table.notes.lineage.clone(),
+        collation: snapshot.default_collation(table.schema),
         ..Definition::default()
     }
 }

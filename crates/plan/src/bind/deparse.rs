@@ -112,6 +112,10 @@ impl Writer<'_> {
     }
 
     fn write(&mut self, e: &Expr) -> Option<()> {
+        if let Some((text, oid, is_explicit)) = crate::collated::as_label(e) {
+            let clause = format!("COLLATE {}", quote_ident(&meridian_catalog::collation::stored_name(oid)));
+            return if is_explicit { self.postfix(text, &clause) } else { self.write(text) };
+        }
         match e {
             Expr::Const(value, ty) => self.constant(value, ty),
             Expr::Column { index, .. } => {

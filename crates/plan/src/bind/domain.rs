@@ -91,6 +91,12 @@ impl Binder<'_> {
     /// A condition over VALUE alone, with its text.
     pub(super) fn value_condition(&mut self, ast: &ast::Expr, ty: &DataType) -> Result<(Expr, String)> {
         let col = self.draft.new_col();
+        // As in PostgreSQL, VALUE has the collation of the base type.
+        self.note_collation(
+            col,
+            ty,
+            super::collation::Derived::Implicit(self.ctx.snapshot.type_collation(ty)),
+        );
         let value = ScopeColumn {
             name: "value".into(),
             expr: Expr::column(col, ty.of_values()),

@@ -16,6 +16,7 @@ pub(crate) struct PlanDraft {
     pub(super) size: Size,
     /// The fields of the columns that `ROW(...)` fills. Their type `record` does not tell them.
     records: std::collections::BTreeMap<ColId, Vec<Field>>,
+    pub(super) collations: super::collation::Collations,
 }
 
 impl PlanDraft {

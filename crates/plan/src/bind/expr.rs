@@ -97,9 +97,10 @@ impl Binder<'_> {
     /// Binds an expression. Its type may be unknown: the caller coerces.
     pub(crate) fn expr(&mut self, e: &ast::Expr, cx: &mut Cx<'_, '_>) -> Result<Expr> {
         meridian_datum::tick(64);
-        let bound = self.with_collation(|| position(e), |binder| binder.bind_expr(e, cx))?;
+        let bound = self.bind_expr(e, cx)?;
+        let bound = self.with_collation(bound).map_err(|error| error.at(position(e)))?;
         if let Some(findings) = &mut self.findings {
-            findings.note_expr(e, &bound);
+            findings.note_expr(e, crate::collated::as_label(&bound).map_or(&bound, |(text, ..)| text));
         }
         Ok(bound)
     }
@@ -396,27 +397,8 @@ impl Binder<'_> {
             return Ok(Expr::Cast { from: input.ty(), input, to, context: CastContext::Explicit });
         }
         let inner = self.expr(e, cx)?;
-        self.coerce(inner, &to, CastContext::Explicit, position(e))
-    }
-
-    fn collate(&mut self, e: &ast::Expr, collation: &ast::ObjectName, cx: &mut Cx<'_, '_>) -> Result<Expr> {
-        let name = super::names_of(collation)?;
-        let last = name.last().map_or("", String::as_str);
-        // Text is ordered by bytes, so only collations with that order are accepted.
-        if !matches!(
-            last.to_ascii_lowercase().as_str(),
-            "c" | "posix" | "default" | "ucs_basic" | "c.utf8" | "c.utf-8"
-        ) {
-            let message = format!("collation \"{last}\" for encoding \"UTF8\" does not exist");
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(super::position_of(collation)));
-        }
-        let inner = self.typed_expr(e, cx)?;
-        if !inner.ty().is_collatable() {
-            let message = format!("collations are not supported by type {}", inner.ty());
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(position(e)));
-        }
-        self.name_collation(last);
-        Ok(inner)
+        let value = self.coerce(inner, &to, CastContext::Explicit, position(e))?;
+        self.collated_as(value, &to)
     }
 
     /// The position of the first non-blank character after an expression.

@@ -303,8 +303,7 @@ impl Binder<'_> {
                 self.table_item(&t, rel, Some(schema.into()), alias)
             }
             Relation::Virtual(v) => self.virtual_item(&v, alias),
-            Relation::Index(t, id) => {
-                let _ = (t, id);
+            Relation::Index(..) => {
                 let what = parts.last().map_or("", String::as_str);
                 let message = format!("cannot open relation \"{what}\"");
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
@@ -383,7 +382,8 @@ impl Binder<'_> {
     pub(super) fn get(&mut self, table: &TableRef, locking: Locking) -> Get {
         self.effects.note_table(table);
         let cols = self.draft.new_cols(table.columns.len());
-        let virtuals = self.draft.new_cols(table.expressions().count());
+        self.note_collations(table, &cols);
+        let virtuals = self.draft.new_cols(table.expressions().count() + table.collated_parts().count());
         Get {
             table: table.clone(),
             alias: table.name.as_str().into(),
@@ -498,6 +498,7 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
             }
         };
+        self.note_cte(&entry.source, &cols);
         let columns = entry
             .columns
             .iter()
@@ -615,12 +616,11 @@ pub(super) fn transition_table_index(variables: &Variables, name: &str) -> Optio
 /// Applies an alias and its column list to a FROM item.
 pub(super) fn named(
     rel: Rel,
-    columns: Vec<ScopeColumn>,
+    mut columns: Vec<ScopeColumn>,
     schema: Option<Arc<str>>,
     alias: &ast::TableAlias,
 ) -> Result<FromItem> {
     let name: Arc<str> = name_of(&alias.name).into();
-    let mut columns = columns;
     let visible = columns.iter().filter(|c| !c.hidden).count();
     if alias.columns.len() > visible {
         let message = format!(

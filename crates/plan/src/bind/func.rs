@@ -229,6 +229,9 @@ impl Binder<'_> {
         if let ("pg_typeof", [value]) = (name, args.as_slice()) {
             return Ok(Expr::Const(Datum::Int(i64::from(value.ty().oid())), DataType::RegType));
         }
+        if let ("pg_collation_for", [value]) = (name, args.as_slice()) {
+            return self.collation_for(value);
+        }
         if let Some(size) = super::builtin::fixed_size(name, &args) {
             return Ok(size);
         }

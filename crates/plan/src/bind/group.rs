@@ -244,6 +244,7 @@ impl Binder<'_> {
         let rel = parts.functions.join_before(rel, &grouped_by);
         let of_items: Vec<(usize, ColId)> = g.keys.iter().filter_map(|k| Some((k.item?, k.col))).collect();
         let mut keys: Vec<(ColId, Expr)> = g.keys.into_iter().map(|k| (k.col, k.expr)).collect();
+        self.note_projection(&mut keys)?;
         let mut used = ColSet::new();
         items.iter().for_each(|i| i.named.expr.collect_cols(&mut used));
         sort.iter().for_each(|s| s.key.expr().collect_cols(&mut used));
@@ -292,7 +293,7 @@ impl Binder<'_> {
         for e in direct() {
             self.grouped(e.clone(), &keys, &allowed, &g.own, g.since)?;
         }
-        let rel = Rel::Aggregate(Box::new(LogicalAggregate { input: rel, keys, sets: g.sets, aggs }));
+        let rel = self.collated_groups(LogicalAggregate { input: rel, keys, sets: g.sets, aggs })?;
         Ok(match having {
             Some(h) => rel.filter(conjuncts(h)),
             None => rel,

@@ -81,7 +81,8 @@ impl Binder<'_> {
         {
             return None;
         }
-        let mut body = self.body_of(desc, &routine.result)?;
+        let mut body = self.body_of(routine)?;
+        crate::collated::unlabel(&mut body);
         if parts(&body, &|at| parts(&args[at], &|_| 1)) > PARTS_MAX {
             return None;
         }
@@ -96,7 +97,8 @@ impl Binder<'_> {
     }
 
     /// The body over its parameters. One that is wrong gives `None`, and its error when it is called.
-    fn body_of(&mut self, desc: &RoutineDesc, result: &DataType) -> Option<Expr> {
+    fn body_of(&mut self, routine: &Routine) -> Option<Expr> {
+        let Routine { desc, result, .. } = routine;
         let snapshot = self.ctx.snapshot;
         let text = query_of(desc)?;
         let statements = crate::parse::parse(&text).ok()?;
@@ -109,7 +111,7 @@ impl Binder<'_> {
             None => self.ctx.search_path.to_vec(),
         };
         let path = self.resolver.authority().open_path(snapshot, self.ctx.database, self.ctx.user, path);
-        let variables = variables_of(desc);
+        let variables = routine.collation.into_iter().fold(variables_of(desc), Variables::collated);
         let types = variables.types();
         let ctx = PlanContext {
             database: &snapshot.database_by_id(schema.database)?.name,

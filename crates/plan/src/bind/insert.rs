@@ -342,6 +342,7 @@ impl Binder<'_> {
     ) -> Result<LogicalConflictUpdate> {
         let old_cols: Vec<ColId> = self.draft.new_cols(table.columns.len());
         let excluded_cols: Vec<ColId> = self.draft.new_cols(table.columns.len());
+        self.note_collations(table, &excluded_cols);
         // An unqualified name is ambiguous, since both rows have it.
         let mut excluded = FromScope::of_table(ScopeTable {
             alias: "excluded".into(),

@@ -145,8 +145,6 @@ pub(crate) struct Binder<'a> {
     invoker: Option<String>,
     /// All column references in binding order, for errors about ungrouped columns.
     col_refs: Vec<ColRef>,
-    /// The explicit collation of the current expression's operands. `None` outside an expression.
-    collations: Option<collation::Named>,
     /// Disables folding, flattening and inlining, so that an expression can be printed as it was written.
     verbatim: bool,
     /// Records what each syntax node resolves to. Set only for SQL that will be printed and stored.
@@ -187,7 +185,7 @@ impl<'a> Binder<'a> {
             acting_as: None,
             invoker: None,
             col_refs: Vec::new(),
-            collations: None,
+
             verbatim: false,
             findings: None,
             only_defines: false,

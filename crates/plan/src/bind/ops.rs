@@ -233,6 +233,11 @@ impl Binder<'_> {
             }
             cast.push(self.coerce_argument(a, t, at)?);
         }
+        self.collated_call(function, cast).at(at)
+    }
+
+    /// A call whose arguments have their types, or its value if they are constant.
+    pub(super) fn folded(&mut self, function: ResolvedFunction, cast: Vec<Expr>) -> Expr {
         self.effects.is_costly |= function.def.is_costly();
         if function.def.volatility == Volatility::Immutable && !self.verbatim && !function.def.is_costly() {
             let constants: Option<Vec<Datum>> = cast.iter().map(|a| a.as_const().cloned()).collect();
@@ -240,10 +245,10 @@ impl Binder<'_> {
                 && let Ok(v) = meridian_datum::fold(|| function.call(self.ctx.eval, &values))
                 && (v.heap_size() <= FOLDED_BYTES_MAX || !function.def.expands())
             {
-                return Ok(Expr::Const(v, function.result_type.clone()));
+                return Expr::Const(v, function.result_type.clone());
             }
         }
-        Ok(Expr::Call { function: Arc::new(function), args: cast })
+        Expr::Call { function: Arc::new(function), args: cast }
     }
 
     fn coerce_argument(&mut self, a: Expr, to: &DataType, at: u32) -> Result<Expr> {

@@ -50,6 +50,7 @@ impl Binder<'_> {
     ) -> Result<FromItem> {
         let (rel, cols) = self.all_partition_rows(table, Locking::PLAIN, false)?;
         self.reach_table(table, &cols);
+        self.note_collations(table, &cols);
         self.partitioned.push((table.clone(), cols.clone()));
         let mut columns = table_columns(table, &cols);
         columns.push(tableoid_column(Expr::column(cols[table.columns.len()], DataType::Oid)));

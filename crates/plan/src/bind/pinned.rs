@@ -34,6 +34,12 @@ impl Binder<'_> {
                     f.name = vec![ast::Ident::with_quote('"', mark)].into();
                 }
             }
+            ast::Expr::Collate { collation, .. } => {
+                if let Ok(oid) = function_names(collation).and_then(|name| self.resolver.collation(&name)) {
+                    let name = meridian_catalog::collation::stored_name(oid);
+                    *collation = vec![ast::Ident::with_quote('"', name)].into();
+                }
+            }
             ast::Expr::Cast { data_type, .. } => {
                 let named = self.resolver.data_type(data_type).ok().filter(|ty| ty.named_oid().is_some());
                 if let Some(marked) = named.and_then(|ty| parse_type(&ty.stored_name()).ok()) {

@@ -190,7 +190,8 @@ pub(crate) fn is_leakproof(e: &Expr) -> bool {
     match e {
         Expr::Const(..) | Expr::Column { .. } | Expr::Param { .. } | Expr::Outer { .. } => true,
         Expr::Call { function, args } => {
-            matches!(function.def.name, "=" | "<>" | "<" | "<=" | ">" | ">=") && args.iter().all(is_leakproof)
+            matches!(function.def.name, "=" | "<>" | "<" | "<=" | ">" | ">=" | "sort_key")
+                && args.iter().all(is_leakproof)
         }
         Expr::And(parts) | Expr::Or(parts) => parts.iter().all(is_leakproof),
         Expr::Not(input) | Expr::IsNull { input, .. } | Expr::IsBool { input, .. } => is_leakproof(input),

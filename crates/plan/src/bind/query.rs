@@ -212,6 +212,7 @@ impl Binder<'_> {
         let mut out = Vec::with_capacity(width);
         for (i, (column, id)) in columns.iter_mut().zip(&cols).enumerate() {
             let ty = self.unify("VALUES", column)?;
+            self.note_made_of(*id, &ty, column.iter().map(|(e, _)| e))?;
             out.push(OutCol::typed(format!("column{}", i + 1), *id, ty, (0, 0)));
         }
         if let Some(findings) = &mut self.findings {
@@ -266,7 +267,7 @@ impl Binder<'_> {
             .zip(&types)
             .map(|((c, id), ty)| OutCol::typed(c.name.clone(), *id, ty.clone(), (0, 0)))
             .collect();
-        let rel = Rel::SetOp(Box::new(LogicalSetOp {
+        let op = LogicalSetOp {
             appends: false,
             kind,
             all,
@@ -275,7 +276,8 @@ impl Binder<'_> {
             left_cols,
             right_cols,
             cols,
-        }));
+        };
+        let rel = self.collated_set(op, [&l.columns, &r.columns], &types).at(at)?;
         Ok(BoundQuery { rel, columns })
     }
 
@@ -337,7 +339,7 @@ impl Binder<'_> {
             let (descending, nulls_first) = direction(&k.options);
             order.push(Order { col: columns[index].col, descending, nulls_first });
         }
-        Ok(Rel::Sort { input: Box::new(rel), keys: order })
+        self.collated_sort(rel, order)
     }
 
     /// Defines the common table expressions of a query.
@@ -392,6 +394,7 @@ impl Binder<'_> {
         let exprs =
             bound.columns.iter().map(|c| (self.draft.new_col(), Expr::column(c.col, c.ty.clone()))).collect();
         self.draft.ctes.push(Rel::Project { input: Box::new(bound.rel), exprs });
+        self.copy_collations(&cols, &self.draft.ctes[index].cols());
         CteSource::Materialized { index }
     }
 
@@ -405,8 +408,9 @@ impl Binder<'_> {
             map.insert(c, new);
         }
         copy.rename(&map);
-        let cols = cols.iter().map(|c| map.get(c).copied().unwrap_or(*c)).collect();
-        (copy, cols)
+        let new: Vec<ColId> = cols.iter().map(|c| map.get(c).copied().unwrap_or(*c)).collect();
+        self.copy_collations(cols, &new);
+        (copy, new)
     }
 }
 

@@ -76,6 +76,7 @@ impl Binder<'_> {
         let base = self.set_expr(left, &scope, Consumer::Plain)?;
         let columns = cte_columns(name, &base, cte)?;
         let index = self.draft.new_work_table();
+        self.note_base(index, &base.columns);
         let source = CteSource::Work { index, depth: self.nesting.subquery_depth() };
         scope.ctes.insert(name.to_owned(), CteEntry { columns: columns.clone(), source });
         let mut step = self.set_expr(right, &scope, Consumer::SetOperation)?;
@@ -105,6 +106,7 @@ impl Binder<'_> {
         }
         let step_cols = self.convert(&mut step, &types, step_at)?;
         let cols = self.draft.new_cols(types.len());
+        self.collate_recursion(name, [&base.columns, &step.columns], &cols, all)?;
         let out = base.columns.iter().zip(&cols).zip(&types);
         let out = out.map(|((c, id), ty)| OutCol::typed(c.name.clone(), *id, ty.clone(), (0, 0))).collect();
         let recursive = LogicalRecursive {

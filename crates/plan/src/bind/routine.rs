@@ -205,6 +205,7 @@ impl Binder<'_> {
         };
         refuse_aggregate(&routine, at)?;
         let args = self.routine_arguments(&routine, given, is_variadic, at)?;
+        let routine = Routine { collation: self.collation_of_call(&args)?, ..routine };
         Ok(Some(match self.inlined(&routine, &args) {
             Some(body) => body,
             None => Expr::Routine { routine: Arc::new(routine), args },

@@ -496,6 +496,7 @@ impl Binder<'_> {
             }
             on_cols = Some(cols);
         }
+        self.note_projection(&mut exprs)?;
         let plain = exprs.iter().all(|(c, e)| matches!(e, Expr::Column { index, .. } if index == c));
         let mut rel = if plain && !is_distinct {
             rel
@@ -504,7 +505,7 @@ impl Binder<'_> {
             Rel::Project { input: Box::new(rel), exprs }
         };
         if is_distinct {
-            rel = Rel::Distinct { input: Box::new(rel) };
+            rel = self.collated_distinct(rel)?;
         }
         if let Some(cols) = on_cols {
             let mut order = keys.clone();
@@ -513,9 +514,9 @@ impl Binder<'_> {
                     order.push(Order { col: *c, descending: false, nulls_first: false });
                 }
             }
-            rel = Rel::DistinctOn { input: Box::new(rel), keys: cols, order };
+            rel = self.collated_distinct_on(rel, cols, order)?;
         } else if !keys.is_empty() {
-            rel = Rel::Sort { input: Box::new(rel), keys };
+            rel = self.collated_sort(rel, keys)?;
         }
         Ok(BoundQuery { rel, columns })
     }

@@ -11,7 +11,7 @@ use meridian_catalog::{CatalogSnapshot, IndexDesc, Sql, TableDesc, TableRef};
 use meridian_datum::{EvalContext, Result, SqlError, SqlState, TimeZone};
 use sqlparser::ast;
 
-use super::definition::{Definition, definition_of, row_scope};
+use super::definition::{Definition, definition_of};
 use super::expr::{Clause, Cx, position};
 use super::program::with_programs;
 use super::{At, Binder};
@@ -24,7 +24,7 @@ impl Binder<'_> {
     /// Binds over all columns of a table, by their ordinals.
     pub(super) fn bind_stored(&mut self, e: &ast::Expr, d: &Definition, clause: Clause) -> Result<Expr> {
         let cols = self.draft.new_cols(d.columns.len());
-        let scope = row_scope(d, &cols);
+        let scope = self.collated_row(d, &cols);
         let mut cx = Cx::new(&scope, clause);
         let bound = match clause {
             Clause::IndexPredicate => self.condition(e, &mut cx)?,
@@ -45,7 +45,7 @@ impl Binder<'_> {
         d: &Definition,
     ) -> Result<Expr> {
         let cols = self.draft.new_cols(d.columns.len());
-        let scope = row_scope(d, &cols);
+        let scope = self.collated_row(d, &cols);
         let bound = self.expr(e, &mut Cx::new(&scope, Clause::Generated))?;
         let from = bound.ty();
         let assigned = self.assign(bound, &column.name, &column.ty, position(e)).map_err(|e| {

@@ -27,7 +27,6 @@ impl Binder<'_> {
             _ => {
                 // Aggregates inside belong to the subquery, whatever surrounds it.
                 let in_aggregate = std::mem::take(&mut self.nesting.in_aggregate);
-                let collations = self.collations.take();
                 self.nesting.enclosing.push(Enclosing {
                     cols: cx.scope.from.cols(),
                     clause: cx.clause,
@@ -39,7 +38,6 @@ impl Binder<'_> {
                 if let Some(own) = &mut cx.aggregates {
                     own.calls.extend(enclosing.aggregates);
                 }
-                self.collations = collations;
                 self.nesting.in_aggregate = in_aggregate;
                 if let (Some(findings), Ok(bound)) = (&mut self.findings, &result) {
                     findings.note_types(q, &bound.columns.iter().map(|c| c.ty.clone()).collect::<Vec<_>>());
@@ -132,11 +130,14 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
             }
             let to = function.arg_types[0].clone();
-            let l = self.coerce(l, &to, CastContext::Implicit, at)?;
+            let mut l = self.coerce(l, &to, CastContext::Implicit, at)?;
             is_equality &= function.arg_types[1].same_type(&c.ty) && to.same_type(&c.ty);
-            let args = vec![Expr::column(*id, l.ty()), Expr::column(c.col, c.ty.clone())];
+            let own = self.labelled(Expr::column(*id, l.ty()), self.derive(&l)?)?;
+            let part = self.call(function, vec![own, Expr::column(c.col, c.ty.clone())], at)?;
+            is_equality &= !part.any(&mut |e| crate::collated::as_key(e).is_some());
+            crate::collated::unlabel(&mut l);
             typed_left.push(l);
-            parts.push(self.call(function, args, at)?);
+            parts.push(part);
         }
         if symbol != "=" && symbol != "<>" && parts.len() > 1 {
             return Err(SqlError::unsupported(format!("row comparison {symbol} with a subquery")).at(at));

@@ -6,7 +6,7 @@ use meridian_datum::{CastContext, DataType, EvalContext, Result};
 use sqlparser::ast;
 
 use super::Binder;
-use super::definition::{definition_of, row_scope};
+use super::definition::definition_of;
 use super::expr::{Clause, Cx, position};
 use crate::PlanContext;
 use crate::expr::Expr;
@@ -91,7 +91,7 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         let before = definition_of(self.ctx.snapshot, table);
         let cols = self.draft.new_cols(before.columns.len());
-        let scope = row_scope(&before, &cols);
+        let scope = self.collated_row(&before, &cols);
         let bound = self.expr(using, &mut Cx::new(&scope, Clause::Transform))?;
         let cast = self.coerce(bound, ty, CastContext::Assignment, position(using))?;
         Lowerer::new(self.ctx.snapshot).expr_over(&cast, &cols)

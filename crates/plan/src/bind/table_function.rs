@@ -150,6 +150,9 @@ impl Binder<'_> {
             outputs.push(("ordinality".into(), DataType::Int8));
         }
         let cols = self.draft.new_cols(outputs.len());
+        if outputs.len() == 1 + usize::from(ordinality) {
+            self.note_made_of(cols[0], &outputs[0].1, &args)?;
+        }
         // A function's only column takes the alias of the table.
         let is_named = matches!(&function, SetFunction::Rows(def) if def.columns[0].0 != def.name)
             || matches!(&function, SetFunction::Routine(r) if r.output_name().is_some());

@@ -73,6 +73,7 @@ impl Binder<'_> {
     /// The scope of a target table under its alias.
     pub(super) fn target_scope(&self, table: &TableRef, alias: Option<String>, cols: &[ColId]) -> FromScope {
         let schema = alias.is_none().then(|| self.ctx.snapshot.schema_name(table).into());
+        self.note_collations(table, cols);
         let mut columns = table_columns(table, cols);
         // Rows read from partitions carry their `tableoid` in an extra column.
         let oid = || Expr::Const(Datum::Int(i64::from(table.id.oid())), DataType::Oid);
@@ -176,6 +177,7 @@ impl Binder<'_> {
             columns.push(OutCol::typed(named.name, col, named.expr.ty(), origin));
             exprs.push((col, named.expr));
         }
+        self.note_projection(&mut exprs)?;
         Ok((Some(exprs), columns))
     }
 

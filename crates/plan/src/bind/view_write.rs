@@ -208,6 +208,7 @@ impl Binder<'_> {
 
     /// The columns of a view and its conditions over a row of the table below.
     fn view_row(&mut self, view: &Arc<ViewDesc>, table: &TableRef, cols: &[ColId]) -> Result<ViewRow> {
+        self.note_collations(table, cols);
         let below = view.base.and_then(|base| self.ctx.snapshot.object(base));
         let (columns, mut conditions) = match below {
             Some(Object::View(below)) => {

@@ -7,6 +7,7 @@ use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState};
 use sqlparser::ast::{self, WindowFrameBound, WindowFrameUnits, WindowType};
 
 use super::agg::Aggregates;
+use super::collation::Need;
 use super::expr::{Clause, Cx, position};
 use super::func::{CallSyntax, is_window_function};
 use super::order::direction;
@@ -212,7 +213,11 @@ impl Binder<'_> {
         let range = self.range_values(&frame, &order)?;
         let frame_args = range.len();
         args.extend(range);
-        let call = WindowCall { function, args, frame_args, filter, frame, ty: ty.clone() };
+        let mut call = WindowCall { function, args, frame_args, filter, frame, ty };
+        let outcome = self.collate_window_call(&mut call).at(at)?;
+        let ty = call.ty.clone();
+        let mut keys = partition.iter_mut().chain(order.iter_mut().map(|(key, ..)| key));
+        keys.try_for_each(|key| self.collate_key(key, Need::Order))?;
         let windows = cx.windows.as_mut().expect("checked above");
         let same = |g: &&mut WindowGroup| {
             g.partition.len() == partition.len()
@@ -224,7 +229,7 @@ impl Binder<'_> {
             Some(g) => g.functions.push((col, call)),
             None => windows.0.push(WindowGroup { partition, order, functions: vec![(col, call)] }),
         }
-        Ok(Expr::column(col, ty))
+        self.collated_outcome(Expr::column(col, ty), outcome)
     }
 
     /// Binds the definitions of named windows for their text: a window that is used is bound from a copy.

@@ -172,6 +172,17 @@ pub enum AlterAction {
         /// The same as SQL text.
         text: String,
     },
+    /// A part of an index follows its column to another collation.
+    SetKeyCollation {
+        /// The index's oid.
+        index: u32,
+        /// The place in its key.
+        part: usize,
+        /// The new collation.
+        collation: Option<meridian_catalog::collation::KeyCollation>,
+    },
+    /// Writes all keys anew, with this release's collations.
+    Reindex,
     /// The COLLATE of `ALTER COLUMN ... TYPE`.
     SetCollation {
         /// Its ordinal.
@@ -253,6 +264,7 @@ impl AlterAction {
             }
             AlterAction::AddPrimaryKey { .. }
             | AlterAction::DropPrimaryKey { .. }
+            | AlterAction::Reindex
             | AlterAction::SetType { .. } => true,
             _ => false,
         }

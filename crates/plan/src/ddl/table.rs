@@ -1,5 +1,6 @@
 //! A table that is to be made, and its parts: columns, indexes and constraints.
 
+use meridian_catalog::collation::KeyCollation;
 use meridian_catalog::{
     AccessMethod, Bound, Direction, Excluded, Hint, Identity, KeyAction, Lineage, Locality, Matching,
     Materialized, NamedPart, OnCommit, PartitionKey, Partitioning, SchemaId, SequenceDesc, Strategy,
@@ -27,7 +28,7 @@ pub struct NewColumn {
     pub generated: bool,
     /// Left out of `*`: the row id of a table without primary key.
     pub hidden: bool,
-    /// The collation that it names, unless that is the default. All of them order by bytes.
+    /// The stored name of its collation, unless that is its type's.
     pub collation: Option<String>,
     /// The sequence that is made with it. Ids, schema and owner are yet to be filled in, and its oid into the default.
     pub sequence: Option<Box<SequenceDesc>>,
@@ -101,6 +102,8 @@ pub struct KeyPart {
     pub class: Option<u32>,
     /// NULLs are wanted where they are not by default.
     pub nulls_apart: bool,
+    /// Its collation, if it names one or has the order of a language.
+    pub collation: Option<KeyCollation>,
 }
 
 /// An expression in the key of an index to be made.
@@ -204,6 +207,8 @@ pub struct NewPartitioning {
     pub strategy: Strategy,
     /// By what.
     pub keys: Vec<NewPartitionKey>,
+    /// The collations of the key's parts. Empty if none has one.
+    pub collations: Vec<Option<KeyCollation>>,
 }
 
 /// A part of a partition key to be.

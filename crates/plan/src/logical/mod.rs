@@ -74,7 +74,8 @@ pub(crate) struct Get {
     /// The name by which planner hints refer to the table.
     pub(crate) alias: Arc<str>,
     pub(crate) cols: Vec<ColId>,
-    /// Column ids for index expressions. Only lowering uses them; they are never part of the output.
+    /// Column ids for index expressions, and then for the sort keys in indexes. Only lowering uses them; they are
+    /// never part of the output.
     pub(crate) virtuals: Vec<ColId>,
     pub(crate) locking: Locking,
     pub(crate) for_update: bool,

@@ -4,6 +4,7 @@
 use meridian_catalog::{Direction, IndexDesc, IndexState};
 use meridian_datum::{DataType, Result};
 
+use super::collated;
 use super::inverted::{self, Search};
 use super::partial::{self, Row, all_implied, implied};
 use super::spans::{self, IndexSpans, index_key};
@@ -53,6 +54,9 @@ impl Lowerer<'_> {
         let virtuals = partial::virtuals(self.snapshot, get)?;
         let mut best: Option<Path<'_>> = None;
         for index in get.table.all_indexes().filter(|i| i.state == IndexState::Public) {
+            if index.id != get.table.primary.id && !collated::is_searchable(get, index) {
+                continue;
+            }
             let predicate = partial::predicate(self.snapshot, Row::of(get), index)?;
             if !all_implied(Row::of(get), conds, &predicate) {
                 continue;
@@ -95,7 +99,7 @@ impl Lowerer<'_> {
         if !virtuals.is_empty() {
             conds.iter_mut().for_each(|c| partial::substitute(c, virtuals));
         }
-        let mut spans = spans::spans(get, index, &conds);
+        let mut spans = spans::spans(get, index, &collated::for_spans(get, index, &conds));
         let total = if predicate.is_empty() { total } else { total * self.est.keeps_of(predicate, get) };
         let is_implied = |i: &usize| !predicate.is_empty() && implied(Row::of(get), predicate, &written[*i]);
         let by_predicate: Vec<usize> = (0..conds.len()).filter(is_implied).collect();
@@ -393,7 +397,9 @@ fn ordering(get: &Get, index: &IndexDesc, spans: &IndexSpans, wanted: &[Order]) 
     // Entries of a non-unique index end with the primary key. Only its ascending prefix is relied on for order.
     if !index.unique {
         for (k, c) in key.iter().zip(&get.table.primary.columns) {
-            if c.direction == Direction::Descending {
+            let is_repeated =
+                index.columns.iter().any(|own| own.column == c.column && own.equality().is_some());
+            if c.direction == Direction::Descending || is_repeated {
                 break;
             }
             if !columns.iter().any(|(o, _)| o == k) {
@@ -406,8 +412,11 @@ fn ordering(get: &Get, index: &IndexDesc, spans: &IndexSpans, wanted: &[Order]) 
     let mut reverse = None;
     let mut seen = spans.fixed;
     for w in wanted {
-        let ordinal = get.ordinal(w.col)?;
-        if fixed.contains(&ordinal) {
+        let (ordinal, collator) = collated::ordered_part(get, w.col)?;
+        let part = index.columns.iter().find(|c| get.table.ordinal(c.column) == ordinal);
+        // Texts that one nondeterministic collation finds equal have an order in another.
+        if fixed.contains(&ordinal) && part.and_then(|c| c.equality()).is_none_or(|own| collator == Some(own))
+        {
             continue;
         }
         // A complete unique key without NULLs determines the order, so later sort keys do not matter.
@@ -417,7 +426,7 @@ fn ordering(get: &Get, index: &IndexDesc, spans: &IndexSpans, wanted: &[Order]) 
             break;
         }
         let (_, (o, descending)) = next.next()?;
-        if *o != ordinal {
+        if *o != ordinal || part.and_then(|c| c.collator()) != collator {
             return None;
         }
         let backwards = *descending != w.descending;

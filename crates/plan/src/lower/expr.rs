@@ -42,6 +42,9 @@ impl Lowerer<'_> {
 
     /// Turns identities into positions, in place: a copy at each level would cost the square of the depth.
     fn place(&mut self, e: &mut Expr, cols: &[ColId]) -> Result<()> {
+        if crate::collated::as_label(e).is_some() {
+            crate::collated::unlabel(e);
+        }
         self.expressions_read |= may_read(e);
         match e {
             Expr::Column { index, ty } => *e = self.column(*index, ty, cols)?,

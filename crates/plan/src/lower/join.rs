@@ -339,11 +339,14 @@ impl Lowerer<'_> {
         let own = ColSet::from_cols(get.cols.iter().copied());
         let virtuals = partial::virtuals(self.snapshot, get)?;
         let mut best: Option<(&IndexDesc, Vec<(Expr, Option<usize>)>, bool)> = None;
-        let indexes = get.table.all_indexes().filter(|i| !self.est.guide.shuns(get, i, false));
+        let indexes = get
+            .table
+            .all_indexes()
+            .filter(|i| !self.est.guide.shuns(get, i, false) && super::collated::is_searchable(get, i));
         for index in indexes.filter(|i| i.state == IndexState::Public && !i.is_inverted()) {
             let mut key = Vec::new();
             let mut joined = false;
-            for o in get.table.index_ordinals(index) {
+            for (o, part) in get.table.index_ordinals(index).into_iter().zip(&index.columns) {
                 let col = get.col(o);
                 let known = virtuals.iter().find(|(c, _)| *c == col).map(|(_, e)| e);
                 let is = |e: &Expr| match known {
@@ -352,6 +355,7 @@ impl Lowerer<'_> {
                         matches!(crate::optimize::strip_relabel(e), Expr::Column { index, .. } if *index == col)
                     }
                 };
+                let is = |e: &Expr| crate::collated::searched(e, part.equality()).is_some_and(is);
                 let char_typed = matches!(get.table.part_type(o), DataType::Char(_));
                 let pair = pairs.iter().position(|(_, r)| is(r)).filter(|_| !char_typed);
                 if let Some(p) = pair {

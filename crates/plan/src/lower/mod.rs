@@ -7,6 +7,7 @@
 mod access;
 mod aggregate;
 mod append;
+mod collated;
 mod expr;
 mod inverted;
 mod join;

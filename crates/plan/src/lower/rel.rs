@@ -194,7 +194,8 @@ impl Lowerer<'_> {
             _ => return Ok(None),
         };
         let known = super::partial::virtuals(self.snapshot, get)?;
-        Ok(known.into_iter().find(|(_, known)| same_expr(known, e)).map(|(col, _)| col))
+        let found = known.iter().find(|(_, known)| same_expr(known, e)).map(|(col, _)| *col);
+        Ok(found.or_else(|| super::collated::key_col(get, &known, e)))
     }
 
     fn aggregate(&mut self, a: &LogicalAggregate, demand: &Demand) -> Result<Lowered> {
@@ -273,7 +274,9 @@ impl Lowerer<'_> {
         if !a.keys.is_empty() || a.sets.is_some() || call.filter.is_some() {
             return Ok(None);
         }
-        let [Expr::Column { index: arg, ty }] = call.args.as_slice() else { return Ok(None) };
+        let [value] = call.args.as_slice() else { return Ok(None) };
+        let text = crate::collated::as_key(value).map(|(text, _)| text);
+        let Expr::Column { index: arg, ty } = text.unwrap_or(value) else { return Ok(None) };
         let (get, conds) = match &a.input {
             Rel::Get(g) => (g, &[][..]),
             Rel::Filter { input, conds } => match &**input {
@@ -287,7 +290,9 @@ impl Lowerer<'_> {
         if get.table.columns[ordinal].nullable {
             conds.push(Expr::IsNull { input: Box::new(Expr::column(*arg, ty.clone())), negated: true });
         }
-        let order = vec![Order { col: *arg, descending, nulls_first: descending }];
+        let by = if text.is_some() { self.indexed_expression(&a.input, value)? } else { Some(*arg) };
+        let Some(by) = by else { return Ok(None) };
+        let order = vec![Order { col: by, descending, nulls_first: descending }];
         let one = Expr::Const(Datum::Int(1), DataType::Int8);
         let demand = Demand {
             needed: ColSet::from_cols([*arg]),

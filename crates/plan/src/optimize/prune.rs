@@ -13,6 +13,7 @@ use meridian_datum::calendar::US_PER_DAY;
 use meridian_datum::{DataType, Datum, lookup_function, lookup_operator};
 
 use super::{Estimator, strip_relabel};
+use crate::collated;
 use crate::expr::Expr;
 use crate::logical::{ColSet, Get, Order, Rel};
 
@@ -44,6 +45,7 @@ pub(super) enum Verdict {
 pub(super) fn look(get: &Get, conds: &[Expr]) -> Verdict {
     let mut once = Vec::new();
     for place in get.places.iter().flat_map(|places| places.iter()) {
+        let conds = &*place.over_keys(get, conds);
         let is_never = conds.iter().any(|c| place.excludes(get, c))
             || place.is_elsewhere(get, conds)
             || place.is_taken(get, conds);
@@ -171,10 +173,31 @@ fn turned(operator: &str) -> Option<&'static str> {
 impl Place {
     /// The part of the key that an expression is, with its type.
     fn part(&self, get: &Get, e: &Expr) -> Option<(usize, DataType)> {
-        let Expr::Column { index, .. } = strip_relabel(e) else { return None };
+        let (text, collator) = collated::as_key(e).unzip();
+        let Expr::Column { index, .. } = strip_relabel(text.unwrap_or(e)) else { return None };
         let ordinal = get.ordinal(*index)?;
         let part = self.keys.iter().position(|key| *key == Some(ordinal))?;
-        Some((part, get.table.columns[ordinal].ty.of_values()))
+        let ty = if collator.is_some() { e.ty() } else { get.table.columns[ordinal].ty.of_values() };
+        (collator.map(|c| c.name()) == self.map.collator(part).map(|c| c.name())).then_some((part, ty))
+    }
+
+    /// Adds to each equality of a collated part's texts the equality of their sort keys, which the bounds hold.
+    fn over_keys<'e>(&self, get: &Get, conds: &'e [Expr]) -> std::borrow::Cow<'e, [Expr]> {
+        let mut all = std::borrow::Cow::Borrowed(conds);
+        for (part, ordinal) in self.keys.iter().enumerate() {
+            let (Some(collator), Some(ordinal)) = (self.map.collator(part), ordinal) else { continue };
+            let is_part = |e: &Expr| matches!(strip_relabel(e), Expr::Column { index, .. } if *index == get.cols[*ordinal]);
+            let of_keys = |cond: &Expr| match cond {
+                Expr::Call { function, args } if function.def.name == "=" && args.iter().any(is_part) => {
+                    let args: Vec<Expr> = args.iter().map(|text| collated::key(text, collator)).collect();
+                    let function = lookup_operator("=", Some(&args[0].ty()), &args[1].ty()).ok()?;
+                    Some(Expr::Call { function: Arc::new(function), args })
+                }
+                _ => None,
+            };
+            all.to_mut().extend(conds.iter().filter_map(of_keys));
+        }
+        all
     }
 
     /// The same where values of type `ty` can be compared with its bounds as datums.

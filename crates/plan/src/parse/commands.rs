@@ -79,6 +79,8 @@ pub(crate) enum Command {
         owner: Option<RoleName>,
         connection_limit: i32,
         regions: NewRegions,
+        /// TEMPLATE and the options about the locale, by their names in lower case.
+        options: Vec<(String, String)>,
     },
     /// `GRANT`, `REVOKE`, `ALTER DEFAULT PRIVILEGES`
     Grant(Box<GrantSyntax>),

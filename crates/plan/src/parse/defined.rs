@@ -1,4 +1,4 @@
-//! `CREATE AGGREGATE`, `OPERATOR`, `CAST` and `STATISTICS`, and how other statements name operators and casts.
+//! `CREATE AGGREGATE`, `OPERATOR`, `CAST`, `STATISTICS` and `COLLATION`, and how other statements name operators and casts.
 
 use meridian_datum::{CastContext, Result, SqlError};
 use sqlparser::ast;
@@ -38,6 +38,15 @@ pub(crate) enum DefinedSyntax {
         columns: Vec<(String, u32)>,
         table: TableName,
     },
+    Collation {
+        name: TableName,
+        if_not_exists: bool,
+        source: CollationSource,
+    },
+    /// `ALTER COLLATION ... REFRESH VERSION`
+    RefreshCollation(TableName),
+    /// `ALTER DATABASE ... REFRESH COLLATION VERSION`
+    RefreshDatabase(String),
     /// `RENAME TO`
     Rename {
         what: Subject,
@@ -59,6 +68,14 @@ pub(crate) enum DefinedSyntax {
         if_exists: bool,
         cascade: bool,
     },
+}
+
+/// What defines a new collation.
+#[derive(Debug)]
+pub(crate) enum CollationSource {
+    /// `FROM other`
+    Copy(TableName),
+    Options(Vec<Setting>),
 }
 
 /// `name [= value]` in the list of a definition. The name says how its value is read.
@@ -98,6 +115,11 @@ impl Setting {
         last.map(|t| t.token.to_string().trim_matches('\'').to_owned()).unwrap_or_default()
     }
 
+    /// The value as a qualified name.
+    pub(crate) fn dotted(&self, source: &str) -> Result<Vec<String>> {
+        self.read(source, |c| c.dotted())
+    }
+
     /// The value as text; empty where there is none.
     pub(crate) fn text(&self) -> String {
         let text = |t: &TokenWithSpan| match &t.token {
@@ -114,18 +136,29 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
     let or_replace = verb == "CREATE" && c.words(&["OR", "REPLACE"]);
     let is_other = c.words(&["OPERATOR", "CLASS"]) || c.words(&["OPERATOR", "FAMILY"]);
-    let kind =
-        ["AGGREGATE", "OPERATOR", "CAST", "STATISTICS"].into_iter().find(|kind| !is_other && c.word(kind));
+    let kind = ["AGGREGATE", "OPERATOR", "CAST", "STATISTICS", "COLLATION"]
+        .into_iter()
+        .find(|kind| !is_other && c.word(kind));
     let statement = match (verb, kind) {
         ("CREATE", Some("AGGREGATE")) => aggregate(c, or_replace)?,
         ("CREATE", Some("OPERATOR")) if !or_replace => {
             DefinedSyntax::Operator { name: operator_name(c)?, options: settings(c)? }
         }
+        ("CREATE", Some("COLLATION")) if !or_replace => {
+            let (if_not_exists, name) = (c.words(&["IF", "NOT", "EXISTS"]), table_name(c)?);
+            let source = match c.word("FROM") {
+                true => CollationSource::Copy(table_name(c)?),
+                false => CollationSource::Options(settings(c)?),
+            };
+            DefinedSyntax::Collation { name, if_not_exists, source }
+        }
         ("CREATE", Some("CAST")) if !or_replace => cast(c)?,
         ("CREATE", Some("STATISTICS")) if !or_replace => statistics(c)?,
-        ("ALTER", Some(kind @ ("OPERATOR" | "STATISTICS"))) => {
+        ("ALTER", Some(kind @ ("OPERATOR" | "STATISTICS" | "COLLATION"))) => {
             let what = subject::named(kind, c)?;
-            if kind == "STATISTICS" && c.words(&["RENAME", "TO"]) {
+            if kind == "COLLATION" && c.words(&["REFRESH", "VERSION"]) {
+                DefinedSyntax::RefreshCollation(what.name)
+            } else if kind != "OPERATOR" && c.words(&["RENAME", "TO"]) {
                 DefinedSyntax::Rename { what, name: c.ident()? }
             } else if c.words(&["SET", "SCHEMA"]) {
                 DefinedSyntax::Move { what, schema: c.ident()? }
@@ -137,7 +170,7 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
                 );
             }
         }
-        ("DROP", Some(kind @ ("OPERATOR" | "CAST" | "STATISTICS"))) => {
+        ("DROP", Some(kind @ ("OPERATOR" | "CAST" | "STATISTICS" | "COLLATION"))) => {
             let if_exists = c.words(&["IF", "EXISTS"]);
             let mut what = vec![subject::named(kind, c)?];
             while c.token(&Token::Comma) {

@@ -192,6 +192,12 @@ impl Dialect for Postgres {
             }
             Token::Word(w) if w.value == ROLLUP => Some(grouping_parts(parser).map(Expr::Rollup)),
             Token::Word(w) if w.value == CUBE => Some(grouping_parts(parser).map(Expr::Cube)),
+            Token::Word(w) if w.keyword == Keyword::COLLATION && is_keyword(second, Keyword::FOR) => {
+                let name = vec![Ident::with_span(first.span, "pg_collation_for")];
+                parser.advance_token();
+                parser.advance_token();
+                Some(parser.parse_function(name.into()))
+            }
             // sqlparser binds this NOT tighter than all operators.
             Token::Word(w) if w.keyword == Keyword::NOT && is_keyword(second, Keyword::EXISTS) => {
                 Some(prefixed(parser, self.prec_value(Precedence::UnaryNot), |expr| match *expr {

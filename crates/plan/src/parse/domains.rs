@@ -24,6 +24,7 @@ pub(crate) enum DomainSyntax {
 #[derive(Debug)]
 pub(crate) enum DomainRule {
     Default(ast::Expr),
+    Collate(TableName),
     /// `NULL` or `NOT NULL`
     Null(bool),
     Check {
@@ -76,8 +77,7 @@ fn create(c: &mut Cursor<'_>) -> Result<DomainSyntax> {
     let mut rules = Vec::new();
     while !c.at_end() {
         if c.word("COLLATE") {
-            // All collations order text by bytes.
-            c.dotted()?;
+            rules.push(DomainRule::Collate(table_name(c)?));
         } else if c.word("DEFAULT") {
             rules.push(DomainRule::Default(default(c)?));
         } else {

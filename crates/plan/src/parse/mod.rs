@@ -72,7 +72,7 @@ pub(crate) use commands::{AlterSyntax, Command, MaintainedTable, TableName};
 pub(crate) use copy::{CopySource, CopySyntax};
 pub(crate) use copy_options::ForcedColumns;
 use cursor::Cursor;
-pub(crate) use defined::{DefinedSyntax, Setting};
+pub(crate) use defined::{CollationSource, DefinedSyntax, Setting};
 pub(crate) use dialect::{SYMMETRIC, VARIADIC};
 pub(crate) use domains::{DomainChange, DomainRule, DomainSyntax};
 pub(crate) use event_triggers::EventTriggerSyntax;

@@ -13,7 +13,6 @@ use super::cursor::Cursor;
 /// Kinds of objects, each with the verbs of the statements that are refused.
 const MISSING: &[(&str, &[&str])] = &[
     ("ACCESS METHOD", &["CREATE", "DROP"]),
-    ("COLLATION", &["CREATE", "ALTER", "DROP"]),
     ("CONVERSION", &["CREATE", "ALTER", "DROP"]),
     ("DATABASE", &["ALTER"]),
     ("DOMAIN", &["ALTER"]),
@@ -87,6 +86,7 @@ fn database(c: &mut Cursor<'_>) -> Result<Command> {
     let _ = c.word("WITH");
     let mut seen: Vec<String> = Vec::new();
     let mut owner = None;
+    let mut options = Vec::new();
     let mut regions = NewRegions::default();
     let mut connection_limit = -1;
     while !c.at_end() {
@@ -108,13 +108,27 @@ fn database(c: &mut Cursor<'_>) -> Result<Command> {
         }
         if option == CONNECTION_LIMIT {
             connection_limit = limit(value.as_deref()).map_err(|e| e.or_position(at))?;
+        } else if BOUND_OPTIONS.contains(&option.as_str()) {
+            options.extend(value.map(|value| (option.clone(), value)));
         } else {
             database_option(&option, value.as_deref()).map_err(|e| e.or_position(at))?;
         }
         seen.push(option);
     }
-    Ok(Command::CreateDatabase { name, position, if_not_exists, owner, connection_limit, regions })
+    Ok(Command::CreateDatabase { name, position, if_not_exists, owner, connection_limit, regions, options })
 }
+
+/// The options of CREATE DATABASE whose values the binder checks.
+const BOUND_OPTIONS: [&str; 8] = [
+    "template",
+    "locale",
+    "lc_collate",
+    "lc_ctype",
+    "locale_provider",
+    "icu_locale",
+    "builtin_locale",
+    "collation_version",
+];
 
 const CONNECTION_LIMIT: &str = "connection limit";
 
@@ -133,6 +147,10 @@ pub(super) fn alter_database(c: &mut Cursor<'_>) -> Result<Option<Command>> {
     if c.word("DATABASE") {
         let position = c.position();
         if let Ok(database) = c.ident() {
+            if c.words(&["REFRESH", "COLLATION", "VERSION"]) {
+                c.expect_end()?;
+                return Ok(Some(Command::Defined(Box::new(super::DefinedSyntax::RefreshDatabase(database)))));
+            }
             let is_reset = c.word("RESET");
             if is_reset || !c.words(&["SET", "TABLESPACE"]) && c.word("SET") {
                 let (setting, value) = match is_reset {
@@ -179,14 +197,7 @@ fn database_option(option: &str, value: Option<&str>) -> Result<()> {
     let is_fixed_value = |value: &str| {
         let plain = value.to_ascii_lowercase();
         match option {
-            // Both templates are empty databases.
-            "template" => matches!(plain.as_str(), "template0" | "template1"),
             "encoding" => matches!(plain.replace(['-', '_'], "").as_str(), "utf8" | "unicode" | "6"),
-            "lc_collate" => matches!(plain.as_str(), "c" | "posix"),
-            "lc_ctype" => matches!(plain.as_str(), "c.utf-8" | "c.utf8"),
-            // Text is ordered as in C, and its letters are Unicode's.
-            "locale" => matches!(plain.as_str(), "c" | "posix" | "c.utf-8" | "c.utf8"),
-            "locale_provider" => plain == "libc",
             "tablespace" => plain == "pg_default",
             "strategy" => matches!(plain.as_str(), "wal_log" | "file_copy"),
             "allow_connections" => matches!(plain.as_str(), "true" | "on" | "1" | "yes"),
@@ -195,21 +206,13 @@ fn database_option(option: &str, value: Option<&str>) -> Result<()> {
         }
     };
     let known = [
-        "template",
         "encoding",
-        "lc_collate",
-        "lc_ctype",
-        "locale",
-        "locale_provider",
         "owner",
         "tablespace",
         "strategy",
         "allow_connections",
         "is_template",
-        "builtin_locale",
-        "icu_locale",
         "icu_rules",
-        "collation_version",
         "oid",
     ];
     if !known.contains(&option) {

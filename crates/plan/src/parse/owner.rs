@@ -19,6 +19,7 @@ pub(crate) enum OwnerSyntax {
 /// The command tag of ALTER for each kind of object.
 const TAGS: &[(&str, &str)] = &[
     ("AGGREGATE", "ALTER AGGREGATE"),
+    ("COLLATION", "ALTER COLLATION"),
     ("DATABASE", "ALTER DATABASE"),
     ("DOMAIN", "ALTER DOMAIN"),
     ("EVENT TRIGGER", "ALTER EVENT TRIGGER"),

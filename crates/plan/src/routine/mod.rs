@@ -85,7 +85,24 @@ pub fn cursor_row(cursor: &str) -> String {
     format!("\0\0{cursor}")
 }
 
+/// Begins the name of a last row without variables, which says what collation all variables have.
+const COLLATED: &str = "\0\0\0";
+
 impl Variables {
+    /// The variables of a call whose arguments have this collation.
+    pub fn collated(mut self, collation: u32) -> Variables {
+        self.0.push(VariableRow {
+            name: format!("{COLLATED}{collation}").into(),
+            values: Vec::new(),
+            is_absent: false,
+        });
+        self
+    }
+
+    pub(crate) fn collation(&self) -> Option<u32> {
+        self.0.last()?.name.strip_prefix(COLLATED)?.parse().ok()
+    }
+
     /// The types of the parameters.
     pub fn types(&self) -> Vec<DataType> {
         self.0.iter().flat_map(|row| &row.values).map(|v| v.ty.clone()).collect()
@@ -103,6 +120,8 @@ pub struct Routine {
     pub columns: Vec<(Arc<str>, DataType)>,
     /// Its body, where it is called without a statement.
     pub program: Option<Arc<program::Program>>,
+    /// The collation of the call's arguments, unless that is the default.
+    pub collation: Option<u32>,
 }
 
 impl Routine {
@@ -121,13 +140,14 @@ impl Routine {
                     result: crate::bind::row_of_columns(&outputs),
                     columns: outputs,
                     program: None,
+                    collation: None,
                 };
             }
             Returns::Value(ty) => ty.clone(),
             Returns::Trigger | Returns::EventTrigger => DataType::Void,
         };
         let columns = result.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
-        Routine { desc, result, columns, program: None }
+        Routine { desc, result, columns, program: None, collation: None }
     }
 
     /// The name of its only parameter that goes out, which names its column in FROM.

@@ -49,6 +49,7 @@ fn index(id: u32, name: &str, columns: &[u32], unique: bool) -> IndexDesc {
                 direction: Direction::Ascending,
                 class: None,
                 nulls_apart: false,
+                collation: None,
             })
             .collect(),
         storing: Vec::new(),
@@ -182,12 +183,14 @@ impl Fixture {
                             direction: Direction::Ascending,
                             class: None,
                             nulls_apart: false,
+                            collation: None,
                         },
                         IndexColumn {
                             column: ColumnId(7),
                             direction: Direction::Descending,
                             class: None,
                             nulls_apart: false,
+                            collation: None,
                         },
                     ],
                     expressions: vec![expression(7, "expr", "(a + b)", DataType::Int4)],

@@ -350,6 +350,12 @@ impl Settings {
         self.recompute();
     }
 
+    /// Shows the locale of the session's database.
+    pub(crate) fn note_locale(&mut self, collate: &str, ctype: &str) {
+        let both = [("lc_collate", collate), ("lc_ctype", ctype)];
+        Arc::make_mut(&mut self.defaults).extend(both.map(|(name, value)| (name.to_owned(), value.into())));
+    }
+
     /// Tells the client whether the current role is a superuser.
     pub(crate) fn note_superuser(&mut self, is_superuser: bool) {
         let value: Arc<str> = if is_superuser { "on" } else { "off" }.into();

@@ -51,6 +51,9 @@ const STATEMENTS: &[&str] = &[
     "create policy y{b} on t{a} to clerk using (n > f{b}(0))",
     "alter table t{a} enable row level security",
     "create statistics {s}.x{a} on n, m from t{b}",
+    "create collation {s}.l{a} (provider = icu, locale = 'und-u-ks-level2', deterministic = false)",
+    "alter table t{a} add w{b} text collate l{b} unique",
+    "create index on t{a} ((n::text) collate l{b})",
     "create publication b{a} for table t{b} (id, n) where (id > {a}) with (publish = 'insert')",
     "alter publication b{a} add table p{b}",
     "create publication of_schema{a} for tables in schema {s} with (publish = 'insert')",
@@ -97,6 +100,7 @@ const LOOK: &[&str] = &[
     "select * from pg_publication_tables",
     "select evtname, evtevent, evtfoid::regproc, evtenabled, evttags from pg_event_trigger",
     "select extname from pg_extension",
+    "select oid::regcollation, colliculocale from pg_collation where not collisdeterministic",
     "select defaclnamespace::regnamespace, defaclobjtype, defaclacl from pg_default_acl",
     "select setrole::regrole, setconfig from pg_db_role_setting
          where setdatabase = (select oid from pg_database where datname = current_database())",
@@ -113,10 +117,11 @@ fn kind(object: &Object) -> usize {
         Object::Publication(_) => 4,
         Object::Operator(_) => 5,
         Object::Cast(_) => 6,
+        Object::Collation(_) => 7,
         Object::Statistics(_) => KINDS - 1,
     }
 }
-const KINDS: usize = 9;
+const KINDS: usize = 10;
 
 async fn session_in(world: &World, database: &str) -> Session {
     let mut session = in_database(world, database).await;

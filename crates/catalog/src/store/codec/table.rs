@@ -7,6 +7,7 @@ use prost::Message;
 
 use super::{CodecError, data_type};
 use crate::access_method::{AccessMethod, NearDesc};
+use crate::collation::KeyCollationRecord;
 use crate::descriptor::{
     CheckDesc, ColumnDesc, Direction, Excluded, ExpressionDesc, Identity, IndexColumn, IndexDesc, IndexState,
     Interleave, TableDesc,
@@ -200,6 +201,8 @@ struct IndexColumnRecord {
     class: Option<u32>,
     #[prost(bool, tag = "4")]
     nulls_apart: bool,
+    #[prost(message, optional, tag = "115")]
+    collation: Option<KeyCollationRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -363,6 +366,7 @@ fn index_record(i: &IndexDesc) -> IndexRecord {
                 },
                 class: c.class,
                 nulls_apart: c.nulls_apart,
+                collation: c.collation.map(KeyCollationRecord::of),
             })
             .collect(),
         storing: i.storing.iter().map(|c| c.0).collect(),
@@ -489,7 +493,13 @@ fn index_desc(i: IndexRecord) -> Result<IndexDesc, CodecError> {
             2 => Direction::Descending,
             value => return Err(CodecError::Unknown { field: "direction", value: u64::from(value) }),
         };
-        Ok(IndexColumn { column: ColumnId(c.column), direction, class: c.class, nulls_apart: c.nulls_apart })
+        Ok(IndexColumn {
+            column: ColumnId(c.column),
+            direction,
+            class: c.class,
+            nulls_apart: c.nulls_apart,
+            collation: c.collation.unwrap_or_default().collation()?,
+        })
     };
     let state = match i.state {
         1 => IndexState::WriteOnly,

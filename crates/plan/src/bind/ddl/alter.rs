@@ -546,7 +546,8 @@ impl DdlBinder<'_> {
                 out.extend(of_old_type.map(|hint| AlterAction::SetHint(part.clone(), hint, None)));
                 out.extend(self.retype_identity(table, column, &d.columns[column].ty)?);
                 if let Some(name) = collation {
-                    let collation = crate::bind::collation::of_column(name, &d.columns[column].ty)?;
+                    let collation = self.resolver.collate_clause(name, &d.columns[column].ty)?;
+                    d.columns[column].collation.clone_from(&collation);
                     out.push(AlterAction::SetCollation { column, collation });
                 }
             }

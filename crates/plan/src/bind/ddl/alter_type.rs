@@ -53,7 +53,7 @@ impl DdlBinder<'_> {
                 .with_hint(format!("You might need to specify \"USING {}::{ty}\".", desc.name))
         })?;
         self.check_default_as(&d.columns[column], &ty)?;
-        d.columns[column].ty = ty.clone();
+        (d.columns[column].ty, d.columns[column].collation) = (ty.clone(), None);
         let text = unqualified(value).to_string();
         Ok(AlterAction::SetType { column, ty, using: bound, text })
     }
@@ -116,7 +116,7 @@ impl DdlBinder<'_> {
                 out.push(AlterAction::SetExpressionType { expression: e.id, ty });
             }
         }
-        Ok(())
+        self.collate_again(table, d, out)
     }
 
     /// Fails if the column's default cannot be cast to the new type.

@@ -54,7 +54,9 @@ impl DdlBinder<'_> {
         room_for_column(ordinal)?;
         let mut said_null = false;
         d.columns.push(column);
-        for o in options {
+        // A key takes the collation of its column, wherever the clause stands.
+        let is_collation = |o: &&&ColumnOption| matches!(o, ColumnOption::Collation(_));
+        for o in options.iter().filter(is_collation).chain(options.iter().filter(|o| !is_collation(o))) {
             self.column_option(o, ordinal, &mut said_null, d)?;
         }
         let has_default = serial || options.iter().any(|o| matches!(o, ColumnOption::Default(_)));
@@ -120,7 +122,7 @@ impl DdlBinder<'_> {
                 d.columns[ordinal] = column;
             }
             ColumnOption::Collation(c) => {
-                d.columns[ordinal].collation = crate::bind::collation::of_column(c, &d.columns[ordinal].ty)?;
+                d.columns[ordinal].collation = self.resolver.collate_clause(c, &d.columns[ordinal].ty)?;
             }
         }
         Ok(())

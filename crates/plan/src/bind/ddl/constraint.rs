@@ -75,6 +75,7 @@ impl DdlBinder<'_> {
         let name = self.constraint_name(name, &[], "pkey", d)?;
         d.keys.insert(0, columns.iter().map(|(o, _)| *o).collect());
         d.has_primary = true;
+        let parts = self.constraint_parts(columns, d)?;
         d.primary = Some(NewIndex {
             name,
             method: AccessMethod::Btree,
@@ -85,7 +86,7 @@ impl DdlBinder<'_> {
             // The primary index holds all columns, so INCLUDE only appears in the catalog.
             storing: storing.to_vec(),
             predicate: None,
-            parts: Vec::new(),
+            parts,
             expressions: Vec::new(),
             buckets: 0,
             excluded: None,
@@ -109,6 +110,7 @@ impl DdlBinder<'_> {
         let names: Vec<String> = named.map(|o| d.columns[*o].name.clone()).collect();
         let name = self.constraint_name(name, &names, "key", d)?;
         d.keys.push(columns.iter().map(|(o, _)| *o).collect());
+        let parts = self.constraint_parts(columns, d)?;
         d.indexes.push(NewIndex {
             name,
             method: AccessMethod::Btree,
@@ -118,7 +120,7 @@ impl DdlBinder<'_> {
             columns: columns.to_vec(),
             storing: storing.to_vec(),
             predicate: None,
-            parts: Vec::new(),
+            parts,
             expressions: Vec::new(),
             buckets: 0,
             excluded: None,

@@ -29,22 +29,25 @@ impl DdlBinder<'_> {
             DefinedSyntax::Statistics { name, if_not_exists, kinds, columns, table } => {
                 (self.create_statistics(name, *if_not_exists, kinds, columns, table)?, "CREATE STATISTICS")
             }
+            DefinedSyntax::Collation { name, if_not_exists, source } => {
+                (self.create_collation(name, *if_not_exists, source)?, "CREATE COLLATION")
+            }
+            DefinedSyntax::RefreshCollation(name) => (self.refresh_collation(name)?, "ALTER COLLATION"),
+            DefinedSyntax::RefreshDatabase(name) => (self.refresh_database(name)?, "ALTER DATABASE"),
             DefinedSyntax::Rename { what, name } => {
                 let mut object = self.subject_object(what)?;
                 object.head_mut().name.clone_from(name);
-                (Ddl::ReplaceObject(object), "ALTER STATISTICS")
+                (Ddl::ReplaceObject(object), alter_tag(what))
             }
             DefinedSyntax::Move { what, schema } => {
                 let mut object = self.subject_object(what)?;
                 object.head_mut().schema = self.place_of(&[schema.clone(), String::new()])?.0;
-                (
-                    Ddl::ReplaceObject(object),
-                    if what.kind == "OPERATOR" { "ALTER OPERATOR" } else { "ALTER STATISTICS" },
-                )
+                (Ddl::ReplaceObject(object), alter_tag(what))
             }
             DefinedSyntax::Drop { what, if_exists, cascade } => {
                 let tag = match what[0].kind {
                     "CAST" => "DROP CAST",
+                    "COLLATION" => "DROP COLLATION",
                     "OPERATOR" => "DROP OPERATOR",
                     _ => "DROP STATISTICS",
                 };
@@ -117,5 +120,13 @@ impl DdlBinder<'_> {
         let result = self.with_binder(|b| b.call_named(name, args, 0))?.ty().without_modifier();
         let meant = types.iter().find(|ty| is_polymorphic(ty) && example(ty) == result);
         Ok((Callee::BuiltIn(name.to_owned()), meant.cloned().unwrap_or(result)))
+    }
+}
+
+fn alter_tag(what: &Subject) -> &'static str {
+    match what.kind {
+        "OPERATOR" => "ALTER OPERATOR",
+        "COLLATION" => "ALTER COLLATION",
+        _ => "ALTER STATISTICS",
     }
 }

@@ -49,8 +49,10 @@ impl DdlBinder<'_> {
         }
         let mut domain = DomainDesc { base, not_null: false, default: None, checks: Vec::new() };
         let mut said_null = None;
+        let mut collation = None;
         for rule in rules {
             match rule {
+                DomainRule::Collate(name) => collation = self.resolver.collate_clause(name, &domain.base)?,
                 DomainRule::Default(e) => {
                     if domain.default.is_some() {
                         return Err(SqlError::new(SqlState::SYNTAX_ERROR, "multiple default expressions"));
@@ -71,7 +73,11 @@ impl DdlBinder<'_> {
                 }
             }
         }
-        Ok(new_type(schema, own, TypeKind::Domain(domain)))
+        let mut ddl = new_type(schema, own, TypeKind::Domain(domain));
+        if let Ddl::CreateObject(object) = &mut ddl {
+            object.head_mut().notes.set_collation(meridian_catalog::Part::Whole, collation);
+        }
+        Ok(ddl)
     }
 
     /// A default as it was written, once it has been found to be one of the base type.
@@ -139,7 +145,7 @@ impl DdlBinder<'_> {
                 }
                 domain.checks.push(check);
             }
-            DomainChange::Add(DomainRule::Null(_) | DomainRule::Default(_)) => {
+            DomainChange::Add(DomainRule::Null(_) | DomainRule::Default(_) | DomainRule::Collate(_)) => {
                 return Err(SqlError::unsupported("ALTER DOMAIN ADD of this constraint"));
             }
             DomainChange::DropConstraint { name, if_exists } => {

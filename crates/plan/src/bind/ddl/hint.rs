@@ -45,7 +45,7 @@ impl DdlBinder<'_> {
         Ok(Ddl::Hint { table: database.id.into(), hints })
     }
 
-    fn own_database(&self, name: &str) -> Result<&meridian_catalog::DatabaseDesc> {
+    pub(super) fn own_database(&self, name: &str) -> Result<&meridian_catalog::DatabaseDesc> {
         let Some(database) = self.ctx.snapshot.database(name) else {
             let message = format!("database \"{name}\" does not exist");
             return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));

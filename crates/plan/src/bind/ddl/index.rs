@@ -31,7 +31,7 @@ impl DdlBinder<'_> {
             return Err(SqlError::unsupported("an inverted index USING HASH"));
         }
         let d = definition_of(self.ctx.snapshot, table);
-        let (columns, expressions) = self.index_key(&c.columns, &d)?;
+        let (columns, expressions) = self.index_key(&super::collated_key::bare(&c.columns), &d)?;
         let types: Vec<DataType> = columns
             .iter()
             .map(|(o, _)| match o.checked_sub(d.columns.len()) {
@@ -39,7 +39,8 @@ impl DdlBinder<'_> {
                 None => d.columns[*o].ty.clone(),
             })
             .collect();
-        let parts = key_parts(method, &c.columns, &types)?;
+        let mut parts = key_parts(method, &c.columns, &types)?;
+        self.collate_parts(&mut parts, &c.columns, method, &d)?;
         for (part, ty) in parts.iter().zip(&types) {
             self.check_class(part.class)?;
             check_key_type(method, part.class, ty)?;
@@ -171,7 +172,11 @@ fn key_parts(method: AccessMethod, columns: &[IndexElement], types: &[DataType])
             None => None,
             Some(name) => meridian_catalog::operator_class(method, name.last(), ty).at(name.position)?,
         };
-        Ok(KeyPart { class, nulls_apart: c.nulls_first.is_some_and(|first| first != descending) })
+        Ok(KeyPart {
+            class,
+            nulls_apart: c.nulls_first.is_some_and(|first| first != descending),
+            collation: None,
+        })
     };
     columns.iter().zip(types).map(part).collect()
 }

@@ -185,7 +185,7 @@ impl DdlBinder<'_> {
             parts: index
                 .columns
                 .iter()
-                .map(|c| KeyPart { class: c.class, nulls_apart: c.nulls_apart })
+                .map(|c| KeyPart { class: c.class, nulls_apart: c.nulls_apart, collation: c.collation })
                 .collect(),
             expressions: expressions.collect(),
             storing,

@@ -23,7 +23,7 @@ impl DdlBinder<'_> {
         for (name, value) in &v.options {
             check_parameter(name, Some(value))?;
         }
-        let (columns, query) = self.view_query(v)?;
+        let (columns, query, collations) = self.view_query(v)?;
         if query.refs.iter().any(|(id, _)| id.is_temporary()) {
             let message = "materialized views must not use temporary tables or views";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -34,10 +34,10 @@ impl DdlBinder<'_> {
             ..Definition::default()
         };
         d.taken.push(name.clone());
-        for (i, c) in columns.into_iter().enumerate() {
+        for (i, (c, collation)) in columns.into_iter().zip(collations).enumerate() {
             room_for_column(i)?;
             self.check_storable(&c.name, &c.ty)?;
-            d.columns.push(NewColumn::plain(c.name, c.ty));
+            d.columns.push(NewColumn { collation, ..NewColumn::plain(c.name, c.ty) });
         }
         let primary = hidden_key(&mut d);
         let rows = self.with_binder(|b| {

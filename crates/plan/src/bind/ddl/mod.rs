@@ -16,6 +16,8 @@ mod alter_other;
 mod alter_rename;
 mod alter_type;
 mod cast;
+mod collated_key;
+mod collation;
 mod column;
 mod comment;
 mod constraint;

@@ -56,7 +56,7 @@ impl DdlBinder<'_> {
     }
 
     /// The type of the bounds, if the other options go with it.
-    fn subtype(&self, options: &RangeOptions) -> Result<DataType> {
+    fn subtype(&mut self, options: &RangeOptions) -> Result<DataType> {
         let missing = || SqlError::new(SqlState::SYNTAX_ERROR, "type attribute \"subtype\" is required");
         let subtype =
             self.resolver.data_type(options.subtype.as_ref().ok_or_else(missing)?)?.without_modifier();
@@ -84,7 +84,10 @@ impl DdlBinder<'_> {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
             // All that there are order by bytes.
-            self.resolver.reg_literal(&written(collation), &DataType::RegCollation)?;
+            let oid = self.resolver.collation(collation)?;
+            if self.with_binder(|b| b.collation_rules(oid))?.collator.is_some() {
+                return Err(SqlError::unsupported("a range type in the order of a language"));
+            }
         }
         // This function only tells PostgreSQL's indexes where to put a range. No answer depends on it.
         if let Some(function) = &options.difference

@@ -202,7 +202,7 @@ impl DdlBinder<'_> {
 
 /// Lets the rows of a table to be lie by region: that is the first column of their keys, and nobody sees it. The primary key
 /// becomes a unique index, which tells where a row is.
-pub(super) fn lie_by_region(mut key: NewIndex, d: &mut Definition) -> NewIndex {
+pub(super) fn lie_by_region(key: NewIndex, d: &mut Definition) -> NewIndex {
     // Expressions of indexes are numbered behind all columns.
     let behind = d.columns.len();
     let places = d.indexes.iter_mut().flat_map(|i| &mut i.columns);
@@ -215,9 +215,8 @@ pub(super) fn lie_by_region(mut key: NewIndex, d: &mut Definition) -> NewIndex {
     });
     let columns =
         std::iter::once((behind, Direction::Ascending)).chain(key.columns.iter().copied()).collect();
-    let rows = NewIndex { is_constraint: false, buckets: 0, columns, ..key.clone() };
+    let rows = NewIndex { is_constraint: false, buckets: 0, columns, parts: Vec::new(), ..key.clone() };
     if key.is_constraint {
-        key.parts.clear();
         d.indexes.insert(0, key);
     }
     rows

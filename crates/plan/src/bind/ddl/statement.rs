@@ -67,9 +67,24 @@ impl DdlBinder<'_> {
                 let ddl = self.set_locality(table, *if_exists, locality)?;
                 (ddl, "ALTER TABLE")
             }
-            Command::CreateDatabase { name, position, if_not_exists, owner, connection_limit, regions } => {
+            Command::CreateDatabase {
+                name,
+                position,
+                if_not_exists,
+                owner,
+                connection_limit,
+                regions,
+                options,
+            } => {
                 let ddl = self
-                    .create_database(name, *if_not_exists, owner.as_ref(), *connection_limit, regions)
+                    .create_database(
+                        name,
+                        *if_not_exists,
+                        owner.as_ref(),
+                        *connection_limit,
+                        regions,
+                        options,
+                    )
                     .map_err(|e| e.or_position(*position))?;
                 (ddl, "CREATE DATABASE")
             }
@@ -98,9 +113,9 @@ impl DdlBinder<'_> {
             }
             Command::Refresh(r) => (self.refresh_materialized(r)?, "REFRESH MATERIALIZED VIEW"),
             Command::AlterView(v) => (self.alter_view(v)?, "ALTER VIEW"),
+            Command::Rebuild { what, .. } => return Ok(self.reindex(what)?.map(|ddl| (ddl, "REINDEX"))),
             Command::Session(_)
             | Command::Maintenance { .. }
-            | Command::Rebuild { .. }
             | Command::Lock { .. }
             | Command::Prepare { .. }
             | Command::Declare { .. }

@@ -5,7 +5,7 @@ use meridian_datum::{DataType, Result, SqlError, SqlState, Volatility};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::DdlBinder;
-use crate::bind::definition::{Definition, row_scope};
+use crate::bind::definition::Definition;
 use crate::bind::deparse::Named;
 use crate::bind::expr::{Clause, Cx, position};
 use crate::bind::stored::{bind_text, index_expressions, index_predicate, noun};
@@ -92,7 +92,7 @@ impl DdlBinder<'_> {
     /// The text that PostgreSQL would print, if it reads back as the same expression.
     pub(super) fn verbatim_text(&mut self, e: &ast::Expr, d: &Definition, clause: Clause) -> Option<String> {
         let cols = self.draft.new_cols(d.columns.len());
-        let scope = row_scope(d, &cols);
+        let scope = self.with_binder(|b| b.collated_row(d, &cols));
         let bound = self.with_verbatim_binder(|b| b.typed_expr(e, &mut Cx::new(&scope, clause)));
         let named =
             |(col, c): (&usize, &'_ NewColumn)| Named { col: *col, name: c.name.clone(), ty: c.ty.clone() };
@@ -262,6 +262,7 @@ fn to_stored_form(e: &mut ast::Expr, columns: &[NewColumn]) -> Result<()> {
         | A::SimilarTo { .. }
         | A::AnyOp { .. }
         | A::AllOp { .. }
+        | A::Collate { .. }
         | A::AtTimeZone { .. } => nest(e),
         _ => {}
     }

@@ -43,6 +43,7 @@ impl DdlBinder<'_> {
             },
             "OPERATOR" => self.named_operator(s).map(|operator| whole(operator.head.id)),
             "STATISTICS" => self.named_statistics(&s.name).map(whole),
+            "COLLATION" => self.named_collation(&s.name, verb).map(whole),
             "CAST" => self.named_cast(s).map(whole),
             "FUNCTION" | "PROCEDURE" | "ROUTINE" | "AGGREGATE" => {
                 let name = RoutineName { name: s.name.clone(), arguments: s.arguments.clone() };

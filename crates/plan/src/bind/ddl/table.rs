@@ -66,6 +66,7 @@ impl DdlBinder<'_> {
             table: name.clone(),
             taken: Taken::of(self.ctx.snapshot, schema),
             is_temporary: schema == SchemaId::TEMPORARY,
+            collation: self.resolver.database_collation(),
             ..Definition::default()
         };
         d.taken.push(name.clone());
@@ -224,7 +225,8 @@ impl DdlBinder<'_> {
             }
             room_for_column(i)?;
             self.check_storable(&name, &col.ty)?;
-            d.columns.push(NewColumn::plain(name, col.ty.clone()));
+            let collation = self.with_binder(|b| b.output_collation(col, &col.ty))?;
+            d.columns.push(NewColumn { collation, ..NewColumn::plain(name, col.ty.clone()) });
         }
         let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
         if self.draft.ctes.iter().any(Rel::has_modify) {
@@ -254,9 +256,13 @@ impl DdlBinder<'_> {
                 d.table, parent.name
             )));
         }
-        for ((o, direction), k) in primary.columns.iter().zip(&parent.primary.columns) {
+        for (at, ((o, direction), k)) in primary.columns.iter().zip(&parent.primary.columns).enumerate() {
+            let collator = primary.parts.get(at).and_then(|part| part.collation?.collator);
             let (mine, theirs) = (&d.columns[*o], &parent.columns[parent.ordinal(k.column)]);
-            if !mine.ty.same_type(&theirs.ty) || *direction != k.direction || mine.name != theirs.name {
+            if !mine.ty.same_type(&theirs.ty)
+                || (*direction, collator) != (k.direction, k.collator())
+                || mine.name != theirs.name
+            {
                 return Err(invalid(format!(
                     "column \"{}\" of the primary key must be column \"{}\" of the parent \"{}\", of the same type",
                     mine.name, theirs.name, parent.name

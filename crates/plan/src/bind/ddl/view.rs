@@ -19,7 +19,7 @@ impl DdlBinder<'_> {
         for (name, value) in &v.options {
             check_option(name, Some(value))?;
         }
-        let (mut columns, query) = self.view_query(v)?;
+        let (mut columns, query, collations) = self.view_query(v)?;
         let (parts, at) = (&v.name.parts, v.name.position);
         let shows_temporary = query.refs.iter().any(|(id, _)| id.is_temporary());
         let (schema, name) = if v.is_temporary || shows_temporary {
@@ -47,10 +47,13 @@ impl DdlBinder<'_> {
             let message = "WITH CHECK OPTION is supported only on automatically updatable views";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        let head = match &known {
+        let mut head = match &known {
             Some(view) => view.head.clone(),
             None => Head { id: ObjectId(0), schema, name, owner: String::new(), notes: Notes::default() },
         };
+        for (name, number) in collations.into_iter().zip(1..) {
+            head.notes.set_collation(meridian_catalog::Part::Column(ColumnId(number)), name);
+        }
         let (check_option, options) = (v.check_option, v.options.clone());
         let mut view = ViewDesc { head, columns, query, check_option, base, options };
         let Some(known) = known else { return Ok(Ddl::CreateObject(Object::View(Arc::new(view)))) };
@@ -62,8 +65,11 @@ impl DdlBinder<'_> {
         Ok(Ddl::ReplaceObject(Object::View(Arc::new(view))))
     }
 
-    /// The columns of a view to be, and the text of its query.
-    pub(super) fn view_query(&mut self, v: &CreateView) -> Result<(Vec<ViewColumn>, meridian_catalog::Sql)> {
+    /// The columns of a view to be, the text of its query, and the stored names of the columns' collations.
+    pub(super) fn view_query(
+        &mut self,
+        v: &CreateView,
+    ) -> Result<(Vec<ViewColumn>, meridian_catalog::Sql, Vec<Option<String>>)> {
         let query = v.query.query().ok_or_else(|| SqlError::internal("a view has a query"))?;
         let query = &crate::bind::pinned::with_marked_rows(query);
         let (bound, findings) = self.with_findings(|b| b.defining().query(query, &Scope::default()))?;
@@ -107,7 +113,12 @@ impl DdlBinder<'_> {
             source: (c.origin.1 > 0).then(|| ColumnId(u32::from(c.origin.1.unsigned_abs()))),
             default: None,
         };
-        Ok((bound.columns.into_iter().zip(names).enumerate().map(column).collect(), sql))
+        let columns: Vec<ViewColumn> =
+            bound.columns.iter().cloned().zip(names).enumerate().map(column).collect();
+        let both = bound.columns.iter().zip(&columns);
+        let collations: Result<_> =
+            self.with_binder(|b| both.map(|(out, c)| b.output_collation(out, &c.ty)).collect());
+        Ok((columns, sql, collations?))
     }
 
     /// The domain of a query's column that is a stored column or a cast; expressions have only the type beneath. A dump

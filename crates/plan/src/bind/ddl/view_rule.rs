@@ -15,7 +15,7 @@ use crate::partition::EMPTY_CHECK;
 
 impl DdlBinder<'_> {
     pub(super) fn view_rule(&mut self, v: &CreateView) -> Result<Ddl> {
-        let (mut columns, query) = self.view_query(v)?;
+        let (mut columns, query, _) = self.view_query(v)?;
         let base = v.query.query().and_then(|query| self.resolver.base_of(query));
         if base.is_none() {
             columns.iter_mut().for_each(|c| c.source = None);

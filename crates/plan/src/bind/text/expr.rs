@@ -1,5 +1,6 @@
 //! From a syntax tree with its findings to the expressions that PostgreSQL would keep.
 
+use meridian_catalog::collation::stored_name;
 use meridian_catalog::lookup_catalog_function;
 use meridian_datum::{DataType, Datum, Result, SqlError, Ty, lookup_function, lookup_operator, parse_text};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
@@ -293,7 +294,7 @@ impl<'q> Writer<'_, 'q> {
             A::CompoundFieldAccess { root, access_chain } => return self.subscript(root, access_chain),
             A::Tuple(items) => Node::Row(items.iter().map(|i| self.settled(i)).collect::<Result<_>>()?),
             A::Collate { expr, collation } => {
-                let collation = names_of(collation)?.pop().unwrap_or_default();
+                let collation = stored_name(self.b.resolver.collation(&names_of(collation)?)?);
                 Node::Collate { input: Box::new(self.settled(expr)?), collation }
             }
             A::Extract { .. }

@@ -130,6 +130,7 @@ impl Record {
                 direction: Direction::Ascending,
                 class: None,
                 nulls_apart: false,
+                collation: None,
             }],
             storing: Vec::new(),
             predicate: None,

@@ -135,7 +135,9 @@ impl DdlBinder<'_> {
         let Some(partitioning) = &table.partitioning else { return Ok(()) };
         let names = NewPartitioning::names_of(partitioning, table);
         let columns = index.columns.iter().filter_map(|(o, _)| Some(table.columns.get(*o)?.name.as_str()));
-        check_unique(&table.name, kind, &columns.collect::<Vec<_>>(), &names)
+        check_unique(&table.name, kind, &columns.collect::<Vec<_>>(), &names)?;
+        let columns = crate::bind::definition::new_columns(table);
+        crate::bind::ddl::collated_key::check_partitioned(index, &columns, &names, &partitioning.collations)
     }
 
     /// The parent's actions that also apply to a partition, adapted to its constraint names.
@@ -310,7 +312,8 @@ fn has_equivalent(table: &TableRef, new: &NewIndex) -> bool {
                 };
                 is_same
                     && own.direction == *direction
-                    && (own.class, own.nulls_apart) == (part.class, part.nulls_apart)
+                    && (own.class, own.nulls_apart, own.collation)
+                        == (part.class, part.nulls_apart, part.collation)
             });
         let storing = i.storing.iter().map(|id| table.ordinal(*id)).eq(new.storing.iter().copied());
         key && storing

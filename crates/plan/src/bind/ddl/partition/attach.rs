@@ -282,6 +282,13 @@ fn check_columns(parent: &TableDesc, table: &TableDesc) -> Result<()> {
                 format!("child table \"{}\" has different type for column \"{}\"", table.name, column.name);
             return Err(differs(message));
         }
+        if table.collation(own.id) != parent.collation(column.id) {
+            let message = format!(
+                "child table \"{}\" has different collation for column \"{}\"",
+                table.name, column.name
+            );
+            return Err(SqlError::new(SqlState::COLLATION_MISMATCH, message));
+        }
         if own.nullable && !column.nullable {
             return Err(differs(format!(
                 "column \"{}\" in child table must be marked NOT NULL",

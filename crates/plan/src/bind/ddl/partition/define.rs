@@ -6,6 +6,7 @@ use sqlparser::ast;
 
 use super::invalid;
 use crate::bind::ddl::DdlBinder;
+use crate::bind::ddl::collated_key;
 use crate::bind::ddl::constraint::key_type;
 use crate::bind::definition::Definition;
 use crate::bind::expr::{Clause, Cx, position, strip_nested};
@@ -102,22 +103,21 @@ impl DdlBinder<'_> {
             }
             keys.push(part);
         }
-        let partitioning = NewPartitioning { strategy, keys };
+        let collations = self.partition_collations(&k.keys, strategy, d)?;
+        let partitioning = NewPartitioning { strategy, keys, collations };
         let names = partitioning.names(&d.columns);
         let unique = d.primary.iter().map(|i| (i, "PRIMARY KEY"));
         let unique = unique.chain(d.indexes.iter().filter(|i| i.unique).map(|i| (i, "UNIQUE")));
         for (index, kind) in unique {
             let columns = index.columns.iter().filter_map(|(o, _)| Some(d.columns.get(*o)?.name.as_str()));
             check_unique(&d.table, kind, &columns.collect::<Vec<_>>(), &names)?;
+            collated_key::check_partitioned(index, &d.columns, &names, &partitioning.collations)?;
         }
         Ok(partitioning)
     }
 
     fn key_part(&mut self, e: &ast::Expr, d: &Definition) -> Result<(NewPartitionKey, DataType)> {
-        let plain = match e {
-            ast::Expr::Collate { expr, .. } => expr,
-            other => other,
-        };
+        let (plain, _) = collated_key::split(e);
         let (part, ty) = if let ast::Expr::Identifier(i) = strip_nested(plain) {
             let name = name_of(i);
             let found = d.columns.iter().position(|c| c.name == name && !c.hidden);
@@ -198,6 +198,8 @@ impl DdlBinder<'_> {
             for option in options {
                 match option {
                     ColumnOption::Default(_) => d.columns[ordinal].default = None,
+                    // As in PostgreSQL, a partition has the collations of its parent.
+                    ColumnOption::Collation(_) => continue,
                     ColumnOption::Generated(_) | ColumnOption::Identity(..) => {
                         return Err(SqlError::unsupported("a generated column of a partition alone"));
                     }
@@ -290,7 +292,8 @@ impl DdlBinder<'_> {
                 }
                 let from = self.edges(from, &types, &names)?;
                 let to = self.edges(to, &types, &names)?;
-                if is_empty_range(&from, &to) {
+                let compared = partitioning.collated(Bound::Range(from.clone(), to.clone()));
+                if matches!(&compared, Bound::Range(from, to) if is_empty_range(from, to)) {
                     return Err(empty_range(partition, (&from, &to), &types).at(*position));
                 }
                 (Bound::Range(from, to), *position)
@@ -310,7 +313,7 @@ impl DdlBinder<'_> {
         if let Bound::Hash { modulus, .. } = &bound {
             check_modulus(*modulus, &map)?;
         }
-        if let Some((other, value)) = map.overlap(&bound) {
+        if let Some((other, value)) = map.overlap(&partitioning.collated(bound.clone())) {
             let (message, at) = match written {
                 BoundSyntax::Default { .. } => (
                     format!(

@@ -1,0 +1,82 @@
+//! The functions into which the planner turns collated operations. SQL cannot name them.
+
+use std::cell::Cell;
+
+use icu_casemap::CaseMapper;
+
+use super::{Collator, VERSION, text_of};
+use crate::func::Ty::{Any, Bool, Oid, Text};
+use crate::func::{FunctionDef, def};
+use crate::{DataType, Datum, Result};
+
+/// Stands in the place of a collator's name where only the letters of ASCII have cases.
+pub const ASCII: &str = "C";
+
+/// `(text, collator)`: [`Collator::key`].
+pub static KEY: FunctionDef = def("sort_key", &[Any, Text], Any, |_, a| Ok(collator(&a[1])?.key(&a[0])));
+
+/// `(key, type)`: the text of a key.
+pub static TEXT: FunctionDef = def("text_of_key", &[Any, Oid], Any, |_, a| {
+    let ty = a[1].as_int().and_then(|oid| DataType::from_oid(oid as u32, -1));
+    Ok(text_of(&a[0], &ty.unwrap_or(DataType::Text)))
+});
+
+/// `(text, collation, is_explicit)`: the text itself. It carries a collation while a statement is bound.
+pub static LABEL: FunctionDef = def("collate", &[Any, Oid, Bool], Any, |_, a| Ok(a[0].clone()));
+
+/// `(text, collator)`: `lower` in the collator's language.
+pub static LOWER: FunctionDef =
+    def("lower", &[Text, Text], Text, |_, a| Ok(cased(text(a), language(a)?, false).into()));
+
+/// `(text, collator)`: `upper` in the collator's language.
+pub static UPPER: FunctionDef =
+    def("upper", &[Text, Text], Text, |_, a| Ok(cased(text(a), language(a)?, true).into()));
+
+/// `(text, collator)`: `initcap` in the collator's language.
+pub static INITCAP: FunctionDef =
+    def("initcap", &[Text, Text], Text, |_, a| Ok(capitalized(text(a), language(a)?).into()));
+
+fn text(args: &[Datum]) -> &str {
+    args[0].as_str().unwrap_or_default()
+}
+
+fn collator(name: &Datum) -> Result<Collator> {
+    thread_local! {
+        /// Each row asks, and nearly always for the collator of the row before.
+        static LAST: Cell<Option<Collator>> = const { Cell::new(None) };
+    }
+    let name = name.as_str().unwrap_or_default();
+    let found =
+        LAST.get().filter(|last| last.name() == name).map_or_else(|| Collator::stored(name, VERSION), Ok)?;
+    LAST.set(Some(found));
+    Ok(found)
+}
+
+fn language(args: &[Datum]) -> Result<Option<Collator>> {
+    (args[1].as_str() != Some(ASCII)).then(|| collator(&args[1])).transpose()
+}
+
+fn cased(text: &str, language: Option<Collator>, is_upper: bool) -> String {
+    match (language, is_upper) {
+        (None, true) => text.to_ascii_uppercase(),
+        (None, false) => text.to_ascii_lowercase(),
+        (Some(of), true) => CaseMapper::new().uppercase_to_string(text, &of.0.language).into_owned(),
+        (Some(of), false) => CaseMapper::new().lowercase_to_string(text, &of.0.language).into_owned(),
+    }
+}
+
+fn capitalized(text: &str, language: Option<Collator>) -> String {
+    // For ICU an apostrophe or an underscore does not end a word.
+    let is_in_word = |c: char| match language {
+        Some(_) => c.is_alphanumeric() || matches!(c, '\'' | '’' | '_'),
+        None => c.is_ascii_alphanumeric(),
+    };
+    let mut out = String::with_capacity(text.len());
+    for word in text.split_inclusive(|c| !is_in_word(c)) {
+        meridian_budget::tick(word.len());
+        let first = word.char_indices().find(|(_, c)| c.is_alphanumeric());
+        let (head, rest) = word.split_at(first.map_or(0, |(at, c)| at + c.len_utf8()));
+        out.extend([cased(head, language, true), cased(rest, language, false)]);
+    }
+    out
+}

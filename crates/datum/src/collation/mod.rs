@@ -1,0 +1,159 @@
+//! Text in the order of a language.
+//!
+//! Values know nothing of collations. The planner wraps an operand in [`KEY`] instead, whose result compares and hashes
+//! by ICU's sort key and still holds the text. So sorts, joins and groups run as they do for any other type.
+
+mod functions;
+mod tag;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use icu_collator::CollatorBorrowed;
+use icu_locale_core::LanguageIdentifier;
+
+pub use self::functions::{ASCII, INITCAP, KEY, LABEL, LOWER, TEXT, UPPER};
+use crate::compare::trim_blanks;
+use crate::plain::collated;
+pub use crate::plain::collated::{is_key, key_type};
+use crate::{DataType, Datum, Result, SqlError, SqlState};
+
+/// The version of the sort keys: that of CLDR's data, then that of `icu_collator`. Indexes store it.
+pub const VERSION: &str = "49.0.2.4";
+
+/// Ends the [`Collator::name`] of a nondeterministic collator.
+const NONDETERMINISTIC: &str = " nondeterministic";
+
+/// The order of one locale. Two collators are equal if they make the same keys.
+#[derive(Clone, Copy)]
+pub struct Collator(&'static Rules);
+
+struct Rules {
+    name: String,
+    version: String,
+    is_deterministic: bool,
+    language: LanguageIdentifier,
+    icu: CollatorBorrowed<'static>,
+}
+
+impl Collator {
+    /// The collator of a locale, written as a language tag (`de-u-co-phonebk`) or in ICU's older form
+    /// (`de@collation=phonebook`). A deterministic one orders texts that the locale finds equal by their bytes.
+    pub fn new(locale: &str, is_deterministic: bool) -> Result<Collator> {
+        let suffix = if is_deterministic { "" } else { NONDETERMINISTIC };
+        Collator::stored(&(tag::normalized(locale)? + suffix), VERSION)
+    }
+
+    /// The collator that had this name and version.
+    pub fn stored(name: &str, version: &str) -> Result<Collator> {
+        // A collator only points into static tables, so each is kept for the life of the process.
+        static KNOWN: RwLock<BTreeMap<(&str, &str), Collator>> = RwLock::new(BTreeMap::new());
+        {
+            let guard = KNOWN.read().unwrap_or_else(PoisonError::into_inner);
+            let known: &BTreeMap<(&str, &str), Collator> = &guard;
+            if let Some(found) = known.get(&(name, version)) {
+                return Ok(*found);
+            }
+        }
+        let (language, icu) = tag::open(name.trim_end_matches(NONDETERMINISTIC))?;
+        let is_deterministic = !name.ends_with(NONDETERMINISTIC);
+        let rules =
+            Rules { name: name.to_owned(), version: version.to_owned(), is_deterministic, language, icu };
+        let new = Collator(Box::leak(Box::new(rules)));
+        let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
+        Ok(*known.entry((new.name(), new.version())).or_insert(new))
+    }
+
+    /// What plans and descriptors call it.
+    pub fn name(self) -> &'static str {
+        &self.0.name
+    }
+
+    /// The [`VERSION`] of the release that made keys with it.
+    pub fn version(self) -> &'static str {
+        &self.0.version
+    }
+
+    /// `false` if stored keys may differ from those that this release makes.
+    pub fn is_current(self) -> bool {
+        self.0.version == VERSION
+    }
+
+    /// `true` if only texts of equal bytes are equal.
+    pub fn is_deterministic(self) -> bool {
+        self.0.is_deterministic
+    }
+
+    /// `true` for the languages in which `I` and `i` are not simply each other's cases.
+    pub fn has_own_cases(self) -> bool {
+        matches!(self.0.language.language.as_str(), "tr" | "az" | "lt")
+    }
+
+    /// The key of a text, or the keys of an array's texts. NULL and keys stay as they are.
+    pub fn key(self, value: &Datum) -> Datum {
+        let (compared, text): (&str, &str) = match value {
+            Datum::Text(text) => (text, text),
+            Datum::Char(text) => (trim_blanks(text), text),
+            Datum::Array(array) => return Datum::Array(Arc::new(array.mapped(key_type(), |e| self.key(e)))),
+            other => return other.clone(),
+        };
+        meridian_budget::reserve(8 * text.len());
+        let mut key: Vec<u8> = Vec::with_capacity(4 * text.len() + 12);
+        let Ok(()) = self.0.icu.write_sort_key_to(compared, &mut key);
+        if self.0.is_deterministic {
+            // A sort key has no zero byte, so the text only breaks ties.
+            key.push(0);
+            key.extend_from_slice(compared.as_bytes());
+        }
+        collated::value(key, text)
+    }
+}
+
+impl PartialEq for Collator {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self.0, other.0)
+    }
+}
+
+impl Eq for Collator {}
+
+impl fmt::Debug for Collator {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({})", self.name(), self.version())
+    }
+}
+
+/// `true` for the types whose order a collation decides: the string types of SQL, and arrays of them.
+pub fn has_keys(ty: &DataType) -> bool {
+    match ty {
+        DataType::Text | DataType::Varchar(_) | DataType::Char(_) | DataType::Name => true,
+        DataType::Array(element) => has_keys(element),
+        DataType::User(user) => user.base().is_some_and(has_keys),
+        _ => false,
+    }
+}
+
+/// The inverse of [`Collator::key`], for texts of type `ty`. Other values stay as they are.
+pub fn text_of(key: &Datum, ty: &DataType) -> Datum {
+    match (key, collated::text(key)) {
+        (Datum::Array(array), _) => Datum::Array(Arc::new(array.mapped(ty.clone(), |e| text_of(e, ty)))),
+        (_, Some(text)) if matches!(ty, DataType::Char(_)) => Datum::Char(text.into()),
+        (_, Some(text)) => Datum::text(text),
+        (other, None) => other.clone(),
+    }
+}
+
+/// 55000 for an index whose keys were made by another [`VERSION`].
+#[cold]
+pub fn outdated_index(name: &str, collator: Collator) -> SqlError {
+    let message = format!("index \"{name}\" was built with another version of its collation");
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_detail(format!(
+            "The index has version {}, and this release has version {VERSION}.",
+            collator.version()
+        ))
+        .with_hint("Rebuild it with REINDEX TABLE.")
+}

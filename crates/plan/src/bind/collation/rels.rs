@@ -1,0 +1,206 @@
+//! Sorts, groups and set operations under a collation.
+
+use meridian_datum::collation::Collator;
+use meridian_datum::{DataType, Result, SqlError, SqlState};
+
+use super::Need;
+use crate::bind::Binder;
+use crate::bind::query::OutCol;
+use crate::bind::scope::CteSource;
+use crate::collated::{key, text, unlabel};
+use crate::expr::Expr;
+use crate::logical::{ColId, LogicalAggregate, LogicalSetOp, Order, Rel};
+use crate::physical::SetOpKind;
+
+/// A column of sort keys, and the id and the type of the column of texts that it stands for.
+type Replaced = (ColId, ColId, DataType);
+
+fn same_columns(rel: &Rel) -> Vec<(ColId, Expr)> {
+    rel.typed_cols().into_iter().map(|(col, ty)| (col, Expr::column(col, ty))).collect()
+}
+
+/// Turns columns of sort keys back into texts.
+fn with_texts(rel: Rel, replaced: &[Replaced]) -> Rel {
+    if replaced.is_empty() {
+        return rel;
+    }
+    let back = |(col, e)| match replaced.iter().find(|(keys, ..)| *keys == col) {
+        Some((_, texts, ty)) => (*texts, text(e, ty.clone())),
+        None => (col, e),
+    };
+    Rel::Project { exprs: same_columns(&rel).into_iter().map(back).collect(), input: Box::new(rel) }
+}
+
+impl Binder<'_> {
+    /// Records the collations of computed columns, and removes their labels.
+    pub(in crate::bind) fn note_projection(&self, exprs: &mut [(ColId, Expr)]) -> Result<()> {
+        for (col, e) in exprs.iter_mut().filter(|_| self.has_collations()) {
+            self.note_collation(*col, &e.ty(), self.derive(e)?);
+            unlabel(e);
+        }
+        Ok(())
+    }
+
+    /// Gives a column the collation of the expressions that it is made of.
+    pub(in crate::bind) fn note_made_of<'e>(
+        &self,
+        col: ColId,
+        ty: &DataType,
+        of: impl IntoIterator<Item = &'e Expr>,
+    ) -> Result<()> {
+        if self.has_collations() {
+            self.note_collation(col, ty, self.common_collation(of)?);
+        }
+        Ok(())
+    }
+
+    /// Adds the sort key of a column to a relation.
+    fn add_key(&mut self, rel: &mut Rel, col: ColId, ty: &DataType, collator: Collator) -> ColId {
+        let id = self.draft.new_col();
+        // Beside its text in one projection, the key can be matched with an index.
+        if let Rel::Project { exprs, .. } = rel
+            && let Some((_, e)) = exprs.iter().find(|(own, _)| *own == col)
+            && !e.is_volatile()
+            && !e.any(&mut |e| matches!(e, Expr::Routine { .. } | Expr::Unplanned(_)))
+        {
+            exprs.push((id, key(e, collator)));
+            return id;
+        }
+        let mut exprs = same_columns(rel);
+        exprs.push((id, key(&Expr::column(col, ty.clone()), collator)));
+        *rel = Rel::Project { input: Box::new(std::mem::replace(rel, Rel::single_row())), exprs };
+        id
+    }
+
+    /// The column by which a relation is sorted or grouped in place of `col`.
+    fn key_column(&mut self, rel: &mut Rel, col: ColId, need: Need) -> Result<ColId> {
+        let typed = self.has_collations().then(|| rel.typed_cols().into_iter().find(|(own, _)| *own == col));
+        let Some((_, ty)) = typed.flatten() else { return Ok(col) };
+        let collator = self.clause_collator(self.collation_of_column(col, &ty), &ty, need)?;
+        Ok(collator.map_or(col, |collator| self.add_key(rel, col, &ty, collator)))
+    }
+
+    /// ORDER BY
+    pub(in crate::bind) fn collated_sort(&mut self, mut rel: Rel, mut keys: Vec<Order>) -> Result<Rel> {
+        for k in &mut keys {
+            k.col = self.key_column(&mut rel, k.col, Need::Order)?;
+        }
+        Ok(Rel::Sort { input: Box::new(rel), keys })
+    }
+
+    /// DISTINCT ON, all of whose keys are in `order`.
+    pub(in crate::bind) fn collated_distinct_on(
+        &mut self,
+        mut rel: Rel,
+        mut keys: Vec<ColId>,
+        mut order: Vec<Order>,
+    ) -> Result<Rel> {
+        for k in &mut order {
+            let new = self.key_column(&mut rel, k.col, Need::Order)?;
+            keys.iter_mut().filter(|col| **col == k.col).for_each(|col| *col = new);
+            k.col = new;
+        }
+        Ok(Rel::DistinctOn { input: Box::new(rel), keys, order })
+    }
+
+    /// Puts sort keys in the places of the expressions that have a nondeterministic collation.
+    fn replace_by_keys(&mut self, exprs: &mut [(ColId, Expr)]) -> Result<Vec<Replaced>> {
+        let mut replaced = Vec::new();
+        if !self.has_collations() {
+            return Ok(replaced);
+        }
+        for (col, e) in exprs {
+            let ty = e.ty();
+            if let Some(collator) =
+                self.clause_collator(self.collation_of_column(*col, &ty), &ty, Need::Equality)?
+            {
+                let keys = self.draft.new_col();
+                replaced.push((keys, *col, ty));
+                (*col, *e) = (keys, key(e, collator));
+            }
+        }
+        Ok(replaced)
+    }
+
+    /// DISTINCT over a projection.
+    pub(in crate::bind) fn collated_distinct(&mut self, mut rel: Rel) -> Result<Rel> {
+        let replaced =
+            if let Rel::Project { exprs, .. } = &mut rel { self.replace_by_keys(exprs)? } else { Vec::new() };
+        Ok(with_texts(Rel::Distinct { input: Box::new(rel) }, &replaced))
+    }
+
+    /// GROUP BY
+    pub(in crate::bind) fn collated_groups(&mut self, mut groups: LogicalAggregate) -> Result<Rel> {
+        let replaced = self.replace_by_keys(&mut groups.keys)?;
+        Ok(with_texts(Rel::Aggregate(Box::new(groups)), &replaced))
+    }
+
+    /// A set operation over operands with these columns.
+    pub(in crate::bind) fn collated_set(
+        &mut self,
+        mut op: LogicalSetOp,
+        [left, right]: [&[OutCol]; 2],
+        types: &[DataType],
+    ) -> Result<Rel> {
+        let mut replaced = Vec::new();
+        let types = if self.has_collations() { types } else { &[] };
+        for (at, ty) in types.iter().enumerate() {
+            let [l, r] = [&left[at], &right[at]].map(|c| self.collation_of_column(c.col, &c.ty));
+            let derived = self.combined(l, r)?.implicit();
+            self.note_collation(op.cols[at], ty, derived);
+            if !(op.all && op.kind == SetOpKind::Union)
+                && let Some(collator) = self.clause_collator(derived, ty, Need::Equality)?
+            {
+                op.left_cols[at] = self.add_key(&mut op.left, op.left_cols[at], ty, collator);
+                op.right_cols[at] = self.add_key(&mut op.right, op.right_cols[at], ty, collator);
+                let keys = self.draft.new_col();
+                replaced.push((keys, std::mem::replace(&mut op.cols[at], keys), ty.clone()));
+            }
+        }
+        Ok(with_texts(Rel::SetOp(Box::new(op)), &replaced))
+    }
+
+    /// Records the collations of a reference to a common table expression that is not inlined.
+    pub(in crate::bind) fn note_cte(&self, source: &CteSource, cols: &[ColId]) {
+        match source {
+            CteSource::Materialized { index } => self.copy_collations(&self.draft.ctes[*index].cols(), cols),
+            CteSource::Work { index, .. } => self.copy_collations(&self.draft.collations.bases[index], cols),
+            CteSource::Inline { .. } | CteSource::NoRows => {}
+        }
+    }
+
+    /// Lets a work table have the collations of the non-recursive term.
+    pub(in crate::bind) fn note_base(&mut self, index: usize, base: &[OutCol]) {
+        self.draft.collations.bases.insert(index, base.iter().map(|c| c.col).collect());
+    }
+
+    /// Gives the columns of a recursive query the collations of its first term, which the second must not change.
+    pub(in crate::bind) fn collate_recursion(
+        &self,
+        name: &str,
+        [base, step]: [&[OutCol]; 2],
+        cols: &[ColId],
+        all: bool,
+    ) -> Result<()> {
+        for (at, (b, s)) in base.iter().zip(step).enumerate().filter(|_| self.has_collations()) {
+            let own = self.collation_of_column(b.col, &b.ty);
+            let overall = self.combined(own, self.collation_of_column(s.col, &s.ty))?;
+            if let (Some(a), Some(b), None) = (own.oid(), overall.oid(), &self.resolver.stored)
+                && a != b
+            {
+                let (number, a, b) = (at + 1, self.collation_name(a), self.collation_name(b));
+                let message = format!(
+                    "recursive query \"{name}\" column {number} has collation \"{a}\" in non-recursive term but \
+                     collation \"{b}\" overall"
+                );
+                return Err(SqlError::new(SqlState::COLLATION_MISMATCH, message)
+                    .with_hint("Use the COLLATE clause to set the collation of the non-recursive term."));
+            }
+            if !all && self.clause_collator(own, &b.ty, Need::Equality)?.is_some() {
+                return Err(SqlError::unsupported("a recursive UNION under a nondeterministic collation"));
+            }
+            self.note_collation(cols[at], &b.ty, own);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,71 @@
+//! Builds and recognises the calls that stand for collated operations.
+
+use std::sync::Arc;
+
+use meridian_datum::collation::{Collator, KEY, LABEL, TEXT, VERSION, key_type};
+use meridian_datum::{DataType, Datum, FunctionDef, ResolvedFunction};
+
+use crate::expr::Expr;
+use crate::optimize::strip_relabel;
+
+pub(crate) fn call(def: &'static FunctionDef, args: Vec<Expr>, result_type: DataType) -> Expr {
+    let arg_types = args.iter().map(Expr::ty).collect();
+    Expr::Call { function: Arc::new(ResolvedFunction { def, arg_types, result_type }), args }
+}
+
+pub(crate) fn oid(oid: u32) -> Expr {
+    Expr::Const(Datum::Int(i64::from(oid)), DataType::Oid)
+}
+
+/// The sort key of a text, or the keys of an array of texts.
+pub(crate) fn key(text: &Expr, collator: Collator) -> Expr {
+    let ty = if text.ty().base().is_array() { DataType::array(key_type()) } else { key_type() };
+    // A cast to `name` may cut the text.
+    match if text.ty() == DataType::Name { text } else { strip_relabel(text) } {
+        Expr::Const(value, _) => Expr::Const(collator.key(value), ty),
+        text => call(&KEY, vec![text.clone(), Expr::Const(Datum::text(collator.name()), DataType::Text)], ty),
+    }
+}
+
+/// The inverse of [`key`], for a value of type `ty`.
+pub(crate) fn text(key: Expr, ty: DataType) -> Expr {
+    let element = ty.element().unwrap_or_else(|| ty.clone()).base();
+    call(&TEXT, vec![key, oid(element.oid())], ty)
+}
+
+fn arguments<'e>(e: &'e Expr, def: &'static FunctionDef) -> Option<&'e [Expr]> {
+    match e {
+        Expr::Call { function, args } if std::ptr::eq(function.def, def) => Some(args),
+        _ => None,
+    }
+}
+
+/// The text and the collator of a [`key`].
+pub(crate) fn as_key(e: &Expr) -> Option<(&Expr, Collator)> {
+    let [text, name] = arguments(e, &KEY)? else { return None };
+    Some((text, Collator::stored(name.as_const()?.as_str()?, VERSION).ok()?))
+}
+
+/// The operand that a key part with this collator can be searched for: a text, or the text within its sort key.
+pub(crate) fn searched(e: &Expr, collator: Option<Collator>) -> Option<&Expr> {
+    collator.map_or(Some(e), |own| as_key(e).filter(|(_, used)| *used == own).map(|(text, _)| text))
+}
+
+/// The text under a label, its collation, and `true` if COLLATE named that.
+pub(crate) fn as_label(e: &Expr) -> Option<(&Expr, u32, bool)> {
+    let [text, oid, is_explicit] = arguments(e, &LABEL)? else { return None };
+    Some((text, oid.as_const()?.as_int()? as u32, is_explicit.as_const()?.as_bool()?))
+}
+
+/// Removes all labels. Returns `false` if there were none.
+pub(crate) fn unlabel(e: &mut Expr) -> bool {
+    let mut found = false;
+    e.for_each_child_mut(&mut |child| found |= unlabel(child));
+    if as_label(e).is_some()
+        && let Expr::Call { args, .. } = e
+    {
+        *e = args.swap_remove(0);
+        return true;
+    }
+    found
+}
