@@ -20,7 +20,7 @@ pub enum Hint {
     Identity = 4,
     /// `CLUSTER ON`: of an index.
     Clustered = 5,
-    /// `UNLOGGED`: of a table, whose rows are as safe here as all others.
+    /// `UNLOGGED`: of a table, whose rows are as safe here as all others. Of a sequence: its letter in `pg_class`.
     Unlogged = 6,
     /// `CONNECTION LIMIT`: of a database.
     Connections = 7,

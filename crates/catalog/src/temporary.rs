@@ -151,6 +151,7 @@ impl Temporary {
 
     /// A transaction has committed: returns the tables that are empty now. Those of them that were to go are gone.
     pub fn end_transaction(&mut self) -> Vec<TableId> {
+        self.doom_children();
         let concerned = self.on_commit.iter().filter(|(_, what)| **what != OnCommit::PreserveRows);
         let concerned: Vec<(TableId, OnCommit)> = concerned.map(|(id, what)| (*id, *what)).collect();
         let storages = concerned.iter().filter_map(|(id, _)| match self.descriptors.get(&id.0) {
@@ -160,6 +161,20 @@ impl Temporary {
         let emptied = storages.collect();
         concerned.iter().filter(|(_, what)| *what == OnCommit::Drop).for_each(|(id, _)| self.remove(id.0));
         emptied
+    }
+
+    /// Extends ON COMMIT DROP to the partitions and descendants of such tables.
+    fn doom_children(&mut self) {
+        while self.on_commit.values().any(|what| *what == OnCommit::Drop) {
+            let goes = |id: &TableId| self.on_commit.get(id) == Some(&OnCommit::Drop);
+            let orphan = self.descriptors.values().find_map(|descriptor| {
+                let Descriptor::Table(t) = descriptor else { return None };
+                let mut parents = t.partition.iter().map(|p| &p.parent).chain(&t.notes.lineage.parents);
+                (!goes(&t.id) && parents.any(goes)).then_some(t.id)
+            });
+            let Some(orphan) = orphan else { return };
+            self.on_commit.insert(orphan, OnCommit::Drop);
+        }
     }
 
     /// A catalog with these objects, and without those that it may have from before.

@@ -31,6 +31,9 @@ fn constant(value: &Datum, ty: &DataType, is_typed: bool) -> String {
         return text;
     }
     let quoted = format!("'{}'", text.replace('\'', "''"));
+    if is_typed && ty.user_type().is_some() {
+        return format!("{quoted}::{}", ty.stored_name());
+    }
     if is_typed { format!("{quoted}::{}", ty.without_modifier()) } else { quoted }
 }
 
@@ -97,7 +100,11 @@ impl CatalogSnapshot {
             }
             next = Some(parent);
         }
-        Ok((!parts.is_empty()).then(|| all(parts)))
+        let shown = |text: String| match reader {
+            Reader::Client => crate::types::readable(&text, self),
+            Reader::Planner => text,
+        };
+        Ok((!parts.is_empty()).then(|| shown(all(parts))))
     }
 
     /// The condition that a bound of a partition of this table is, as parts of a conjunction.

@@ -133,7 +133,10 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             oid(s.counter_id().oid()),
             Datum::Float4(1.0),
             flag(false),
-            owner.map_or_else(|| text("p"), |table| persistence(table)),
+            match s.head.notes.hints.get(&(Part::Whole, Hint::Unlogged)) {
+                Some(letter) => text(&**letter),
+                None => owner.map_or_else(|| text("p"), |table| persistence(table)),
+            },
             text("S"),
             int(SEQUENCE_COLUMNS.len()),
             int(0),

@@ -31,6 +31,8 @@ pub(crate) enum SequenceOption {
     OwnedBy(Vec<String>),
     /// `SEQUENCE NAME`, which dumps have in the options of an identity.
     Name(Vec<String>),
+    /// `LOGGED` or `UNLOGGED`, which only the catalog shows.
+    Logged(bool),
 }
 
 /// The action of `ALTER SEQUENCE`.
@@ -58,7 +60,7 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
     let _ = verb == "CREATE" && (c.word("LOCAL") || c.word("GLOBAL"));
     let temporary = verb == "CREATE" && (c.word("TEMPORARY") || c.word("TEMP"));
-    let _ = verb == "CREATE" && c.word("UNLOGGED");
+    let unlogged = verb == "CREATE" && c.word("UNLOGGED");
     if !matches!(verb, "CREATE" | "ALTER") || !c.word("SEQUENCE") {
         c.at = start;
         return Ok(None);
@@ -75,7 +77,8 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
                 SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).with_position(name.position)
             );
         }
-        let options = options(c)?;
+        let mut options = options(c)?;
+        options.extend(unlogged.then_some((SequenceOption::Logged(false), name.position)));
         c.expect_end()?;
         return Ok(Some(Command::CreateSequence { name, if_not_exists, options }));
     }
@@ -87,6 +90,8 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
         SequenceChange::Schema(c.ident()?)
     } else if c.words(&["OWNER", "TO"]) {
         SequenceChange::Owner(c.ident()?)
+    } else if let Some(logged) = c.optional_choice(&[("SET LOGGED", true), ("SET UNLOGGED", false)]) {
+        SequenceChange::Options(vec![(SequenceOption::Logged(logged), name.position)])
     } else {
         let options = options(c)?;
         if options.is_empty() {
@@ -114,6 +119,8 @@ fn option(c: &mut Cursor<'_>) -> Result<Option<SequenceOption>> {
     use SequenceOption as O;
     Ok(Some(if c.word("AS") {
         O::As(c.dotted()?.pop().unwrap_or_default())
+    } else if let Some(logged) = c.optional_choice(&[("LOGGED", true), ("UNLOGGED", false)]) {
+        O::Logged(logged)
     } else if c.word("INCREMENT") {
         let _ = c.word("BY");
         O::Increment(number(c)?)

@@ -1,14 +1,16 @@
 //! Changes of the fields of composite types and of row types.
 //!
 //! Stored values have their fields by position. A field that is added at the end reads as NULL in them, and a name can
-//! change. Any other change is refused while a column has the type.
+//! change. DROP ATTRIBUTE rewrites the columns of the type. Any other change is refused while there are such columns.
 
 use std::sync::Arc;
 
-use meridian_catalog::{Object, ObjectId, Part, TableId, TableRef, TypeDesc, TypeKind};
+use meridian_catalog::{Object, ObjectId, Part, TableId, TableRef, TypeDesc, TypeKind, quote_ident};
 use meridian_datum::{DataType, Field, Result, SqlError, SqlState};
 
 use super::DdlBinder;
+use crate::bind::definition::definition_of;
+use crate::bind::expr::Clause;
 use crate::bind::name_of;
 use crate::ddl::{AlterAction, Ddl};
 use crate::parse::FieldChange;
@@ -27,10 +29,11 @@ impl DdlBinder<'_> {
         };
         let mut actions: Vec<TableAction> = changes.iter().map(|change| change.action.clone()).collect();
         actions.sort_by_key(|action| !matches!(action, TableAction::DropColumn { .. }));
+        let mut all = self.without_dropped_fields(id, &composite.fields, &actions)?;
         for action in &actions {
             self.alter_field(id, &name, &mut composite.fields, action)?;
         }
-        let mut all = vec![Ddl::ReplaceObject(Object::Type(Arc::new(desc)))];
+        all.push(Ddl::ReplaceObject(Object::Type(Arc::new(desc))));
         for table in self.ctx.snapshot.typed_tables(id) {
             if changes.iter().any(|change| !change.cascade) {
                 let message = format!("cannot alter type \"{name}\" because it is the type of a typed table");
@@ -40,6 +43,66 @@ impl DdlBinder<'_> {
             all.push(self.alter_with_tables_below(table.clone(), &actions, false)?);
         }
         Ok(if all.len() == 1 { all.remove(0) } else { Ddl::Several(all) })
+    }
+
+    /// Rewrites the stored values of a type without the fields that the actions drop.
+    ///
+    /// The type changes only afterwards, so nothing may compute with the new values meanwhile: a column that has a default, or that an
+    /// index, a constraint or a view uses, is refused. So are values within arrays and other types.
+    fn without_dropped_fields(
+        &mut self,
+        id: ObjectId,
+        fields: &[Field],
+        actions: &[TableAction],
+    ) -> Result<Vec<Ddl>> {
+        let snapshot = self.ctx.snapshot;
+        let is_dropped = |f: &Field| {
+            actions
+                .iter()
+                .any(|a| matches!(a, TableAction::DropColumn { column, .. } if name_of(column) == f.name))
+        };
+        if !fields.iter().any(is_dropped) {
+            return Ok(Vec::new());
+        }
+        let containers = self.with_types_over(id);
+        let mut rewrites = Vec::new();
+        for table in containers.iter().filter_map(|id| snapshot.table(TableId(id.0))) {
+            let (d, mut actions) = (definition_of(snapshot, table), Vec::new());
+            for (column, desc) in table.columns.iter().enumerate() {
+                if !desc.ty.user_type().is_some_and(|t| containers.contains(&ObjectId(t.oid))) {
+                    continue;
+                }
+                let (indexes, checks) = self.users_of_column(table, column)?;
+                let is_plain = desc.ty.oid() == id.0
+                    && desc.default.is_none()
+                    && indexes.is_empty()
+                    && checks.is_empty()
+                    && !table.key_ordinals().contains(&column)
+                    && table.materialized.is_none()
+                    && super::alter_rename::generated_over(snapshot, table, &desc.name)?.is_empty();
+                if !is_plain {
+                    return Err(SqlError::unsupported(format!(
+                        "dropping an attribute from the values of column \"{}.{}\"",
+                        table.name, desc.name
+                    )));
+                }
+                self.refuse_new_type(table, desc)?;
+                let name = quote_ident(&desc.name);
+                let kept: Vec<String> = fields
+                    .iter()
+                    .filter(|f| !is_dropped(f))
+                    .map(|f| format!("({name}).{}", quote_ident(&f.name)))
+                    .collect();
+                let text =
+                    format!("CASE WHEN pg_catalog.num_nulls({name}) = 0 THEN ROW({}) END", kept.join(", "));
+                let using = self.with_binder(|b| {
+                    b.bind_stored(&crate::parse::parse_expression(&text)?, &d, Clause::IndexExpression)
+                })?;
+                actions.push(AlterAction::SetType { column, ty: desc.ty.clone(), using, text });
+            }
+            rewrites.push(Ddl::AlterTable { table: table.clone(), actions });
+        }
+        Ok(rewrites)
     }
 
     fn alter_field(
@@ -79,7 +142,6 @@ impl DdlBinder<'_> {
                 }
                 found => {
                     fields.remove(found?);
-                    self.refuse_stored(id, &[])?;
                 }
             },
             TableAction::AlterColumn { column, change: ColumnChange::SetType { data_type, .. } } => {

@@ -89,6 +89,13 @@ fn define(mut s: SequenceDesc, is_new: bool, options: &SequenceOptions) -> Resul
                 return Err(invalid(format!("CACHE ({n}) must be greater than zero")).at(*at));
             }
             O::Cache(n) => s.cache = *n,
+            O::Logged(logged) => {
+                let letter = if *logged { "p" } else { "u" };
+                s.head.notes.hints.insert(
+                    (meridian_catalog::Part::Whole, meridian_catalog::Hint::Unlogged),
+                    letter.to_owned(),
+                );
+            }
             _ => {}
         }
     }

@@ -149,7 +149,10 @@ impl DdlBinder<'_> {
         if !meridian_datum::is_key_type(&ty) {
             return Err(SqlError::unsupported(format!("type {ty} in a partition key")));
         }
-        if ty.user_type().is_some() {
+        // The last release would look the type of an enum's bounds up by its name.
+        let is_enum = matches!(&ty, DataType::User(t) if matches!(t.kind, meridian_datum::UserKind::Enum(_)));
+        let is_column = matches!(part, NewPartitionKey::Column(_));
+        if ty.user_type().is_some() && !(is_enum && is_column && self.ctx.snapshot.logs_changes()) {
             return Err(SqlError::unsupported("a partition key of a user's type").at(position(e)));
         }
         Ok((part, ty))
@@ -179,6 +182,9 @@ impl DdlBinder<'_> {
         let mut places = Vec::new();
         for column in parent.columns.iter().filter(|c| !c.hidden) {
             places.push((column.id, d.columns.len()));
+            for hint in [meridian_catalog::Hint::Storage, meridian_catalog::Hint::Compression] {
+                crate::bind::ddl::inherit::copy_hint(parent, &column.name, hint, d)?;
+            }
             d.columns.push(NewColumn {
                 nullable: column.nullable,
                 // Only inserts through the parent generate identity values.
@@ -217,6 +223,9 @@ impl DdlBinder<'_> {
         }
         for check in &parent.checks {
             if d.checks.iter().any(|own| own.name == check.name) {
+                self.effects
+                    .notices
+                    .push(format!("merging constraint \"{}\" with inherited definition", check.name));
                 continue;
             }
             let ast = crate::parse::parse_expression(&check.expr)?;
