@@ -102,7 +102,7 @@ impl DdlServices {
                 Ddl::CreateSchema { name, owner, elements, .. } if !elements.is_empty() => {
                     let changes = self.simple_changes(ddl, &statement.catalog).await?;
                     self.apply(statement, committed, changes, &mut outcome).await?;
-                    let owner = owner.as_deref().map_or_else(|| self.owner.clone(), Arc::from);
+                    let owner = owner.as_deref().map_or_else(|| self.owner.clone(), Into::into);
                     let services = DdlServices { owner, ..self.clone() };
                     Box::pin(services.run_elements(name, elements, statement, committed, &mut outcome))
                         .await?;
