@@ -76,6 +76,7 @@ states! {
     WARNING = b"01000", "warning";
     NULL_VALUE_ELIMINATED_IN_SET_FUNCTION = b"01003", "null_value_eliminated_in_set_function";
     STRING_DATA_RIGHT_TRUNCATION_WARNING = b"01004", "string_data_right_truncation";
+    PRIVILEGE_NOT_REVOKED = b"01006", "privilege_not_revoked";
     PRIVILEGE_NOT_GRANTED = b"01007", "privilege_not_granted";
     DEPRECATED_FEATURE = b"01P01", "deprecated_feature";
     NO_DATA = b"02000", "no_data";

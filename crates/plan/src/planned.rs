@@ -51,7 +51,7 @@ pub struct PlannedStatement {
     /// `AS OF SYSTEM TIME`: the snapshot to read.
     pub as_of: Option<AsOf>,
     /// Messages to the client that planning gave (level NOTICE): "table "t" does not exist, skipping".
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
     /// The estimates that other values of the parameters may change.
     pub probes: Vec<crate::Probe>,
 }
@@ -156,4 +156,13 @@ impl PlannedStatement {
             _ => false,
         }
     }
+}
+
+/// A message that planning has for the client.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Notice {
+    /// Its SQLSTATE. Class 01 makes it a warning.
+    pub state: meridian_datum::SqlState,
+    /// Its text.
+    pub message: String,
 }

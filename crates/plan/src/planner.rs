@@ -300,8 +300,8 @@ fn finish(
     }
     planned.param_types = params.finish()?;
     planned.needs = effects.take_needs().into();
+    planned.notices = effects.take_notices();
     planned.uses = effects.uses;
-    planned.notices = effects.notices;
     // What a function does is not known here. One that may write runs in a transaction that may.
     planned.single_operation &= !effects.calls_routine;
     let is_refresh =

@@ -22,6 +22,8 @@ use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
 
 /// Least lead time for a transaction block, whose whole commit must fit in before the activation.
 const AHEAD_OF_BLOCK: Duration = Duration::from_millis(150);
+/// The same for a block that loses little by a miss.
+const AHEAD_OF_SHORT_BLOCK: Duration = Duration::from_millis(15);
 /// Greatest lead time for a block's commit. Schema leases and leader leases always have this much time left.
 const AHEAD_OF_BLOCK_MAX: Duration = Duration::from_millis(1_200);
 /// A cautious estimate of how fast a block's writes replicate: a fifth of what three nodes reach on two cores. A slower
@@ -198,8 +200,13 @@ impl DdlServices {
     }
 
     /// How long before its activation a block's commit begins. It is short, because leases must reach the activation
-    /// and prepared writes block readers. It doubles with each retry of the block.
-    pub(crate) fn block_lead_time(&self, attempts: u32) -> Duration {
+    /// and prepared writes block readers. It doubles with each level of `caution`.
+    pub(crate) fn block_lead_time(&self, caution: u32) -> Duration {
+        let Some(attempts) = caution.checked_sub(1) else {
+            return (self.pace.ahead() + self.pace.ahead())
+                .max(AHEAD_OF_SHORT_BLOCK)
+                .min(self.block_lead_time(1));
+        };
         let at_first = self.pace.ahead().max(AHEAD_OF_BLOCK);
         Duration::from_nanos(at_first.as_nanos() << attempts.min(8)).min(AHEAD_OF_BLOCK_MAX)
     }
@@ -208,7 +215,19 @@ impl DdlServices {
     /// shards.
     pub(crate) async fn fence_block(&self, needs: Duration, bytes: usize) -> Result<Timestamp> {
         let sending = Duration::from_millis(bytes as u64 / BLOCK_BYTES_PER_MILLISECOND);
-        Ok(self.fence(&mut (needs + sending)).await?.at)
+        let (mut ahead, enough) =
+            (needs + sending, Duration::from_nanos(needs.as_nanos() / 2).min(AHEAD_OF_BLOCK));
+        for _ in 0..ATTEMPTS_MAX {
+            let activation = self.fence(&mut ahead).await?;
+            let now = self.timestamp()?;
+            self.pace.note_announced(activation, now);
+            // Another announcement is much cheaper than a commit that comes too late.
+            if now + enough <= activation.at {
+                return Ok(activation.at);
+            }
+            ahead = (ahead + ahead).min(AHEAD_MAX);
+        }
+        Err(too_busy())
     }
 
     /// Announces an activation `ahead` of now, and doubles `ahead` until the announcement is in time. On return the

@@ -20,7 +20,7 @@ use crate::{
 impl DdlServices {
     /// Commits a transaction block that has changed the catalog, and returns once the change is in force. The block was
     /// planned on `guard` and has used the objects `used`.
-    /// It gets more time where it has lost `attempts` attempts.
+    /// With more `caution`, the commit gets more time to meet its activation.
     ///
     /// Where plans of others rely on what was changed, the block commits just below the activation and holds its locks
     /// until then (docs/decisions/0022): a writer on the old version that met the locks finds no timestamp left, so that
@@ -31,10 +31,10 @@ impl DdlServices {
         draft: &'a Draft,
         guard: &'a CatalogGuard,
         used: &'a [ObjectId],
-        attempts: u32,
+        caution: u32,
     ) -> BoxFuture<'a, Result<Option<Timestamp>>> {
         Box::pin(async move {
-            let needs = self.block_lead_time(attempts);
+            let needs = self.block_lead_time(caution);
             let stored = self.store_draft(txn, draft, guard).await?;
             let mut at = None;
             if draft.concerns_plans {

@@ -153,6 +153,13 @@ impl Pace {
         }
     }
 
+    /// Like [`Pace::note`], for a commit that always ends at its activation and so says nothing about the lead time
+    /// needed. It is taken to need half as long as the announcement, which has ended `now`.
+    pub(crate) fn note_announced(&self, activation: Activation, now: Timestamp) {
+        let taken = activation.ahead.saturating_sub(activation.at.since(now));
+        self.note(activation, now + meridian_types::Duration::from_nanos(taken.as_nanos() / 2));
+    }
+
     /// An activation was committed so long after its announcement was begun.
     fn note_needed(&self, needed: meridian_types::Duration) {
         let faded = |before: u64| Some(needed.as_nanos().max(before / 4 * 3));

@@ -119,11 +119,7 @@ impl DdlServices {
         }
         let activation = self.fence(&mut self.pace.ahead()).await?;
         let at = activation.at;
-        // The commit always ends at the activation, so its duration says nothing about the lead time needed. Estimate
-        // that it takes half as long to start as the announcement took.
-        let now = self.timestamp()?;
-        let taken = activation.ahead.saturating_sub(at.since(now));
-        self.pace.note(activation, now + meridian_types::Duration::from_nanos(taken.as_nanos() / 2));
+        self.pace.note_announced(activation, self.timestamp()?);
         self.stamp(txn, at).await.map_err(catalog_error)?;
         let permit = self.catalog.commit_permit(guard, &planned.uses).await.map_err(sql_error)?;
         let permit = permit.ok_or_else(outdated_plan)?;

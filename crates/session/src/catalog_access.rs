@@ -19,13 +19,15 @@ use meridian_exec::outdated_plan;
 use meridian_exec::{is_ambiguous, sql_error};
 use meridian_kv_api::{KvTxn, ReadBound};
 use meridian_plan::ParsedStatement;
-use meridian_plan::planned::AsOf;
+use meridian_plan::planned::{AsOf, CommandTag};
 use meridian_types::{Duration, Timestamp};
 use smallvec::SmallVec;
 
 use crate::control::timestamp_text;
+use crate::routines::is_routine;
 use crate::session::Session;
 use crate::txn::Txn;
+use crate::txn::journal::{Action, Step};
 
 /// A transaction's hold on a catalog version.
 pub(crate) struct Lease {
@@ -135,7 +137,23 @@ impl Lease {
     }
 }
 
+/// A transaction that is younger than this, in microseconds, is cheap to retry.
+const SHORT_MICROS: i64 = 1_000_000;
+
 impl Txn {
+    /// How much it would cost if the commit of the draft missed its activation: 0 for a retry that nobody notices, and
+    /// more up to a 40001.
+    fn caution(&self, now: i64, may_retry: bool) -> u32 {
+        if !may_retry || self.follows_commit || (self.is_explicit && self.journal.lost().is_some()) {
+            return self.retries() + 3;
+        }
+        // New objects get other oids in a retry, so a query after the first change might answer differently.
+        let only_reads = |step: &Step| matches!(&step.action, Action::Run(call) if call.plan.planned.is_read_only && !is_routine(&call.plan.planned));
+        let is_query = |step: &Step| !matches!(&step.action, Action::Run(call) if call.plan.planned.tag != CommandTag::Select);
+        let is_repeatable = !self.journal.steps().iter().skip_while(|step| only_reads(step)).any(is_query);
+        self.retries() + u32::from(!is_repeatable || now - self.started > SHORT_MICROS)
+    }
+
     /// `true` if the transaction has changed stored descriptors.
     pub(crate) fn has_draft(&self) -> bool {
         self.changed_catalog.as_ref().is_some_and(|draft| !draft.lock().is_empty())
@@ -320,10 +338,8 @@ impl Session {
         if let Some(draft) = t.draft() {
             t.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
             let services = self.ddl_services();
-            // A block that cannot be retried has one chance to meet its activation, so it gets the time of a late retry.
-            let is_last = t.follows_commit || (t.is_explicit && t.journal.lost().is_some());
-            let attempts = t.retries() + if is_last { 2 } else { 0 };
-            return services.commit_block(kv, &draft, &lease.guard, &lease.used, attempts).await;
+            let caution = t.caution(self.now(), self.settings.lock().effective().transparent_retries);
+            return services.commit_block(kv, &draft, &lease.guard, &lease.used, caution).await;
         }
         // Large writes are sent first, because the permit expires with the schema lease.
         self.cancel.guard(kv.send_ahead()).await?.map_err(sql_error)?;

@@ -193,10 +193,7 @@ impl Session {
         let planned = &plan.planned;
         self.check_failed(planned)?;
         self.check_room(planned)?;
-        for text in &planned.notices {
-            let notice = SqlError::new(meridian_datum::SqlState::SUCCESSFUL_COMPLETION, text.clone());
-            self.notice(sink, Severity::Notice, &notice);
-        }
+        self.send_notices(planned, sink);
         if !planned.needs.is_empty() && matches!(planned.plan, StatementPlan::Session(_)) {
             let (role, catalog) = (self.role(), self.snapshot());
             self.authorize(planned, &role, &catalog)?;
@@ -265,6 +262,15 @@ impl Session {
         let start = sink.position();
         sink.complete(tag);
         self.last_tag = Some((start, sink.position()));
+    }
+
+    /// Sends the notices and warnings of planning.
+    pub(crate) fn send_notices(&self, planned: &PlannedStatement, sink: &mut dyn ResultSink) {
+        for notice in &planned.notices {
+            let severity =
+                if notice.state.code().starts_with("01") { Severity::Warning } else { Severity::Notice };
+            self.notice(sink, severity, &SqlError::new(notice.state, notice.message.clone()));
+        }
     }
 
     /// Sends the warnings and notices that the statement has raised.

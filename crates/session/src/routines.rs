@@ -134,10 +134,7 @@ impl TopLevel<'_> {
             | StatementPlan::PointInsert(_)
             | StatementPlan::PointUpdate(_)
             | StatementPlan::PointDelete(_) => {
-                for notice in &planned.notices {
-                    let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice.clone());
-                    session.notice(self.sink, Severity::Notice, &notice);
-                }
+                session.send_notices(&planned, self.sink);
                 if !planned.is_read_only && session.portals.any(Portal::has_pending_reads) {
                     Box::pin(session.materialize_cursors()).await?;
                 }

@@ -11,7 +11,7 @@ use meridian_datum::{
 use meridian_plan::needs::Needs;
 use meridian_plan::routine::Routine;
 use meridian_plan::routine::syntax::{Kept, Source, Sql, TypeName};
-use meridian_plan::routine::{KEY_COLUMN, Variables};
+use meridian_plan::routine::{KEY_COLUMN, Variable, VariableRow, Variables};
 use meridian_plan::{
     NO_VARIABLES, ParsedStatement, PlanContext, PlannedStatement, PlannedValue, VariableType, plan_statement,
     plan_type, plan_value,
@@ -257,6 +257,7 @@ impl<'h, 'b> Run<'h, 'b> {
             let message = "cannot open multi-query plan as cursor";
             return Err(SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, message));
         }
+        let variables = self.transition_tables(&mut types, &mut values);
         let mut last = None;
         // Each is planned after those before it have run, because they may create what it names.
         for mut statement in statements {
@@ -266,8 +267,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 statement = statement.with_keys();
             }
             let path = self.path();
-            let planned =
-                self.with_context(&path, &NO_VARIABLES, &types, |ctx| plan_statement(ctx, &statement));
+            let planned = self.with_context(&path, &variables, &types, |ctx| plan_statement(ctx, &statement));
             let planned = planned
                 .map_err(|e| e.without_position().with_context(|| format!("SQL statement \"{command}\"")))?;
             last = Some(self.run(&command, Arc::new(planned), values.clone()).await?);
@@ -279,6 +279,30 @@ impl<'h, 'b> Run<'h, 'b> {
             affected: 0,
             has_rows: false,
         }))
+    }
+
+    /// The only variables that a computed text sees: a trigger's transition tables. They are appended to its parameters.
+    fn transition_tables(&mut self, types: &mut Vec<DataType>, values: &mut Vec<Datum>) -> Variables {
+        let is_table = |row: &VariableRow| {
+            row.name.starts_with('\0')
+                && row.values.first().is_some_and(|rows| rows.name.is_empty() && rows.ty.is_array())
+        };
+        let (all, mut seen) = (self.frame.names(), Variables(Vec::new(), Default::default()));
+        if !all.0.iter().any(is_table) {
+            return seen;
+        }
+        let using = types.iter().map(|ty| Variable { name: "".into(), ty: ty.clone(), is_bare: false });
+        seen.0.push(VariableRow { name: "".into(), values: using.collect(), is_absent: false });
+        let mut held = self.frame.values().into_iter();
+        for row in &all.0 {
+            let own: Vec<Datum> = held.by_ref().take(row.values.len()).collect();
+            if is_table(row) {
+                types.extend(row.values.iter().map(|variable| variable.ty.clone()));
+                values.extend(own);
+                seen.0.push(row.clone());
+            }
+        }
+        seen
     }
 
     /// The rows of a query, however it is written.

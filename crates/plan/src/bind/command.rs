@@ -119,6 +119,11 @@ impl Binder<'_> {
         let name = t.name.parts.last().map_or("", String::as_str);
         match self.resolver.relation(&t.name.parts, t.name.position)? {
             Relation::Table(_) => return Ok(false),
+            Relation::Virtual(table) if !table.is_view && !self.owns_database() => {
+                let message =
+                    format!("skipping \"{name}\" --- only superuser or database owner can {verb} it");
+                self.effects.tell(SqlState::WARNING, message);
+            }
             Relation::Virtual(table) if !table.is_view => {
                 if let Some((column, _)) =
                     t.columns.iter().find(|(name, _)| table.columns.iter().all(|c| c.name != name))
@@ -127,10 +132,10 @@ impl Binder<'_> {
                     return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
                 }
             }
-            _ => self
-                .effects
-                .notices
-                .push(format!("skipping \"{name}\" --- cannot {verb} non-tables or special system tables")),
+            _ => self.effects.tell(
+                SqlState::WARNING,
+                format!("skipping \"{name}\" --- cannot {verb} non-tables or special system tables"),
+            ),
         }
         Ok(true)
     }

@@ -1,9 +1,11 @@
 //! What binding finds out about a statement, besides its plan.
 
 use meridian_catalog::{ObjectId, TableRef};
+use meridian_datum::SqlState;
 
 use super::permission::Accesses;
 use crate::needs::Need;
+use crate::planned::Notice;
 
 /// The dependencies, required privileges, notices and side effects of a statement.
 #[derive(Debug, Default)]
@@ -16,6 +18,8 @@ pub(crate) struct Effects {
     pub(super) needs: Vec<Need>,
     /// NOTICE messages for the client.
     pub(crate) notices: Vec<String>,
+    /// The SQLSTATEs of the notices that have one, by position.
+    states: std::collections::BTreeMap<usize, SqlState>,
     /// The statement calls a function that is slow by design.
     pub(crate) is_costly: bool,
     /// A literal depends on the time of binding (`'now'::timestamptz`), so the plan must not be cached.
@@ -31,6 +35,18 @@ pub(crate) struct Effects {
 }
 
 impl Effects {
+    /// Adds a notice or a warning with its SQLSTATE.
+    pub(crate) fn tell(&mut self, state: SqlState, message: String) {
+        self.states.insert(self.notices.len(), state);
+        self.notices.push(message);
+    }
+
+    pub(crate) fn take_notices(&mut self) -> Vec<Notice> {
+        let states = std::mem::take(&mut self.states);
+        let state = |at| states.get(&at).copied().unwrap_or(SqlState::SUCCESSFUL_COMPLETION);
+        self.notices.drain(..).enumerate().map(|(at, message)| Notice { state: state(at), message }).collect()
+    }
+
     pub(super) fn note_use(&mut self, object: ObjectId) {
         if !self.uses.contains(&object) {
             self.uses.push(object);

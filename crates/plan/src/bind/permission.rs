@@ -180,9 +180,11 @@ impl Binder<'_> {
 
     /// Whether the role may have statistics of a table gathered: its owner, and that of the database.
     pub(super) fn may_maintain(&self, table: &TableRef) -> bool {
-        let who = self.resolver.authority();
-        let database = self.ctx.snapshot.database(self.ctx.database);
-        who.is(&table.owner) || database.is_some_and(|d| who.is(&d.owner))
+        self.resolver.authority().is(&table.owner) || self.owns_database()
+    }
+
+    pub(super) fn owns_database(&self) -> bool {
+        self.ctx.snapshot.database(self.ctx.database).is_some_and(|d| self.resolver.authority().is(&d.owner))
     }
 
     /// The tables without those that the role may not maintain, which a notice names.
@@ -190,9 +192,10 @@ impl Binder<'_> {
         let (own, others): (Vec<_>, Vec<_>) = tables.into_iter().partition(|t| self.may_maintain(t));
         for table in others {
             let name = &table.name;
-            self.effects
-                .notices
-                .push(format!("skipping \"{name}\" --- only table or database owner can {verb} it"));
+            self.effects.tell(
+                meridian_datum::SqlState::WARNING,
+                format!("skipping \"{name}\" --- only table or database owner can {verb} it"),
+            );
         }
         own
     }

@@ -3,7 +3,7 @@
 //! Entries of indexes are written with their rows, and old ones are removed in the background; rows lie in the order of the primary
 //! key. So there is nothing to rebuild: names and rights are looked at, and an order that rows can't have is refused.
 
-use meridian_catalog::{Relation, TableRef, must_be_owner};
+use meridian_catalog::{Hint, Part, Relation, TableRef, must_be_owner};
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::resolver::undefined_schema;
@@ -38,6 +38,11 @@ impl Binder<'_> {
                 let last = name.parts.last().map_or("", String::as_str);
                 if !self.ctx.snapshot.has_schema(self.ctx.database, last) {
                     return Err(undefined_schema(last));
+                }
+                let snapshot = self.ctx.snapshot;
+                let schema = snapshot.database(self.ctx.database).and_then(|d| snapshot.schema(d.id, last));
+                if schema.is_some_and(|schema| !self.resolver.authority().is(&schema.owner)) {
+                    return Err(must_be_owner("schema", last));
                 }
             }
             Rebuilt::Database(Some(name)) if name.parts != [self.ctx.database] => {
@@ -83,7 +88,9 @@ fn wrong(name: &TableName, what: &str) -> SqlError {
 /// Rows have the order of one index.
 fn check_order(table: &TableRef, index: Option<&str>) -> Result<()> {
     let undefined = |message: String| Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-    let Some(name) = index else {
+    let marked =
+        table.all_indexes().find(|i| table.notes.hints.contains_key(&(Part::Index(i.id), Hint::Clustered)));
+    let Some(name) = index.or(marked.map(|i| i.name.as_str())) else {
         return undefined(format!("there is no previously clustered index for table \"{}\"", table.name));
     };
     let found = table.all_indexes().find(|i| table.is_named(i) && i.name == name);

@@ -49,8 +49,14 @@ pub(super) fn read(word: &str, c: &mut Cursor<'_>) -> Result<Command> {
         if c.at_end() {
             return Ok(Command::Rebuild { what: Rebuilt::Database(None), alone: true });
         }
-        let table = table_name(c)?;
-        let index = if c.word("USING") { Some(c.ident()?) } else { None };
+        let first = table_name(c)?;
+        let (table, index) = if c.word("USING") {
+            (first, Some(c.ident()?))
+        } else if first.parts.len() == 1 && c.word("ON") {
+            (table_name(c)?, first.parts.first().cloned())
+        } else {
+            (first, None)
+        };
         c.expect_end()?;
         return Ok(Command::Rebuild { what: Rebuilt::Order { table, index }, alone: false });
     }

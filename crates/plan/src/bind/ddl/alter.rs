@@ -301,7 +301,7 @@ impl DdlBinder<'_> {
         if d.columns.iter().any(|k| k.name == name) {
             let message = format!("column \"{name}\" of relation \"{}\" already exists", table.name);
             if if_not_exists {
-                self.effects.notices.push(format!("{message}, skipping"));
+                self.effects.tell(SqlState::DUPLICATE_COLUMN, format!("{message}, skipping"));
                 return Ok(());
             }
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));

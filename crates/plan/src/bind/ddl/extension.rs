@@ -35,7 +35,7 @@ impl DdlBinder<'_> {
             if !c.if_not_exists {
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
             }
-            self.effects.notices.push(format!("{message}, skipping"));
+            self.effects.tell(SqlState::DUPLICATE_OBJECT, format!("{message}, skipping"));
             return Ok(Ddl::Nothing);
         }
         made.insert(name, self.extension_schema(c.schema.as_ref())?);

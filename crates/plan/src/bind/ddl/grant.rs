@@ -239,12 +239,13 @@ impl DdlBinder<'_> {
         let privileges = wanted.common(available);
         let is_all = g.privileges.iter().all(|p| p.name.is_none());
         let verb = if g.revoke { "could be revoked" } else { "were granted" };
+        let state = if g.revoke { SqlState::PRIVILEGE_NOT_REVOKED } else { SqlState::PRIVILEGE_NOT_GRANTED };
         if privileges.is_empty() {
-            self.effects.notices.push(format!("no privileges {verb} for \"{}\"", object.name));
+            self.effects.tell(state, format!("no privileges {verb} for \"{}\"", object.name));
             return Ok(());
         }
         if privileges != wanted && !is_all {
-            self.effects.notices.push(format!("not all privileges {verb} for \"{}\"", object.name));
+            self.effects.tell(state, format!("not all privileges {verb} for \"{}\"", object.name));
         }
         for &to in to {
             let (revoke, options, cascade) = (g.revoke, g.options, g.cascade);

@@ -56,6 +56,20 @@ impl DdlBinder<'_> {
         Ok(database)
     }
 
+    /// Remembers the index of a CLUSTER, for later ones that name none.
+    pub(super) fn mark_clustered(&mut self, table: &crate::parse::TableName, index: &str) -> Result<Ddl> {
+        let table = self.resolver.stored_table(&table.parts, table.position)?;
+        let mut hints = table.notes.hints.clone();
+        hints.retain(|(_, hint), _| *hint != Hint::Clustered);
+        let named = table.all_indexes().filter(|i| i.name == index && table.partitioning.is_none());
+        hints.extend(named.map(|i| ((Part::Index(i.id), Hint::Clustered), String::new())));
+        Ok(if hints == table.notes.hints {
+            Ddl::Nothing
+        } else {
+            Ddl::Hint { table: table.id.into(), hints }
+        })
+    }
+
     pub(super) fn hint(&mut self, s: &HintSyntax) -> Result<Ddl> {
         let Some(table) = self.altered(&s.table.parts, s.table.position, s.if_exists)? else {
             return Ok(Ddl::Nothing);

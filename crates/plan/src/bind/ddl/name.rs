@@ -61,7 +61,7 @@ impl DdlBinder<'_> {
     pub(super) fn already_exists(&mut self, name: &str, if_not_exists: bool) -> Result<Ddl> {
         let message = format!("relation \"{name}\" already exists");
         if if_not_exists {
-            self.effects.notices.push(format!("{message}, skipping"));
+            self.effects.tell(SqlState::DUPLICATE_TABLE, format!("{message}, skipping"));
             return Ok(Ddl::Nothing);
         }
         Err(SqlError::new(SqlState::DUPLICATE_TABLE, message))

@@ -407,7 +407,7 @@ impl DdlBinder<'_> {
                     let Some(_) = is_member else {
                         let message =
                             format!("role \"{}\" is not a member of role \"{}\"", member.name, role.name);
-                        self.effects.notices.push(message);
+                        self.effects.tell(SqlState::WARNING, message);
                         continue;
                     };
                     let member = edited.of(&member);

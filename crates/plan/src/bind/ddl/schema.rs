@@ -22,7 +22,7 @@ impl DdlBinder<'_> {
         let name = name.or(owner.as_deref()).unwrap_or_default().to_owned();
         if let Err(e) = self.check_schema_name(&name) {
             if if_not_exists && e.state == SqlState::DUPLICATE_SCHEMA {
-                self.effects.notices.push(format!("{}, skipping", e.message));
+                self.effects.tell(SqlState::DUPLICATE_SCHEMA, format!("{}, skipping", e.message));
                 return Ok(Ddl::Nothing);
             }
             return Err(e);

@@ -24,6 +24,13 @@ impl DdlBinder<'_> {
             Command::IndexParameters { index, parameters } => {
                 (self.set_index_parameters(index, parameters)?, "ALTER INDEX")
             }
+            Command::Rebuild {
+                what: what @ crate::parse::Rebuilt::Order { table, index: Some(index) },
+                ..
+            } => {
+                self.with_binder(|b| b.rebuild(what))?;
+                (self.mark_clustered(table, index)?, "CLUSTER")
+            }
             Command::Hint(s) => (self.hint(s)?, "ALTER TABLE"),
             Command::AlterSequence { name, if_exists, change } => {
                 (self.alter_sequence(name, *if_exists, change)?, "ALTER SEQUENCE")

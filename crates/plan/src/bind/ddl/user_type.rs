@@ -96,7 +96,7 @@ impl DdlBinder<'_> {
                 if labels.iter().any(|l| l.name == *label) {
                     let message = format!("enum label \"{label}\" already exists");
                     if *if_not_exists {
-                        self.effects.notices.push(format!("{message}, skipping"));
+                        self.effects.tell(SqlState::DUPLICATE_OBJECT, format!("{message}, skipping"));
                         return Ok(Ddl::Nothing);
                     }
                     return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
