@@ -290,7 +290,11 @@ impl Statement {
     ///
     /// # Errors
     /// 23503 for a row without parent, and what the functions of triggers raise.
-    pub async fn look_at_deferred(&self, is_end: bool) -> Result<()> {
+    pub fn look_at_deferred(&self, is_end: bool) -> futures::future::BoxFuture<'_, Result<()>> {
+        Box::pin(self.run_deferred(is_end))
+    }
+
+    async fn run_deferred(&self, is_end: bool) -> Result<()> {
         // They may write, and defer more.
         while let Some(fired) = self.deferred.next_call(is_end) {
             fired.follow(self).await?;
