@@ -59,7 +59,7 @@ impl DdlServices {
             if ddl.is_temporary() {
                 return Err(SqlError::unsupported("a temporary object in CREATE SCHEMA"));
             }
-            outcome.notices.extend(planned.notices.iter().cloned());
+            outcome.notices.extend(planned.notices.iter().map(|notice| notice.message.clone()));
             let step =
                 self.statement(statement.txn.clone(), catalog.clone(), &planned).deferring_to(statement);
             outcome.absorb(self.run_in_transaction(ddl, &step, committed).await?, &mut catalog);
