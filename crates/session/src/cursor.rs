@@ -187,7 +187,22 @@ impl Session {
         }
     }
 
-    /// Makes a portal of the cursor that a function has opened under this name. From then on it is the client's alone.
+    /// The query of a cursor with the columns that FETCH gives, for a routine.
+    pub(crate) fn cursor_query(&mut self, name: &str) -> Result<Option<Arc<PlannedStatement>>, SqlError> {
+        self.take_over(name)?;
+        Ok(self.portals.get(name).map(|portal| {
+            let shown = portal.plan.rows.as_ref().map_or(0, |rows| rows.fields.len());
+            let columns = portal
+                .plan
+                .planned
+                .columns
+                .as_ref()
+                .map(|columns| columns.iter().take(shown).cloned().collect());
+            Arc::new(PlannedStatement { columns, ..crate::execute::write_placeholder() })
+        }))
+    }
+
+    /// Makes a portal of the cursor that a function has opened under this name. Functions then ask the session for it.
     fn take_over(&mut self, name: &str) -> Result<(), SqlError> {
         let transaction = self.transaction.as_ref().filter(|_| self.portals.get(name).is_none());
         let Some(cursor) = transaction.and_then(|t| t.deferred.cursors(|cursors| cursors.open.remove(name)))

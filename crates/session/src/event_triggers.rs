@@ -84,6 +84,8 @@ impl Session {
         }
         let firing =
             |event| Firing { event, tag, depth, commands: Vec::new(), dropped: Vec::new(), rewrite: None };
+        // Schema changes of the triggers have parameters of their own.
+        let params = std::mem::take(&mut self.open_txn().calls.params);
         self.fire(firing(DdlEvent::Start), sink).await?;
         for rewrite in change_of(plan)?.rewritten() {
             self.fire(Firing { rewrite: Some(rewrite), ..firing(DdlEvent::Rewrite) }, sink).await?;
@@ -91,6 +93,7 @@ impl Session {
         if is_online && self.open_txn().has_run {
             self.commit_and_go_on().await?;
         }
+        self.open_txn().calls.params = params;
         // The triggers may have changed what the statement names.
         let plan = self.refresh(plan)?;
         let (ddl, before) = (change_of(&plan)?, self.snapshot());

@@ -286,9 +286,6 @@ fn refuse(statement: &SessionStatement) -> Result<(), SqlError> {
         S::Copy(_) => {
             Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot COPY to/from client in PL/pgSQL"))
         }
-        S::Declare { .. } | S::Fetch { .. } | S::Close(_) => {
-            Err(SqlError::unsupported("cursors of the session in PL/pgSQL"))
-        }
         _ => Ok(()),
     }
 }

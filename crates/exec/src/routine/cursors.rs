@@ -200,7 +200,9 @@ impl<'h, 'b> Run<'h, 'b> {
             let from = std::mem::replace(&mut open.at, to.clamp(0, count + 1) as usize);
             Some(Ok((from, open.clone())))
         });
-        let (from, Cursor { read, at, .. }) = moved.ok_or_else(|| no_cursor(&name))??;
+        let Some((from, Cursor { read, at, .. })) = moved.transpose()? else {
+            return Box::pin(self.fetch_from_session(&name, direction, into)).await;
+        };
         let row = at.checked_sub(1).and_then(|at| read.rows.rows.get(at)).cloned();
         let fields = read.rows.fields.clone();
         let key = read.keys.as_ref().map(|keys| keys.at(row.is_some().then(|| at - 1)));
@@ -233,9 +235,41 @@ impl<'h, 'b> Run<'h, 'b> {
         self.frame.set_row(slot, key);
     }
 
-    pub(super) fn close(&mut self, cursor: &Target) -> Result<()> {
+    pub(super) async fn close(&mut self, cursor: &Target) -> Result<()> {
         let name = self.cursor_name(cursor)?;
-        self.cursors(|cursors| cursors.open.remove(&name)).map(drop).ok_or_else(|| no_cursor(&name))
+        if self.cursors(|cursors| cursors.open.remove(&name)).is_none() {
+            Box::pin(self.ask_session("CLOSE", &name)).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs a command on a cursor that the client has declared or fetched from.
+    async fn ask_session(&mut self, command: &str, name: &str) -> Result<Rows> {
+        self.host.statement().session.cursor_place(name).ok_or_else(|| no_cursor(name))?;
+        let text = format!("{command} \"{}\"", name.replace('"', "\"\"")).into();
+        self.statement(&Sql { text, line: 0, kept: Default::default() }).await
+    }
+
+    async fn fetch_from_session(
+        &mut self,
+        name: &str,
+        direction: Direction,
+        into: Option<&Into>,
+    ) -> Result<()> {
+        let (word, count) = match direction {
+            Direction::Relative(n) => ("RELATIVE", n),
+            Direction::Counted(n) => ("FORWARD", n),
+            Direction::Absolute(n) => ("ABSOLUTE", n),
+        };
+        let (verb, count) =
+            (if into.is_some() { "FETCH" } else { "MOVE" }, count.clamp(i32::MIN.into(), i32::MAX.into()));
+        let Rows { fields, mut rows, affected, .. } =
+            self.ask_session(&format!("{verb} {word} {count} FROM"), name).await?;
+        self.row_count = affected.max(rows.len() as u64);
+        self.set_found(self.row_count > 0)?;
+        let Some(into) = into else { return Ok(()) };
+        let values = rows.pop().unwrap_or_else(|| vec![Datum::Null; fields.len()]);
+        self.put_row(&into.targets, RowValue { fields, values }).await
     }
 }
 

@@ -55,7 +55,7 @@ pub struct Outcome {
     pub rows: Vec<Vec<Datum>>,
     /// How many it wrote, or gave.
     pub affected: u64,
-    /// For EXECUTE, the prepared statement, which has the columns of the rows.
+    /// For EXECUTE and FETCH, the statement that has the columns of the rows.
     pub prepared: Option<Arc<PlannedStatement>>,
 }
 

@@ -478,7 +478,7 @@ impl<'h, 'b> Run<'h, 'b> {
             Action::Fetch { cursor, direction, count, into } => {
                 self.fetch(cursor, *direction, count.as_ref(), into.as_ref()).await?
             }
-            Action::Close(cursor) => self.close(cursor)?,
+            Action::Close(cursor) => self.close(cursor).await?,
             Action::End { commits, chain } => {
                 self.host.end(*commits, *chain).await?;
                 self.path = None;

@@ -165,6 +165,9 @@ impl Session {
         let mut outcome = Outcome::default();
         if let StatementPlan::Session(statement) = &planned.plan {
             refuse(statement)?;
+            if let SessionStatement::Fetch { name, is_move: false, .. } = &**statement {
+                outcome.prepared = self.cursor_query(name)?;
+            }
             if let SessionStatement::Execute { name, explain: None, .. } = &**statement {
                 let prepared = self.statements.find(name)?;
                 outcome.prepared = Some(self.current_plan(&prepared)?.planned.clone());
