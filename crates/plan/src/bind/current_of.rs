@@ -33,7 +33,7 @@ impl Binder<'_> {
         let own = match (scope.from.tables.as_slice(), locks) {
             ([only], _) => Some(only),
             (all, [ast::LockClause { of: Some(name), .. }]) => {
-                let name = names_of(name)?.pop().unwrap_or_default();
+                let name = names_of(name)?.into_iter().next().unwrap_or_default();
                 all.iter().find(|table| *table.alias == *name)
             }
             _ => None,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogFunction, CatalogSnapshot, Language, quote_ident};
+use meridian_catalog::{Authority, CatalogFunction, CatalogSnapshot, Language, Part, quote_ident};
 use meridian_datum::{
     CastContext, DataType, Datum, FunctionDef, ResolvedFunction, SqlError, SqlState, Ty, Volatility,
 };
@@ -12,6 +12,7 @@ use super::{Binder, VariableType, plan_type};
 use crate::PlanContext;
 use crate::expr::Expr;
 use crate::lower::Lowerer;
+use crate::needs::Need;
 use crate::planner::{only_value, parameters_to_columns};
 use crate::routine::program::{Op, Program};
 use crate::routine::syntax::{Action, Block, Declared, Level, Over, Raise, Source, Sql, Step, Target};
@@ -94,8 +95,16 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<Pro
         ..ctx.clone()
     };
     let variables = variables_of(desc);
-    let mut compiler =
-        Compiler { ctx, calls, depth: 0, result: routine.result.clone(), variables, blocks: Vec::new() };
+    let owner = Authority::of(ctx.snapshot, &desc.head.owner, ctx.database, true);
+    let mut compiler = Compiler {
+        ctx,
+        owner,
+        calls,
+        depth: 0,
+        result: routine.result.clone(),
+        variables,
+        blocks: Vec::new(),
+    };
     let op = match desc.language {
         Language::Sql => Op::Return(compiler.query(&desc.body, Some(&routine.result))?),
         Language::PlPgSql => compiler.block(&parse_body(&desc.body).ok()?)?,
@@ -113,6 +122,8 @@ enum Ends {
 
 struct Compiler<'a> {
     ctx: PlanContext<'a>,
+    /// No role is at hand when a program runs, so it may call only what its owner may.
+    owner: Authority,
     calls: usize,
     depth: usize,
     result: DataType,
@@ -141,7 +152,8 @@ impl Compiler<'_> {
                 })
                 .ok()?;
         }
-        if value.has_subquery() || value.is_volatile() || binder.effects.time_dependent {
+        let is_denied = binder.effects.needs.iter().any(|need| matches!(need, Need::On(id, wanted) if !self.owner.may(ctx.snapshot, *id, Part::Whole).has(*wanted)));
+        if is_denied || value.has_subquery() || value.is_volatile() || binder.effects.time_dependent {
             return None;
         }
         let mut value = Lowerer::new(ctx.snapshot).expr_alone(&value).ok()?;
