@@ -152,7 +152,8 @@ impl Target<'_> {
     ) -> Result<TableRow> {
         let parts = self.parts.as_ref().ok_or_else(|| SqlError::internal("the table has no partitions"))?;
         let mut row = TableRow::new();
-        parts.raise(parts.home(&[Datum::Int(i64::from(partition.id.0)), Datum::Null])?, own, &mut row);
+        let leaf = parts.routing.leaves.iter().position(|leaf| leaf.write.table.id == partition.id);
+        parts.raise(leaf.ok_or_else(|| SqlError::internal("the table lacks this partition"))?, own, &mut row);
         Ok(row)
     }
 }

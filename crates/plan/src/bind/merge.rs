@@ -6,6 +6,7 @@
 
 use meridian_catalog::{Object, PolicyCommand, Relation, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
+use meridian_kv_api::Locking;
 use sqlparser::ast::{self, MergeClauseKind, MergeInsertKind, MergeUpdateKind, TableFactor};
 
 use super::expr::{Clause, Cx, position};
@@ -49,7 +50,9 @@ impl Binder<'_> {
         let table = self.merge_target(name)?;
         let routed = self.is_routed(&table, name)?;
         let alias = alias.as_ref().map(|a| name_of(&a.name));
-        let (target, old_cols) = self.locked_target(&table, routed, meridian_kv_api::Locking::ROW)?;
+        let deletes = m.clauses.iter().any(|clause| matches!(clause.action, ast::MergeAction::Delete { .. }));
+        let locking = if deletes { Locking::ROW } else { Locking::UPDATE };
+        let (target, old_cols) = self.locked_target(&table, routed, locking)?;
         let target = self.guarded(&table, target, &old_cols)?;
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);

@@ -190,8 +190,8 @@ impl Binder<'_> {
                     out.add(self, table, value, &old)?;
                 }
                 AssignmentTarget::Tuple(names) => {
-                    if let ast::Expr::Subquery(q) = strip_nested(&a.value) {
-                        for value in self.assign_row(table, names, q, position(&a.value), scope)? {
+                    if let Some(values) = self.expanded_row(&a.value, scope)? {
+                        for value in self.assign_row(table, names, values, position(&a.value), scope)? {
                             out.add(self, table, value, &old)?;
                         }
                         continue;
@@ -211,16 +211,30 @@ impl Binder<'_> {
         out.finish(self, table)
     }
 
-    /// `(a, b) = (SELECT x, y ...)`
+    /// The values of `(SELECT x, y ...)` and of `ROW(t.*)`, whose number only binding tells.
+    fn expanded_row(&mut self, e: &ast::Expr, scope: &Scope<'_>) -> Result<Option<Vec<Expr>>> {
+        let mut cx = Cx::new(scope, Clause::UpdateSource);
+        match strip_nested(e) {
+            ast::Expr::Subquery(q) => self.row_of_subquery(q, &mut cx).map(Some),
+            ast::Expr::Function(f) if is_row_constructor(f) && super::func::marked_rows(f).is_some() => {
+                Ok(Some(match self.expr(e, &mut cx)? {
+                    Expr::Row(values) => values,
+                    row => self.fields(&row, position(e))?.into_iter().map(|field| field.expr).collect(),
+                }))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Assigns the values of a row to a list of columns.
     fn assign_row(
         &mut self,
         table: &TableRef,
         names: &[ast::ObjectName],
-        q: &ast::Query,
+        values: Vec<Expr>,
         at: u32,
         scope: &Scope<'_>,
     ) -> Result<Vec<(Place, Expr)>> {
-        let values = self.row_of_subquery(q, &mut Cx::new(scope, Clause::UpdateSource))?;
         if values.len() != names.len() {
             return Err(row_mismatch(names));
         }

@@ -120,6 +120,14 @@ impl Lowerer<'_> {
                 return self.apply(kind, right, &left, &rest, needed);
             }
         }
+        // No index leads from the claimed rows to the target, so only its rows that match are locked.
+        if self.is_claim_of(left, right) || self.is_claim_of(right, left) {
+            let (left, right) = (Box::new(left.clone()), Box::new(right.clone()));
+            let join = Rel::Join { kind, left, right, on: on.to_vec(), lateral };
+            if let Some(lowered) = self.lock_above(join, demand)? {
+                return Ok(lowered);
+            }
+        }
         let merging = self.merging(kind, (left, right), &pairs, enabled);
         let (left_order, right_order) = merging.as_ref().map(Merging::orders).unwrap_or_default();
         let must_sort = merging.as_ref().is_some_and(|merging| merging.is_forced);
@@ -280,7 +288,11 @@ impl Lowerer<'_> {
         let covers = index.id == get.table.primary.id;
         let looked_up =
             self.est.lookups(get, &ordinals[..key.len()], of_left.likely.unwrap_or(left_rows), covers);
-        let hashed = self.est.access(get, conds) + cost::hash(left_rows, self.est.rows(right));
+        let mut hashed = self.est.access(get, conds) + cost::hash(left_rows, self.est.rows(right));
+        if let Some(likely) = of_left.likely.filter(|_| !rest.is_empty() && !kind.emits_right()) {
+            // A hash join also compares the pairs of the rows that a LIMIT does not need.
+            hashed += self.est.pairs_compared(get, &ordinals[..key.len()], (left_rows - likely).max(0.0));
+        }
         if looked_up >= hashed && !is_forced && !get.for_update {
             return Ok(None);
         }

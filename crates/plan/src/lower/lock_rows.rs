@@ -24,14 +24,21 @@ impl Lowerer<'_> {
         if !is_limited && returns_all_it_locks(input) {
             return self.rel(input, demand);
         }
-        let mut marker = Marker { tables: Vec::new(), next_col: unused_col(input, &demand.needed) };
+        match self.lock_above(input.clone(), &demand)? {
+            Some(lowered) => Ok(lowered),
+            None => self.rel(input, demand),
+        }
+    }
+
+    /// Lowers `input` below a [`LockRows`]; `None` if it has no lock that can move.
+    pub(super) fn lock_above(&mut self, mut input: Rel, demand: &Demand) -> Result<Option<Lowered>> {
+        let mut marker = Marker { tables: Vec::new(), next_col: unused_col(&input, &demand.needed) };
         let first_own = marker.next_col;
-        let mut input = input.clone();
         let mut marks = marker.marks(&mut input, &[]);
         if marks.is_empty() {
-            return self.rel(&input, demand);
+            return Ok(None);
         }
-        let mut below = demand;
+        let mut below = demand.clone();
         below.needed.union(&cols_of(&marks));
         if marks.iter().any(|mark| mark.locking.wait == LockWait::SkipLocked) {
             below.likely = below.wanted().map(|rows| rows + SKIPPED_ROWS);
@@ -53,7 +60,7 @@ impl Lowerer<'_> {
         // The new ids are unique only below this operator.
         let kept: Vec<ColId> = cols.iter().copied().filter(|col| *col < first_own).collect();
         let plan = arrange(Lowered { plan: plan(op, types, rows), cols, ordered }, &kept)?;
-        Ok(Lowered { plan, cols: kept, ordered })
+        Ok(Some(Lowered { plan, cols: kept, ordered }))
     }
 
     /// Whether `rows` may come from a locking query, and are joined with the target of a write. They must then look up

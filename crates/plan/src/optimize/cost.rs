@@ -193,6 +193,11 @@ impl Estimator<'_> {
         lookups(rows, distinct, (matches, super::selectivity::is_unique(get, key), covers))
     }
 
+    /// Comparing each of `rows` rows with all rows of a table that have its key.
+    pub(crate) fn pairs_compared(&self, get: &Get, key: &[usize], rows: f64) -> f64 {
+        rows * self.table_rows(&get.table) / self.distinct_together(get, key) * COMPARE
+    }
+
     /// Conditions on a table's rows.
     pub(crate) fn keeps_of<'e>(&self, conds: impl IntoIterator<Item = &'e Expr>, get: &Get) -> f64 {
         self.keeps(conds, Input::Table(get))
