@@ -16,7 +16,7 @@ pub enum AccessMethod {
     /// An entry for each part of the line or plane that a row's values lie in. EXCLUDE USING gist has the entries of
     /// [`AccessMethod::Btree`].
     Gist,
-    /// The same, without constraints.
+    /// The same.
     SpGist,
     /// The entries of [`AccessMethod::Btree`], of one column.
     Hash,
@@ -26,6 +26,8 @@ pub enum AccessMethod {
     Hnsw,
     /// The same. pgvector has two structures for what is one here.
     Ivfflat,
+    /// An entry for each column of a row. PostgreSQL has a signature of each row.
+    Bloom,
 }
 
 impl AccessMethod {
@@ -50,6 +52,7 @@ impl AccessMethod {
             AccessMethod::Brin => "brin",
             AccessMethod::Hnsw => "hnsw",
             AccessMethod::Ivfflat => "ivfflat",
+            AccessMethod::Bloom => "bloom",
         }
     }
 
@@ -65,6 +68,7 @@ impl AccessMethod {
             // Next to the type, which comes with the extension, too.
             AccessMethod::Hnsw => 16_223,
             AccessMethod::Ivfflat => 16_224,
+            AccessMethod::Bloom => 16_281,
         }
     }
 
@@ -74,6 +78,7 @@ impl AccessMethod {
             AccessMethod::Gin => Some(Method::Gin),
             AccessMethod::Gist => Some(Method::Gist),
             AccessMethod::SpGist => Some(Method::SpGist),
+            AccessMethod::Bloom => Some(Method::Bloom),
             _ => None,
         }
     }
@@ -87,7 +92,7 @@ impl AccessMethod {
             AccessMethod::SpGist => 334,
             AccessMethod::Hash => 331,
             AccessMethod::Brin => 335,
-            AccessMethod::Hnsw | AccessMethod::Ivfflat => 0,
+            AccessMethod::Hnsw | AccessMethod::Ivfflat | AccessMethod::Bloom => 0,
         }
     }
 }
@@ -110,6 +115,14 @@ impl IndexDesc {
     /// Whether its entries begin with a token, which is no column: one of a row's, or the number of a list.
     pub fn is_inverted(&self) -> bool {
         self.token_method().is_some() || self.near.is_some()
+    }
+
+    /// Whether its method, classes or operators are unknown to nodes of cluster version 2.
+    pub fn has_later_method(&self, table: &TableDesc) -> bool {
+        let is_later = |at| self.token_class(table, at).is_some_and(Class::needs_version_3);
+        matches!(self.excluded, Some(crate::Excluded::Operators(..)))
+            || self.method == AccessMethod::Brin && self.columns.iter().any(|c| c.class.is_some())
+            || self.is_inverted() && (!self.storing.is_empty() || (0..self.columns.len()).any(is_later))
     }
 
     fn token_method(&self) -> Option<Method> {
@@ -143,8 +156,8 @@ impl IndexDesc {
             return None;
         }
         let name = &self.name;
-        if self.unique || self.constraint_oid.is_some() || !self.storing.is_empty() {
-            return Some(format!("index {name}: one of tokens is neither unique nor has further columns"));
+        if self.unique || self.constraint_oid.is_some() {
+            return Some(format!("index {name}: one of tokens is no constraint"));
         }
         if self.near.is_some() {
             return (self.columns.len() != 1).then(|| format!("index {name}: lists are of one column"));

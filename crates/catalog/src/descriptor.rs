@@ -227,6 +227,8 @@ pub enum Excluded {
     Equal(Timing),
     /// All columns but the last, which are ranges that overlap: `a WITH =, b WITH &&`.
     Overlapping(Timing),
+    /// Any other operators. The columns with `=` come first.
+    Operators(Timing, crate::ExclusionOperators),
 }
 
 impl IndexDesc {
@@ -244,7 +246,10 @@ impl IndexDesc {
 impl Excluded {
     /// When the constraint is checked.
     pub fn timing(self) -> Timing {
-        let (Excluded::Duplicate(timing) | Excluded::Equal(timing) | Excluded::Overlapping(timing)) = self;
+        let (Excluded::Duplicate(timing)
+        | Excluded::Equal(timing)
+        | Excluded::Overlapping(timing)
+        | Excluded::Operators(timing, _)) = self;
         timing
     }
 
@@ -255,6 +260,9 @@ impl Excluded {
 
     /// The operator by which the values of a column of the key are compared, of `columns`.
     pub fn operator(self, column: usize, columns: usize) -> &'static str {
+        if let Excluded::Operators(_, operators) = self {
+            return operators.symbol(column);
+        }
         if self.is_overlapping() && column + 1 == columns { "&&" } else { "=" }
     }
 }

@@ -40,10 +40,20 @@ const fn extension(
 
 /// All of them, by name.
 pub const EXTENSIONS: &[Extension] = &[
+    extension("bloom", "1.0", 16_280, "bloom access method - signature file based index"),
     extension("btree_gin", "1.3", 16_300, "support for indexing common datatypes in GIN"),
     extension("btree_gist", "1.7", 16_310, "support for indexing common datatypes in GiST"),
     extension("citext", "1.6", 16_200, "data type for case-insensitive character strings"),
+    extension("fuzzystrmatch", "1.1", 16_250, "determine similarities and distance between strings"),
     extension("hstore", "1.8", 16_210, "data type for storing sets of (key, value) pairs"),
+    extension(
+        "intarray",
+        "1.5",
+        16_240,
+        "functions, operators, and index support for 1-D arrays of integers",
+    ),
+    extension("lo", "1.1", 16_270, "Large Object maintenance"),
+    extension("ltree", "1.2", 16_230, "data type for hierarchical tree-like structures"),
     Extension { oid: Some(OWN), ..extension("meridian", "1.0", 16_320, "what the cluster tells of itself") },
     extension(
         "pg_stat_statements",
@@ -57,6 +67,7 @@ pub const EXTENSIONS: &[Extension] = &[
         ..extension("pgcrypto", "1.3", 16_340, "cryptographic functions")
     },
     Extension { oid: Some(13_563), ..extension("plpgsql", "1.0", 16_350, "PL/pgSQL procedural language") },
+    extension("tsm_system_rows", "1.0", 16_260, "TABLESAMPLE method which accepts number of rows as a limit"),
     extension("unaccent", "1.1", 16_360, "text search dictionary that removes accents"),
     Extension {
         functions: &[

@@ -105,7 +105,16 @@ impl TableDesc {
         value.parse().ok().filter(|distinct| *distinct != 0.0)
     }
 
-    /// The storage parameters of one of its indexes.
+    /// The parameters of an index itself, or of the operator class of one of its columns.
+    pub(crate) fn parameters_of(&self, index: IndexId, column: Option<usize>) -> Vec<(String, String)> {
+        let own = |(name, value): (String, String)| match column {
+            None => (!name.contains('.')).then_some((name, value)),
+            Some(at) => Some((name.strip_prefix(&format!("{at}."))?.to_owned(), value)),
+        };
+        self.index_parameters(index).into_iter().filter_map(own).collect()
+    }
+
+    /// The storage parameters of one of its indexes. Those of an operator class begin with its column's place: `0.siglen`.
     pub fn index_parameters(&self, index: IndexId) -> Vec<(String, String)> {
         hint_pairs(self.notes.hints.get(&(Part::Index(index), Hint::Parameters)))
     }

@@ -22,6 +22,7 @@ mod cache;
 pub mod collation;
 mod descriptor;
 mod directory;
+mod exclusion;
 mod extensions;
 #[cfg(test)]
 mod fixture;
@@ -69,6 +70,7 @@ pub use descriptor::{
     CheckDesc, ColumnDesc, DatabaseDesc, Direction, Excluded, ExpressionDesc, Identity, IndexColumn,
     IndexDesc, IndexState, Interleave, SchemaDesc, TableDesc, TableRef,
 };
+pub use exclusion::ExclusionOperators;
 pub use extensions::{
     EXTENSIONS, Extension, FUNCTION_MARK, describe_extension, extension_of, extension_of_type,
 };

@@ -4,6 +4,8 @@
 //! on the columns before the range and overlap in it, two are neighbours there: whatever lies between them begins before the
 //! first one ends. Rows that were there before keep the constraint, so it is enough to compare new ones with the entries
 //! on both sides of their own.
+//!
+//! Other operators have no such order. A new row is then compared with all that agree on the columns with `=`.
 
 use meridian_catalog::Timing;
 use std::cmp::Ordering;
@@ -11,7 +13,7 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 use meridian_catalog::{CatalogSnapshot, Excluded, IndexState, TableDesc};
 use meridian_datum::plain::ranges_overlap;
-use meridian_datum::{Datum, Result, SqlError, SqlState, to_text};
+use meridian_datum::{Datum, ResolvedFunction, Result, SqlError, SqlState, lookup_operator, to_text};
 use meridian_kv_api::{KvTxn, Locking, ScanRequest};
 use meridian_types::{Key, Span, limits};
 
@@ -28,6 +30,8 @@ pub struct Exclusion {
     writer: IndexWriter,
     /// Of the index's own columns.
     reader: IndexReader,
+    /// The operators of the last columns, where a look at the neighbours is not enough.
+    operators: Vec<ResolvedFunction>,
 }
 
 impl Exclusion {
@@ -41,7 +45,16 @@ impl Exclusion {
             let Some(excluded) = index.excluded else { continue };
             let own: Vec<usize> = writer.own_columns().collect();
             let reader = IndexReader::new(catalog, table, index, &own)?;
+            let mut operators = Vec::new();
+            for (at, ordinal) in own.iter().enumerate() {
+                let symbol = excluded.operator(at, own.len());
+                if symbol != "=" && !excluded.is_overlapping() {
+                    let ty = table.part_type(*ordinal).of_values();
+                    operators.push(lookup_operator(symbol, Some(&ty), &ty)?);
+                }
+            }
             found.push(Exclusion {
+                operators,
                 excluded,
                 oid: index.constraint_oid.unwrap_or_default(),
                 writer: writer.clone(),
@@ -75,7 +88,7 @@ impl Exclusion {
 
     /// The values of the index's columns, of which equal ones are as many as this.
     fn equal(&self, values: &[Datum]) -> usize {
-        values.len() - usize::from(self.excluded.is_overlapping())
+        values.len() - self.operators.len() - usize::from(self.excluded.is_overlapping())
     }
 
     /// Whether a row with these values may conflict with any other: NULLs and empty ranges do not.
@@ -84,7 +97,7 @@ impl Exclusion {
         !values.iter().any(Datum::is_null) && (!self.excluded.is_overlapping() || ranges_overlap(last, last))
     }
 
-    /// Whether rows with these values may not be together. Both take part.
+    /// Whether rows with these values may not be together, if [`Self::operators`] hold too. Both take part.
     fn conflicts(&self, one: &[Datum], other: &[Datum]) -> bool {
         let equal = self.equal(one);
         one[..equal].iter().zip(other).all(|(a, b)| a.sql_cmp(b) == Some(Ordering::Equal))
@@ -99,6 +112,9 @@ impl Exclusion {
         key: &Key,
     ) -> Result<Option<(Vec<Datum>, Key)>> {
         let all = Span::prefix(&self.writer.key_of_values(&values[..self.equal(values)])?);
+        if !self.operators.is_empty() {
+            return self.conflict_among(stmt, all, values, key).await;
+        }
         for (span, reverse) in [
             (Span::new(all.start.clone(), Some(key.clone())), true),
             (Span::new(key.next(), all.end.clone()), false),
@@ -106,6 +122,46 @@ impl Exclusion {
             if let Some((key, value)) = stmt.first_written_in(span, reverse, Locking::SHARED).await? {
                 let other = self.reader.read_row(key.as_bytes(), &value)?;
                 if self.takes_part(&other) && self.conflicts(values, &other) {
+                    return Ok(Some((other, key)));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether all operators are true of two rows that agree on the columns before theirs.
+    fn operators_hold(&self, stmt: &Statement, one: &[Datum], other: &[Datum]) -> Result<bool> {
+        for (at, operator) in (self.equal(one)..).zip(&self.operators) {
+            if operator.call(&stmt.eval, &[one[at].clone(), other[at].clone()])?.as_bool() != Some(true) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Like [`Self::conflict`], by a look at every entry of a span.
+    async fn conflict_among(
+        &self,
+        stmt: &Statement,
+        span: Span,
+        values: &[Datum],
+        own: &Key,
+    ) -> Result<Option<(Vec<Datum>, Key)>> {
+        let mut rest = Some(span);
+        while let Some(span) = rest.take() {
+            stmt.checkpoint().await?;
+            let (limit, locking) = (limits::SCAN_PAGE_ROWS, Locking::SHARED);
+            let entries = if stmt.writes_apart() {
+                stmt.written_in(span, locking).await?
+            } else {
+                let page =
+                    stmt.wait(stmt.txn.scan(ScanRequest { span, reverse: false, limit, locking })).await?;
+                rest = page.resume;
+                page.rows.into_iter().collect()
+            };
+            for (key, value) in entries {
+                let other = self.reader.read_row(key.as_bytes(), &value)?;
+                if key != *own && self.operators_hold(stmt, values, &other)? {
                     return Ok(Some((other, key)));
                 }
             }
@@ -176,7 +232,9 @@ impl Exclusion {
         table: &TableDesc,
         on_page: &mut (dyn FnMut(u64) -> Result<()> + Send),
     ) -> Result<()> {
-        let mut before: Option<Vec<Datum>> = None;
+        // The earlier rows that the next one may conflict with.
+        let mut before: Vec<Vec<Datum>> = Vec::new();
+        let mut bytes = 0;
         let mut rest = Some(Span::prefix(&self.writer.key_of_values(&[])?));
         while let Some(span) = rest {
             stmt.checkpoint().await?;
@@ -188,10 +246,20 @@ impl Exclusion {
                 if !self.takes_part(&values) {
                     continue;
                 }
-                if let Some(before) = before.as_ref().filter(|before| self.conflicts(before, &values)) {
-                    return Err(self.violation(stmt, table, true, before, &values));
+                if before.last().is_some_and(|last| self.conflicts(last, &values)) {
+                    stmt.memory.check(bytes)?;
+                    stmt.checkpoint().await?;
+                } else {
+                    before.clear();
+                    bytes = 0;
                 }
-                before = Some(values);
+                for other in &before {
+                    if self.operators_hold(stmt, other, &values)? {
+                        return Err(self.violation(stmt, table, true, other, &values));
+                    }
+                }
+                bytes += values.iter().map(|value| size_of::<Datum>() + value.heap_size()).sum::<usize>();
+                before.push(values);
             }
             rest = page.resume;
         }

@@ -14,7 +14,7 @@ use crate::ids::ColumnId;
 use crate::object::Object;
 use crate::objects::{self, RelationRef};
 use crate::pg_catalog::constraints::{self, Kind};
-use crate::pg_catalog::types::opclass_name;
+use crate::pg_catalog::types::{opclass_name, opclass_of};
 use crate::pg_catalog::user_types::domain_check;
 use crate::snapshot::Relation;
 
@@ -112,14 +112,15 @@ pub(crate) fn index_def(
     let key: Vec<String> = index
         .columns
         .iter()
-        .map(|c| {
+        .enumerate()
+        .map(|(at, c)| {
             let order = match (c.direction, c.nulls_apart) {
                 (Direction::Ascending, false) => "",
                 (Direction::Ascending, true) => " NULLS FIRST",
                 (Direction::Descending, false) => " DESC",
                 (Direction::Descending, true) => " DESC NULLS LAST",
             };
-            let class = c.class.map_or_else(String::new, |class| format!(" {}", class_text(class, scope)));
+            let class = class_clause(table, index, at, scope);
             let collation = crate::collation::KeyCollation::clause(c.collation);
             format!("{}{collation}{class}{order}", column_name(table, c.column, is_pretty))
         })
@@ -133,19 +134,31 @@ pub(crate) fn index_def(
     if let Some(lists) = index.near.as_ref().and_then(|near| near.said) {
         let _ = write!(out, " WITH (lists='{lists}')");
     }
-    let shown = |(name, value): (String, String)| match quote_ident(&value) == value {
-        true => format!("{name}={value}"),
-        false => format!("{name}='{value}'"),
-    };
-    let parameters: Vec<String> = table.index_parameters(index.id).into_iter().map(shown).collect();
-    if !parameters.is_empty() {
-        let _ = write!(out, " WITH ({})", parameters.join(", "));
-    }
+    out.push_str(&parameters(table, index, None));
     if let Some(predicate) = &index.predicate {
         let predicate = if is_pretty { pretty(predicate) } else { predicate.clone() };
         let _ = write!(out, " WHERE {predicate}");
     }
     out
+}
+
+/// The parameters of an index, or of the operator class of one of its columns.
+fn parameters(table: &TableDesc, index: &IndexDesc, column: Option<usize>) -> String {
+    let shown = |(name, value): (String, String)| match quote_ident(&value) == value {
+        true => format!("{name}={value}"),
+        false => format!("{name}='{value}'"),
+    };
+    let all: Vec<String> = table.parameters_of(index.id, column).into_iter().map(shown).collect();
+    let word = if column.is_none() { " WITH" } else { "" };
+    if all.is_empty() { String::new() } else { format!("{word} ({})", all.join(", ")) }
+}
+
+/// The operator class of a key column, unless it is the usual one and has no parameters.
+fn class_clause(table: &TableDesc, index: &IndexDesc, at: usize, scope: Scope<'_>) -> String {
+    let (column, parameters) = (&index.columns[at], parameters(table, index, Some(at)));
+    let usual = || opclass_of(index.method, table.part_type(table.ordinal(column.column)));
+    let class = column.class.or_else(|| (!parameters.is_empty()).then(usual));
+    class.map_or_else(String::new, |class| format!(" {}{parameters}", class_text(class, scope)))
 }
 
 /// The name of an operator class, with the schema of its extension where the search path does not have it.
@@ -218,7 +231,7 @@ fn constraint_def(table: &TableRef, kind: &Kind<'_>, is_pretty: bool, scope: Sco
             format!("{word}{nulls} ({}){}{}", names(table, &key), include(table, index), deferral(index))
         }
         Kind::Exclusion(index, excluded) => {
-            exclusion_def(table, index, *excluded, is_pretty) + deferral(index)
+            exclusion_def(table, index, *excluded, is_pretty, scope) + deferral(index)
         }
         Kind::Check(check) if table.inheritable_checks().all(|other| other.oid != check.oid) => {
             check_def(&check.expr, true, is_pretty)
@@ -238,14 +251,22 @@ fn deferral(index: &IndexDesc) -> &'static str {
     }
 }
 
-fn exclusion_def(table: &TableRef, index: &IndexDesc, excluded: Excluded, is_pretty: bool) -> String {
+fn exclusion_def(
+    table: &TableRef,
+    index: &IndexDesc,
+    excluded: Excluded,
+    is_pretty: bool,
+    scope: Scope<'_>,
+) -> String {
     let count = index.columns.len();
     let part = |(at, c): (usize, &IndexColumn)| {
-        format!("{} WITH {}", column_name(table, c.column, is_pretty), excluded.operator(at, count))
+        let class = class_clause(table, index, at, scope);
+        format!("{}{class} WITH {}", column_name(table, c.column, is_pretty), excluded.operator(at, count))
     };
     let key: Vec<String> = index.columns.iter().enumerate().map(part).collect();
     let mut out = format!("EXCLUDE USING {} ({})", index.method.name(), key.join(", "));
     out.push_str(&include(table, index));
+    out.push_str(&parameters(table, index, None));
     if let Some(predicate) = &index.predicate {
         let predicate = if is_pretty { pretty(predicate) } else { predicate.clone() };
         let _ = write!(out, " WHERE ({predicate})");

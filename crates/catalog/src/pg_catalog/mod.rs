@@ -200,7 +200,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             [ctx.constant("pg_cast", || types::pg_cast(table)), defined::pg_cast(ctx, table)].concat()
         }
         "pg_collation" => collations::pg_collation(ctx, table),
-        "pg_opclass" => types::pg_opclass(table),
+        "pg_opclass" => types::pg_opclass(ctx, table),
         "pg_opfamily" => types::pg_opfamily(table),
         "pg_proc" => {
             let mut rows =

@@ -116,7 +116,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 flag(false),
                 flag(true),
                 text("n"),
-                options(&t.index_parameters(i.id)),
+                options(&t.parameters_of(i.id, None)),
             ]);
         }
     }

@@ -226,7 +226,8 @@ pub(super) fn pg_am(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows.push([oid(HEAP), text("heap"), oid(HEAP_HANDLER), text("t")]);
     let has_vectors = databases::extensions(ctx).any(|(extension, ..)| extension.name == "vector");
     let of_vectors = [AccessMethod::Hnsw, AccessMethod::Ivfflat].into_iter().filter(|_| has_vectors);
-    for method in AccessMethod::ALL.into_iter().chain(of_vectors) {
+    let bloom = databases::extensions(ctx).any(|(e, ..)| e.name == "bloom").then_some(AccessMethod::Bloom);
+    for method in AccessMethod::ALL.into_iter().chain(of_vectors).chain(bloom) {
         rows.push([oid(method.oid()), text(method.name()), oid(method.handler()), text("i")]);
     }
     rows.finish()

@@ -63,19 +63,47 @@ fn type_rows() -> &'static [TypeRow] {
 
 fn opclass_rows() -> &'static [OpclassRow] {
     static ROWS: OnceLock<Vec<OpclassRow>> = OnceLock::new();
-    ROWS.get_or_init(|| {
-        lines(include_str!("opclasses.txt"))
-            .map(|w| OpclassRow {
-                oid: number(w[0]),
-                name: w[1],
-                family: number(w[2]),
-                family_name: w[3],
-                ty: number(w[4]),
-                is_default: w[5] == "t",
-                key: number(w[6]),
-            })
-            .collect()
-    })
+    ROWS.get_or_init(|| read_opclasses(include_str!("opclasses.txt")))
+}
+
+fn brin_rows() -> &'static [OpclassRow] {
+    static ROWS: OnceLock<Vec<OpclassRow>> = OnceLock::new();
+    ROWS.get_or_init(|| read_opclasses(include_str!("brin_classes.txt")))
+}
+
+/// The classes whose indexes keep their entries in the order of the key.
+fn ordered_classes() -> impl Iterator<Item = (AccessMethod, &'static OpclassRow)> {
+    opclass_rows()
+        .iter()
+        .map(|r| (AccessMethod::Btree, r))
+        .chain(brin_rows().iter().map(|r| (AccessMethod::Brin, r)))
+}
+
+/// The classes of brin that take a type.
+fn brin_classes(ty: &DataType) -> impl Iterator<Item = &'static OpclassRow> {
+    const ANY_RANGE: u32 = 3831;
+    const INET: u32 = 869;
+    let wanted = match ty.base() {
+        DataType::Varchar(_) => DataType::Text.oid(),
+        other if other.category() == TypeCategory::Range => ANY_RANGE,
+        other if other.category() == TypeCategory::Network => INET,
+        other => other.oid(),
+    };
+    brin_rows().iter().filter(move |r| r.ty == wanted)
+}
+
+fn read_opclasses(file: &'static str) -> Vec<OpclassRow> {
+    lines(file)
+        .map(|w| OpclassRow {
+            oid: number(w[0]),
+            name: w[1],
+            family: number(w[2]),
+            family_name: w[3],
+            ty: number(w[4]),
+            is_default: w[5] == "t",
+            key: number(w[6]),
+        })
+        .collect()
 }
 
 /// A type that only signatures mention, by its name: `anyelement`, `trigger`.
@@ -104,9 +132,14 @@ pub(super) fn output_functions(ty: &DataType) -> [u32; 2] {
 }
 
 /// The operator class that a column of this type has in an index that names none, 0 where there is none.
-pub(super) fn opclass_of(method: AccessMethod, ty: &DataType) -> u32 {
+pub(crate) fn opclass_of(method: AccessMethod, ty: &DataType) -> u32 {
     if method == AccessMethod::Ivfflat {
         return near_class(Distance::Euclidean);
+    }
+    if method == AccessMethod::Brin
+        && let Some(row) = brin_classes(ty).find(|r| r.is_default)
+    {
+        return row.oid;
     }
     // A constraint may have columns that its method knows no class of.
     if let Some(class) = method.inverted().and_then(|method| Class::default_of(method, ty)) {
@@ -150,8 +183,17 @@ pub fn operator_class(method: AccessMethod, name: &str, ty: &DataType) -> Result
         let is_usual = method == AccessMethod::Ivfflat && distance == Distance::Euclidean;
         return Ok((!is_usual).then(|| near_class(distance)));
     }
+    if method == AccessMethod::Brin && brin_rows().iter().any(|r| r.name == name) {
+        let row = brin_classes(ty).find(|r| r.name == name).ok_or_else(|| not_accepted(name, ty))?;
+        return Ok((!row.is_default).then_some(row.oid));
+    }
     // The usual ones of types of extensions.
-    let usual = [("citext", "citext_ops"), ("hstore", "btree_hstore_ops"), ("vector", "vector_ops")];
+    let usual = [
+        ("citext", "citext_ops"),
+        ("hstore", "btree_hstore_ops"),
+        ("ltree", "ltree_ops"),
+        ("vector", "vector_ops"),
+    ];
     if usual.contains(&(ty.base().info().name, name)) {
         return Ok(None);
     }
@@ -171,13 +213,17 @@ pub fn operator_class(method: AccessMethod, name: &str, ty: &DataType) -> Result
     if own.is_some_and(|own| own.same_type(ty) || is_text(&own) && is_text(ty)) {
         return Ok(Some(row.oid));
     }
+    Err(not_accepted(name, ty))
+}
+
+fn not_accepted(name: &str, ty: &DataType) -> SqlError {
     let message = format!("operator class \"{name}\" does not accept data type {}", ty.without_modifier());
-    Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
+    SqlError::new(SqlState::DATATYPE_MISMATCH, message)
 }
 
 /// The name of an operator class.
 pub fn opclass_name(oid: u32) -> &'static str {
-    let ordered = opclass_rows().iter().find(|r| r.oid == oid).map(|r| r.name);
+    let ordered = ordered_classes().find(|(_, r)| r.oid == oid).map(|(_, r)| r.name);
     let near =
         || Distance::ALL.into_iter().find(|distance| near_class(*distance) == oid).map(Distance::class);
     ordered.or_else(|| Class::by_oid(oid).map(|class| class.name)).or_else(near).unwrap_or_default()
@@ -286,15 +332,15 @@ pub(super) fn pg_cast(table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
-pub(super) fn pg_opclass(table: &VirtualTable) -> Rows {
+pub(super) fn pg_opclass(ctx: super::Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(
         table,
         "oid opcmethod opcname opcnamespace opcowner opcfamily opcintype opcdefault opckeytype",
     );
-    for r in opclass_rows() {
+    for (method, r) in ordered_classes() {
         rows.push([
             oid(r.oid),
-            oid(AccessMethod::Btree.oid()),
+            oid(method.oid()),
             text(r.name),
             oid(PG_CATALOG),
             oid(ROOT_OID),
@@ -304,7 +350,9 @@ pub(super) fn pg_opclass(table: &VirtualTable) -> Rows {
             oid(r.key),
         ]);
     }
-    for class in Class::built_in() {
+    // Those of extensions are listed in `pg_catalog` too, which keeps them out of dumps.
+    let is_made = |number| super::databases::extensions(ctx).any(|(e, ..)| e.object == number);
+    for class in Class::all().filter(|class| class.extension().is_none_or(is_made)) {
         rows.push([
             oid(class.oid),
             oid(method_of(class)),
@@ -321,13 +369,16 @@ pub(super) fn pg_opclass(table: &VirtualTable) -> Rows {
 }
 
 fn method_of(class: &Class) -> u32 {
-    let method = AccessMethod::ALL.into_iter().find(|method| method.inverted() == Some(class.method));
+    let method = AccessMethod::ALL
+        .into_iter()
+        .chain([AccessMethod::Bloom])
+        .find(|method| method.inverted() == Some(class.method));
     method.expect("every class belongs to a method").oid()
 }
 
 pub(super) fn pg_opfamily(table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "oid opfmethod opfname opfnamespace opfowner");
-    let ordered = opclass_rows().iter().map(|r| (r.family, r.family_name, AccessMethod::Btree.oid()));
+    let ordered = ordered_classes().map(|(method, r)| (r.family, r.family_name, method.oid()));
     let inverted = Class::built_in().map(|class| (class.family.0, class.family.1, method_of(class)));
     let mut families: Vec<(u32, &str, u32)> = ordered.chain(inverted).collect();
     families.sort_unstable();

@@ -6,10 +6,9 @@
 const ABSENT: &str = "\
     xml xmlagg xmlcomment xmlconcat xmlexists xml_is_well_formed* xpath xpath_exists cursor_to_xml* database_to_xml* \
     query_to_xml* schema_to_xml* table_to_xml* \
-    lo_close lo_creat lo_create lo_export lo_from_bytea lo_get lo_import lo_lseek* lo_open lo_put lo_tell* \
-    lo_truncate* lo_unlink loread lowrite \
+    lo_export lo_import \
     pg_current_snapshot txid_current_snapshot pg_xact_status txid_status pg_last_committed_xact \
-    pg_xact_commit_timestamp* pg_get_multixact_members currtid2 \
+    pg_xact_commit_timestamp* pg_get_multixact_members \
     pg_backup_start pg_backup_stop pg_create_restore_point pg_switch_wal pg_walfile_name* pg_promote pg_wal_replay_* \
     pg_stat_get_* pg_stat_reset_* pg_stat_have_stats pg_get_wal_* pg_control_* pg_create_physical_replication_slot \
     pg_copy_physical_replication_slot pg_copy_logical_replication_slot pg_logical_slot_* \

@@ -21,6 +21,7 @@ mod digest;
 mod encode;
 mod float;
 mod format;
+mod fuzzy;
 mod hash;
 mod identifier;
 mod inspect;
@@ -87,6 +88,7 @@ const FUNCTION_TABLES: &[&[FunctionDef]] = &[
     encode::FUNCTIONS,
     float::FUNCTIONS,
     format::FUNCTIONS,
+    fuzzy::FUNCTIONS,
     hash::FUNCTIONS,
     identifier::FUNCTIONS,
     inspect::FUNCTIONS,

@@ -3,7 +3,7 @@
 use super::registry::Ty::{self, *};
 use super::registry::{FunctionDef, ScalarFn, def};
 use crate::datum::Datum;
-use crate::plain::signature::{BITS, INET, LSN, MACADDR, MACADDR8, MONEY, TIMETZ, VARBITS, XID8};
+use crate::plain::signature::{BITS, INET, LSN, MACADDR, MACADDR8, MONEY, TID, TIMETZ, VARBITS, XID8};
 
 const LARGER: ScalarFn = |_, a| Ok(if a[0] > a[1] { a[0].clone() } else { a[1].clone() });
 const SMALLER: ScalarFn = |_, a| Ok(if a[0] < a[1] { a[0].clone() } else { a[1].clone() });
@@ -28,7 +28,7 @@ pub(super) const EXTREMES: &[FunctionDef] = extremes![
     "int2" Int2, "int4" Int4, "int8" Int8, "float4" Float4, "float8" Float8, "oid" Oid, "numeric_" Numeric,
     "text_" Text, "bpchar_" Char, "date_" Date, "time_" Time, "timetz_" TIMETZ, "timestamp_" Timestamp,
     "timestamptz_" TimestampTz, "interval_" Interval, "network_" INET, "pg_lsn_" LSN, "xid8_" XID8,
-    "array_" AnyArray, "enum_" AnyEnum,
+    "array_" AnyArray, "enum_" AnyEnum, "tid" TID,
 ];
 
 pub(super) const COMPARISONS: &[FunctionDef] = comparisons![
@@ -38,5 +38,5 @@ pub(super) const COMPARISONS: &[FunctionDef] = comparisons![
     "timestamp_cmp" Timestamp, "timestamptz_cmp" TimestampTz, "interval_cmp" Interval, "uuid_cmp" Uuid,
     "jsonb_cmp" Jsonb, "network_cmp" INET, "macaddr_cmp" MACADDR, "macaddr8_cmp" MACADDR8, "cash_cmp" MONEY,
     "bitcmp" BITS, "varbitcmp" VARBITS, "pg_lsn_cmp" LSN, "xid8cmp" XID8, "btarraycmp" AnyArray,
-    "enum_cmp" AnyEnum,
+    "enum_cmp" AnyEnum, "bttidcmp" TID,
 ];

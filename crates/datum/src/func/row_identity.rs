@@ -4,27 +4,16 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::Result;
 use crate::func::digest::md5;
-use crate::func::registry::Ty::{Any, Oid, Text};
+use crate::func::registry::Ty::{Any, Oid};
 use crate::func::registry::{FunctionDef, def};
+use crate::plain::signature::TID;
+use crate::plain::tid;
 use crate::row::encode_values;
 
 fn digest(values: &[Datum]) -> u128 {
     let mut bytes = Vec::new();
     encode_values(values, &mut bytes);
     u128::from_be_bytes(md5(&bytes))
-}
-
-/// `meridian_row_id(key, ...)`: `(1,n)` for a whole number; for other keys two numbers that no other key has.
-fn id(_: &EvalContext, key: &[Datum]) -> Result<Datum> {
-    let (high, low) = match key {
-        [Datum::Null, ..] => return Ok(Datum::Null),
-        [Datum::Int(n)] => (u64::from(*n >= 0), *n as u64),
-        key => {
-            let digest = digest(key);
-            ((digest >> 64) as u64, digest as u64)
-        }
-    };
-    Ok(Datum::from(format!("({high},{low})")))
 }
 
 /// `meridian_row_version(key, columns...)`: another number whenever a column has another value.
@@ -35,6 +24,6 @@ fn version(_: &EvalContext, row: &[Datum]) -> Result<Datum> {
 }
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
-    def("meridian_row_id", &[Any], Text, id).variadic().on_null(),
+    def("meridian_ctid", &[Any], TID, |_, key| Ok(tid::of_key(key, digest))).variadic().on_null(),
     def("meridian_row_version", &[Any], Oid, version).variadic().on_null(),
 ];

@@ -14,6 +14,17 @@ pub static SAMPLE: FunctionDef = def("table_sample", &[], Ty::Bool, sample).on_n
 /// Takes the same rows for the same number: the percentage, the number, and what tells the row from others.
 pub static SAMPLE_AGAIN: FunctionDef = def("table_sample_repeatable", &[], Ty::Bool, sample_again).on_null();
 
+/// Checks the argument of `SYSTEM_ROWS`, and returns it.
+pub static SAMPLE_SIZE: FunctionDef = def("table_sample_size", &[], Ty::Int8, |_, a| {
+    let message = match a[0].as_int() {
+        Some(0..) => return Ok(a[0].clone()),
+        Some(_) => "sample size must not be negative",
+        None => "TABLESAMPLE parameter cannot be null",
+    };
+    Err(SqlError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message))
+})
+.on_null();
+
 /// Whether `random` is below the percentage.
 fn is_taken(percentage: &Datum, random: u64) -> Result<Datum> {
     let percentage = match percentage {

@@ -5,7 +5,7 @@ use super::registry::{FunctionDef, def};
 use crate::datum::Datum;
 use crate::format::{natural_type, write_binary};
 use crate::plain::signature::{
-    BITS, CIDR, INET, LSN, MACADDR, MACADDR8, MONEY, TIMETZ, TSQUERY, TSVECTOR, VARBITS, XID, XID8,
+    BITS, CIDR, INET, LSN, MACADDR, MACADDR8, MONEY, TID, TIMETZ, TSQUERY, TSVECTOR, VARBITS, XID, XID8,
 };
 
 fn sent(value: &Datum, ty: Ty) -> Datum {
@@ -28,5 +28,5 @@ pub(super) const FUNCTIONS: &[FunctionDef] = senders![
     "uuid_send" Uuid, "json_send" Json, "jsonb_send" Jsonb, "jsonpath_send" JsonPath, "bit_send" BITS,
     "varbit_send" VARBITS, "cash_send" MONEY, "inet_send" INET, "cidr_send" CIDR, "macaddr_send" MACADDR,
     "macaddr8_send" MACADDR8, "pg_lsn_send" LSN, "tsvectorsend" TSVECTOR, "tsquerysend" TSQUERY, "xidsend" XID,
-    "xid8send" XID8, "array_send" AnyArray, "enum_send" AnyEnum,
+    "xid8send" XID8, "array_send" AnyArray, "enum_send" AnyEnum, "tidsend" TID,
 ];

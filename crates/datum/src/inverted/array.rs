@@ -7,6 +7,9 @@ use crate::array::ArrayValue;
 use crate::datum::Datum;
 use crate::error::Result;
 use crate::key::push_key;
+use crate::plain::formula::Formula;
+use crate::plain::intarray::formula;
+use crate::plain::textual::text_of;
 
 pub(super) static ARRAY: Class = Class {
     method: Method::Gin,
@@ -21,11 +24,32 @@ pub(super) static ARRAY: Class = Class {
     search,
 };
 
+/// The classes of the extension `intarray`, which also search by a `query_int`.
+const fn of_integers(method: Method, oid: u32, name: &'static str, is_default: bool) -> Class {
+    let operators = &["@>", "<@", "&&", "=", "@@"];
+    Class {
+        method,
+        oid,
+        name,
+        family: (oid, name),
+        input: 1_007,
+        is_default,
+        key: 23,
+        operators,
+        tokens,
+        search,
+    }
+}
+
+pub(super) static INTEGERS: Class = of_integers(Method::Gin, 16_243, "gin__int_ops", false);
+pub(super) static FEW_INTEGERS: Class = of_integers(Method::Gist, 16_244, "gist__int_ops", true);
+pub(super) static MANY_INTEGERS: Class = of_integers(Method::Gist, 16_245, "gist__intbig_ops", false);
+
 /// An array without elements has this token, so that those within another one can be found.
 const EMPTY: &[u8] = &[];
 
 /// Equal elements have one token, as equal values have one key.
-fn token(element: &Datum) -> Vec<u8> {
+pub(super) fn token(element: &Datum) -> Vec<u8> {
     let mut key = KeyBuilder::new();
     push_key(element, Direction::Ascending, Nulls::Last, &mut key);
     key.as_bytes().to_vec()
@@ -43,7 +67,19 @@ fn tokens(value: &Datum, out: &mut Tokens) {
     elements.iter().for_each(|element| out.push(&token(element)));
 }
 
+fn satisfying(formula: &Formula<i32>) -> Search {
+    match formula {
+        Formula::Word(n) => Search::Token(token(&Datum::from(*n))),
+        Formula::Not(_) => Search::All,
+        Formula::And(parts) => Search::every(parts.iter().map(satisfying)),
+        Formula::Or(parts) => Search::any(parts.iter().map(satisfying)),
+    }
+}
+
 fn search(operator: &str, query: &Datum) -> Result<Search> {
+    if operator == "@@" {
+        return Ok(satisfying(&formula(text_of(query))?));
+    }
     let elements = array(query).elements();
     let present = || elements.iter().filter(|e| !e.is_null()).map(|e| Search::Token(token(e)));
     Ok(match operator {

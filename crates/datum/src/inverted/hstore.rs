@@ -18,6 +18,14 @@ pub(super) static PAIRS: Class = Class {
     search,
 };
 
+pub(super) static SIGNATURES: Class = Class {
+    method: Method::Gist,
+    oid: 16_215,
+    name: "gist_hstore_ops",
+    family: (16_216, "gist_hstore_ops"),
+    ..PAIRS
+};
+
 // The letters that tokens begin with. Where a search has too many, the first ones count: those of pairs, which are rarer.
 const KEY: &str = "k";
 const NULL: &str = "n";

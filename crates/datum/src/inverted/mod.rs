@@ -15,7 +15,9 @@ mod cells;
 mod hstore;
 mod json;
 mod lexemes;
+mod paths;
 mod ranges;
+mod scalars;
 mod search;
 mod shapes;
 #[cfg(test)]
@@ -29,7 +31,7 @@ use crate::error::{Result, SqlError};
 use crate::partition_hash::hash_bytes;
 use crate::plain::{element_of, range_in};
 use crate::state::SqlState;
-use crate::types::{DataType, extension_with};
+use crate::types::{DataType, TypeCategory, extension_with};
 
 /// Bytes of a token. Long texts in documents differ early, and each entry has its token in full.
 const TOKEN_BYTES_MAX: usize = 128;
@@ -46,6 +48,8 @@ pub enum Method {
     Gist,
     /// The same.
     SpGist,
+    /// Equality on any of several columns.
+    Bloom,
 }
 
 impl Method {
@@ -55,6 +59,7 @@ impl Method {
             Method::Gin => "gin",
             Method::Gist => "gist",
             Method::SpGist => "spgist",
+            Method::Bloom => "bloom",
         }
     }
 }
@@ -84,7 +89,24 @@ pub struct Class {
     search: fn(&str, &Datum) -> Result<Search>,
 }
 
-/// All operator classes.
+/// Those that nodes know from cluster version 3 on.
+static LATER: [&Class; 13] = [
+    &array::INTEGERS,
+    &array::FEW_INTEGERS,
+    &array::MANY_INTEGERS,
+    &hstore::SIGNATURES,
+    &paths::PATH,
+    &paths::PATHS,
+    &paths::NETWORKS,
+    &paths::SPACED_NETWORKS,
+    &scalars::IN_GIN,
+    &scalars::IN_GIST,
+    &scalars::BLOOM_INTEGERS,
+    &scalars::BLOOM_TEXTS,
+    &scalars::SPACED_TEXTS,
+];
+
+/// The operator classes that all nodes know.
 static CLASSES: [&Class; 19] = [
     &array::ARRAY,
     &hstore::PAIRS,
@@ -110,7 +132,12 @@ static CLASSES: [&Class; 19] = [
 impl Class {
     /// All operator classes.
     pub fn all() -> impl Iterator<Item = &'static Class> {
-        CLASSES.into_iter()
+        CLASSES.into_iter().chain(LATER)
+    }
+
+    /// Whether nodes of cluster version 2 lack it.
+    pub fn needs_version_3(&self) -> bool {
+        LATER.iter().any(|class| class.oid == self.oid)
     }
 
     /// Those that every database has, whatever extensions were made.
@@ -138,6 +165,10 @@ impl Class {
     /// # Errors
     /// 42704 where there is none, 42804 where it is one for other types.
     pub fn named(method: Method, name: &str, ty: &DataType) -> Result<&'static Class> {
+        let is_it = |class: &&Class| class.input == ANY_SCALAR && scalars::is_named(method, name, ty);
+        if let Some(class) = Class::default_of(method, ty).filter(is_it) {
+            return Ok(class);
+        }
         let mut named = Class::all().filter(|class| class.method == method && class.name == name).peekable();
         if named.peek().is_none() {
             let message =
@@ -154,7 +185,9 @@ impl Class {
     /// Whether it takes apart values of a type.
     pub fn takes(&self, ty: &DataType) -> bool {
         match ty.of_values() {
-            DataType::Array(_) => self.input == ANY_ARRAY,
+            array @ DataType::Array(_) => self.input == ANY_ARRAY || self.input == array.oid(),
+            other if self.input == ANY_SCALAR => scalars::is_scalar(&other),
+            other if self.input == INET => other.category() == TypeCategory::Network,
             DataType::Varchar(_) => self.input == TEXT,
             other if range_in(&other).is_some() => self.input == ANY_MULTIRANGE,
             other if element_of(&other).is_some() => self.input == ANY_RANGE,
@@ -181,6 +214,10 @@ const ANY_ARRAY: u32 = 2277;
 const ANY_RANGE: u32 = 3831;
 /// `anymultirange`
 const ANY_MULTIRANGE: u32 = 4537;
+/// `anynonarray`
+const ANY_SCALAR: u32 = 2776;
+/// `inet`
+const INET: u32 = 869;
 /// `text`
 const TEXT: u32 = 25;
 

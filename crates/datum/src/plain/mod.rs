@@ -6,10 +6,14 @@
 mod bits;
 mod citext;
 pub(crate) mod collated;
+pub(crate) mod formula;
 pub(crate) mod geometry;
 mod hstore;
 mod inet;
+pub(crate) mod intarray;
+mod lo;
 mod lsn;
+pub(crate) mod ltree;
 mod mac;
 mod money;
 pub mod near;
@@ -19,6 +23,8 @@ mod search;
 pub(crate) mod signature;
 #[cfg(test)]
 mod tests;
+pub(crate) mod textual;
+pub(crate) mod tid;
 mod time_tz;
 pub(crate) mod vector;
 mod xid;
@@ -107,6 +113,7 @@ const ALL: &[&[&PlainType]] = &[
         &time_tz::TIMETZ,
         &bits::BIT,
         &bits::VARBIT,
+        &lo::LO,
         &lsn::PG_LSN,
         &refcursor::REFCURSOR,
         &search::TSVECTOR,
@@ -116,6 +123,12 @@ const ALL: &[&[&PlainType]] = &[
         &citext::CITEXT,
         &hstore::HSTORE,
         &vector::VECTOR,
+        &intarray::QUERY_INT,
+        &ltree::LTREE,
+        &ltree::LQUERY,
+        &ltree::LTXTQUERY,
+        &tid::TID,
+        &xid::CID,
         &xid::XID,
         &xid::XID8,
         &xid::PG_SNAPSHOT,
@@ -138,6 +151,7 @@ const CASTS: &[&[Cast]] = &[
     hstore::CASTS,
     vector::CASTS,
     inet::CASTS,
+    lo::CASTS,
     mac::CASTS,
     money::CASTS,
     range::CASTS,
@@ -157,7 +171,12 @@ pub(crate) const FUNCTIONS: &[&[FunctionDef]] = &[
     hstore::FUNCTIONS,
     vector::FUNCTIONS,
     inet::FUNCTIONS,
+    intarray::FUNCTIONS,
+    lo::FUNCTIONS,
     lsn::FUNCTIONS,
+    ltree::FUNCTIONS,
+    ltree::OPERATOR_FUNCTIONS,
+    tid::FUNCTIONS,
     mac::FUNCTIONS,
     money::FUNCTIONS,
     search::DOCUMENT_FUNCTIONS,
@@ -183,7 +202,11 @@ pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
     hstore::COMPARISONS,
     vector::COMPARISONS,
     inet::OPERATORS,
+    intarray::OPERATORS,
     lsn::OPERATORS,
+    ltree::OPERATORS,
+    ltree::COMPARISONS,
+    tid::COMPARISONS,
     mac::OPERATORS,
     money::OPERATORS,
     search::DOCUMENT_OPERATORS,
@@ -192,6 +215,7 @@ pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
     time_tz::OPERATORS,
     bits::COMPARISONS,
     inet::COMPARISONS,
+    lo::COMPARISONS,
     lsn::COMPARISONS,
     mac::COMPARISONS,
     money::COMPARISONS,
@@ -234,7 +258,14 @@ impl Plain {
     /// Whether its values have an equality.
     pub(crate) fn is_comparable(self) -> bool {
         self.of.info.category != TypeCategory::Geometric
-            && ![&xid::PG_SNAPSHOT, &xid::TXID_SNAPSHOT].contains(&self.of)
+            && ![
+                &xid::PG_SNAPSHOT,
+                &xid::TXID_SNAPSHOT,
+                &ltree::LQUERY,
+                &ltree::LTXTQUERY,
+                &intarray::QUERY_INT,
+            ]
+            .contains(&self.of)
     }
 
     /// Whether it is the type `vector`.

@@ -1,6 +1,6 @@
 //! The types of this folder as the signatures of other folders name them.
 
-use super::{bits, inet, lsn, mac, money, search, time_tz, xid};
+use super::{bits, inet, lsn, mac, money, search, tid, time_tz, xid};
 use crate::func::Ty;
 
 pub(crate) const BITS: Ty = Ty::Plain(&bits::BIT);
@@ -10,6 +10,7 @@ pub(crate) const LSN: Ty = Ty::Plain(&lsn::PG_LSN);
 pub(crate) const MACADDR: Ty = Ty::Plain(&mac::MACADDR);
 pub(crate) const MACADDR8: Ty = Ty::Plain(&mac::MACADDR8);
 pub(crate) const MONEY: Ty = Ty::Plain(&money::MONEY);
+pub(crate) const TID: Ty = Ty::Plain(&tid::TID);
 pub(crate) const TIMETZ: Ty = Ty::Plain(&time_tz::TIMETZ);
 pub(crate) const TSQUERY: Ty = Ty::Plain(&search::TSQUERY);
 pub(crate) const TSVECTOR: Ty = Ty::Plain(&search::TSVECTOR);

@@ -43,6 +43,9 @@ pub(crate) static XID: PlainType = PlainType {
     suffix: in_parentheses,
 };
 
+/// The number of a command within its transaction.
+pub(crate) static CID: PlainType = PlainType { info: info((29, 1012), "cid", "_cid", 4), ..XID };
+
 pub(crate) static XID8: PlainType = PlainType {
     info: info((5069, 271), "xid8", "_xid8", 8),
     default_modifier: -1,
@@ -82,6 +85,7 @@ pub(crate) static TXID_SNAPSHOT: PlainType =
     snapshot_type(info((2970, 2949), "txid_snapshot", "_txid_snapshot", -1));
 
 const X: Ty = Ty::Plain(&XID);
+const C: Ty = Ty::Plain(&CID);
 const X8: Ty = Ty::Plain(&XID8);
 const S: Ty = Ty::Plain(&PG_SNAPSHOT);
 const OLD: Ty = Ty::Plain(&TXID_SNAPSHOT);
@@ -172,7 +176,7 @@ pub(super) const CASTS: &[Cast] = &[
     },
 ];
 
-comparisons!(&[X, X], &[X8, X8]);
+comparisons!(&[X, X], &[X8, X8], &[C, C]);
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     // Monitors ask how near the catalog's horizons, which are all 0, are to a wraparound. There is none.

@@ -102,6 +102,7 @@ impl<'b> Slot<'b> {
     fn data_type(&self) -> DataType {
         match &self.ty {
             VariableType::Value(ty) => ty.clone(),
+            VariableType::Cursor => DataType::from_name("refcursor").expect("a built-in type"),
             _ => DataType::Text,
         }
     }

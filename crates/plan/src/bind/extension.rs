@@ -54,7 +54,11 @@ impl Binder<'_> {
         [left, right]: [&DataType; 2],
     ) -> Result<()> {
         let found = lookup_operator(symbol, Some(left), right)?;
-        let extension = extension_of_operator(&found);
+        // In PostgreSQL, intarray has operators of its own for what all arrays can do, and dumps name them.
+        let is_of_integers =
+            matches!(symbol, "&&" | "@>" | "<@") && found.arg_types[0].element() == Some(DataType::Int4);
+        let intarray = || EXTENSIONS.iter().find(|e| is_of_integers && e.name == "intarray");
+        let extension = extension_of_operator(&found).or_else(intarray);
         let snapshot = self.ctx.snapshot;
         let made = extension.and_then(|e| snapshot.extension_schema(self.ctx.database, e));
         if made.and_then(|id| snapshot.schema_by_id(id)).is_some_and(|own| own.name == schema) {

@@ -80,7 +80,9 @@ impl Binder<'_> {
         let named = self.resolver.operators_named(schema, symbol).into_iter();
         let mut fits: Vec<_> = named.filter_map(|o| Some((fit(&o, operands)?, o))).collect();
         let Some(best) = fits.iter().map(|(exact, _)| *exact).max() else { return Ok(None) };
-        if let (None, Ok(usual)) = (schema, built_in(symbol, operands)) {
+        if let (None, Ok(usual)) = (schema, built_in(symbol, operands))
+            && self.has_function(usual.def)
+        {
             let formal = usual.def.args.iter().map(|ty| ty.data_type());
             let is_exact =
                 formal.zip(operands).all(|(formal, ty)| formal.is_some_and(|formal| formal.same_type(ty)));

@@ -50,7 +50,8 @@ impl Binder<'_> {
         if symbol == "#=" {
             return self.populated(&l, r, at);
         }
-        self.compare(&symbol, l, r, at)
+        let compared = self.compare(&symbol, l, r, at)?;
+        self.with_key_of_ctid(compared, at)
     }
 
     /// `(start, end) OVERLAPS (start, length)`

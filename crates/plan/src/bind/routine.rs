@@ -61,8 +61,11 @@ fn shown_call(name: &str, given: &[(Option<String>, DataType)]) -> String {
 /// How well a routine fits a call.
 struct Fit {
     desc: Arc<RoutineDesc>,
-    /// Arguments that are of their parameters' types; literals that go to texts; and whether no default is needed.
-    score: (usize, usize, bool, bool),
+    /// Arguments that are of their parameters' types; those cast to a preferred type; literals that go to strings; and
+    /// whether no default is needed.
+    score: (usize, usize, usize, bool, bool),
+    /// The types that untyped literals get.
+    literals: Vec<DataType>,
     /// Whether every argument is of its type.
     is_exact: bool,
     /// Whether every argument is of its type, or a literal that goes to a text.
@@ -369,6 +372,7 @@ impl Resolver<'_> {
         }
         let best = fits.iter().map(|f| f.score).max();
         fits.retain(|f| Some(f.score) == best);
+        prefer_for_literals(&mut fits);
         // What is built in comes first, unless it fits worse.
         let types: Vec<DataType> = given.iter().map(|(_, ty)| ty.clone()).collect();
         if lookup_function(name, &types).is_ok() && !self.is_free_name(name)
@@ -505,6 +509,7 @@ fn fit(
     let inputs: Vec<&Parameter> = desc.inputs().collect();
     let takes_rest = inputs.last().is_some_and(|p| p.mode == Mode::Variadic) && !is_variadic;
     let (mut exact, mut texts, mut is_uncast) = (0, 0, true);
+    let (mut preferred, mut literals) = (0, Vec::new());
     for (place, (_, ty)) in places.iter().zip(given) {
         let is_rest = takes_rest && *place == inputs.len() - 1;
         let wanted = match inputs[*place].ty.element() {
@@ -517,15 +522,39 @@ fn fit(
         let is_declared = declared.inputs().nth(*place).is_some_and(|p| p.ty.polymorphic().is_none());
         if *ty == DataType::Unknown {
             texts += usize::from(is_declared && wanted.category() == TypeCategory::String);
+            literals.push(wanted);
         } else if ty.same_type(&wanted) {
             exact += usize::from(is_declared);
         } else if !(can_cast(ty, &wanted, CastContext::Implicit) || is_row_for(ty, &wanted)) {
             return Ok(None);
+        } else {
+            preferred +=
+                usize::from(is_declared && wanted.is_preferred() && wanted.category() == ty.category());
         }
     }
     let needs_none = (0..inputs.len()).all(|at| places.contains(&at));
     let is_exact = exact == given.len() && needs_none;
-    Ok(Some(Fit { desc, score: (exact, texts, needs_none, !takes_rest), is_exact, is_uncast }))
+    Ok(Some(Fit {
+        desc,
+        score: (exact, preferred, texts, needs_none, !takes_rest),
+        literals,
+        is_exact,
+        is_uncast,
+    }))
+}
+
+/// Keeps the routines that give each literal the preferred type, wherever they all agree on its category.
+fn prefer_for_literals(fits: &mut Vec<Fit>) {
+    let [first, _, ..] = fits.as_slice() else { return };
+    let has_preferred = |at: &usize| {
+        fits.iter().all(|f| f.literals[*at].category() == first.literals[*at].category())
+            && fits.iter().any(|f| f.literals[*at].is_preferred())
+    };
+    let places: Vec<usize> = (0..first.literals.len()).filter(has_preferred).collect();
+    let is_best = |f: &Fit| places.iter().all(|at| f.literals[*at].is_preferred());
+    if fits.iter().any(is_best) {
+        fits.retain(is_best);
+    }
 }
 
 /// For each argument the place of its parameter; `None` where they can't be these.

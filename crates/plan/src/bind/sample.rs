@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::Relation;
-use meridian_datum::func::sample::{SAMPLE, SAMPLE_AGAIN};
+use meridian_catalog::{EXTENSIONS, Relation};
+use meridian_datum::func::sample::{SAMPLE, SAMPLE_AGAIN, SAMPLE_SIZE};
 use meridian_datum::{CastContext, DataType, ResolvedFunction, Result, SqlError, SqlState};
 use sqlparser::ast::{self, TableSampleKind, TableSampleMethod};
 
@@ -12,7 +12,7 @@ use super::from::FromItem;
 use super::scope::Scope;
 use super::{At, Binder, names_of, position_of};
 use crate::expr::Expr;
-use crate::logical::Rel;
+use crate::logical::{Order, Rel};
 
 impl Binder<'_> {
     /// A part of a table's rows, each of which is taken by itself. SYSTEM does the same: rows lie in no blocks.
@@ -40,7 +40,10 @@ impl Binder<'_> {
             }
         };
         let (method, args) = method_of(sample).at(at)?;
-        if !matches!(method.as_str(), "system" | "bernoulli") {
+        let has_extension =
+            || EXTENSIONS.iter().any(|e| e.name == "tsm_system_rows" && self.resolver.has_extension(e));
+        let is_counted = method.rsplit('.').next() == Some("system_rows") && has_extension();
+        if !is_counted && !matches!(method.as_str(), "system" | "bernoulli") {
             let message = format!("tablesample method {method} does not exist");
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(at));
         }
@@ -51,6 +54,14 @@ impl Binder<'_> {
         let mut cx = Cx::new(parent, Clause::FromFunction);
         let percentage = self.expr(share, &mut cx)?;
         let here = position(share);
+        if is_counted {
+            if sample.seed.is_some() {
+                let message = format!("tablesample method {method} does not support REPEATABLE");
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+            }
+            item.rel = self.random_rows(item.rel, percentage, here)?;
+            return Ok(item);
+        }
         let mut args = vec![self.coerce(percentage, &DataType::Float4, CastContext::Assignment, here)?];
         let mut def = &SAMPLE;
         if let Some(seed) = &sample.seed {
@@ -67,6 +78,24 @@ impl Binder<'_> {
         let rel = std::mem::replace(&mut item.rel, Rel::single_row());
         item.rel = rel.filter(vec![taken]);
         Ok(item)
+    }
+
+    /// `SYSTEM_ROWS`: so many rows, in random order.
+    fn random_rows(&mut self, rel: Rel, count: Expr, at: u32) -> Result<Rel> {
+        let size = ResolvedFunction {
+            def: &SAMPLE_SIZE,
+            arg_types: vec![DataType::Int8],
+            result_type: DataType::Int8,
+        };
+        let count = self.coerce(count, &DataType::Int8, CastContext::Assignment, at)?;
+        let limit = Some(self.call(size, vec![count], at)?);
+        let col = self.draft.new_col();
+        let mut exprs: Vec<_> =
+            rel.typed_cols().into_iter().map(|(id, ty)| (id, Expr::column(id, ty))).collect();
+        exprs.push((col, self.call_named("random", Vec::new(), at)?));
+        let input = Box::new(Rel::Project { input: Box::new(rel), exprs });
+        let sorted = Rel::Sort { input, keys: vec![Order { col, descending: false, nulls_first: false }] };
+        Ok(Rel::Limit { input: Box::new(sorted), limit, offset: None })
     }
 }
 

@@ -16,6 +16,7 @@ use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use crate::expr::Expr;
 use crate::logical::ColId;
 
+const CTID: &str = "meridian_ctid";
 const XMAX: &str = "xmax";
 
 /// Whether stored rows have a column of this name without a definition.
@@ -34,6 +35,22 @@ impl FromScope {
 }
 
 impl Binder<'_> {
+    /// Adds a condition on the key to `ctid = value` if the key is one integer, so that no scan is needed.
+    pub(super) fn with_key_of_ctid(&mut self, condition: Expr, at: u32) -> Result<Expr> {
+        if let Expr::Call { function, args } = &condition
+            && let [Expr::Call { function: left, args: key }, value @ (Expr::Const(..) | Expr::Param { .. })] =
+                args.as_slice()
+            && (left.def.name, function.def.name) == (CTID, "=")
+            && let [key] = key.as_slice()
+            && key.ty().is_integer()
+            && !self.verbatim
+        {
+            let sought = self.call_named("meridian_ctid_key", vec![value.clone()], at)?;
+            return Ok(Expr::And(vec![self.operator("=", key.clone(), sought, at)?, condition]));
+        }
+        Ok(condition)
+    }
+
     /// A system column of a table in FROM; `None` where the name is none, or the relation stores no rows of its own.
     pub(super) fn system_column(&self, table: &ScopeTable, name: &str) -> Result<Option<Expr>> {
         let is_stored = |table: &ScopeTable| table.columns.iter().any(|c| c.hidden && &*c.name == "tableoid");
@@ -58,7 +75,7 @@ impl Binder<'_> {
             desc.key_ordinals().into_iter().map(|ordinal| table.columns[ordinal].expr.clone()).collect();
         let Some(first) = args.first() else { return Ok(None) };
         let function = match name {
-            "ctid" => "meridian_row_id",
+            "ctid" => CTID,
             "xmin" => {
                 args.extend(table.columns[..desc.columns.len()].iter().map(|c| c.expr.clone()));
                 "meridian_row_version"

@@ -55,6 +55,10 @@ impl Terms<'_> {
             Expr::Call { function, args } => {
                 let [a, b] = args.as_slice() else { return None };
                 let operator = function.def.name;
+                // Equal values of two types may have different tokens.
+                if operator == "=" && !a.ty().is_array() && !is_relabelled(&a.ty(), &b.ty()) {
+                    return None;
+                }
                 self.term(a, operator, b).or_else(|| self.term(b, turned(operator)?, a))
             }
             // An element of an array: the array contains it.

@@ -163,6 +163,9 @@ struct IndexRecord {
     /// 0 nothing, 1 equal rows, 2 rows whose last columns overlap.
     #[prost(uint32, tag = "14")]
     excluded: u32,
+    /// The operator of each column, where `excluded` is 135.
+    #[prost(string, repeated, tag = "135")]
+    operators: Vec<String>,
     /// Of an exclusion: 0 is not deferrable, 1 deferrable, 2 deferred.
     #[prost(uint32, tag = "18")]
     timing: u32,
@@ -387,6 +390,7 @@ fn index_record(i: &IndexDesc) -> IndexRecord {
             AccessMethod::SpGist => 5,
             AccessMethod::Hash => 6,
             AccessMethod::Brin => 7,
+            AccessMethod::Bloom => 135,
         },
         buckets: i.buckets,
         timing: match i.timing() {
@@ -399,6 +403,13 @@ fn index_record(i: &IndexDesc) -> IndexRecord {
             Some(Excluded::Equal(_)) => 1,
             Some(Excluded::Overlapping(_)) => 2,
             Some(Excluded::Duplicate(_)) => 3,
+            Some(Excluded::Operators(..)) => 135,
+        },
+        operators: match i.excluded {
+            Some(Excluded::Operators(_, all)) => {
+                (0..i.columns.len()).map(|at| all.symbol(at).into()).collect()
+            }
+            _ => Vec::new(),
         },
         nulls_equal: i.nulls_equal,
         lists: i.near.as_ref().map(|near| near.lists.to_bytes().into()),
@@ -516,6 +527,7 @@ fn index_desc(i: IndexRecord) -> Result<IndexDesc, CodecError> {
         5 => AccessMethod::SpGist,
         6 => AccessMethod::Hash,
         7 => AccessMethod::Brin,
+        135 => AccessMethod::Bloom,
         value => return Err(CodecError::Unknown { field: "access method", value: u64::from(value) }),
     };
     let timing = match i.timing {
@@ -529,6 +541,10 @@ fn index_desc(i: IndexRecord) -> Result<IndexDesc, CodecError> {
         1 => Some(Excluded::Equal(timing)),
         2 => Some(Excluded::Overlapping(timing)),
         3 => Some(Excluded::Duplicate(timing)),
+        135 => {
+            let operators = crate::ExclusionOperators::of(i.operators.iter().map(String::as_str));
+            Some(Excluded::Operators(timing, operators.ok_or(CodecError::Missing("a known operator"))?))
+        }
         value => return Err(CodecError::Unknown { field: "exclusion", value: u64::from(value) }),
     };
     let lists = i.lists.map(|bytes| {

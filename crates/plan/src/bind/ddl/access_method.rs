@@ -18,6 +18,7 @@ pub(super) fn access_method(c: &CreateIndex) -> Result<AccessMethod> {
         "gist" => AccessMethod::Gist,
         "spgist" => AccessMethod::SpGist,
         "brin" => AccessMethod::Brin,
+        "bloom" => AccessMethod::Bloom,
         "hash" => AccessMethod::Hash,
         "hnsw" => AccessMethod::Hnsw,
         "ivfflat" => AccessMethod::Ivfflat,
@@ -34,7 +35,10 @@ fn refuse_order(c: &CreateIndex, method: AccessMethod) -> Result<()> {
     let refused = [
         (c.unique, "unique indexes"),
         (method == AccessMethod::Hash && c.columns.len() > 1, "multicolumn indexes"),
-        (!c.include.is_empty(), "included columns"),
+        (
+            !c.include.is_empty() && !matches!(method, AccessMethod::Gist | AccessMethod::SpGist),
+            "included columns",
+        ),
         (c.columns.iter().any(|part| part.direction.is_some()), "ASC/DESC options"),
         (c.columns.iter().any(|part| part.nulls_first.is_some()), "NULLS FIRST/LAST options"),
     ];
@@ -51,21 +55,15 @@ fn refuse_order(c: &CreateIndex, method: AccessMethod) -> Result<()> {
 pub(super) fn check_key_type(method: AccessMethod, class: Option<u32>, ty: &DataType) -> Result<()> {
     let Some(inverted) = method.inverted() else {
         let has_lists = matches!(method, AccessMethod::Hnsw | AccessMethod::Ivfflat);
-        return if has_lists { Ok(()) } else { key_type(ty) };
+        let has_boxes = method == AccessMethod::Brin && ty.pg_name() == "box";
+        return if has_lists || has_boxes { Ok(()) } else { key_type(ty) };
     };
     let class = class.and_then(Class::by_oid);
     if let Some(class) = class.filter(|class| !class.takes(ty)) {
         return Class::named(inverted, class.name, ty).map(drop);
     }
     if class.is_none() && Class::default_of(inverted, ty).is_none() {
-        let message = format!(
-            "data type {} has no default operator class for access method \"{}\"",
-            ty.without_modifier(),
-            inverted.name()
-        );
-        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
-            "You must specify an operator class for the index or define a default operator class for the data type.",
-        ));
+        return Err(no_default_class(method, ty));
     }
     match ty.of_values().element() {
         Some(element) if !is_key_type(&element) => {
@@ -84,5 +82,23 @@ pub(super) fn check_retyped(index: &IndexDesc, at: usize, ty: &DataType) -> Resu
             SqlError::unsupported(message).with_hint("Drop the index first, and make it again afterwards.")
         );
     }
+    if let Some(excluded) = index.excluded {
+        return super::exclusion::check_operator(
+            excluded.operator(at, index.columns.len()),
+            index.method,
+            ty,
+        );
+    }
     check_key_type(index.method, index.columns[at].class, ty)
+}
+
+pub(super) fn no_default_class(method: AccessMethod, ty: &DataType) -> SqlError {
+    let message = format!(
+        "data type {} has no default operator class for access method \"{}\"",
+        ty.without_modifier(),
+        method.name()
+    );
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
+        "You must specify an operator class for the index or define a default operator class for the data type.",
+    )
 }

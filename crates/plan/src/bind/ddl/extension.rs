@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use meridian_catalog::{EXTENSIONS, ObjectId, SchemaId, TableId};
+use meridian_catalog::{AccessMethod, EXTENSIONS, ObjectId, SchemaId, TableId};
 use meridian_datum::inverted::Class;
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::DdlBinder;
@@ -55,13 +55,23 @@ impl DdlBinder<'_> {
     }
 
     /// Refuses an operator class whose extension has not been created.
-    pub(super) fn check_class(&self, class: Option<u32>) -> Result<()> {
-        let Some(class) = class.and_then(Class::by_oid) else { return Ok(()) };
+    pub(super) fn check_class(&self, method: AccessMethod, named: Option<u32>, ty: &DataType) -> Result<()> {
+        let Some(class) = named.map_or_else(|| Class::default_of(method.inverted()?, ty), Class::by_oid)
+        else {
+            return Ok(());
+        };
         let extension = class.extension().and_then(|oid| EXTENSIONS.iter().find(|e| e.object == oid));
         if extension.is_none_or(|extension| self.resolver.has_extension(extension)) {
             return Ok(());
         }
-        let message = format!("operator class \"{}\" does not exist for access method \"gin\"", class.name);
+        if named.is_none() {
+            return Err(super::access_method::no_default_class(method, ty));
+        }
+        let message = format!(
+            "operator class \"{}\" does not exist for access method \"{}\"",
+            class.name,
+            method.name()
+        );
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
     }
 

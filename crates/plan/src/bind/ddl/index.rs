@@ -42,7 +42,7 @@ impl DdlBinder<'_> {
         let mut parts = key_parts(method, &c.columns, &types)?;
         self.collate_parts(&mut parts, &c.columns, method, &d)?;
         for (part, ty) in parts.iter().zip(&types) {
-            self.check_class(part.class)?;
+            self.check_class(method, part.class, ty)?;
             check_key_type(method, part.class, ty)?;
         }
         let near = self.near(method, (&parts, &types), &expressions, &c.parameters)?;
@@ -79,7 +79,11 @@ impl DdlBinder<'_> {
             predicate,
             buckets: c.buckets,
             excluded: None,
-            parameters: if near.is_some() { Vec::new() } else { index_parameters(method, &c.parameters)? },
+            parameters: if near.is_some() {
+                Vec::new()
+            } else {
+                index_parameters(method, &c.parameters, &c.columns)?
+            },
             near,
         };
         let table = table.clone();
@@ -165,7 +169,11 @@ impl DdlBinder<'_> {
 }
 
 /// The operator class and NULL order of each key element. `types` are the elements' types.
-fn key_parts(method: AccessMethod, columns: &[IndexElement], types: &[DataType]) -> Result<Vec<KeyPart>> {
+pub(super) fn key_parts(
+    method: AccessMethod,
+    columns: &[IndexElement],
+    types: &[DataType],
+) -> Result<Vec<KeyPart>> {
     let part = |(c, ty): (&IndexElement, &DataType)| {
         let descending = c.direction == Some(Direction::Descending);
         let class = match &c.operator_class {

@@ -8,7 +8,7 @@ use super::DdlBinder;
 use crate::bind::{At, undefined_table};
 use crate::ddl::Ddl;
 use crate::parse::TableName;
-use crate::parse::ddl::Parameter;
+use crate::parse::ddl::{IndexElement, Parameter};
 
 /// Checks the parameters of CREATE TABLE and returns those to store.
 pub(super) fn storage_parameters(list: &[Parameter]) -> Result<Vec<(String, String)>> {
@@ -83,7 +83,11 @@ fn invalid_value(kind: &str, name: &str, value: &str) -> SqlError {
 }
 
 /// Checks the parameters of CREATE INDEX, except for vector indexes.
-pub(super) fn index_parameters(method: AccessMethod, with: &[Parameter]) -> Result<Vec<(String, String)>> {
+pub(super) fn index_parameters(
+    method: AccessMethod,
+    with: &[Parameter],
+    key: &[IndexElement],
+) -> Result<Vec<(String, String)>> {
     let mut out: Vec<(String, String)> = Vec::with_capacity(with.len());
     for parameter in with {
         let (name, value) = (parameter.name.clone(), parameter.value.to_ascii_lowercase());
@@ -93,13 +97,39 @@ pub(super) fn index_parameters(method: AccessMethod, with: &[Parameter]) -> Resu
         check_index_parameter(method, &name, &value)?;
         out.push((name, value));
     }
+    for (at, element) in key.iter().enumerate() {
+        let class = element.operator_class.as_ref().map_or("", TableName::last);
+        for Parameter { name, value, .. } in &element.class_parameters {
+            check_class_parameter(method, class, name, value)?;
+            out.push((format!("{at}.{name}"), value.clone()));
+        }
+    }
     Ok(out)
+}
+
+fn check_class_parameter(method: AccessMethod, class: &str, name: &str, value: &str) -> Result<()> {
+    let has_signature = ["tsvector", "trgm", "hstore", "ltree", "intbig"].iter().any(|of| class.contains(of));
+    let bounds = match name {
+        "siglen" if method == AccessMethod::Gist && has_signature => 1.0..=2024.0,
+        "numranges" if class == "gist__int_ops" => 1.0..=252.0,
+        "values_per_range" if class.ends_with("_multi_ops") => 8.0..=256.0,
+        "n_distinct_per_range" if class.ends_with("_bloom_ops") => -1.0..=f64::from(i32::MAX),
+        "false_positive_rate" if class.ends_with("_bloom_ops") => 0.0001..=0.25,
+        _ => return Err(unrecognized(name)),
+    };
+    if value.parse().is_ok_and(|number: f64| bounds.contains(&number)) {
+        return Ok(());
+    }
+    Err(SqlError::invalid_parameter(format!("value {value} out of bounds for option \"{name}\"")))
 }
 
 fn check_index_parameter(method: AccessMethod, name: &str, value: &str) -> Result<()> {
     let is_switch = matches!(value, "on" | "off" | "true" | "false" | "yes" | "no" | "1" | "0");
     let (kind, is_valid) = match (method, name) {
-        (AccessMethod::Btree | AccessMethod::Gist | AccessMethod::Hash, "fillfactor") => {
+        (
+            AccessMethod::Btree | AccessMethod::Gist | AccessMethod::SpGist | AccessMethod::Hash,
+            "fillfactor",
+        ) => {
             return check_parameter(name, Some(value));
         }
         (AccessMethod::Btree, "deduplicate_items")
@@ -110,6 +140,10 @@ fn check_index_parameter(method: AccessMethod, name: &str, value: &str) -> Resul
         }
         (AccessMethod::Brin, "pages_per_range") => {
             ("integer", value.parse::<u32>().is_ok_and(|pages| (1..=131_072).contains(&pages)))
+        }
+        (AccessMethod::Bloom, "length") => ("integer", matches!(value.parse::<u32>(), Ok(1..=4096))),
+        (AccessMethod::Bloom, _) if (1..=32).any(|n| name == format!("col{n}")) => {
+            ("integer", matches!(value.parse::<u32>(), Ok(1..=4095)))
         }
         (AccessMethod::Gist, "buffering") => ("enum", matches!(value, "on" | "off" | "auto")),
         _ => return Err(unrecognized(name)),

@@ -186,9 +186,10 @@ fn exclude(c: &mut Cursor<'_>) -> Result<Exclude> {
     })?;
     let (elements, operators) = pairs.into_iter().unzip();
     let include = include(c)?;
+    let parameters = if c.word("WITH") { storage::parameters(c)? } else { Vec::new() };
     index_storage(c)?;
     let predicate = c.word("WHERE").then(|| c.in_parentheses(Cursor::expression)).transpose()?.map(Box::new);
-    Ok(Exclude { method, elements, operators, include, predicate })
+    Ok(Exclude { method, elements, operators, parameters, include, predicate })
 }
 
 /// `[schema.]symbol`. Returns the symbol.

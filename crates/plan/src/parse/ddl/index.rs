@@ -67,17 +67,16 @@ pub(super) fn nulls_equal(c: &mut Cursor<'_>) -> Result<bool> {
     c.choice(&[("NOT DISTINCT", true), ("DISTINCT", false)])
 }
 
-/// `expression [operator class] [ASC | DESC] [NULLS {FIRST | LAST}]`. COLLATE is a part of the expression.
+/// `expression [operator class [(parameters)]] [ASC | DESC] [NULLS {FIRST | LAST}]`. COLLATE is a part of the expression.
 pub(super) fn element(c: &mut Cursor<'_>) -> Result<IndexElement> {
     let expr = c.expression()?;
     let has_class = matches!(c.peek(), Some(Token::Word(_)))
         && !["ASC", "DESC", "NULLS", "WITH"].iter().any(|word| c.is_word(word));
     let operator_class = has_class.then(|| qualified_name(c)).transpose()?;
-    if has_class && c.is(&Token::LParen) {
-        return Err(c.unsupported("a parameter of an operator class"));
-    }
+    let class_parameters =
+        if has_class && c.is(&Token::LParen) { storage::parameters(c)? } else { Vec::new() };
     let (direction, nulls_first) = ordering(c)?;
-    Ok(IndexElement { expr, operator_class, direction, nulls_first })
+    Ok(IndexElement { expr, operator_class, class_parameters, direction, nulls_first })
 }
 
 /// `[ASC | DESC] [NULLS {FIRST | LAST}]`. The flag is `true` for FIRST.

@@ -209,6 +209,7 @@ pub(crate) struct Exclude {
     pub(crate) elements: Vec<IndexElement>,
     /// One operator symbol for each element.
     pub(crate) operators: Vec<String>,
+    pub(crate) parameters: Vec<Parameter>,
     pub(crate) include: Vec<Ident>,
     pub(crate) predicate: Option<Box<Expr>>,
 }
@@ -236,6 +237,7 @@ pub(crate) struct CreateIndex {
 pub(crate) struct IndexElement {
     pub(crate) expr: Expr,
     pub(crate) operator_class: Option<TableName>,
+    pub(crate) class_parameters: Vec<Parameter>,
     pub(crate) direction: Option<Direction>,
     pub(crate) nulls_first: Option<bool>,
 }

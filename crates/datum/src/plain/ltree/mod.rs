@@ -1,0 +1,264 @@
+//! The extension `ltree`: paths of labels, and two kinds of queries over them.
+//!
+//! A path is stored as its text. The dot is below every character of a label, so the bytes have the order of the type.
+
+mod pattern;
+
+pub(crate) use pattern::Pattern;
+
+use super::formula::Formula;
+use super::textual::{present, received, sent, stored_text, text_of, textual};
+use super::{PlainType, comparisons, plain};
+use crate::datum::Datum;
+use crate::error::{Result, SqlError};
+use crate::func::Ty::{Bool, Bytea, Int4, Text};
+use crate::func::{FunctionDef, ScalarFn, Ty};
+use crate::state::SqlState;
+use pattern::Word;
+
+const LEVELS_MAX: usize = 65_535;
+const LABEL_CHARS_MAX: usize = 255;
+
+pub(super) static LTREE: PlainType = PlainType {
+    read: |_, text| read_path(text),
+    receive: |wire| read_path(&received(wire)?),
+    ..textual(16_231, "ltree", "_ltree")
+};
+
+pub(super) static LQUERY: PlainType = PlainType {
+    read: |_, text| Ok(Pattern::read(text)?.text().into()),
+    receive: |wire| Ok(Pattern::read(&received(wire)?)?.text().into()),
+    ..textual(16_233, "lquery", "_lquery")
+};
+
+pub(super) static LTXTQUERY: PlainType = PlainType {
+    read: |_, text| read_formula(text),
+    receive: |wire| read_formula(&received(wire)?),
+    write: |_, bytes| write_formula(bytes),
+    send: |bytes| sent(&write_formula(bytes)),
+    ..textual(16_235, "ltxtquery", "_ltxtquery")
+};
+
+const L: Ty = Ty::Plain(&LTREE);
+const LS: Ty = Ty::PlainArray(&LTREE);
+const Q: Ty = Ty::Plain(&LQUERY);
+const QS: Ty = Ty::PlainArray(&LQUERY);
+const X: Ty = Ty::Plain(&LTXTQUERY);
+
+fn syntax_error(ty: &str) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, format!("{ty} syntax error"))
+}
+
+fn is_label(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || c == '_')
+}
+
+fn check_label(label: &str) -> Result<()> {
+    match label.chars().count() {
+        ..=LABEL_CHARS_MAX => Ok(()),
+        length => Err(SqlError::new(SqlState::NAME_TOO_LONG, "label string is too long")
+            .with_detail(format!("Label length is {length}, must be at most {LABEL_CHARS_MAX}."))),
+    }
+}
+
+fn check_levels(text: &str) -> Result<()> {
+    match text.split('.').count() {
+        ..=LEVELS_MAX => Ok(()),
+        count => {
+            let message =
+                format!("number of ltree labels ({count}) exceeds the maximum allowed ({LEVELS_MAX})");
+            Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
+        }
+    }
+}
+
+fn read_path(text: &str) -> Result<Vec<u8>> {
+    check_levels(text)?;
+    let mut before = '.';
+    for (at, c) in text.chars().enumerate() {
+        if !(c.is_alphanumeric() || c == '_' || c == '.' && before != '.') {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("ltree syntax error at character {}", at + 1),
+            ));
+        }
+        before = c;
+    }
+    if text.ends_with('.') {
+        return Err(syntax_error("ltree").with_detail("Unexpected end of input."));
+    }
+    text.split('.').try_for_each(check_label).map(|()| text.into())
+}
+
+fn read_formula(text: &str) -> Result<Vec<u8>> {
+    Formula::read(text, Word::read).map(|_| text.into())
+}
+
+fn write_formula(bytes: &[u8]) -> String {
+    Formula::read(stored_text(bytes), Word::read).expect("a stored query was read before").text()
+}
+
+/// The labels of an `ltree`.
+pub(crate) fn labels(path: &Datum) -> Vec<&str> {
+    meridian_budget::tick(plain(path).bytes().len());
+    text_of(path).split_terminator('.').collect()
+}
+
+fn path(labels: &[&str]) -> Datum {
+    LTREE.value(labels.join(".").into_bytes())
+}
+
+/// The elements of an array, or a single value.
+fn each(value: &Datum) -> Result<&[Datum]> {
+    match value.as_array().map(|array| array.dimensions().len()) {
+        None => Ok(std::slice::from_ref(value)),
+        Some(..=1) => present(value),
+        Some(_) => Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must be one-dimensional")),
+    }
+}
+
+/// A condition on the labels of a path.
+type Test = fn(&[&str], &Datum) -> Result<bool>;
+
+const ABOVE: Test = |own, other| Ok(labels(other).starts_with(own));
+const BELOW: Test = |own, other| Ok(own.starts_with(&labels(other)));
+const MATCHES: Test = |own, query| Ok(Pattern::read(text_of(query))?.matches(own));
+const HAS_WORDS: Test = |own, query| {
+    Ok(Formula::read(text_of(query), Word::read)?.holds(&|word| own.iter().any(|label| word.matches(label))))
+};
+
+/// The first of the paths that passes the test with one of the queries, or NULL.
+fn first(paths: &Datum, queries: &Datum, test: Test) -> Result<Datum> {
+    let queries = each(queries)?;
+    for path in each(paths)? {
+        let own = labels(path);
+        for query in queries {
+            if test(&own, query)? {
+                return Ok(path.clone());
+            }
+        }
+    }
+    Ok(Datum::Null)
+}
+
+fn any(paths: &Datum, queries: &Datum, test: Test) -> Result<Datum> {
+    Ok(Datum::Bool(!first(paths, queries, test)?.is_null()))
+}
+
+fn int(a: &[Datum], at: usize) -> i64 {
+    a.get(at).and_then(Datum::as_int).unwrap_or(0)
+}
+
+fn between(labels: &[&str], start: i64, end: i64) -> Result<Datum> {
+    if !(0..labels.len() as i64).contains(&start) || end < start {
+        return Err(SqlError::invalid_parameter("invalid positions"));
+    }
+    Ok(path(&labels[start as usize..labels.len().min(end as usize)]))
+}
+
+const SUBPATH: ScalarFn = |_, a| {
+    let labels = labels(&a[0]);
+    let count = labels.len() as i64;
+    let from_end = |n: i64| if n < 0 { count + n } else { n };
+    // PostgreSQL counts from the end a second time if the offset lies before the path.
+    let start = from_end(from_end(int(a, 1)));
+    between(&labels, start, if a.len() == 2 || int(a, 2) < 0 { count + int(a, 2) } else { start + int(a, 2) })
+};
+
+const INDEX: ScalarFn = |_, a| {
+    let (own, sought) = (labels(&a[0]), labels(&a[1]));
+    let start = if int(a, 2) < 0 { (own.len() as i64 + int(a, 2)).max(0) } else { int(a, 2) };
+    let found = (start as usize..own.len()).find(|at| {
+        meridian_budget::tick(sought.len());
+        !sought.is_empty() && own[*at..].starts_with(&sought)
+    });
+    Ok(Datum::Int(found.map_or(-1, |at| at as i64)))
+};
+
+const JOIN: ScalarFn = |_, a| {
+    let texts = a.iter().map(|part| part.as_str().unwrap_or_else(|| text_of(part)));
+    Ok(LTREE.value(read_path(&texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join("."))?))
+};
+
+/// The longest path that is a proper ancestor of all.
+const ANCESTOR: ScalarFn = |_, a| {
+    let mut common: Option<Vec<&str>> = None;
+    for path in if a.len() == 1 { each(&a[0])? } else { a } {
+        let mut own = labels(path);
+        if own.pop().is_none() {
+            return Ok(Datum::Null);
+        }
+        if let Some(common) = &common {
+            own.truncate(own.iter().zip(common).take_while(|(x, y)| x == y).count());
+        }
+        common = Some(own);
+    }
+    Ok(common.map_or(Datum::Null, |labels| path(&labels)))
+};
+
+const SEND: ScalarFn = |_, a| Ok(Datum::bytea(plain(&a[0]).send()));
+
+const fn def(name: &'static str, args: &'static [Ty], result: Ty, eval: ScalarFn) -> FunctionDef {
+    crate::func::def(name, args, result, eval).of("ltree")
+}
+
+comparisons!(&[L, L]);
+
+pub(super) const FUNCTIONS: &[FunctionDef] = &[
+    def("subltree", &[L, Int4, Int4], L, |_, a| between(&labels(&a[0]), int(a, 1), int(a, 2))),
+    def("subpath", &[L, Int4], L, SUBPATH),
+    def("subpath", &[L, Int4, Int4], L, SUBPATH),
+    def("index", &[L, L], Int4, INDEX),
+    def("index", &[L, L, Int4], Int4, INDEX),
+    def("nlevel", &[L], Int4, |_, a| Ok(Datum::Int(labels(&a[0]).len() as i64))),
+    def("ltree2text", &[L], Text, |_, a| Ok(Datum::text(text_of(&a[0])))),
+    def("text2ltree", &[Text], L, JOIN),
+    def("lca", &[LS], L, ANCESTOR),
+    def("lca", &[L, L], L, ANCESTOR).variadic(),
+    def("ltree_cmp", &[L, L], Int4, |_, a| Ok(Datum::Int(super::compare(a) as i64))),
+    def("ltree_eq", &[L, L], Bool, super::EQ),
+    def("ltree_ne", &[L, L], Bool, super::NE),
+    def("ltree_lt", &[L, L], Bool, super::LT),
+    def("ltree_le", &[L, L], Bool, super::LE),
+    def("ltree_gt", &[L, L], Bool, super::GT),
+    def("ltree_ge", &[L, L], Bool, super::GE),
+    def("ltree_send", &[L], Bytea, SEND),
+    def("lquery_send", &[Q], Bytea, SEND),
+    def("ltxtq_send", &[X], Bytea, SEND),
+];
+
+/// Operators, each with its function. Those with `^` are the same, but never use an index.
+macro_rules! operators {
+    ($($($symbol:literal)|+, $name:literal, $args:expr, $result:expr, $eval:expr;)+) => {
+        pub(super) const OPERATORS: &[FunctionDef] = &[$($(def($symbol, &$args, $result, $eval),)+)+];
+        pub(super) const OPERATOR_FUNCTIONS: &[FunctionDef] = &[$(def($name, &$args, $result, $eval),)+];
+    };
+}
+
+operators! {
+    "||", "ltree_addltree", [L, L], L, JOIN;
+    "||", "ltree_addtext", [L, Text], L, JOIN;
+    "||", "ltree_textadd", [Text, L], L, JOIN;
+    "@>" | "^@>", "ltree_isparent", [L, L], Bool, |_, a| any(&a[0], &a[1], ABOVE);
+    "@>" | "^@>", "_ltree_isparent", [LS, L], Bool, |_, a| any(&a[0], &a[1], ABOVE);
+    "@>" | "^@>", "_ltree_r_risparent", [L, LS], Bool, |_, a| any(&a[0], &a[1], ABOVE);
+    "<@" | "^<@", "ltree_risparent", [L, L], Bool, |_, a| any(&a[0], &a[1], BELOW);
+    "<@" | "^<@", "_ltree_risparent", [LS, L], Bool, |_, a| any(&a[0], &a[1], BELOW);
+    "<@" | "^<@", "_ltree_r_isparent", [L, LS], Bool, |_, a| any(&a[0], &a[1], BELOW);
+    "~" | "^~", "ltq_regex", [L, Q], Bool, |_, a| any(&a[0], &a[1], MATCHES);
+    "~" | "^~", "ltq_rregex", [Q, L], Bool, |_, a| any(&a[1], &a[0], MATCHES);
+    "~" | "^~", "_ltq_regex", [LS, Q], Bool, |_, a| any(&a[0], &a[1], MATCHES);
+    "~" | "^~", "_ltq_rregex", [Q, LS], Bool, |_, a| any(&a[1], &a[0], MATCHES);
+    "?" | "^?", "lt_q_regex", [L, QS], Bool, |_, a| any(&a[0], &a[1], MATCHES);
+    "?" | "^?", "lt_q_rregex", [QS, L], Bool, |_, a| any(&a[1], &a[0], MATCHES);
+    "?" | "^?", "_lt_q_regex", [LS, QS], Bool, |_, a| any(&a[0], &a[1], MATCHES);
+    "?" | "^?", "_lt_q_rregex", [QS, LS], Bool, |_, a| any(&a[1], &a[0], MATCHES);
+    "@" | "^@", "ltxtq_exec", [L, X], Bool, |_, a| any(&a[0], &a[1], HAS_WORDS);
+    "@" | "^@", "ltxtq_rexec", [X, L], Bool, |_, a| any(&a[1], &a[0], HAS_WORDS);
+    "@" | "^@", "_ltxtq_exec", [LS, X], Bool, |_, a| any(&a[0], &a[1], HAS_WORDS);
+    "@" | "^@", "_ltxtq_rexec", [X, LS], Bool, |_, a| any(&a[1], &a[0], HAS_WORDS);
+    "?@>", "_ltree_extract_isparent", [LS, L], L, |_, a| first(&a[0], &a[1], ABOVE);
+    "?<@", "_ltree_extract_risparent", [LS, L], L, |_, a| first(&a[0], &a[1], BELOW);
+    "?~", "_ltq_extract_regex", [LS, Q], L, |_, a| first(&a[0], &a[1], MATCHES);
+    "?@", "_ltxtq_extract_exec", [LS, X], L, |_, a| first(&a[0], &a[1], HAS_WORDS);
+}

@@ -1,0 +1,120 @@
+//! `tid`: the name of a row, as a block and an offset.
+//!
+//! PostgreSQL has 32 bits for the block and 16 for the offset. A `ctid` is made of the primary key here, and two rows
+//! must never share one. A key that 48 bits can't hold therefore gets a *wide* value: two numbers of 64 bits, of which
+//! the first has its highest bit set.
+
+use super::{PlainType, comparisons, in_parentheses, keep, malformed, plain};
+use crate::datum::Datum;
+use crate::error::SqlError;
+use crate::func::{FunctionDef, Ty, def};
+use crate::types::{TypeCategory, TypeInfo};
+
+pub(crate) static TID: PlainType = PlainType {
+    info: TypeInfo {
+        oid: 27,
+        array_oid: 1010,
+        name: "tid",
+        array_name: "_tid",
+        sql_name: "tid",
+        len: 6,
+        by_value: false,
+        align: 's',
+        storage: 'p',
+        category: TypeCategory::User,
+        preferred: false,
+    },
+    default_modifier: -1,
+    has_hidden: false,
+    read: |_, text| read(text).ok_or_else(|| SqlError::invalid_text("tid", text)),
+    write: |_, bytes| {
+        let (block, offset) = parts(bytes);
+        format!("({block},{offset})")
+    },
+    receive: |wire| match wire.len() {
+        6 => Ok([&[0; 4], &wire[..4], &[0; 6], &wire[4..]].concat()),
+        16 if parts(wire).0 >= WIDE => Ok(wire.to_vec()),
+        _ => Err(malformed("tid")),
+    },
+    send: |bytes| if parts(bytes).0 >= WIDE { bytes.to_vec() } else { [&bytes[4..8], &bytes[14..]].concat() },
+    fit: keep,
+    family: None,
+    suffix: in_parentheses,
+};
+
+const T: Ty = Ty::Plain(&TID);
+
+/// The first block of wide values.
+const WIDE: u64 = 1 << 63;
+
+/// Rows in a block. Offsets count from 1, because drivers take 0 for no row.
+const OFFSETS: i64 = u16::MAX as i64;
+
+fn stored(block: u64, offset: u64) -> Vec<u8> {
+    [block.to_be_bytes(), offset.to_be_bytes()].concat()
+}
+
+fn parts(bytes: &[u8]) -> (u64, u64) {
+    let whole = u128::from_be_bytes(bytes.try_into().expect("a tid has sixteen bytes"));
+    ((whole >> 64) as u64, whole as u64)
+}
+
+fn read(text: &str) -> Option<Vec<u8>> {
+    let (block, offset) = text.split_once('(')?.1.split_once(')')?.0.split_once(',')?;
+    let block = block.trim_start();
+    let block = block.parse::<u64>().ok().or_else(|| Some(u64::from(block.parse::<i32>().ok()? as u32)))?;
+    let offset: u64 = offset.trim_start().parse().ok()?;
+    let is_narrow = u32::try_from(block).is_ok() && u16::try_from(offset).is_ok();
+    (is_narrow || block >= WIDE).then(|| stored(block, offset))
+}
+
+/// The `ctid` of a row. `digest` stands for keys that are not small whole numbers.
+pub(crate) fn of_key(key: &[Datum], digest: fn(&[Datum]) -> u128) -> Datum {
+    let (block, offset) = match *key {
+        [Datum::Null, ..] => return Datum::Null,
+        [Datum::Int(n @ 1..0x4000_0000_0000)] => (((n - 1) / OFFSETS) as u64, ((n - 1) % OFFSETS + 1) as u64),
+        [Datum::Int(n @ -0x4000_0000_0000..1)] => ((NEGATIVE - n / OFFSETS) as u64, (1 - n % OFFSETS) as u64),
+        [Datum::Int(n)] => (WIDE, n as u64),
+        [Datum::Int(a @ 0..NEGATIVE), Datum::Int(b @ 0..OFFSETS)] => (a as u64, b as u64 + 1),
+        _ => {
+            let digest = digest(key);
+            ((digest >> 64) as u64 | WIDE, digest as u64)
+        }
+    };
+    TID.value(stored(block, offset))
+}
+
+/// The first block of keys below 1.
+const NEGATIVE: i64 = 1 << 31;
+
+/// The only key of one whole number that a row with this `ctid` can have.
+fn key_of(value: &Datum) -> i64 {
+    let (block, offset) = parts(plain(value).bytes());
+    match block as i64 {
+        ..0 => offset as i64,
+        block @ 0..NEGATIVE => block * OFFSETS + offset as i64,
+        block => (NEGATIVE - block) * OFFSETS + 1 - offset as i64,
+    }
+}
+
+comparisons!(&[T, T]);
+
+pub(super) const FUNCTIONS: &[FunctionDef] = &[
+    def("meridian_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0])))),
+    // The newest version of a row has the `ctid` of the older ones.
+    def("currtid2", &[Ty::Text, T], T, |_, a| Ok(a[1].clone())),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_found_again_by_its_ctid() {
+        for edge in [0, OFFSETS, -OFFSETS, 1 << 46, -(1 << 46), i64::MAX - 2, i64::MIN + 2] {
+            for n in edge - 2..=edge + 2 {
+                assert_eq!(key_of(&of_key(&[Datum::Int(n)], |_| 0)), n);
+            }
+        }
+    }
+}
