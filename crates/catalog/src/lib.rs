@@ -132,7 +132,7 @@ pub use successor::{Source, Successor};
 pub use temporary::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, OnCommit, Temporary};
 pub use transfer::{Carried, Landed, Landing, Wanted};
 pub use trigger::{Enabled, TriggerDesc, TriggerEvent, TriggerTime};
-pub use trigger_function::{trigger_arguments_min, trigger_function, trigger_function_named};
+pub use trigger_function::{LO_MANAGE, trigger_arguments_min, trigger_function, trigger_function_named};
 pub use types::{readable, stored_constant};
 pub use virtual_table::Readers;
 pub use virtual_table::{

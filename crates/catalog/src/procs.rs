@@ -205,6 +205,19 @@ pub(crate) fn extension_of_types(types: impl IntoIterator<Item = u32>) -> Option
     })
 }
 
+impl crate::CatalogSnapshot {
+    /// The qualified name and the argument types of a function that gives one value.
+    pub fn callable(&self, oid: u32) -> Option<(String, Vec<u32>)> {
+        let Some(crate::Object::Routine(routine)) = self.object(crate::ObjectId(oid)) else {
+            return by_oid(oid)
+                .map(|p| (format!("pg_catalog.{}", crate::quote_ident(p.name)), p.args.clone()));
+        };
+        let parts = [&self.schema_by_id(routine.head.schema)?.name, &routine.head.name];
+        let name = parts.map(|part| crate::quote_ident(part)).join(".");
+        (!routine.returns_set).then(|| (name, routine.inputs().map(|p| p.ty.oid()).collect()))
+    }
+}
+
 /// The function with this oid.
 pub(crate) fn by_oid(oid: u32) -> Option<&'static Proc> {
     static BY_OID: OnceLock<HashMap<u32, &'static Proc>> = OnceLock::new();

@@ -1,5 +1,5 @@
 //! Functions that triggers may call without anybody having written them: two keep a `tsvector` up to date, one skips
-//! updates that change nothing.
+//! updates that change nothing, and `lo_manage` removes the large objects that a column no longer names.
 //!
 //! Each becomes a function in PL/pgSQL whose text has the columns of the trigger's arguments.
 
@@ -11,11 +11,15 @@ use crate::object::{Head, Language, Planning, Returns, RoutineDesc, RoutineVolat
 use crate::trigger::TriggerDesc;
 
 /// Their oids and names.
-const ALL: [(ObjectId, &str); 3] = [
+const ALL: [(ObjectId, &str); 4] = [
+    (LO_MANAGE, "lo_manage"),
     (SUPPRESS, "suppress_redundant_updates_trigger"),
     (ObjectId(3752), "tsvector_update_trigger"),
     (ObjectId(3753), "tsvector_update_trigger_column"),
 ];
+
+/// It comes with the extension `lo`.
+pub const LO_MANAGE: ObjectId = ObjectId(16_273);
 
 const SUPPRESS: ObjectId = ObjectId(1291);
 
@@ -41,7 +45,11 @@ pub(crate) fn trigger_function_name(id: ObjectId) -> Option<&'static str> {
 /// Fewest arguments of a function. For a `tsvector` they are the column to write, a configuration or the column that has one, and
 /// a column to read.
 pub fn trigger_arguments_min(function: ObjectId) -> usize {
-    if function == SUPPRESS { 0 } else { 3 }
+    match function {
+        SUPPRESS => 0,
+        LO_MANAGE => 1,
+        _ => 3,
+    }
 }
 
 /// The function that a trigger calls. `None` for those of users.
@@ -50,7 +58,11 @@ pub fn trigger_arguments_min(function: ObjectId) -> usize {
 /// When the trigger has too few arguments, which CREATE TRIGGER refuses.
 pub fn trigger_function(trigger: &TriggerDesc) -> Option<RoutineDesc> {
     let name = trigger_function_name(trigger.function)?;
-    let body = if trigger.function == SUPPRESS { SUPPRESS_BODY.to_owned() } else { tsvector_body(trigger) };
+    let body = match trigger.function {
+        SUPPRESS => SUPPRESS_BODY.to_owned(),
+        LO_MANAGE => unlink_body(&quote_ident(&trigger.arguments[0])),
+        _ => tsvector_body(trigger),
+    };
     let head = Head {
         id: trigger.function,
         schema: SchemaId(0),
@@ -75,6 +87,16 @@ pub fn trigger_function(trigger: &TriggerDesc) -> Option<RoutineDesc> {
         atomic: None,
         memo: Memo::default(),
     })
+}
+
+fn unlink_body(column: &str) -> String {
+    format!(
+        "BEGIN
+            IF OLD.{column} IS DISTINCT FROM NEW.{column} THEN PERFORM pg_catalog.lo_unlink(OLD.{column}); END IF;
+            IF TG_OP = 'DELETE' THEN RETURN OLD; END IF;
+            RETURN NEW;
+        END"
+    )
 }
 
 fn tsvector_body(trigger: &TriggerDesc) -> String {

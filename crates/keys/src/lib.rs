@@ -32,6 +32,7 @@
 //! | `08 0e folder` | [`SystemKey::Folder`]: the node that a data folder belongs to | node id | the node that admits it |
 //! | `08 30 hash` | [`SystemKey::Turn`]: a lock for a contended read | none | nobody |
 //! | `80 01 01 columns` | the [`change_log`] | records of changes | transactions on published tables |
+//! | `80 database 01 columns` | a [`large_object`] | pages, comment, head | `lo_create` and the like |
 //! | `80 table index columns` | [`IndexKey`]: a row or an index entry | encoded columns | SQL |
 //! | `80 table index bucket columns` | the same of an index with buckets; see [`bucket()`] | encoded columns | SQL |
 //! | `80 table index columns 05 table index columns` | a row of a child table, interleaved in its parent's row | encoded columns | SQL |
@@ -58,6 +59,7 @@ mod decimal;
 mod error;
 mod ids;
 mod index;
+pub mod large_object;
 pub mod local;
 mod ordered;
 mod pretty;

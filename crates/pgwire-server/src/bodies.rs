@@ -51,7 +51,6 @@ pub(crate) fn check(tag: u8, body: &[u8]) -> Result<(), SqlError> {
             fields.string()?;
         }
         b'H' | b'S' => {}
-        b'F' => return Err(SqlError::unsupported("function calls by message")),
         _ => return Ok(()),
     }
     if fields.rest.is_empty() { Ok(()) } else { Err(protocol_violation("invalid message format")) }
@@ -194,10 +193,5 @@ mod tests {
         assert_check(b'd', b"\xff\0\xfe", "ok");
         assert_check(b'c', b"", "ok");
         assert_whole(b'f', b"no more\0");
-    }
-
-    #[test]
-    fn function_calls_are_not_supported() {
-        assert_check(b'F', b"", "0A000 function calls by message is not supported");
     }
 }

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use crate::encode;
 use crate::errors::protocol_violation;
 use crate::frames::FrameError;
+use crate::function_call;
 use crate::input::Input;
 use crate::sink::WireSink;
 use crate::streaming::{StreamEnd, stream};
@@ -297,6 +298,9 @@ where
                 let result = Box::pin(self.session.simple_query(&query.query, &mut self.sink)).await;
                 return self.after_simple(result).await;
             }
+            (Mode::Normal, Message::Bind(call)) if function_call::function_of(&call).is_some() => {
+                return Box::pin(self.function_call(call)).await;
+            }
             (Mode::Normal, Message::Flush(_)) => {
                 if self.flush_failed().await {
                     return Next::Close;
@@ -316,6 +320,28 @@ where
             }
         }
         Next::Continue
+    }
+
+    /// Handles FunctionCall as Parse, Bind, Execute and Sync.
+    async fn function_call(&mut self, mut call: Bind) -> Next {
+        use function_call::{NAME, function_of, respond};
+        let (function, from) = (function_of(&call).unwrap_or_default(), self.sink.buffer().len());
+        call.statement_name = Some(NAME.to_owned());
+        self.sink.is_held = true;
+        let run = async {
+            self.session.parse_call(NAME, function).await?;
+            self.bind(call).await?;
+            self.session.expect_sync(true);
+            self.session.execute(NAME, 0, &mut self.sink).await
+        };
+        let result = run.await;
+        let synced = self.session.sync(&mut self.sink).await;
+        let result = result.and_then(|flow| synced.map(|()| flow));
+        self.session.close_portal(NAME);
+        self.session.close_statement(NAME);
+        self.sink.is_held = false;
+        respond(self.sink.buffer(), from, result.is_ok());
+        self.after_simple(result).await
     }
 
     /// Handles the messages of the extended protocol, except Flush and Sync.

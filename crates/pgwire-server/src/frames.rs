@@ -8,8 +8,8 @@ use bytes::{Buf, BytesMut};
 use meridian_datum::{SqlError, SqlState};
 use pgwire::messages::{DecodeContext, PgWireFrontendMessage, startup};
 
-use crate::bodies;
 use crate::errors::protocol_violation;
+use crate::{bodies, function_call};
 
 /// Bytes of one message. PostgreSQL takes up to 1 GiB; a statement or a parameter beyond this is refused with 54000,
 /// so that one client can't take the node's memory.
@@ -84,8 +84,16 @@ impl Frames {
             frame =
                 crate::recode::incoming(page, frame).map_err(|error| FrameError::BadBody { tag, error })?;
         }
-        bodies::check(tag, &frame[5..]).map_err(|error| FrameError::BadBody { tag, error })?;
+        if tag == b'F' {
+            frame =
+                function_call::as_bind(&frame[5..]).map_err(|error| FrameError::BadBody { tag, error })?;
+        }
+        bodies::check(frame[0], &frame[5..]).map_err(|error| FrameError::BadBody { tag, error })?;
         match PgWireFrontendMessage::decode(&mut frame, &self.context) {
+            Ok(Some(PgWireFrontendMessage::Bind(mut call))) if tag == b'F' => {
+                call.portal_name = Some(function_call::NAME.to_owned());
+                Ok(Some(PgWireFrontendMessage::Bind(call)))
+            }
             Ok(Some(message)) if !frame.has_remaining() => Ok(Some(message)),
             Err(pgwire::error::PgWireError::InvalidMessageType(tag)) => {
                 Err(FrameError::Broken(unknown_type(tag)))

@@ -28,6 +28,7 @@ mod connection;
 pub mod encode;
 mod errors;
 mod frames;
+mod function_call;
 mod hba;
 mod input;
 mod recode;

@@ -34,13 +34,15 @@ pub(crate) struct WireSink<W> {
     writer: W,
     buffer: BytesMut,
     flushed: u64,
+    /// Nothing is sent, because the answer is yet to be rewritten.
+    pub(crate) is_held: bool,
     /// The encoding that the client was last told of.
     page: Option<&'static CodePage>,
 }
 
 impl<W: AsyncWrite + Unpin + Send> WireSink<W> {
     pub(crate) fn new(writer: W) -> Self {
-        WireSink { writer, buffer: BytesMut::with_capacity(4096), flushed: 0, page: None }
+        WireSink { writer, buffer: BytesMut::with_capacity(4096), flushed: 0, is_held: false, page: None }
     }
 
     /// The buffer, for messages that no session produces.
@@ -59,6 +61,7 @@ impl<W: AsyncWrite + Unpin + Send> WireSink<W> {
     /// Sends an error after which the connection ends, ignoring a client that is gone.
     pub(crate) async fn fatal(&mut self, error: &SqlError) {
         write_error(&mut self.buffer, "FATAL", error);
+        self.is_held = false;
         // A client that does not read must not hold up the end.
         let _gone = tokio::time::timeout(FATAL_WITHIN, ResultSink::flush(self)).await;
     }
@@ -162,7 +165,7 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
     }
 
     async fn flush(&mut self) -> Result<(), SinkClosed> {
-        if self.buffer.is_empty() {
+        if self.buffer.is_empty() || self.is_held {
             return Ok(());
         }
         let recoded = self.page.map(|page| crate::recode::outgoing(page, &self.buffer));

@@ -421,6 +421,7 @@ fn session_tag(s: &SessionStatement) -> CommandTag {
         S::Deallocate(Some(_)) => "DEALLOCATE",
         S::Deallocate(None) => "DEALLOCATE ALL",
         S::Do { .. } => "DO",
+        S::LargeObjects { tag, .. } => tag,
         S::Call { .. } => "CALL",
         S::Discard(d) => match d {
             Discard::All => "DISCARD ALL",

@@ -17,6 +17,15 @@ use crate::subscription::SubscriptionStatement;
 /// A statement of the session.
 #[derive(Clone, Debug)]
 pub enum SessionStatement {
+    /// ALTER, COMMENT, GRANT or REVOKE on large objects.
+    LargeObjects {
+        /// The objects.
+        oids: Vec<u32>,
+        /// What changes.
+        change: LargeObjectChange,
+        /// The command tag.
+        tag: &'static str,
+    },
     /// `BEGIN`, `START TRANSACTION`
     Begin(TransactionModes),
     /// `COMMIT`, `END`
@@ -300,4 +309,15 @@ pub struct CursorOptions {
     pub hold: bool,
     /// `BINARY`
     pub is_binary: bool,
+}
+
+/// What a statement changes of a large object.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LargeObjectChange {
+    /// Its owner.
+    Owner(String),
+    /// Its comment.
+    Comment(Option<String>),
+    /// Its privileges. The executor chooses the grantor.
+    Grant(Vec<meridian_catalog::GrantChange>),
 }

@@ -53,6 +53,7 @@ impl DdlServices {
                     objects.map(|o| CatalogChange::DropObject(o.id())).collect();
                 changes.extend(self.drop_tables(&dropped).await?);
                 changes.extend(schemas.into_iter().map(CatalogChange::DropSchema));
+                changes.extend(self.drop_large_objects(*database).await?);
                 changes.push(CatalogChange::DropDatabase(*database));
                 changes
             }
@@ -74,7 +75,7 @@ impl DdlServices {
                 catalog.annotated(*object, notes).into_iter().collect()
             }
             Ddl::Grant(granted) => roles::grant(catalog, granted)?,
-            Ddl::ChangeOwner { objects, owner } => roles::change_owner(catalog, objects, owner)?,
+            Ddl::ChangeOwner { objects, owner, .. } => roles::change_owner(catalog, objects, owner)?,
             Ddl::DropOwned { dropped, roles, .. } => {
                 let mut changes = self.drop_all(dropped, catalog).await?;
                 let tables = dropped.tables.iter().map(|t| t.id.into());

@@ -52,6 +52,7 @@ fn class_of(planned: &PlannedStatement) -> Option<Class> {
             SessionStatement::Set { name, .. } if matches!(&**name, "role" | "session_authorization") => {
                 Some(Class::Role)
             }
+            SessionStatement::LargeObjects { .. } => Some(Class::Role),
             SessionStatement::SetCluster { .. }
             | SessionStatement::Backup(_)
             | SessionStatement::Job { .. } => Some(Class::Ddl),

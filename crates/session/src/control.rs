@@ -87,6 +87,11 @@ impl Session {
                 Box::pin(self.run_subscription(statement, sink)).await?;
                 statement.tag()
             }
+            SessionStatement::LargeObjects { oids, change, tag } => {
+                Box::pin(self.alter_large_objects(oids, change, tag)).await?;
+                self.send_warnings(sink);
+                *tag
+            }
             SessionStatement::Do { block } => {
                 Box::pin(self.run_do(block, sink)).await?;
                 self.send_warnings(sink);

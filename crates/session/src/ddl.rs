@@ -28,6 +28,9 @@ impl Txn {
             Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => true,
             Ddl::Several(_) if !ddl.is_made_in_steps() => true,
             Ddl::AlterTable { table, actions } if needs_transaction(table, actions) => true,
+            // These change large objects too, which are rows.
+            Ddl::DropOwned { .. } => true,
+            Ddl::ChangeOwner { from, .. } if !from.is_empty() => true,
             _ if ddl.is_temporary() => true,
             _ => self.is_explicit || self.has_run || self.has_more,
         }
@@ -191,6 +194,7 @@ impl Session {
         }
         // Fails if an advisory lock of this session may have passed to another.
         self.locks.bound()?;
+        Box::pin(self.include_large_objects(ddl, planned, is_part)).await?;
         let outcome = if let Ddl::Refresh { .. } = ddl {
             // The view's functions run as its owner, so their settings must not leak into this session.
             let settings = self.settings.lock().mark();

@@ -54,6 +54,22 @@ impl Session {
         self.end_message(result).await
     }
 
+    /// Prepares the statement that answers a FunctionCall message.
+    ///
+    /// # Errors
+    /// 42883 for an unknown function, and those of [`Session::parse`].
+    pub async fn parse_call(&mut self, name: &str, function: u32) -> Result<(), SqlError> {
+        let Some((function, types)) = self.snapshot().callable(function) else {
+            self.fail().await;
+            return Err(SqlError::new(
+                SqlState::UNDEFINED_FUNCTION,
+                format!("function with OID {function} does not exist"),
+            ));
+        };
+        let arguments: Vec<String> = (1..=types.len()).map(|number| format!("${number}")).collect();
+        self.parse(name, &format!("SELECT {function}({})", arguments.join(", ")), &types).await
+    }
+
     async fn parse_inner(&mut self, name: &str, text: Arc<str>, param_oids: &[u32]) -> Result<(), SqlError> {
         if name.is_empty() {
             self.statements.by_name.remove("");

@@ -56,6 +56,7 @@ mod factory;
 mod fragment;
 mod held;
 mod jobs;
+mod large_objects;
 mod measure;
 mod notify;
 mod pipeline;

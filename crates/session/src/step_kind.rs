@@ -62,6 +62,7 @@ impl Kind {
             | SessionStatement::Call { .. }
             | SessionStatement::Listen(_)
             | SessionStatement::Notify { .. }
+            | SessionStatement::LargeObjects { .. }
             | SessionStatement::LockTable { .. } => Kind::Step,
             SessionStatement::Empty
             | SessionStatement::Subscription(_)

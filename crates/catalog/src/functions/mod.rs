@@ -103,6 +103,22 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::ExportSnapshot
         | F::SleepFor
         | F::SleepUntil
+        | F::LoCreateAny
+        | F::LoCreate
+        | F::LoFromBytea
+        | F::LoPut
+        | F::LoUnlink
+        | F::LoWrite
+        | F::LoTruncate
+        | F::LoGet
+        | F::LoOpen
+        | F::LoClose
+        | F::LoRead
+        | F::LoSeek
+        | F::LoSeek64
+        | F::LoTell
+        | F::LoTell64
+        | F::LoDescription
         | F::AdvisoryLock
         | F::AdvisoryLockShared
         | F::AdvisoryXactLock

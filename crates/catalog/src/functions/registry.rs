@@ -73,6 +73,7 @@ impl A {
 /// A result, as constants can name it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum R {
+    Bytea,
     Void,
     Bool,
     Int4,
@@ -108,6 +109,7 @@ impl R {
     fn data_type(self) -> DataType {
         match self {
             R::Void => DataType::Void,
+            R::Bytea => DataType::Bytea,
             R::Bool => DataType::Bool,
             R::Int4 => DataType::Int4,
             R::Int8 => DataType::Int8,
@@ -485,6 +487,38 @@ catalog_functions! {
         "has_tablespace_privilege"(Object, Object, Text);
     /// Whether a role has the rights of another, or may take its place.
     HasRole -> Bool: "pg_has_role"(Object, Text), "pg_has_role"(Object, Object, Text);
+    /// Makes a large object with an oid that is free.
+    LoCreateAny -> Oid: "lo_creat"(Int4);
+    /// Makes one with this oid, unless that is 0.
+    LoCreate -> Oid: "lo_create"(Oid);
+    /// The same, with contents.
+    LoFromBytea -> Oid: "lo_from_bytea"(Oid, Bytea);
+    /// Writes at an offset.
+    LoPut -> Void: "lo_put"(Oid, Int8, Bytea);
+    /// Removes a large object.
+    LoUnlink -> Int4: "lo_unlink"(Oid);
+    /// Writes at a descriptor's place.
+    LoWrite -> Int4: "lowrite"(Int4, Bytea);
+    /// Sets the size.
+    LoTruncate -> Int4: "lo_truncate"(Int4, Int4), "lo_truncate64"(Int4, Int8);
+    /// The contents, or a part of them.
+    LoGet -> Bytea: "lo_get"(Oid), "lo_get"(Oid, Int8, Int4);
+    /// Opens a descriptor, until the transaction ends.
+    LoOpen -> Int4: "lo_open"(Oid, Int4);
+    /// Closes one.
+    LoClose -> Int4: "lo_close"(Int4);
+    /// Reads at its place.
+    LoRead -> Bytea: "loread"(Int4, Int4);
+    /// Moves its place.
+    LoSeek -> Int4: "lo_lseek"(Int4, Int4, Int4);
+    /// The same beyond 2 GB.
+    LoSeek64 -> Int8: "lo_lseek64"(Int4, Int8, Int4);
+    /// Its place.
+    LoTell -> Int4: "lo_tell"(Int4);
+    /// The same beyond 2 GB.
+    LoTell64 -> Int8: "lo_tell64"(Int4);
+    /// `obj_description` of a large object.
+    LoDescription -> Text: "meridian_lo_description"(Oid, Name);
     /// A relation by name, or NULL.
     ToRegclass -> RegClass: "to_regclass"(Text);
     /// A type by name, or NULL.
@@ -569,6 +603,7 @@ impl CatalogFunction {
             || matches!(self, F::RewrittenTable | F::RewriteReason)
             || self.is_about_slots()
             || self.is_about_counts()
+            || self.is_about_large_objects()
             || AdvisoryCall::of(self).is_some()
     }
 
@@ -576,6 +611,29 @@ impl CatalogFunction {
     pub fn is_about_slots(self) -> bool {
         use CatalogFunction as F;
         matches!(self, F::CreateSlot | F::DropSlot | F::AdvanceSlot | F::CurrentLsn | F::EmitMessage)
+    }
+
+    /// Whether it changes a large object.
+    pub fn writes_large_objects(self) -> bool {
+        use CatalogFunction as F;
+        matches!(
+            self,
+            F::LoCreateAny
+                | F::LoCreate
+                | F::LoFromBytea
+                | F::LoPut
+                | F::LoUnlink
+                | F::LoWrite
+                | F::LoTruncate
+        )
+    }
+
+    /// Whether it is a function on large objects.
+    pub fn is_about_large_objects(self) -> bool {
+        use CatalogFunction as F;
+        self.writes_large_objects()
+            || matches!(self, F::LoGet | F::LoOpen | F::LoClose | F::LoRead | F::LoSeek)
+            || matches!(self, F::LoSeek64 | F::LoTell | F::LoTell64 | F::LoDescription)
     }
 
     /// Whether it is a function on sequences.

@@ -21,6 +21,13 @@ pub(crate) fn routine(scope: Scope<'_>, oid: u32) -> Option<&RoutineDesc> {
 
 /// The name of a trigger's function as the session has to write it, if it is a user's.
 pub(crate) fn trigger_function_text(trigger: &TriggerDesc, scope: Scope<'_>) -> Option<String> {
+    if let Some(extension) = crate::extensions::needed_extension(trigger.function) {
+        let schema = scope.snapshot.extension_schema(scope.session.database(), extension)?;
+        let schema = &scope.snapshot.schema_by_id(schema)?.name;
+        let name = crate::trigger_function::trigger_function_name(trigger.function)?;
+        return (!super::reg::search_schemas(scope).contains(schema))
+            .then(|| format!("{}.{name}", quote_ident(schema)));
+    }
     routine(scope, trigger.function.0).map(|r| super::reg::routine_text(r, scope))
 }
 

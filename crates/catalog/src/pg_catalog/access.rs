@@ -133,7 +133,11 @@ fn letter(kind: Securable) -> &'static str {
         Securable::Function => "f",
         Securable::Type => "T",
         Securable::Schema => "n",
-        Securable::Database | Securable::Language | Securable::Tablespace | Securable::Publication => "",
+        Securable::Database
+        | Securable::Language
+        | Securable::LargeObject
+        | Securable::Tablespace
+        | Securable::Publication => "",
     }
 }
 

@@ -136,6 +136,8 @@ pub enum Securable {
     Tablespace = 9,
     /// A publication, which its owner alone has to do with.
     Publication = 10,
+    /// A large object.
+    LargeObject = 135,
 }
 
 impl Securable {
@@ -158,6 +160,7 @@ impl Securable {
             Securable::Type | Securable::Language => P::USAGE,
             Securable::Function => P::EXECUTE,
             Securable::Tablespace => P::CREATE,
+            Securable::LargeObject => P::SELECT.and(P::UPDATE),
             Securable::Publication => P::NONE,
         }
     }
@@ -185,6 +188,7 @@ impl Securable {
             Securable::Function => "function",
             Securable::Language => "language",
             Securable::Tablespace => "tablespace",
+            Securable::LargeObject => "large object",
             Securable::Publication => "publication",
         }
     }
@@ -201,6 +205,7 @@ impl Securable {
             "f" => Securable::Function,
             "l" => Securable::Language,
             "t" => Securable::Tablespace,
+            "L" => Securable::LargeObject,
             _ => return None,
         })
     }

@@ -48,6 +48,10 @@ pub struct Landed {
     pub snapshot: CatalogSnapshot,
     /// The tables that are made, by their numbers in the backup.
     pub tables: BTreeMap<TableId, TableRef>,
+    /// The ids of the restored databases, in the backup and here.
+    pub databases: Vec<(u32, u32)>,
+    /// The same of the roles that exist here.
+    pub roles: BTreeMap<RoleId, RoleId>,
     numbers: BTreeMap<u32, u32>,
     additions: Vec<RoleDesc>,
 }
@@ -341,6 +345,8 @@ impl Landing {
             .extend(new_roles.into_iter().map(|role| CatalogChange::CreateRole(Box::new(renumbered(role)))));
         let additions = additions.into_iter().map(renumbered).collect();
         let renumber = Renumber { id: &id, role: &of_role };
+        let databases = descriptors.iter().filter(|d| matches!(d, Descriptor::Database(_)));
+        let databases = databases.map(|d| (d.id(), id(d.id()))).collect();
         let (mut next, mut tables) = (Vec::new(), Vec::new());
         for descriptor in descriptors {
             let old = descriptor.id();
@@ -362,7 +368,7 @@ impl Landing {
         let snapshot = now.changed(now.version(), now.read_at(), next);
         let made = |id: TableId| snapshot.table(id).cloned().expect("the table was made");
         let tables = tables.into_iter().map(|(old, new)| (old, made(new))).collect();
-        Landed { changes, tables, snapshot, numbers: new, additions }
+        Landed { changes, tables, snapshot, databases, roles, numbers: new, additions }
     }
 }
 

@@ -208,6 +208,9 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
     if function.is_about_counts() {
         return Box::pin(crate::monitors::call(stmt, function, args)).await;
     }
+    if function.is_about_large_objects() {
+        return Box::pin(crate::large_object::call(stmt, function, args)).await;
+    }
     if function.is_about_slots() {
         return slots::call(stmt, function, args).await;
     }

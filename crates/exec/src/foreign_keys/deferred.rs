@@ -18,6 +18,7 @@ use crate::changes::{LogState, PendingLog, WrittenTables};
 use crate::context::Statement;
 use crate::ddl_event::Firing;
 use crate::dml::Fired;
+use crate::large_object::Descriptors;
 use crate::memory::MemoryAccount;
 use crate::notifications::PendingNotifications;
 
@@ -39,6 +40,8 @@ struct Shared {
 struct Log {
     now: LogState,
     before_statement: LogState,
+    /// The descriptors before the statement, if it has used any.
+    descriptors_before: Option<Descriptors>,
 }
 
 impl Default for Deferred {
@@ -76,6 +79,7 @@ struct State {
     notifications: PendingNotifications,
     cursors: Cursors,
     firing: Option<Arc<Firing>>,
+    descriptors: Descriptors,
     written: WrittenTables,
 }
 
@@ -132,6 +136,13 @@ impl Deferred {
     /// Sets [`Self::firing`].
     pub fn set_firing(&self, firing: Option<Arc<Firing>>) {
         Arc::make_mut(&mut self.0.state.lock()).firing = firing;
+    }
+
+    /// Looks at the descriptors of open large objects, or changes them.
+    pub(crate) fn descriptors<T>(&self, change: impl FnOnce(&mut Descriptors) -> T) -> T {
+        let mut state = self.0.state.lock();
+        self.0.log.lock().descriptors_before.get_or_insert_with(|| state.descriptors.clone());
+        change(&mut Arc::make_mut(&mut state).descriptors)
     }
 
     /// Notes entries to be looked at again.
@@ -229,10 +240,15 @@ impl Deferred {
     pub fn begin_statement(&self) {
         let log = &mut *self.0.log.lock();
         log.before_statement.clone_from(&log.now);
+        log.descriptors_before = None;
     }
 
     /// Drops the records of a statement that runs again within its transaction.
     pub fn restart_statement(&self) {
+        let before = self.0.log.lock().descriptors_before.take();
+        if let Some(before) = before {
+            Arc::make_mut(&mut self.0.state.lock()).descriptors = before;
+        }
         let log = &mut *self.0.log.lock();
         log.now.clone_from(&log.before_statement);
     }

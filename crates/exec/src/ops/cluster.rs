@@ -23,6 +23,7 @@ pub(crate) async fn virtual_rows(stmt: &Statement, table: &VirtualTable) -> Resu
         VirtualSource::Cluster(t) => cluster_rows(stmt, t).await?,
     };
     crate::monitors::fill(stmt, table, &mut rows).await?;
+    rows.extend(crate::large_object::rows(stmt, table).await?);
     // A source may know fewer columns than the table has; what it does not know is NULL.
     let width = table.columns.len();
     Ok(rows

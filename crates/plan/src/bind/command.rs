@@ -93,6 +93,7 @@ impl Binder<'_> {
                     ..BackupStatement::clone(statement)
                 }))
             }
+            Command::LargeObjects(oids, syntax) => self.alter_large_objects(oids, syntax)?,
             Command::Copy(c) => SessionStatement::Copy(Box::new(self.copy(c)?)),
             Command::SetConstraints { names, is_deferred } => {
                 let constraints = names.as_ref().map(|names| self.resolver.deferrable(names)).transpose()?;

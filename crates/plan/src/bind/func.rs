@@ -257,6 +257,7 @@ impl Binder<'_> {
                     self.coerce(a, t, CastContext::Assignment, at)?
                 });
             }
+            let function = self.on_large_objects(function, &cast);
             self.effects.has_effects |= function.is_volatile();
             self.effects.locks_for_session |=
                 AdvisoryCall::of(function).is_some_and(AdvisoryCall::is_of_session);

@@ -53,6 +53,7 @@ mod inline;
 mod insert;
 mod interval;
 mod json;
+mod large_object;
 mod literal;
 mod locking;
 mod merge;

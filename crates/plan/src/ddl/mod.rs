@@ -102,6 +102,8 @@ pub enum Ddl {
     Grant(Vec<Granted>),
     /// `ALTER ... OWNER TO`, `REASSIGN OWNED`
     ChangeOwner {
+        /// The roles of REASSIGN OWNED, whose large objects go along.
+        from: Vec<meridian_catalog::RoleId>,
         /// Of what.
         objects: Vec<ObjectId>,
         /// The owner to be.

@@ -65,6 +65,8 @@ pub(crate) enum Command {
     DatabaseSetting { database: String, setting: Option<String>, value: Option<String> },
     /// `ALTER SEQUENCE`
     AlterSequence { name: TableName, if_exists: bool, change: SequenceChange },
+    /// A statement about the large objects with these oids.
+    LargeObjects(Vec<u32>, super::LargeObjectSyntax),
     /// `COMMENT ON`
     Comment { on: Subject, text: Option<String> },
     /// `CREATE SEQUENCE`
@@ -165,6 +167,9 @@ pub(super) fn read(
     if matches!(word.as_str(), "CREATE" | "ALTER" | "DROP")
         && let Some(command) = super::roles::read(&word, &mut c)?
     {
+        return Ok(Some(command));
+    }
+    if let Some(command) = super::large_objects::read(&word, &mut c)? {
         return Ok(Some(command));
     }
     if let Some(statement) = super::backups::read(&word, &mut c)? {

@@ -47,7 +47,6 @@ pub(crate) struct GrantSyntax {
 const KINDS: &[(&[&str], &str)] = &[
     (&["FOREIGN", "DATA", "WRAPPER"], "FOREIGN DATA WRAPPER"),
     (&["FOREIGN", "SERVER"], "FOREIGN SERVER"),
-    (&["LARGE", "OBJECT"], "LARGE OBJECT"),
     (&["DATABASE"], "DATABASE"),
     (&["DOMAIN"], "DOMAIN"),
     (&["FUNCTION"], "FUNCTION"),
@@ -83,6 +82,11 @@ pub(super) fn read(revoke: bool, c: &mut Cursor<'_>) -> Result<Command> {
         // Words without an object are roles.
         c.at = start;
         return memberships(revoke, admin, c);
+    }
+    if c.phrase("LARGE OBJECT") {
+        let oids = c.list(super::large_objects::oid)?;
+        let grant = tail(c, revoke, options, privileges, GrantTarget::Objects("LARGE OBJECT", Vec::new()))?;
+        return Ok(Command::LargeObjects(oids, super::LargeObjectSyntax::Grant(Box::new(grant))));
     }
     let on = target(c)?;
     let grant = tail(c, revoke, options, privileges, on)?;

@@ -19,7 +19,6 @@ const MISSING: &[(&str, &[&str])] = &[
     ("FOREIGN DATA WRAPPER", &["CREATE", "ALTER", "DROP"]),
     ("FOREIGN TABLE", &["CREATE", "ALTER", "DROP"]),
     ("LANGUAGE", &["CREATE", "ALTER", "DROP"]),
-    ("LARGE OBJECT", &["ALTER"]),
     ("OPERATOR CLASS", &["CREATE", "ALTER", "DROP"]),
     ("OPERATOR FAMILY", &["CREATE", "ALTER", "DROP"]),
     ("RULE", &["CREATE", "ALTER", "DROP"]),

@@ -56,7 +56,7 @@ const PLAIN: &[&str] = &[
 const OF_TABLE: &[&str] = &["CONSTRAINT", "POLICY", "RULE", "TRIGGER"];
 
 /// Kinds that the database has none of, and whose names have a grammar of their own.
-const REFUSED: &[&str] = &["LARGE OBJECT", "OPERATOR CLASS", "OPERATOR FAMILY", "TRANSFORM"];
+const REFUSED: &[&str] = &["OPERATOR CLASS", "OPERATOR FAMILY", "TRANSFORM"];
 
 /// Kinds whose objects are told apart by their arguments.
 const ROUTINES: &[&str] = &["AGGREGATE", "CAST", "FUNCTION", "OPERATOR", "PROCEDURE", "ROUTINE"];

@@ -11,7 +11,7 @@ use meridian_backup::{
 };
 use meridian_catalog::{CatalogSnapshot, CatalogStore, TableId};
 use meridian_datum::{Result, SqlState};
-use meridian_exec::table::{IndexReader, Prefix};
+use meridian_exec::table::IndexReader;
 use meridian_types::{Key, Span, Timestamp};
 
 use super::file_error;
@@ -203,16 +203,14 @@ impl Historian<'_> {
                 life.last = life.last.min(from.prev());
             }
             for (&storage, family) in &families {
-                let span =
-                    Span::prefix(&Prefix::of(&catalog, &family.root, &family.root.primary)?.start().finish());
+                let span = family.span(&catalog, storage)?;
                 let readers = BTreeMap::new();
                 let life = Life { span, first: from, last: until, is_new: false, readers, has_others: false };
                 let life = lives.entry(storage).or_insert(life);
                 life.last = until;
                 life.has_others |= family.has_others;
+                life.is_new |= !family.is_in(self.previous, storage);
                 for table in &family.tables {
-                    life.is_new |=
-                        !self.previous.tables.iter().any(|t| t.storage == storage && t.id == table.id.0);
                     life.readers.insert(table.id, IndexReader::new(&catalog, table, &table.primary, &[])?);
                 }
             }

@@ -12,15 +12,16 @@ use meridian_catalog::{Carried, DatabaseId, JobPhase, Landing, TableId, Wanted};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_keys as keys;
+use meridian_keys::large_object::Space;
 use meridian_kv_api::KvWrite;
 use meridian_types::Timestamp;
 
-use super::file_error;
 use super::history::described;
 use super::patience::Patience;
 use super::rows::{Loading, Pages};
 use super::source::Rows;
 use super::write::{counter_key, manifest, past, storage_of};
+use super::{file_error, large_objects};
 use crate::jobs::{Directive, Running, is_outage};
 use crate::rows::{commit_writes, table_span};
 use crate::{DdlServices, foreign_key};
@@ -92,7 +93,15 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
 
 /// Removes rows that are in no table.
 async fn abandon(services: &DdlServices, plan: &RestorePlan) -> Result<()> {
+    if plan.storages.is_empty() {
+        return Ok(());
+    }
+    let live: Vec<Space> = services.committed().await?.databases().map(|d| Space::of(d.id.0)).collect();
     for storage in &plan.storages {
+        if live.contains(&Space::of(*storage)) {
+            large_objects::clear(services, Space::of(*storage)).await?;
+            continue;
+        }
         services.kv.abandon(table_span(TableId(*storage)), true).await.map_err(sql_error)?;
     }
     Ok(())
@@ -151,7 +160,16 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
         numbers.push(services.allocate().await?);
     }
     let landed = landing.land(&now, &numbers);
-    let storages = landed.tables.values().map(|table| table.storage.0).collect();
+    let mut storages: Vec<u32> = landed.tables.values().map(|table| table.storage.0).collect();
+    let (mut spaces, heir) = (Vec::new(), plan.owner.clone());
+    for (old, new) in &landed.databases {
+        let (from, into) = (Space::of(*old).storage(), Space::of(*new));
+        if last.tables.iter().any(|table| table.storage == from && table.rows != Some(0)) {
+            large_objects::check_empty(services, into).await?;
+            storages.push(into.storage());
+            spaces.push((from, into));
+        }
+    }
     running.set_plan(RestorePlan { storages, ..plan }.to_bytes()).await?;
 
     // The new tables by the storages that the backup files their rows under.
@@ -165,7 +183,8 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
         })?;
         families.entry(storage).or_default().push((*old, table.clone()));
     }
-    let is_all = landed.tables.len() == last.tables.len() && last.rows > 0;
+    let tables = last.tables.iter().filter(|t| carried.snapshot().table(TableId(t.id)).is_some()).count();
+    let is_all = landed.tables.len() == tables && last.rows > 0;
     running.begin_phase(JobPhase::Restore, is_all.then_some(last.rows), Vec::new());
     for (storage, tables) in families {
         let old_storage = |id: TableId| carried.snapshot().table(id).map(|t| u64::from(t.storage.0));
@@ -176,6 +195,15 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
         let pages = origin.pages(services, storage)?;
         let loading = Loading::new(&landed.snapshot, tables, storages)?;
         match loading.run(services, running, &landed.snapshot, pages).await? {
+            Directive::Go => {}
+            stopped => return Ok(stopped),
+        }
+    }
+    for (from, into) in spaces {
+        let pages = origin.pages(services, from)?;
+        match large_objects::load(services, running, (carried.snapshot(), &landed, &heir), pages, into)
+            .await?
+        {
             Directive::Go => {}
             stopped => return Ok(stopped),
         }

@@ -61,6 +61,10 @@ impl DdlServices {
         all.extend(then.databases().map(|d| row("database", &d.name, &d.owner, Datum::Null)));
         for table in &manifest.tables {
             let desc = then.table(meridian_catalog::TableId(table.id));
+            // Every database has a storage of large objects.
+            if desc.is_none() && table.rows.unwrap_or(0) == 0 {
+                continue;
+            }
             let (kind, owner) = desc.map_or(("table", ""), |t| (t.kind(), t.owner.as_str()));
             all.push(row(kind, &table.name, owner, table.rows.map_or(Datum::Null, count)));
         }

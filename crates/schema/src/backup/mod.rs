@@ -25,6 +25,7 @@
 //! | `look.rs` | `SHOW BACKUPS`, `SHOW BACKUP`, `CHECK BACKUP` |
 
 mod history;
+mod large_objects;
 mod load;
 mod look;
 mod names;

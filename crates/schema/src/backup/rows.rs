@@ -43,7 +43,7 @@ pub(super) enum Pages {
 }
 
 impl Pages {
-    async fn next(&mut self) -> Result<Option<KeyValues>> {
+    pub(super) async fn next(&mut self) -> Result<Option<KeyValues>> {
         match self {
             Pages::Backup(layers) => layers.next_page(PAGE_ROWS, PAGE_BYTES).await.map_err(file_error),
             Pages::Past(rows) => rows.next_page().await,

@@ -14,6 +14,7 @@ use meridian_catalog::{CatalogSnapshot, DatabaseId, JobPhase, Object, TableId, T
 use meridian_datum::{Result, SqlError};
 use meridian_exec::sql_error;
 use meridian_exec::table::{IndexReader, Prefix};
+use meridian_keys::large_object::Space;
 use meridian_keys::{DescriptorId, JobId, SystemKey};
 use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions};
 use meridian_types::{Key, Span, Timestamp};
@@ -102,10 +103,26 @@ async fn remove(plan: &BackupPlan) {
 
 /// Tables whose rows lie in one range of keys: a root with what is interleaved in it.
 pub(super) struct Family {
-    pub(super) root: TableRef,
+    /// `None` for the large objects of a database, which are in no table.
+    root: Option<TableRef>,
     pub(super) tables: Vec<TableRef>,
     /// Rows of tables that are not in the backup lie there, too.
     pub(super) has_others: bool,
+}
+
+impl Family {
+    /// The keys of its rows.
+    pub(super) fn span(&self, catalog: &CatalogSnapshot, storage: u32) -> Result<Span> {
+        let Some(root) = &self.root else { return Ok(Space::of(storage).span()) };
+        Ok(Span::prefix(&Prefix::of(catalog, root, &root.primary)?.start().finish()))
+    }
+
+    /// Whether an earlier backup has all of it under this storage.
+    pub(super) fn is_in(&self, previous: &Manifest, storage: u32) -> bool {
+        let mut ids =
+            self.tables.iter().map(|table| table.id.0).chain(self.root.is_none().then_some(storage));
+        ids.all(|id| previous.tables.iter().any(|t| t.storage == storage && t.id == id))
+    }
 }
 
 fn root_of(catalog: &CatalogSnapshot, table: &TableRef) -> TableRef {
@@ -127,14 +144,24 @@ pub(super) fn families(catalog: &CatalogSnapshot, plan: &BackupPlan) -> BTreeMap
     for table in catalog.tables() {
         let root = root_of(catalog, table);
         let storage = root.storage.0;
-        let family =
-            families.entry(storage).or_insert_with(|| Family { root, tables: Vec::new(), has_others: false });
+        let family = families.entry(storage).or_insert_with(|| Family {
+            root: Some(root),
+            tables: Vec::new(),
+            has_others: false,
+        });
         match is_in(table) {
             true => family.tables.push(table.clone()),
             false => family.has_others = true,
         }
     }
     families.retain(|_, family| !family.tables.is_empty());
+    for database in catalog.databases().filter(|d| plan.tables.is_empty() && plan.databases.contains(&d.id.0))
+    {
+        families.insert(
+            Space::of(database.id.0).storage(),
+            Family { root: None, tables: Vec::new(), has_others: false },
+        );
+    }
     families
 }
 
@@ -201,10 +228,8 @@ async fn write_once(
         false => Some(manifest(&*folder, &format!("{}/{}", plan.chain, plan.previous)).await?),
     };
     // A table that has got another storage since then is read whole.
-    let is_known = |storage: u32, table: &TableRef| {
-        let mut tables = previous.iter().flat_map(|m| &m.tables);
-        tables.any(|t| t.storage == storage && t.id == table.id.0)
-    };
+    let is_known =
+        |storage: u32, family: &Family| previous.as_ref().is_some_and(|m| family.is_in(m, storage));
     let families = families(&catalog, plan);
     let done = meridian_backup::finished_files(&*folder, &path).await.map_err(file_error)?;
     let mut next = done.last().map(|(_, index)| index.next.clone());
@@ -230,12 +255,11 @@ async fn write_once(
             _ => None,
         };
         next = None;
-        let mut span =
-            Span::prefix(&Prefix::of(&catalog, &family.root, &family.root.primary)?.start().finish());
+        let mut span = family.span(&catalog, storage)?;
         if let Some(from) = from {
             span.start = from;
         }
-        let is_whole = !family.tables.iter().all(|table| is_known(storage, table));
+        let is_whole = !is_known(storage, family);
         let since = (!is_whole).then(|| Timestamp::from_nanos(plan.since));
         let reader = |table: &TableRef| IndexReader::new(&catalog, table, &table.primary, &[]);
         let wanted = family.has_others.then(|| family.tables.iter().map(reader).collect::<Result<Vec<_>>>());
@@ -279,8 +303,8 @@ async fn write_once(
     let mut manifest = describe(services, &catalog, plan, &families).await?;
     for table in &mut manifest.tables {
         let family = &families[&table.storage];
-        table.is_whole = !family.tables.iter().all(|own| is_known(table.storage, own));
-        let is_alone = family.tables.len() == 1 && !family.has_others;
+        table.is_whole = !is_known(table.storage, family);
+        let is_alone = family.tables.len() <= 1 && !family.has_others;
         table.rows = is_alone.then(|| seen.get(&table.storage).copied().unwrap_or_default());
     }
     (manifest.rows, manifest.files) = (seen.values().sum(), files);
@@ -322,6 +346,16 @@ pub(super) async fn describe(
         rows: None,
     };
     let tables = families.iter().flat_map(|(storage, f)| f.tables.iter().map(|t| table(*storage, t)));
+    let large_objects = catalog.databases().filter_map(|d| {
+        let (storage, name) = (Space::of(d.id.0).storage(), format!("{}.pg_catalog.pg_largeobject", d.name));
+        families.contains_key(&storage).then_some(Table {
+            id: storage,
+            storage,
+            name,
+            is_whole: true,
+            rows: None,
+        })
+    });
     let scope = plan.scope.clone().unwrap_or_default();
     let databases = plan.databases.iter().copied().map(DatabaseId).collect();
     let record = |bytes| Record { name: String::new(), bytes };
@@ -338,7 +372,7 @@ pub(super) async fn describe(
         descriptors: catalog.records_of(&databases).into_iter().map(record).collect(),
         roles: roles.map(|(name, bytes)| Record { name, bytes }).collect(),
         counters,
-        tables: tables.collect(),
+        tables: tables.chain(large_objects).collect(),
         rows: 0,
         files: Vec::new(),
         history: None,

@@ -17,6 +17,7 @@ impl DdlBinder<'_> {
                 let to = self.role(to)?;
                 let who = self.resolver.authority();
                 let mut objects = Vec::new();
+                let mut roles = Vec::new();
                 for from in from {
                     let from = self.role(from)?;
                     if !who.is_member(from.id) || !who.is_member(to.id) {
@@ -24,9 +25,10 @@ impl DdlBinder<'_> {
                         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
                     }
                     objects.extend(self.owned_here(&from));
+                    roles.push(from.id);
                 }
                 objects.iter().try_for_each(|id| self.check_event_trigger_owner(*id, &to))?;
-                Ok(changed(objects, &to.name))
+                Ok(Ddl::ChangeOwner { from: roles, objects, owner: to.name.clone() })
             }
             OwnerSyntax::Drop { of, cascade } => self.drop_owned(of, *cascade),
         }
@@ -192,5 +194,9 @@ impl DdlBinder<'_> {
 }
 
 fn changed(objects: Vec<ObjectId>, owner: &str) -> Ddl {
-    if objects.is_empty() { Ddl::Nothing } else { Ddl::ChangeOwner { objects, owner: owner.to_owned() } }
+    if objects.is_empty() {
+        Ddl::Nothing
+    } else {
+        Ddl::ChangeOwner { objects, owner: owner.to_owned(), from: Vec::new() }
+    }
 }

@@ -129,6 +129,7 @@ impl DdlBinder<'_> {
             | Command::Execute { .. }
             | Command::Backup(_)
             | Command::Copy(_)
+            | Command::LargeObjects(..)
             | Command::SetConstraints { .. }
             | Command::Refused(_)
             | Command::Unsupported(..)

@@ -205,15 +205,21 @@ impl DdlBinder<'_> {
     /// The function that a trigger names.
     fn called_by_trigger(&self, new: &CreateTrigger) -> Result<ObjectId> {
         let name = &new.function;
+        let snapshot = self.ctx.snapshot;
+        let lo = snapshot
+            .database(self.ctx.database)
+            .and_then(|d| snapshot.schema_by_id(*d.notes.extensions.get("lo")?));
         let built_in = match name.parts.as_slice() {
+            [schema @ .., name] if name == "lo_manage" => {
+                lo.filter(|lo| schema.iter().all(|s| *s == lo.name)).map(|_| meridian_catalog::LO_MANAGE)
+            }
             [name] => trigger_function_named(name),
             [schema, name] if schema == "pg_catalog" => trigger_function_named(name),
             _ => None,
         };
         if let Some(function) = built_in {
             if new.arguments.len() < trigger_arguments_min(function) {
-                let message =
-                    format!("function {} needs a column, a configuration and columns", name.parts.join("."));
+                let message = format!("function {} needs more arguments", name.parts.join("."));
                 return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
             }
             return Ok(function);

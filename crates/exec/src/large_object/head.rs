@@ -1,0 +1,90 @@
+//! What is known of a large object besides its contents.
+
+use bytes::Bytes;
+use meridian_catalog::{AccessList, Authority, Grant, Privileges, RoleId, Securable};
+use meridian_datum::{Result, SqlError, SqlState};
+use prost::Message;
+
+/// The head of a large object. Every change of the object locks it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Head {
+    pub(super) owner: RoleId,
+    /// `None` until the first GRANT or REVOKE.
+    pub(super) grants: Option<AccessList>,
+    /// Invariant: no page has bytes beyond it. Missing bytes before it read as zeros.
+    pub(super) size: i64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Record {
+    #[prost(uint32, tag = "1")]
+    owner: u32,
+    #[prost(int64, tag = "2")]
+    size: i64,
+    #[prost(bool, tag = "3")]
+    has_grants: bool,
+    /// Four numbers for each: grantee, grantor, privileges, grant options.
+    #[prost(uint32, repeated, tag = "4")]
+    grants: Vec<u32>,
+}
+
+impl Head {
+    /// Reads a stored head.
+    ///
+    /// # Errors
+    /// XX001.
+    pub fn decode(bytes: &[u8]) -> Result<Head> {
+        let record = Record::decode(bytes).map_err(|e| {
+            SqlError::new(SqlState::DATA_CORRUPTED, format!("a large object can't be read: {e}"))
+        })?;
+        let grant = |n: &[u32]| Grant {
+            to: RoleId(n[0]),
+            by: RoleId(n[1]),
+            privileges: Privileges(n[2]),
+            options: Privileges(n[3]),
+        };
+        let grants =
+            record.has_grants.then(|| AccessList(record.grants.chunks_exact(4).map(grant).collect()));
+        Ok(Head { owner: RoleId(record.owner), grants, size: record.size })
+    }
+
+    /// The bytes to store.
+    pub fn encode(&self) -> Bytes {
+        let grants = self.grants.iter().flat_map(|list| &list.0);
+        let grants = grants.flat_map(|g| [g.to.0, g.by.0, g.privileges.0, g.options.0]).collect();
+        Record { owner: self.owner.0, size: self.size, has_grants: self.grants.is_some(), grants }
+            .encode_to_vec()
+            .into()
+    }
+
+    /// Gives its roles the ids of another cluster. A role without one loses its grants, and `heir` gets what it owned.
+    pub fn renumber(&mut self, id_of: impl Fn(RoleId) -> Option<RoleId>, heir: RoleId) {
+        let (old, new) = (self.owner, id_of(self.owner).unwrap_or(heir));
+        let id_of = |role| if role == old { Some(new) } else { id_of(role) };
+        if let Some(list) = &mut self.grants {
+            list.0 = list
+                .0
+                .iter()
+                .filter_map(|g| Some(Grant { to: id_of(g.to)?, by: id_of(g.by)?, ..*g }))
+                .collect();
+        }
+        self.owner = new;
+    }
+
+    pub(super) fn give_to(&mut self, owner: RoleId) {
+        self.grants = self.grants.as_ref().map(|list| list.of_new_owner(self.owner, owner));
+        self.owner = owner;
+    }
+
+    pub(super) fn list(&self) -> AccessList {
+        self.grants.clone().unwrap_or_else(|| Securable::LargeObject.default_list(self.owner))
+    }
+
+    pub(super) fn allows(&self, who: &Authority) -> Privileges {
+        if who.is_superuser() {
+            return Securable::LargeObject.all();
+        }
+        let own = self.list().0.into_iter().filter(|g| g.to == RoleId::PUBLIC || who.is_member(g.to));
+        own.fold(Privileges::NONE, |all, g| all.and(g.privileges))
+    }
+}

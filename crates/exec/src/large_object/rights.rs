@@ -1,0 +1,143 @@
+//! Owners, privileges and comments of large objects.
+
+use meridian_catalog::{CatalogSnapshot, GrantChange, Privileges, RoleId};
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_keys::large_object::{Section, Space};
+use meridian_kv_api::{KvTxn, Locking};
+use meridian_plan::session::LargeObjectChange;
+
+use super::{Entries, Head, Objects, denied};
+use crate::cancel::CancelHandle;
+use crate::context::Statement;
+
+/// Runs ALTER, COMMENT, GRANT or REVOKE on an object.
+///
+/// # Errors
+/// 42704 for an unknown object, 42501 without the right.
+pub async fn alter(stmt: &Statement, oid: u32, change: &LargeObjectChange) -> Result<()> {
+    let objects = Objects::of(stmt)?;
+    match change {
+        LargeObjectChange::Owner(owner) => {
+            let mut head = objects.owned(oid).await?;
+            let id = stmt.catalog.roles().id_of(owner);
+            if !stmt.authority().is_member(id) {
+                return Err(SqlError::new(
+                    SqlState::INSUFFICIENT_PRIVILEGE,
+                    format!("must be member of role \"{owner}\""),
+                ));
+            }
+            head.give_to(id);
+            objects.put_head(oid, &head).await
+        }
+        LargeObjectChange::Comment(text) => {
+            objects.owned(oid).await?;
+            let text = text.clone().filter(|text| !text.is_empty());
+            objects.put(Section::Comments, oid, 0, text.map(bytes::Bytes::from)).await
+        }
+        LargeObjectChange::Grant(changes) => {
+            let mut head = objects.head(oid, Privileges::NONE, Locking::EXCLUSIVE).await?;
+            changes.iter().try_for_each(|change| grant(stmt, oid, &mut head, *change))?;
+            objects.put_head(oid, &head).await
+        }
+    }
+}
+
+/// Applies a change as the owner, or else as the role with the most grant options.
+fn grant(stmt: &Statement, oid: u32, head: &mut Head, change: GrantChange) -> Result<()> {
+    let (who, mut list) = (stmt.authority(), head.list());
+    let (by, privileges) = if who.is_member(head.owner) {
+        (head.owner, change.privileges)
+    } else if head.allows(&who).is_empty() {
+        return Err(denied(oid));
+    } else {
+        let own = list
+            .0
+            .iter()
+            .filter(|g| who.is_member(g.to))
+            .map(|g| (g.to, g.options.common(change.privileges)));
+        own.max_by_key(|(_, options)| options.each().count()).unwrap_or((who.role, Privileges::NONE))
+    };
+    if privileges.is_empty() {
+        let done = if change.revoke { "could be revoked" } else { "were granted" };
+        stmt.session.warn(SqlError::new(
+            SqlState::PRIVILEGE_NOT_GRANTED,
+            format!("no privileges {done} for \"large object {oid}\""),
+        ));
+    }
+    list.change(&GrantChange { by, privileges, ..change }, head.owner).map_err(|_| {
+        SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
+            .with_hint("Use CASCADE to revoke them too.")
+    })?;
+    head.grants = Some(list);
+    Ok(())
+}
+
+/// The next object that one of the roles owns or has a grant on.
+async fn next_of(heads: &mut Entries<'_>, roles: &[RoleId]) -> Result<Option<u32>> {
+    while let Some((oid, _, bytes)) = heads.next().await? {
+        let head = Head::decode(&bytes)?;
+        if roles.iter().any(|role| head.owner == *role || head.list().mentions(*role)) {
+            return Ok(Some(oid));
+        }
+    }
+    Ok(None)
+}
+
+/// Runs REASSIGN OWNED on the objects of the statement's database.
+///
+/// # Errors
+/// Those of the store.
+pub async fn reassign(stmt: &Statement, from: &[RoleId], to: &str) -> Result<()> {
+    let objects = Objects::of(stmt)?;
+    let mut heads = objects.entries(objects.space.section(Section::Heads), Locking::PLAIN);
+    while let Some(oid) = next_of(&mut heads, from).await? {
+        let mut head = objects.head(oid, Privileges::NONE, Locking::EXCLUSIVE).await?;
+        if from.contains(&head.owner) {
+            head.give_to(stmt.catalog.roles().id_of(to));
+            objects.put_head(oid, &head).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Runs DROP OWNED on the objects of the statement's database.
+///
+/// # Errors
+/// Those of the store.
+pub async fn drop_owned(stmt: &Statement, roles: &[RoleId]) -> Result<()> {
+    let objects = Objects::of(stmt)?;
+    let mut heads = objects.entries(objects.space.section(Section::Heads), Locking::PLAIN);
+    while let Some(oid) = next_of(&mut heads, roles).await? {
+        let mut head = objects.head(oid, Privileges::NONE, Locking::EXCLUSIVE).await?;
+        if roles.contains(&head.owner) {
+            objects.unlink(oid).await?;
+        } else if let Some(list) = &mut head.grants {
+            roles.iter().for_each(|role| list.forget(*role));
+            objects.put_head(oid, &head).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses DROP ROLE while an object of any database names the role.
+///
+/// # Errors
+/// 2BP01.
+pub async fn check_unused(
+    txn: &dyn KvTxn,
+    cancel: &CancelHandle,
+    catalog: &CatalogSnapshot,
+    role: &str,
+) -> Result<()> {
+    let databases: Vec<_> = catalog.databases().cloned().collect();
+    for database in databases {
+        let mut heads =
+            Entries::new(txn, cancel, Space::of(database.id.0).section(Section::Heads), Locking::PLAIN);
+        if let Some(oid) = next_of(&mut heads, &[catalog.roles().id_of(role)]).await? {
+            let message = format!("role \"{role}\" cannot be dropped because some objects depend on it");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(format!("large object {oid} in database {}", database.name)));
+        }
+    }
+    Ok(())
+}
