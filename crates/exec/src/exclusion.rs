@@ -11,6 +11,7 @@ use meridian_catalog::Timing;
 use std::cmp::Ordering;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meridian_catalog::{CatalogSnapshot, Excluded, IndexState, TableDesc};
 use meridian_datum::plain::ranges_overlap;
 use meridian_datum::{Datum, ResolvedFunction, Result, SqlError, SqlState, lookup_operator, to_text};
@@ -105,28 +106,30 @@ impl Exclusion {
     }
 
     /// The values of an entry that a row with these values may not have beside it.
-    async fn conflict(
-        &self,
-        stmt: &Statement,
-        values: &[Datum],
-        key: &Key,
-    ) -> Result<Option<(Vec<Datum>, Key)>> {
-        let all = Span::prefix(&self.writer.key_of_values(&values[..self.equal(values)])?);
-        if !self.operators.is_empty() {
-            return self.conflict_among(stmt, all, values, key).await;
-        }
-        for (span, reverse) in [
-            (Span::new(all.start.clone(), Some(key.clone())), true),
-            (Span::new(key.next(), all.end.clone()), false),
-        ] {
-            if let Some((key, value)) = stmt.first_written_in(span, reverse, Locking::SHARED).await? {
-                let other = self.reader.read_row(key.as_bytes(), &value)?;
-                if self.takes_part(&other) && self.conflicts(values, &other) {
-                    return Ok(Some((other, key)));
+    fn conflict<'a>(
+        &'a self,
+        stmt: &'a Statement,
+        values: &'a [Datum],
+        key: &'a Key,
+    ) -> BoxFuture<'a, Result<Option<(Vec<Datum>, Key)>>> {
+        Box::pin(async move {
+            let all = Span::prefix(&self.writer.key_of_values(&values[..self.equal(values)])?);
+            if !self.operators.is_empty() {
+                return self.conflict_among(stmt, all, values, key).await;
+            }
+            for (span, reverse) in [
+                (Span::new(all.start.clone(), Some(key.clone())), true),
+                (Span::new(key.next(), all.end.clone()), false),
+            ] {
+                if let Some((key, value)) = stmt.first_written_in(span, reverse, Locking::SHARED).await? {
+                    let other = self.reader.read_row(key.as_bytes(), &value)?;
+                    if self.takes_part(&other) && self.conflicts(values, &other) {
+                        return Ok(Some((other, key)));
+                    }
                 }
             }
-        }
-        Ok(None)
+            Ok(None)
+        })
     }
 
     /// Whether all operators are true of two rows that agree on the columns before theirs.

@@ -9,6 +9,7 @@ mod collation;
 mod counts;
 mod define;
 mod describe;
+mod index_upkeep;
 mod join_aliases;
 mod partition;
 pub(crate) mod pretty;
@@ -231,6 +232,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::ColumnIsUpdatable
         | F::DescribeObject
         | F::IndexColumnProperty => describe::evaluate(function, args, scope),
+        F::Summarize | F::Desummarize | F::CleanPendingList => index_upkeep::evaluate(function, args, scope),
         F::TableIsVisible | F::TypeIsVisible | F::FunctionIsVisible => {
             visible::evaluate(function, args, scope)
         }

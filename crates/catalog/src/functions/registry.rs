@@ -459,6 +459,12 @@ catalog_functions! {
     ColumnIsUpdatable -> Bool: "pg_column_is_updatable"(Class, Int2, Bool);
     /// An object in words.
     DescribeObject -> Text: "pg_describe_object"(Oid, Oid, Int4);
+    /// How many ranges of a `brin` index lacked a summary.
+    Summarize -> Int4: "brin_summarize_new_values"(Class), "brin_summarize_range"(Class, Int8);
+    /// There are no summaries to forget.
+    Desummarize -> Void: "brin_desummarize_range"(Class, Int8);
+    /// How many pages of a `gin` index were pending.
+    CleanPendingList -> Int8: "gin_clean_pending_list"(Class);
     /// How an index sorts a column.
     IndexColumnProperty -> Bool: "pg_index_column_has_property"(Class, Int4, Text);
     /// Whether a role may do something with a relation.

@@ -171,7 +171,10 @@ impl TypeDesc {
                 bond: Bond::Internal,
             }];
         }
-        let bases = self.domain().map(|d| &d.base);
+        let bases = match &self.kind {
+            TypeKind::Range(range) => Some(&range.subtype),
+            _ => self.domain().map(|d| &d.base),
+        };
         let needed =
             bases.into_iter().chain(self.fields().iter().map(|f| &f.ty)).filter_map(DataType::named_oid);
         let checks = self.domain().into_iter().flat_map(|d| &d.checks);

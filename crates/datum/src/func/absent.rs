@@ -15,7 +15,7 @@ const ABSENT: &str = "\
     pg_replication_origin_* \
     pg_ls_* pg_read_file pg_read_binary_file pg_stat_file pg_current_logfile pg_rotate_logfile pg_reload_conf \
     pg_log_backend_memory_contexts pg_relation_filepath pg_filenode_relation pg_tablespace_databases \
-    pg_column_compression brin_summarize_* brin_desummarize_range gin_clean_pending_list pg_mcv_list_items \
+    pg_column_compression pg_mcv_list_items \
     has_foreign_data_wrapper_privilege has_server_privilege has_parameter_privilege \
     pg_import_system_collations \
     pg_identify_object* pg_get_object_address pg_get_catalog_foreign_keys pg_index_has_property \

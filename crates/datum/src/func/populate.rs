@@ -27,16 +27,20 @@ pub fn json_records(
     fields: &[Field],
     is_set: bool,
 ) -> Result<SetRows> {
-    let base = match base {
-        Datum::Record(values) => values.to_vec(),
-        _ => vec![Datum::Null; fields.len()],
-    };
+    let base = values_of(base, fields);
     match document {
         Datum::Null if is_set => Ok(Vec::new()),
         Datum::Null => Ok(vec![base]),
         Datum::Jsonb(document) => rows(ctx, name, document.root(), &base, fields, is_set),
         text => rows::<Written<'_>>(ctx, name, Document::of(text), &base, fields, is_set),
     }
+}
+
+/// The values of a row, with NULL for those that it lacks.
+fn values_of(row: &Datum, fields: &[Field]) -> Vec<Datum> {
+    let mut values = if let Datum::Record(values) = row { values.to_vec() } else { Vec::new() };
+    values.resize(fields.len(), Datum::Null);
+    values
 }
 
 fn rows<'a, D: Document<'a>>(
@@ -73,19 +77,20 @@ fn row<'a, D: Document<'a>>(
     fields: &[Field],
 ) -> Result<Vec<Datum>> {
     let value = |(field, old): (&Field, &Datum)| match object.member(&field.name)? {
-        Some(found) => value(ctx, found, &field.ty),
+        Some(found) => value(ctx, found, &field.ty, old),
         None => Ok(old.clone()),
     };
     fields.iter().zip(base).map(value).collect()
 }
 
-fn value<'a, D: Document<'a>>(ctx: &EvalContext, found: D, ty: &DataType) -> Result<Datum> {
+fn value<'a, D: Document<'a>>(ctx: &EvalContext, found: D, ty: &DataType, old: &Datum) -> Result<Datum> {
     let kind = found.kind();
     if kind == Kind::Null {
         return Ok(Datum::Null);
     }
     match ty {
-        _ if ty.is_domain() => Err(SqlError::unsupported("a domain in a row that JSON fills")),
+        // The plan checks domains on the finished row.
+        _ if ty.is_domain() => value(ctx, found, &ty.base(), old),
         DataType::Json => {
             let text = match found.datum() {
                 Datum::Jsonb(document) => Datum::from(document.to_string()),
@@ -109,7 +114,11 @@ fn value<'a, D: Document<'a>>(ctx: &EvalContext, found: D, ty: &DataType) -> Res
         }
         _ if ty.is_composite() && kind == Kind::Object => {
             let fields = ty.fields();
-            Ok(Datum::Record(row(ctx, found, &vec![Datum::Null; fields.len()], fields)?.into()))
+            Ok(Datum::Record(row(ctx, found, &values_of(old, fields), fields)?.into()))
+        }
+        _ if ty.is_composite() && !ty.is_array() && kind != Kind::String => {
+            let what = if kind == Kind::Array { "an array" } else { "a scalar" };
+            Err(SqlError::invalid_parameter(format!("cannot call populate_composite on {what}")))
         }
         _ => cast(ctx, found.text()?, &DataType::Unknown, ty, CastContext::Assignment),
     }
@@ -145,7 +154,7 @@ fn gather<'a, D: Document<'a>>(
         } else if dimensions.len() > level + 1 {
             return Err(malformed("expected JSON array"));
         } else {
-            elements.push(value(ctx, item, element)?);
+            elements.push(value(ctx, item, element, &Datum::Null)?);
         }
     }
     Ok(())

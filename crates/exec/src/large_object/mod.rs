@@ -10,7 +10,7 @@ mod tables;
 pub(crate) use functions::{Descriptors, call};
 pub use head::Head;
 pub use rights::{alter, check_unused, drop_owned, reassign};
-pub(crate) use tables::rows;
+pub(crate) use tables::{may_have, rows};
 
 use bytes::Bytes;
 use meridian_catalog::Privileges;

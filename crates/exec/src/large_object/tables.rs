@@ -14,6 +14,11 @@ use crate::session_view::Rows;
 /// The oid of `pg_largeobject`.
 const CLASS: i64 = 2613;
 
+/// Whether one of their rows may have one of these values in a column. Most lookups of comments thus need no read.
+pub(crate) fn may_have(table: &VirtualTable, column: usize, values: &[Datum]) -> bool {
+    table.columns[column].name != "classoid" || values.iter().any(|value| value.as_int() == Some(CLASS))
+}
+
 /// The rows that large objects add to a table.
 pub(crate) async fn rows(stmt: &Statement, table: &VirtualTable) -> Result<Rows> {
     let section = match table.name {

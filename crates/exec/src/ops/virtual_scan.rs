@@ -200,6 +200,9 @@ impl<'a> VirtualScanOp<'a> {
         {
             stmt.catalog_rows.with(table, |made| made.lookups += 1 + rows.len() / ROWS_PER_LOOKUP);
             crate::monitors::fill(stmt, table, &mut rows).await?;
+            if fixed.iter().all(|(column, values)| crate::large_object::may_have(table, *column, values)) {
+                rows.extend(crate::large_object::rows(stmt, table).await?);
+            }
             return every(rows);
         }
         let all = match all {

@@ -183,6 +183,10 @@ impl Binder<'_> {
             return Err(super::user_type::no_function(name, &types).at(at));
         }
         if fields.is_empty() {
+            if args[0].0.ty() == DataType::Record {
+                let message = format!("could not determine row type for result of {name}");
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+            }
             let message = format!("first argument of {name} must be a row type");
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
         }

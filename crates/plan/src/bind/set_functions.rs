@@ -120,7 +120,9 @@ impl Binder<'_> {
             _ => base,
         };
         let value = match declared.filter(DataType::is_composite) {
-            Some(ty) if matches!(function, SetFunction::JsonRecords { .. }) => row::packed(values, ty),
+            Some(ty) if matches!(function, SetFunction::JsonRecords { .. }) => {
+                self.check_fields(row::packed(values, ty.clone()), &ty)?
+            }
             Some(ty) => row::optional(&values, values.clone(), ty),
             None if values.len() == 1 => values.remove(0),
             None => row::optional(&values, values.clone(), row::of_columns(&outputs)),

@@ -156,7 +156,7 @@ impl Binder<'_> {
         // A function's only column takes the alias of the table.
         let is_named = matches!(&function, SetFunction::Rows(def) if def.columns[0].0 != def.name)
             || matches!(&function, SetFunction::Routine(r) if r.output_name().is_some());
-        let has_fields = matches!(&function, SetFunction::Given(_))
+        let has_fields = matches!(&function, SetFunction::Given(_) | SetFunction::JsonRecords { .. })
             || matches!(&function, SetFunction::Routine(r) if r.gives_rows());
         let single = outputs.len() == 1 + usize::from(ordinality) && !is_named && !has_fields;
         let columns: Vec<ScopeColumn> = outputs
@@ -179,10 +179,9 @@ impl Binder<'_> {
                 let read = self.draft.new_cols(cols.len());
                 let mut exprs = Vec::with_capacity(cols.len());
                 for ((col, read), (_, ty)) in cols.into_iter().zip(&read).zip(&outputs) {
-                    exprs.push((
-                        col,
-                        self.coerce(Expr::column(*read, ty.of_values()), ty, CastContext::Assignment, 0)?,
-                    ));
+                    let value =
+                        self.coerce(Expr::column(*read, ty.of_values()), ty, CastContext::Assignment, 0)?;
+                    exprs.push((col, self.check_fields(value, ty)?));
                 }
                 Rel::Project {
                     input: Box::new(Rel::Function { function, args, ordinality, cols: read }),

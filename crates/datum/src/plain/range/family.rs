@@ -61,7 +61,7 @@ fn in_signatures(subtype: &DataType) -> Option<Ty> {
 pub fn is_subtype(ty: &DataType) -> bool {
     in_signatures(ty).is_some()
         && is_key_type(ty)
-        && ty.named_oid().is_none()
+        && ty.user_type().is_none()
         && ty.category() != TypeCategory::Range
 }
 
