@@ -1,20 +1,29 @@
 //! Errors and notices on the wire.
 
-use bytes::BytesMut;
+use bytes::{BufMut, BytesMut};
 use meridian_datum::{SqlError, SqlState};
-use pgwire::messages::Message;
-use pgwire::messages::response::{ErrorResponse, NoticeResponse};
+
+use crate::encode;
 
 /// Appends an ErrorResponse.
 pub(crate) fn write_error(out: &mut BytesMut, severity: &str, error: &SqlError) {
-    let message = ErrorResponse::new(fields(severity, error));
-    message.encode(out).expect("an error's fields fit into a message");
+    write_fields(out, b'E', &fields(severity, error));
 }
 
 /// Appends a NoticeResponse.
 pub(crate) fn write_notice(out: &mut BytesMut, severity: &str, notice: &SqlError) {
-    let message = NoticeResponse::new(fields(severity, notice));
-    message.encode(out).expect("a notice's fields fit into a message");
+    write_fields(out, b'N', &fields(severity, notice));
+}
+
+fn write_fields(out: &mut BytesMut, kind: u8, fields: &[(u8, String)]) {
+    let start = encode::begin(out, kind);
+    for (tag, text) in fields {
+        out.put_u8(*tag);
+        out.put_slice(text.as_bytes());
+        out.put_u8(0);
+    }
+    out.put_u8(0);
+    encode::end(out, start);
 }
 
 /// The fields of PostgreSQL's ErrorResponse in its order. Texts are cut at a size that always fits into a message.
@@ -45,8 +54,8 @@ fn fields(severity: &str, error: &SqlError) -> Vec<(u8, String)> {
     fields
 }
 
-/// Bytes of one field. The crate's codec refuses backend messages above 30,000 bytes.
-const FIELD_BYTES_MAX: usize = 4_000;
+/// Bytes of one field. Applications pass documents through RAISE, but an error may also quote a value of any size.
+const FIELD_BYTES_MAX: usize = 1 << 20;
 
 /// Field texts are C strings: a NUL would end them early, so it is left out.
 fn clip(text: &str) -> String {

@@ -21,6 +21,7 @@ mod collated;
 pub mod ddl;
 mod explain;
 pub mod expr;
+mod failing_constants;
 mod fixed;
 mod foreign_keys;
 mod logical;
@@ -41,6 +42,7 @@ mod steering;
 pub mod subscription;
 mod template;
 mod walk;
+mod wire_types;
 
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, EvalContext};
@@ -62,6 +64,7 @@ pub use planner::{PlannedValue, plan_check, plan_default, plan_routing, plan_sta
 pub use same::{same_expr, same_value};
 pub use steering::{EnabledMethods, PlanMethod, Steering};
 pub use template::{Literal, Template};
+pub use wire_types::WireTypes;
 
 /// The inputs of planning other than the statement: the catalog and the session's settings.
 #[derive(Clone, Debug)]

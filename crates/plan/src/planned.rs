@@ -23,6 +23,8 @@ pub struct PlannedStatement {
     pub param_types: Vec<DataType>,
     /// The result's columns; `None` for a statement that returns no rows.
     pub columns: Option<Arc<[OutputColumn]>>,
+    /// Where clients are told more than `param_types` and `columns` say.
+    pub wire_types: crate::WireTypes,
     /// The command tag.
     pub tag: CommandTag,
     /// Common table expressions that are run once; [`Operator::CteScan`](crate::physical::Operator) names them.

@@ -16,7 +16,7 @@ use crate::parse::{Command, ExplainOption, ParsedStatement, Syntax};
 use crate::physical::{ClusterFunction, Operator, Plan, SetFunction};
 use crate::planned::{CommandTag, Explain, OutputColumn, PlannedStatement, StatementPlan};
 use crate::session::SessionStatement;
-use crate::{Expr, PlanContext};
+use crate::{Expr, PlanContext, WireTypes, failing_constants};
 
 /// Stack for planning a deep statement: the limits of nesting times what a level takes without optimisation, and room.
 pub(crate) const DEEP_STACK: usize = 128 << 20;
@@ -231,6 +231,8 @@ fn query_statement(
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
     }
     binder.name_objects(&mut bound)?;
+    failing_constants::check(ctx.eval, &bound.rel)?;
+    let wire_types = WireTypes::of_result(&bound);
     let guide = Guide::new(ctx.steering, hints);
     binder
         .effects
@@ -281,6 +283,7 @@ fn query_statement(
         as_of: None,
         notices: Vec::new(),
         probes,
+        wire_types,
     })
 }
 
@@ -298,6 +301,7 @@ fn finish(
     if let Some(query) = copied(&planned.plan) {
         planned.is_read_only = is_read(query) && planned.ctes.iter().all(is_read);
     }
+    planned.wire_types.params.clone_from(&params.domains);
     planned.param_types = params.finish()?;
     planned.needs = effects.take_needs().into();
     planned.notices = effects.take_notices();
@@ -345,6 +349,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         as_of: None,
         notices: Vec::new(),
         probes: Vec::new(),
+        wire_types: Default::default(),
     }
 }
 

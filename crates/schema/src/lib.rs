@@ -450,5 +450,6 @@ fn placeholder() -> PlannedStatement {
         as_of: None,
         notices: Vec::new(),
         probes: Vec::new(),
+        wire_types: Default::default(),
     }
 }

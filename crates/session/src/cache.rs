@@ -77,12 +77,12 @@ impl CachedPlan {
     ) -> Self {
         let rows = planned.columns.as_ref().map(|columns| {
             // The key columns for `WHERE CURRENT OF` are hidden from the client.
-            let shown = columns.iter().filter(|c| !c.name.starts_with(KEY_COLUMN));
-            let fields = shown.map(|c| Field {
+            let shown = columns.iter().enumerate().filter(|(_, c)| !c.name.starts_with(KEY_COLUMN));
+            let fields = shown.map(|(at, c)| Field {
                 name: c.name.as_str().into(),
                 table_oid: c.origin.0,
                 column_number: c.origin.1,
-                data_type: c.ty.clone(),
+                data_type: planned.wire_types.column(at, &c.ty),
                 format: Format::Text,
             });
             Arc::new(RowDescription { fields: fields.collect() })
@@ -178,6 +178,7 @@ impl CachedPlan {
             as_of: None,
             notices: Vec::new(),
             probes: Vec::new(),
+            wire_types: Default::default(),
         };
         CachedPlan::new(planned, None, None, &CatalogSnapshot::default(), None)
     }

@@ -69,6 +69,7 @@ pub(crate) fn write_placeholder() -> PlannedStatement {
         as_of: None,
         notices: Vec::new(),
         probes: Vec::new(),
+        wire_types: Default::default(),
     }
 }
 

@@ -138,8 +138,9 @@ impl Session {
     pub fn describe_statement(&mut self, name: &str) -> Result<StatementDescription, SqlError> {
         let prepared = self.statements.find(name)?;
         let plan = prepared.plan.lock().clone();
+        let types = plan.planned.param_types.iter().enumerate();
         Ok(StatementDescription {
-            parameters: plan.planned.param_types.clone().into(),
+            parameters: types.map(|(at, ty)| plan.planned.wire_types.param(at, ty)).collect(),
             rows: plan.rows.clone(),
         })
     }

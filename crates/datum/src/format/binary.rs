@@ -60,7 +60,7 @@ pub fn write_binary<B: BufMut>(value: &Datum, data_type: &DataType, out: &mut B)
             out.put_i32(v.months);
         }
         Datum::Uuid(v) => out.put_slice(v),
-        Datum::Array(a) => write_array(a, out),
+        Datum::Array(a) => write_array(a, data_type, out),
         Datum::Record(fields) => send_record(fields, data_type, out),
     }
 }
@@ -75,7 +75,12 @@ fn write_field<B: BufMut>(value: &Datum, data_type: &DataType, out: &mut B) {
     out.put_slice(&bytes);
 }
 
-fn write_array<B: BufMut>(array: &ArrayValue, out: &mut B) {
+fn write_array<B: BufMut>(array: &ArrayValue, data_type: &DataType, out: &mut B) {
+    let element = match (array.element_type(), data_type) {
+        // The column's type may know the fields of the records.
+        (DataType::Record, DataType::Array(described)) => &**described,
+        (own, _) => own,
+    };
     out.put_i32(array.dimensions().len() as i32);
     out.put_i32(i32::from(array.elements().iter().any(Datum::is_null)));
     out.put_u32(array.element_type().oid());
@@ -84,7 +89,7 @@ fn write_array<B: BufMut>(array: &ArrayValue, out: &mut B) {
         out.put_i32(d.lower);
     }
     for e in array.elements() {
-        write_field(e, array.element_type(), out);
+        write_field(e, element, out);
     }
 }
 

@@ -7,7 +7,7 @@ use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, lookup_a
 use super::expr::{Clause, Cx, position};
 use super::func::CallSyntax;
 use super::json::makes_json;
-use super::types::{needs_equality, needs_order};
+use super::types::needs_equality;
 use super::{At, Binder};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet};
@@ -139,7 +139,8 @@ impl Binder<'_> {
         let mut order_by = Vec::new();
         for key in call.order_by {
             let e = self.typed_expr(&key.expr, &mut inner)?;
-            needs_order(&e.ty(), position(&key.expr))?;
+            super::order::check_key(key, &e.ty())?;
+            let e = self.sorted_by(key, e)?;
             let (descending, nulls_first) = super::order::direction(&key.options);
             let column = order_args.len();
             let argument = written.iter().position(|a| same_expr(a, &e)).and_then(|at| cast.get(at));

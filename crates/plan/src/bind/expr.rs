@@ -385,6 +385,9 @@ impl Binder<'_> {
         if matches!(kind, ast::CastKind::TryCast | ast::CastKind::SafeCast) {
             return Err(SqlError::unsupported("TRY_CAST"));
         }
+        if let Some(to) = super::polymorphic::named(data_type)? {
+            return super::polymorphic::cast(self.typed_expr(e, cx)?, &to).at(position(e));
+        }
         let to = self.resolver.data_type(data_type).at(position(e))?;
         if let (ast::Expr::Array(a), DataType::Array(element)) = (strip_nested(e), &to) {
             return self.typed_array(a, element, cx);
@@ -397,6 +400,7 @@ impl Binder<'_> {
             return Ok(Expr::Cast { from: input.ty(), input, to, context: CastContext::Explicit });
         }
         let inner = self.expr(e, cx)?;
+        self.params.note_cast(&inner, &to);
         let value = self.coerce(inner, &to, CastContext::Explicit, position(e))?;
         self.collated_as(value, &to)
     }

@@ -118,7 +118,7 @@ impl Binder<'_> {
         if let Some(plain) = marked_rows(f) {
             return self.function(&plain, cx);
         }
-        let call = self.call_of(f)?;
+        let mut call = self.call_of(f)?;
         if is_row_constructor(f) {
             return self.row(&call.args, cx);
         }
@@ -177,7 +177,7 @@ impl Binder<'_> {
             let bind = |a: &&ast::Expr| Ok((b.expr(a, cx)?, position(a)));
             call.args.iter().map(bind).collect::<Result<Vec<_>>>()
         };
-        let args = if call.name == "coalesce" {
+        let mut args = if call.name == "coalesce" {
             self.without_sets("COALESCE", cx, |b, cx| bind_args(b, cx))?
         } else {
             bind_args(self, cx)?
@@ -187,6 +187,7 @@ impl Binder<'_> {
                 .conditional(&call.name, args, at)?
                 .ok_or_else(|| SqlError::internal("a conditional"));
         }
+        super::params::drop_out_placeholders(&mut args, &mut call.names);
         // `current_timestamp(3)`, which is no function.
         if let Some(rounded) = rounded_now(&call.name)
             && let [(Expr::Const(Datum::Int(digits @ 0..), _), _)] = args.as_slice()

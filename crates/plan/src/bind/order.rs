@@ -1,6 +1,6 @@
 //! ORDER BY and LIMIT.
 
-use meridian_datum::{CastContext, Datum, Result, SqlError, SqlState};
+use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState};
 use sqlparser::ast::{self, NonBlock};
 
 use super::expr::{Clause, Cx, position};
@@ -13,10 +13,32 @@ use crate::physical::{FrameBound, FrameExclusion, FrameUnit, WindowCall, WindowF
 /// Descending, and NULLs first; their default follows the direction.
 pub(super) fn direction(options: &ast::OrderByOptions) -> (bool, bool) {
     let descending = match &options.sort {
-        Some(ast::OrderBySort::Using(op)) => op.to_string() == ">",
+        Some(ast::OrderBySort::Using(op)) => matches!(op.to_string().as_str(), ">" | "~>~"),
         other => matches!(other, Some(ast::OrderBySort::Desc)),
     };
     (descending, options.nulls_first.unwrap_or(descending))
+}
+
+/// `true` for `USING ~<~` and `USING ~>~`, which sort texts by their bytes whatever their collation.
+pub(super) fn is_bytewise(options: &ast::OrderByOptions) -> bool {
+    matches!(&options.sort, Some(ast::OrderBySort::Using(op)) if matches!(op.to_string().as_str(), "~<~" | "~>~"))
+}
+
+/// Checks that a key of this type can be sorted as it asks.
+pub(super) fn check_key(key: &ast::OrderByExpr, ty: &DataType) -> Result<()> {
+    let at = position(&key.expr);
+    if let Some(ast::OrderBySort::Using(op)) = &key.options.sort {
+        match op.to_string().as_str() {
+            "<" | ">" => {}
+            "~<~" | "~>~" if ty.is_string() => {}
+            "~<~" | "~>~" => {
+                let message = format!("operator does not exist: {ty} {op} {ty}");
+                return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(at));
+            }
+            _ => return Err(SqlError::unsupported(format!("ORDER BY USING {op}"))),
+        }
+    }
+    super::types::needs_order(ty, at)
 }
 
 /// The keys of an ORDER BY clause.
@@ -26,16 +48,7 @@ pub(super) fn order_keys(order: Option<&ast::OrderBy>) -> Result<&[ast::OrderByE
         return Err(SqlError::unsupported("INTERPOLATE"));
     }
     match &order.kind {
-        ast::OrderByKind::Expressions(keys) => {
-            for k in keys {
-                if let Some(ast::OrderBySort::Using(op)) = &k.options.sort
-                    && !matches!(op.to_string().as_str(), "<" | ">")
-                {
-                    return Err(SqlError::unsupported(format!("ORDER BY USING {op}")));
-                }
-            }
-            Ok(keys)
-        }
+        ast::OrderByKind::Expressions(keys) => Ok(keys),
         ast::OrderByKind::All(_) => Err(SqlError::unsupported("ORDER BY ALL")),
     }
 }
@@ -73,6 +86,19 @@ pub(super) fn ordinal(e: &ast::Expr, clause: &str, columns: usize) -> Result<Opt
 }
 
 impl Binder<'_> {
+    /// `true` if a key's operator sets aside a collation that the statement may have.
+    pub(super) fn overrides_collation(&self, key: &ast::OrderByExpr) -> bool {
+        is_bytewise(&key.options) && self.has_collations()
+    }
+
+    /// What a key with this value is sorted by.
+    pub(super) fn sorted_by(&mut self, key: &ast::OrderByExpr, value: Expr) -> Result<Expr> {
+        if !self.overrides_collation(key) {
+            return Ok(value);
+        }
+        self.labelled(value, super::collation::Derived::Explicit(meridian_catalog::collation::C))
+    }
+
     /// LIMIT, OFFSET and FETCH around a relation.
     pub(super) fn limit(&mut self, rel: Rel, q: &ast::Query, scope: &Scope<'_>) -> Result<Rel> {
         let (mut limit, mut offset) = (None, None);

@@ -30,7 +30,8 @@ impl Binder<'_> {
         }
         let mut order = Vec::with_capacity(call.within_group.len());
         for key in call.within_group {
-            args.push((self.expr(&key.expr, &mut inner)?, position(&key.expr)));
+            let value = self.expr(&key.expr, &mut inner)?;
+            args.push((self.sorted_by(key, value)?, position(&key.expr)));
             order.push(super::order::direction(&key.options));
         }
         let types: Vec<DataType> = args.iter().map(|(a, _)| a.ty()).collect();

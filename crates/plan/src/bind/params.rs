@@ -3,6 +3,16 @@
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::At;
+use crate::expr::Expr;
+
+/// JDBC writes a parameter of type `void` in the place of each OUT parameter of a function. Removes those from a
+/// call's arguments and from their names.
+pub(super) fn drop_out_placeholders(args: &mut Vec<(Expr, u32)>, names: &mut Vec<Option<String>>) {
+    let is_argument = |(e, _): &(Expr, u32)| !matches!(e, Expr::Param { ty: DataType::Void, .. });
+    let mut kept = args.iter().map(is_argument);
+    names.retain(|_| kept.next().unwrap_or(true));
+    args.retain(is_argument);
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Params {
@@ -10,11 +20,13 @@ pub(crate) struct Params {
     pub(super) types: Vec<DataType>,
     /// The position of each parameter's first mention, or 0.
     positions: Vec<u32>,
+    /// The parameters that got their type from a cast to a domain, with that domain.
+    pub(crate) domains: Vec<(usize, DataType)>,
 }
 
 impl Params {
     pub(super) fn new(declared: &[DataType]) -> Self {
-        Params { types: declared.to_vec(), positions: Vec::new() }
+        Params { types: declared.to_vec(), ..Params::default() }
     }
 
     /// Records a mention of a parameter, and returns its type as known so far.
@@ -29,6 +41,16 @@ impl Params {
             self.positions[index] = position;
         }
         self.types[index].clone()
+    }
+
+    /// Records a written cast, if it gives a parameter a domain as its type.
+    pub(super) fn note_cast(&mut self, value: &Expr, to: &DataType) {
+        if let Expr::Param { index, ty: DataType::Unknown } = value
+            && to.is_domain()
+            && !matches!(to, DataType::Array(_))
+        {
+            self.domains.push((*index, to.clone()));
+        }
     }
 
     /// Fails with 42P02 if a parameter was mentioned.

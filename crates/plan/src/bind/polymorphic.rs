@@ -8,8 +8,41 @@ use std::sync::Arc;
 use meridian_catalog::{Memo, Mode, Parameter, RoutineDesc};
 use meridian_datum::plain::{element_of, multirange_of, range_in};
 use meridian_datum::{DataType, Polymorphic, Result, SqlError, SqlState, TypeCategory};
+use sqlparser::ast;
 
+use super::names_of;
 use super::types::common_type;
+use crate::expr::Expr;
+
+/// The polymorphic type that a type's name means, if any.
+pub(super) fn named(ty: &ast::DataType) -> Result<Option<DataType>> {
+    if let ast::DataType::Custom(name, modifiers) = ty
+        && modifiers.is_empty()
+        && let [name] | [_, name] = names_of(name)?.as_slice()
+    {
+        return Ok(DataType::polymorphic_named(name));
+    }
+    Ok(None)
+}
+
+fn fits(kind: Polymorphic, ty: &DataType) -> bool {
+    match kind {
+        Polymorphic::Element | Polymorphic::Compatible => true,
+        Polymorphic::NonArray | Polymorphic::CompatibleNonArray => !ty.is_array(),
+        Polymorphic::Enum => ty.category() == TypeCategory::Enum,
+        Polymorphic::Array | Polymorphic::CompatibleArray => ty.base().is_array(),
+        _ => multirange_of(ty).is_some() && range_in(ty).is_some() == kind.is_multirange(),
+    }
+}
+
+/// A cast to a polymorphic type checks that the value fits, and leaves it its own type.
+pub(super) fn cast(value: Expr, to: &DataType) -> Result<Expr> {
+    let from = value.ty();
+    if !to.polymorphic().is_some_and(|kind| fits(kind, &from)) {
+        return Err(SqlError::cannot_cast(&from.to_string(), &to.to_string()));
+    }
+    Ok(value)
+}
 
 /// What the polymorphic types of one call stand for.
 #[derive(Default)]
@@ -52,14 +85,7 @@ pub(super) fn made_for(
             continue;
         }
         let ty = ty.without_modifier();
-        let is_fit = match kind {
-            Polymorphic::Element | Polymorphic::Compatible => true,
-            Polymorphic::NonArray | Polymorphic::CompatibleNonArray => !ty.is_array(),
-            Polymorphic::Enum => ty.category() == TypeCategory::Enum,
-            Polymorphic::Array | Polymorphic::CompatibleArray => ty.base().is_array(),
-            _ => multirange_of(&ty).is_some() && range_in(&ty).is_some() == kind.is_multirange(),
-        };
-        if !is_fit {
+        if !fits(kind, &ty) {
             return Ok(None);
         }
         let range = kind.is_of_ranges().then(|| range_in(&ty).unwrap_or_else(|| ty.clone()));

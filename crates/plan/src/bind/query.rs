@@ -8,7 +8,7 @@ use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier};
 use super::expr::{Clause, Cx, position};
 use super::order::{direction, order_keys, ordinal};
 use super::scope::{CteEntry, CteSource, Scope};
-use super::types::{needs_equality, needs_order};
+use super::types::needs_equality;
 use super::{At, Binder, name_of, pos};
 use crate::expr::Expr;
 use crate::logical::{ColId, LogicalSetOp, Order, Rel};
@@ -335,7 +335,10 @@ impl Binder<'_> {
                     )
                     .at(position(&k.expr)));
             };
-            needs_order(&columns[index].ty, position(&k.expr))?;
+            super::order::check_key(k, &columns[index].ty)?;
+            if self.overrides_collation(k) {
+                return Err(SqlError::unsupported("ORDER BY USING over a set operation with collations"));
+            }
             let (descending, nulls_first) = direction(&k.options);
             order.push(Order { col: columns[index].col, descending, nulls_first });
         }

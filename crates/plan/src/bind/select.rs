@@ -18,7 +18,7 @@ use super::order::{direction, ordinal};
 use super::query::{Consumer, OutCol};
 use super::scope::{Scope, find_table, missing_table};
 use super::set_functions::SetFunctions;
-use super::types::{needs_equality, needs_order};
+use super::types::needs_equality;
 use super::window::Windows;
 use super::{At, Binder, BoundQuery, NamedExpr, name_of, names_of, pos, position_of};
 use crate::expr::Expr;
@@ -318,8 +318,11 @@ impl Binder<'_> {
         let mut out = Vec::with_capacity(keys.len());
         for k in keys {
             let (descending, nulls_first) = direction(&k.options);
-            let key = self.output_or_expr(&k.expr, items, scope, parts, "ORDER BY")?;
-            needs_order(&key.expr().ty(), position(&k.expr))?;
+            let mut key = self.output_or_expr(&k.expr, items, scope, parts, "ORDER BY")?;
+            super::order::check_key(k, &key.expr().ty())?;
+            if self.overrides_collation(k) {
+                key = OutputKey::Own(self.sorted_by(k, key.expr().clone())?);
+            }
             out.push(SortItem { key, descending, nulls_first, position: position(&k.expr) });
         }
         Ok(out)

@@ -218,16 +218,18 @@ impl Binder<'_> {
     pub(super) fn function_rows(
         &mut self,
         name: &str,
-        args: Vec<(Expr, u32)>,
+        mut args: Vec<(Expr, u32)>,
         names: &[Option<String>],
         alias: Option<&ast::TableAlias>,
         at: u32,
     ) -> Result<Rows> {
+        let mut names = names.to_vec();
+        super::params::drop_out_placeholders(&mut args, &mut names);
         let (written, name) = (name, name.trim_start_matches("pg_catalog."));
         if let Some(rows) = JsonRows::named(name) {
             return self.json_rows(name, rows, args, alias, at);
         }
-        match self.routine_rows(written, (&args, names), alias, at)? {
+        match self.routine_rows(written, (&args, &names), alias, at)? {
             Some(found) => Ok(found),
             None => self.set_function(name, args, at),
         }

@@ -12,7 +12,7 @@ use super::expr::{Clause, Cx, position};
 use super::func::{CallSyntax, is_window_function};
 use super::order::direction;
 use super::scope::Scope;
-use super::types::{common_type, needs_equality, needs_order};
+use super::types::{common_type, needs_equality};
 use super::{At, Binder, COUNT, name_of, pos};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Order, Rel};
@@ -199,8 +199,8 @@ impl Binder<'_> {
         for k in &spec.order_by {
             let (descending, nulls_first) = direction(&k.options);
             let key = self.typed_expr(&k.expr, &mut wcx)?;
-            needs_order(&key.ty(), position(&k.expr))?;
-            order.push((key, descending, nulls_first));
+            super::order::check_key(k, &key.ty())?;
+            order.push((self.sorted_by(k, key)?, descending, nulls_first));
         }
         let mut frame = self.frame(spec.window_frame.as_ref(), &order, cx)?;
         frame.exclusion = exclusion(&spec).0;

@@ -198,6 +198,9 @@ fn node(title: &str) -> Object {
         Some((node, kind)) => vec![field("Node Type", &node), field("Join Type", kind)],
         None => vec![field("Node Type", node)],
     };
+    if let operation @ ("Insert" | "Update" | "Delete" | "Merge") = node.trim_start_matches("Point ") {
+        plan.push(field("Operation", operation));
+    }
     if let Some(relation) = relation {
         let name = if node == "Function Scan" { "Function Name" } else { "Relation Name" };
         plan.push(field(name, relation));

@@ -47,11 +47,7 @@ impl DdlBinder<'_> {
 
     /// The type of a parameter or a result, which may be polymorphic.
     pub(super) fn routine_type(&self, ty: &ast::DataType) -> Result<DataType> {
-        if let ast::DataType::Custom(name, modifiers) = ty
-            && modifiers.is_empty()
-            && let [name] | [_, name] = names_of(name)?.as_slice()
-            && let Some(ty) = DataType::polymorphic_named(name)
-        {
+        if let Some(ty) = crate::bind::polymorphic::named(ty)? {
             return Ok(ty);
         }
         if let ast::DataType::Custom(name, modifiers) = ty

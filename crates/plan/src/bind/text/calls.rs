@@ -8,7 +8,6 @@ use super::expr::{argument_types, operand_types};
 use super::node::{Key, Node, Over, Piece, Window};
 use crate::bind::func::{CallSyntax, is_row_constructor};
 use crate::bind::name_of;
-use crate::bind::order::direction;
 use crate::parse::exclusion;
 use crate::physical::FrameExclusion;
 
@@ -141,8 +140,7 @@ impl<'q> Writer<'_, 'q> {
     }
 
     fn order_key(&mut self, key: &'q ast::OrderByExpr) -> Result<Key<'q>> {
-        let (descending, nulls_first) = direction(&key.options);
-        Ok(Key { node: self.settled(&key.expr)?, descending, nulls_first })
+        Ok(Key { node: self.settled(&key.expr)?, options: &key.options })
     }
 
     pub(super) fn window_spec(&mut self, spec: &'q ast::WindowSpec) -> Result<Window<'q>> {

@@ -262,6 +262,9 @@ impl<'q> Writer<'_, 'q> {
                 return self.quantified(left, compare_op, right, false);
             }
             A::AllOp { left, compare_op, right } => return self.quantified(left, compare_op, right, true),
+            A::Cast { expr, data_type, .. } if crate::bind::polymorphic::named(data_type)?.is_some() => {
+                return self.settled(expr);
+            }
             A::Cast { expr, data_type, .. } => return self.explicit_cast(expr, data_type),
             A::AtTimeZone { timestamp, time_zone } => {
                 let zone = if self.ty(time_zone) == DataType::Interval {

@@ -24,8 +24,7 @@ pub(super) enum By {
 #[derive(Debug)]
 pub(super) struct Key<'q> {
     pub(super) node: Node<'q>,
-    pub(super) descending: bool,
-    pub(super) nulls_first: bool,
+    pub(super) options: &'q ast::OrderByOptions,
 }
 
 /// What follows OVER.
@@ -492,7 +491,7 @@ impl<'q> Writer<'_, 'q> {
         for (i, key) in keys.iter().enumerate() {
             self.text(if i > 0 { ", " } else { "" });
             self.key(&key.node)?;
-            self.text(direction(key.descending, key.nulls_first));
+            self.text(direction(key.options));
         }
         Ok(())
     }
@@ -571,8 +570,13 @@ impl<'q> Writer<'_, 'q> {
 }
 
 /// The words for a direction, where it is not the usual one.
-pub(super) fn direction(descending: bool, nulls_first: bool) -> &'static str {
-    match (descending, nulls_first) {
+pub(super) fn direction(options: &ast::OrderByOptions) -> &'static str {
+    let is_bytewise = crate::bind::order::is_bytewise(options);
+    match crate::bind::order::direction(options) {
+        (false, false) if is_bytewise => " USING ~<~ NULLS LAST",
+        (false, true) if is_bytewise => " USING ~<~ NULLS FIRST",
+        (true, false) if is_bytewise => " USING ~>~ NULLS LAST",
+        (true, true) if is_bytewise => " USING ~>~ NULLS FIRST",
         (false, false) => "",
         (false, true) => " NULLS FIRST",
         (true, true) => " DESC",

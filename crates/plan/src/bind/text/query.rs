@@ -9,7 +9,7 @@ use sqlparser::ast::{self, SetExpr};
 use super::node::STEP;
 use super::{Names, Writer};
 use crate::bind::name_of;
-use crate::bind::order::{direction, order_keys, ordinal};
+use crate::bind::order::{order_keys, ordinal};
 
 /// `FETCH FIRST ROW ONLY`
 static ONE: LazyLock<ast::Expr> =
@@ -169,8 +169,7 @@ impl<'q> Writer<'_, 'q> {
             };
             let place = place.ok_or_else(|| SqlError::internal("a key of a set operation names a column"))?;
             self.text(&(place + 1).to_string());
-            let (descending, nulls_first) = direction(&key.options);
-            self.text(super::node::direction(descending, nulls_first));
+            self.text(super::node::direction(&key.options));
         }
         Ok(())
     }

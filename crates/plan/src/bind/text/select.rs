@@ -7,7 +7,7 @@ use sqlparser::ast::{self, SelectItem};
 use super::node::{Key, Node, STEP};
 use super::{Names, Output, Source, Writer};
 use crate::bind::column_name::column_name;
-use crate::bind::order::{direction, ordinal};
+use crate::bind::order::ordinal;
 use crate::bind::scope::ScopeColumn;
 use crate::bind::{name_of, names_of};
 use crate::parse::markers::is_empty_list;
@@ -244,8 +244,7 @@ impl<'q> Writer<'_, 'q> {
         self.key_word(" ORDER BY ", -STEP, STEP, 1);
         let mut written = Vec::with_capacity(keys.len());
         for key in keys {
-            let (descending, nulls_first) = direction(&key.options);
-            written.push(Key { node: self.key_node(&key.expr, outputs, true)?, descending, nulls_first });
+            written.push(Key { node: self.key_node(&key.expr, outputs, true)?, options: &key.options });
         }
         self.keys(&written)
     }
