@@ -9,7 +9,7 @@ CRATES := --locked --workspace --exclude meridian-benches --exclude meridian-sim
 # The build that `demo` and `test` share (docs/decisions/0007).
 DEMO   := --profile demo $(CRATES)
 
-.PHONY: setup release install deb demo slt test chaos failover drills migrations differential check fmt bench
+.PHONY: setup release install deb demo slt test chaos failover drills migrations applications differential check fmt bench
 
 setup:
 	@./deploy/setup
@@ -85,6 +85,10 @@ drills: release
 # On demand: migration tools as they come, on a cluster and on PostgreSQL. Needs python3 with pip, and npm, and fetches the tools.
 migrations: release
 	./deploy/migrations/run
+
+# On demand: real programs as they come, which it installs. A has names and options: see docs/applications.md.
+applications: $(if $(MERIDIAN_BIN),,release)
+	./deploy/applications/run $(A)
 
 # On demand: random statements, new ones for a minute, whose answers have to be PostgreSQL's.
 differential: release
