@@ -32,7 +32,7 @@ pub struct Access {
 pub enum Need {
     /// Rows.
     Rows(Access),
-    /// A privilege on an object of another kind: on the schema that a name mentions.
+    /// Any one of these privileges on a routine or a sequence.
     On(ObjectId, Privileges),
     /// To be a superuser, or the error says that permission is denied for this.
     Superuser(&'static str),
@@ -107,7 +107,7 @@ impl Need {
                 Some(owner) => access.check(&Authority::of(snapshot, owner, database, true), snapshot),
             },
             Need::On(id, wanted) => {
-                if who.is_superuser() || who.may(snapshot, *id, Part::Whole).has(*wanted) {
+                if who.is_superuser() || !who.may(snapshot, *id, Part::Whole).common(*wanted).is_empty() {
                     return Ok(());
                 }
                 let (kind, name, _) = snapshot.owned(*id).unwrap_or_default();

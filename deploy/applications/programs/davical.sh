@@ -4,6 +4,8 @@
 from_debian davical php-cli
 drop_database
 watch_errors
+# A known gap: Meridian refuses the three rules through which DAViCal creates and changes accounts. Calendars need none.
+expect_error '0A000 .*RULE dav_principal_'
 step install env DBAOPTS="--dbhost $PGHOST --dbport $PGPORT" \
     /usr/share/davical/dba/create-database.sh "$PGDATABASE" secret "${PGDATABASE}_dba" "${PGDATABASE}_app"
 set_isolation

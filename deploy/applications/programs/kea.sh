@@ -40,4 +40,6 @@ expect leases 20 "$(assigned)"
 expect printers 4 "$(ask lease4-get-by-hostname '"hostname": "printer"' | jq '.leases | length')"
 step "dump the leases" admin lease-dump -4 -o leases.csv
 expect "lines of the dump" 21 "$(wc -l <leases.csv)"
+end_process "${daemons[-1]}"
+unset 'daemons[-1]'
 step "drop the schema" sql -f /usr/share/kea/scripts/pgsql/dhcpdb_drop.pgsql

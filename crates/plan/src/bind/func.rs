@@ -272,8 +272,12 @@ impl Binder<'_> {
                     sets || !matches!(s.owned_by, Some((.., meridian_catalog::Bond::Internal)))
                 });
                 if is_asked {
-                    use meridian_catalog::Privileges;
-                    let wanted = if sets { Privileges::UPDATE } else { Privileges::USAGE };
+                    use meridian_catalog::{CatalogFunction, Privileges};
+                    let wanted = match function {
+                        CatalogFunction::SetValue => Privileges::UPDATE,
+                        CatalogFunction::NextValue => Privileges::USAGE.and(Privileges::UPDATE),
+                        _ => Privileges::USAGE.and(Privileges::SELECT),
+                    };
                     self.effects.needs.push(crate::needs::Need::On(id, wanted));
                 }
             }

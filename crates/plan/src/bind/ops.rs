@@ -14,6 +14,21 @@ use super::{At, Binder};
 use crate::expr::Expr;
 use crate::parse::SYMMETRIC;
 
+/// The type of the elements of an untyped array in `left symbol ANY (array)`: that of the left side, unless the operator
+/// takes another, as in `jsonb ? text`.
+pub(super) fn untyped_element(symbol: &str, left: &DataType) -> DataType {
+    if *left == DataType::Unknown {
+        return DataType::Text;
+    }
+    if lookup_operator(symbol, Some(left), left).is_err()
+        && let Ok(function) = lookup_operator(symbol, Some(left), &DataType::Unknown)
+        && !function.arg_types[1].is_array()
+    {
+        return function.arg_types[1].clone();
+    }
+    left.clone()
+}
+
 impl Binder<'_> {
     pub(super) fn binary(
         &mut self,
@@ -446,9 +461,7 @@ impl Binder<'_> {
         let l = self.expr(left, cx)?;
         let mut array = self.expr(right, cx)?;
         if array.ty() == DataType::Unknown {
-            // An untyped literal or parameter is an array of the left side's type.
-            let element =
-                if l.ty() == DataType::Unknown { DataType::Text } else { l.ty().without_modifier() };
+            let element = untyped_element(&symbol, &l.ty()).without_modifier();
             array = self.coerce(array, &DataType::array(element), CastContext::Implicit, position(right))?;
         }
         let Some(element) = array.ty().element() else {

@@ -90,14 +90,19 @@ pub(crate) struct RoutineOptions {
 
 const KINDS: [&str; 4] = ["FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE"];
 
-/// How many tokens the first statement has. Semicolons between `BEGIN ATOMIC` and its `END` do not end it.
+/// How many tokens the first statement has. Semicolons between `BEGIN ATOMIC` and its `END` do not end it, nor do those
+/// between the actions of a rule.
 pub(super) fn statement_length(tokens: &[TokenWithSpan]) -> usize {
     let may_have_body = tokens.first().is_some_and(|t| is_word(&t.token, "CREATE"));
+    let kind = tokens.iter().skip(1).find(|t| !is_word(&t.token, "OR") && !is_word(&t.token, "REPLACE"));
+    let is_rule = kind.is_some_and(|t| is_word(&t.token, "RULE"));
     let mut depth = 0usize;
     for (at, t) in tokens.iter().enumerate() {
         match &t.token {
             Token::SemiColon if depth == 0 => return at,
             _ if !may_have_body => {}
+            Token::LParen if is_rule => depth += 1,
+            Token::RParen if is_rule => depth = depth.saturating_sub(1),
             token if is_word(token, "ATOMIC") && is_word(&tokens[at - 1].token, "BEGIN") => depth += 1,
             token if depth > 0 && is_word(token, "CASE") => depth += 1,
             token if depth > 0 && is_word(token, "END") => depth -= 1,

@@ -440,9 +440,7 @@ impl<'q> Writer<'_, 'q> {
         }
         let l = self.ty(left);
         let array = match self.ty(right) {
-            DataType::Unknown => {
-                DataType::array(if l == DataType::Unknown { DataType::Text } else { l.clone() })
-            }
+            DataType::Unknown => DataType::array(crate::bind::ops::untyped_element(&symbol, &l)),
             known => known,
         };
         let element = array.element().unwrap_or(DataType::Text);
