@@ -63,7 +63,7 @@ impl From<DatabaseId> for ObjectId {
 }
 
 id!(
-    /// A column within its table (`attnum`), from 1 in order of creation.
+    /// A column within its table, from 1 in order of creation.
     ColumnId
 );
 id!(

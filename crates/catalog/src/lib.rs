@@ -18,6 +18,7 @@
 
 mod access_method;
 pub mod advisory;
+mod attnum;
 mod cache;
 pub mod collation;
 mod descriptor;

@@ -253,7 +253,15 @@ fn query_statement(
             bound
                 .columns
                 .into_iter()
-                .map(|c| OutputColumn { name: c.name, ty: c.ty, origin: c.origin })
+                .map(|c| {
+                    let (relation, id) = c.origin;
+                    let number = |id| ctx.snapshot.attnum(relation, meridian_catalog::ColumnId(id)) as i16;
+                    OutputColumn {
+                        name: c.name,
+                        ty: c.ty,
+                        origin: (relation, u32::try_from(id).map_or(id, number)),
+                    }
+                })
                 .collect(),
         )
     };

@@ -32,6 +32,11 @@ impl DdlServices {
         let begun = Instant::now();
         txn.leave_locks(false);
         self.cancel.guard(claims.lock(txn)).await?.map_err(catalog_error)?;
+        self.check_client_since(begun)
+    }
+
+    /// Ends a statement that has had to wait since `begun`, if its client has left.
+    pub fn check_client_since(&self, begun: Instant) -> Result<()> {
         if begun.elapsed() > UNCONTENDED { self.cancel.check_client() } else { Ok(()) }
     }
 

@@ -317,7 +317,10 @@ impl Session {
         let (statement_text, planned_on) = (plan.text(), Some(committed.version()));
         let services = DdlServices { statement_text, planned_on, block, ..self.ddl_services() };
         let change = std::pin::pin!(services.run_in_transaction(ddl, &statement, &committed));
+        let begun = tokio::time::Instant::now();
         let outcome = self.serve(change).await?;
+        // It may have waited for rows.
+        services.check_client_since(begun)?;
         if let (true, Some(temporary)) = (ddl.is_temporary(), &mut self.temporary) {
             temporary.note_change();
         }

@@ -82,7 +82,7 @@ fn describe(args: &[Datum], scope: Scope<'_>) -> Datum {
         };
         if column > 0
             && let RelationRef::Table(t) = object
-            && let Some(c) = t.columns.iter().find(|c| i64::from(c.id.0) == column)
+            && let Some(c) = t.columns.iter().find(|c| !c.hidden && i64::from(t.attnum(c.id)) == column)
         {
             return Datum::from(format!("column {} of {word} {}", c.name, t.name));
         }

@@ -28,7 +28,9 @@ fn tables(function: CatalogFunction, name: &Datum, scope: Scope<'_>) -> Result<D
         values.push(match function {
             CatalogFunction::PublishedTables => oid(table.id.0),
             CatalogFunction::PublishedColumns => match published.columns {
-                Some(columns) => vector(DataType::Int2, columns.iter().map(|column| i64::from(column.0))),
+                Some(columns) => {
+                    vector(DataType::Int2, columns.iter().map(|column| i64::from(table.attnum(*column))))
+                }
                 None => Datum::Null,
             },
             _ => published.filter.map_or(Datum::Null, |filter| text(shown(filter, &[], scope, false))),

@@ -83,7 +83,7 @@ pub(super) fn class(d: &Datum, scope: Scope<'_>) -> Result<Option<u32>> {
     }
 }
 
-/// The number of a column that a name or a number means; `None` for a number that no column has.
+/// The id of a column that a name or a number means; `None` for a number that no column has.
 pub(super) fn column_number(class: u32, column: &Datum, scope: Scope<'_>) -> Result<Option<u32>> {
     let Some(object) = objects::relation(scope.snapshot, class) else { return Ok(None) };
     let named = |name: &str| match &object {
@@ -99,7 +99,9 @@ pub(super) fn column_number(class: u32, column: &Datum, scope: Scope<'_>) -> Res
         RelationRef::Object(_) | RelationRef::Index(..) => false,
     };
     match column {
-        Datum::Int(number) => Ok(u32::try_from(*number).ok().filter(|number| has(*number))),
+        Datum::Int(number) => {
+            Ok(u32::try_from(*number).ok().map(|n| scope.snapshot.numbered(class, n).0).filter(|id| has(*id)))
+        }
         other => {
             let name = other.as_str().unwrap_or_default();
             let undefined = || {

@@ -43,7 +43,7 @@ pub(super) fn all_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     );
     for (t, schema) in ctx.tables().filter(|(t, _)| t.materialized.is_none()) {
         for c in columns(t) {
-            let number = i64::from(c.id.0);
+            let number = i64::from(t.attnum(c.id));
             let column = Column {
                 schema: &schema.name,
                 table: &t.name,

@@ -54,7 +54,7 @@ fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {
             });
         }
         for c in columns(t).filter(|c| !c.nullable) {
-            let name = format!("{}_{}_{}_not_null", schema.id.oid(), t.id.oid(), c.id.0);
+            let name = format!("{}_{}_{}_not_null", schema.id.oid(), t.id.oid(), t.attnum(c.id));
             let clause = Some(format!("{} IS NOT NULL", c.name));
             let (word, timing, nulls_distinct) = ("CHECK", Timing::Immediate, Datum::Null);
             out.push(Shown {

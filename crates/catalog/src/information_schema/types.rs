@@ -106,7 +106,7 @@ pub(super) fn elements(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let who = viewer(ctx);
     let tables = ctx.tables().filter(|(t, _)| t.materialized.is_none() && concerns(ctx, &who, t.id.into()));
     for (t, schema) in tables {
-        columns(t).for_each(|c| add(text(&*schema.name), &t.name, "TABLE", c.id.0, &c.ty));
+        columns(t).for_each(|c| add(text(&*schema.name), &t.name, "TABLE", t.attnum(c.id), &c.ty));
     }
     for (view, schema) in views::views(ctx).filter(|(view, _)| concerns(ctx, &who, view.head.id)) {
         for (column, number) in view.columns.iter().zip(1..) {

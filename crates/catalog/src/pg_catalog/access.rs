@@ -8,7 +8,7 @@ use meridian_datum::Datum;
 use super::maker::{Maker, oid, text, texts};
 use super::{Context, NAMESPACE, Rows, roles};
 use crate::hint::Hint;
-use crate::ids::{ColumnId, DatabaseId, ObjectId, SchemaId};
+use crate::ids::{DatabaseId, ObjectId, SchemaId};
 use crate::notes::{Notes, Part};
 use crate::privilege::{AccessList, Grant, Privileges, Securable};
 use crate::role::RoleId;
@@ -58,7 +58,7 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
         let part = match number {
             Some(number) => {
                 let column = u32::try_from(row[number].as_int().unwrap_or_default()).unwrap_or_default();
-                Part::Column(ColumnId(column))
+                Part::Column(snapshot.numbered(object.0, column))
             }
             None => Part::Whole,
         };

@@ -185,7 +185,9 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
          confupdtype confdeltype confmatchtype conislocal connoinherit conkey confkey conpfeqop conppeqop conffeqop \
          confdelsetcols conbin conexclop",
     );
-    let numbers = |ids: &[ColumnId]| ints(DataType::Int2, ids.iter().map(|c| i64::from(c.0)));
+    let numbers = |of: &crate::TableDesc, ids: &[ColumnId]| {
+        ints(DataType::Int2, ids.iter().map(|c| i64::from(of.attnum(*c))))
+    };
     for (t, schema) in ctx.tables() {
         for c in of(ctx.scope.snapshot, t) {
             let (mut validated, mut index, mut parent_oid, timing) = (true, 0, 0, c.kind.timing());
@@ -210,9 +212,9 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                     (parent_oid, validated) = (parent.id.oid(), key.validated);
                     (update, delete) = (action_letter(key.on_update), action_letter(key.on_delete));
                     matching = if key.matching == Matching::Full { "f" } else { "s" };
-                    referenced = numbers(&key.referenced);
+                    referenced = numbers(parent, &key.referenced);
                     if !key.set_columns.is_empty() {
-                        set = numbers(&key.set_columns);
+                        set = numbers(t, &key.set_columns);
                     }
                     let own = key.columns.iter().map(|c| t.part_type(t.ordinal(*c)));
                     let theirs = key.referenced.iter().map(|c| parent.part_type(parent.ordinal(*c)));
@@ -244,7 +246,7 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 text(matching),
                 flag(true),
                 flag(!matches!(c.kind, Kind::Check(_))),
-                numbers(&c.kind.columns(t)),
+                numbers(t, &c.kind.columns(t)),
                 referenced,
                 between,
                 of_parent,

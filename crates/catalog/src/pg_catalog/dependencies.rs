@@ -77,7 +77,7 @@ pub(super) fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) 
     };
     match part {
         Part::Whole => Some((class, id.0, 0)),
-        Part::Column(column) => Some((CLASS_OID, id.0, column.0)),
+        Part::Column(column) => Some((CLASS_OID, id.0, snapshot.attnum(id.0, column))),
         Part::Default(column) => Some((DEFAULT, default_oid(id, column), 0)),
         Sql::PRIMARY_KEY => Some((CONSTRAINT, table()?.key_index()?.constraint_oid?, 0)),
         Part::Index(index) => Some((CLASS_OID, table()?.index(index)?.oid, 0)),
@@ -163,13 +163,17 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for (t, _) in ctx.tables() {
         references.extend(t.references());
         for c in columns(t).filter(|c| shown_default(c).is_some()) {
-            push((DEFAULT, default_oid(t.id.into(), c.id), 0), (CLASS_OID, t.id.0, c.id.0), Bond::Auto);
+            push(
+                (DEFAULT, default_oid(t.id.into(), c.id), 0),
+                (CLASS_OID, t.id.0, t.attnum(c.id)),
+                Bond::Auto,
+            );
         }
         for (trigger, parent) in snapshot.listed_triggers(t).into_iter().filter(|(_, parent)| *parent != 0) {
             push((TRIGGER, trigger.oid, 0), (TRIGGER, parent, 0), Bond::Auto);
         }
         for s in identity_sequences(t) {
-            push((CLASS_OID, s.oid, 0), (CLASS_OID, t.id.0, s.column.id.0), Bond::Internal);
+            push((CLASS_OID, s.oid, 0), (CLASS_OID, t.id.0, t.attnum(s.column.id)), Bond::Internal);
         }
         if let Some(view) = &t.materialized {
             // pg_dump orders the refreshes only of those views that have a row of their own here.
@@ -182,7 +186,7 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         for i in listed(t).filter(|i| i.constraint_oid.is_none() && !t.is_key(i)) {
             let columns = i.columns.iter().map(|c| c.column).chain(i.storing.iter().copied());
             for column in columns.filter(|id| i.expressions.iter().all(|e| e.id != *id)) {
-                push((CLASS_OID, i.oid, 0), (CLASS_OID, t.id.0, column.0), Bond::Auto);
+                push((CLASS_OID, i.oid, 0), (CLASS_OID, t.id.0, t.attnum(column)), Bond::Auto);
             }
             if !i.expressions.is_empty() || i.predicate.is_some() {
                 push((CLASS_OID, i.oid, 0), (CLASS_OID, t.id.0, 0), Bond::Auto);
@@ -191,7 +195,7 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         for c in constraints::of(snapshot, t) {
             let own = (CONSTRAINT, c.oid, 0);
             for column in c.kind.columns(t) {
-                push(own, (CLASS_OID, t.id.0, column.0), Bond::Auto);
+                push(own, (CLASS_OID, t.id.0, t.attnum(column)), Bond::Auto);
             }
             match &c.kind {
                 Kind::Primary(i) | Kind::Unique(i) | Kind::Exclusion(i, _) => {
@@ -200,7 +204,7 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 Kind::Check(_) => {}
                 Kind::Foreign { parent, key } => {
                     for column in &key.referenced {
-                        push(own, (CLASS_OID, parent.id.0, column.0), Bond::Normal);
+                        push(own, (CLASS_OID, parent.id.0, parent.attnum(*column)), Bond::Normal);
                     }
                     if let Some(index) = parent.unique_on(&key.referenced) {
                         push(own, (CLASS_OID, index.oid, 0), Bond::Normal);
@@ -301,7 +305,7 @@ pub(super) fn pg_shdepend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         let owner = snapshot.roles().id_of(owner);
         push(database, (class, id, 0), owner, "o");
         for (part, list) in &notes.grants {
-            let column = if let Part::Column(column) = part { column.0 } else { 0 };
+            let column = if let Part::Column(column) = part { snapshot.attnum(id, *column) } else { 0 };
             let mut named: Vec<RoleId> = list.0.iter().flat_map(|e| [e.to, e.by]).collect();
             named.sort_unstable();
             named.dedup();

@@ -9,7 +9,7 @@ use super::maker::{Maker, int, oid, text};
 use super::{CLASS_OID, Context, NAMESPACE, ROLE, Rows};
 use super::{constraints, databases, text_search};
 use crate::functions::{CatalogFunction, Scope};
-use crate::ids::{ColumnId, DatabaseId, ObjectId, SchemaId};
+use crate::ids::{DatabaseId, ObjectId, SchemaId};
 use crate::notes::{Notes, Part};
 use crate::object::{Object, Space};
 use crate::objects::{self, RelationRef};
@@ -91,7 +91,7 @@ pub(super) fn pg_description(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         for (part, comment) in &t.notes.comments {
             let address = match part {
                 Part::Whole => Some((CLASS_OID, t.id.0, 0)),
-                Part::Column(column) => Some((CLASS_OID, t.id.0, column.0)),
+                Part::Column(column) => Some((CLASS_OID, t.id.0, t.attnum(*column))),
                 Part::Index(index) => t.index(*index).map(|i| (CLASS_OID, i.oid, 0)),
                 Part::Constraint(oid) => Some((CONSTRAINT, *oid, 0)),
                 Part::Policy(oid) => Some((POLICY, *oid, 0)),
@@ -186,7 +186,7 @@ pub(crate) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
                 let notes = snapshot
                     .notes(ObjectId(id))
                     .or_else(|| Some(&snapshot.objects_with(id).find(is_composite)?.head().notes))?;
-                comment(notes, Part::Column(ColumnId(column)))
+                comment(notes, Part::Column(snapshot.numbered(id, column)))
             })
         }
         CatalogFunction::ObjectDescription if args.len() == 1 => {

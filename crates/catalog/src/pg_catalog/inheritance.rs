@@ -34,7 +34,10 @@ pub(super) fn with_lineage(snapshot: &CatalogSnapshot, table: &VirtualTable, mut
                 if !is_child && t.notes.hints.is_empty() {
                     continue;
                 }
-                let Some(column) = t.columns.iter().find(|c| row[number].as_int() == Some(c.id.0.into()))
+                let Some(column) = t
+                    .columns
+                    .iter()
+                    .find(|c| !c.hidden && row[number].as_int() == Some(t.attnum(c.id).into()))
                 else {
                     continue;
                 };

@@ -58,7 +58,7 @@ pub(super) fn pg_partitioned_table(ctx: Context<'_>, table: &VirtualTable) -> Ro
         let partitions = ctx.scope.snapshot.partitions(t.id);
         let default = partitions.iter().find(is_default).map_or(0, |p| p.id.oid());
         let number = |part: &PartitionKey| match part {
-            PartitionKey::Column(id) => i64::from(id.0),
+            PartitionKey::Column(id) => i64::from(t.attnum(*id)),
             PartitionKey::Expression { .. } => 0,
         };
         let texts = partitioning.keys.iter().filter_map(|part| match part {

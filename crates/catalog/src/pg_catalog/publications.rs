@@ -49,7 +49,12 @@ pub(super) fn pg_publication_rel(ctx: Context<'_>, table: &VirtualTable) -> Rows
         for member in &p.tables {
             let attributes = match member.columns.as_slice() {
                 [] => Datum::Null,
-                columns => vector(DataType::Int2, columns.iter().map(|column| i64::from(column.0))),
+                columns => vector(
+                    DataType::Int2,
+                    columns
+                        .iter()
+                        .map(|column| i64::from(ctx.scope.snapshot.attnum(member.table.0, *column))),
+                ),
             };
             rows.push([
                 oid(p.member_oid(member.table.into())),

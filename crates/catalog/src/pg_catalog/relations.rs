@@ -92,7 +92,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             persistence(t),
             text(if t.materialized.is_some() { "m" } else { "r" }),
             // Numbers of dropped columns count, as in PostgreSQL: attnum goes up to relnatts.
-            int(columns(t).map(|c| c.id.0).max().unwrap_or(0)),
+            int(columns(t).map(|c| t.attnum(c.id)).max().unwrap_or(0)),
             int(t.checks.len()),
             flag(has_foreign_keys(ctx.scope.snapshot, t) || !ctx.scope.snapshot.triggers(t).is_empty()),
             flag(t.materialized.as_ref().is_none_or(|m| m.is_populated)),
@@ -230,7 +230,7 @@ pub(super) fn pg_attribute(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             let attribute = Attribute {
                 name: &c.name,
                 ty: &c.ty,
-                number: i64::from(c.id.0),
+                number: i64::from(t.attnum(c.id)),
                 not_null: !c.nullable,
                 has_default: shown_default(c).is_some(),
                 missing: c.missing.as_ref(),
@@ -302,7 +302,7 @@ pub(super) fn pg_attribute(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 fn dropped_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "attrelid attname attnum attcacheoff atttypmod attalign attisdropped");
     for (t, _) in ctx.tables() {
-        let mut numbers: Vec<u32> = columns(t).map(|c| c.id.0).collect();
+        let mut numbers: Vec<u32> = columns(t).map(|c| t.attnum(c.id)).collect();
         numbers.sort_unstable();
         let last = numbers.last().copied().unwrap_or(0);
         for number in (1..last).filter(|n| numbers.binary_search(n).is_err()) {
@@ -339,7 +339,12 @@ pub(super) fn pg_attrdef(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for (t, _) in ctx.tables() {
         for c in columns(t) {
             if let Some(default) = shown_default(c) {
-                rows.push([oid(default_oid(t.id.into(), c.id)), oid(t.id.oid()), int(c.id.0), text(default)]);
+                rows.push([
+                    oid(default_oid(t.id.into(), c.id)),
+                    oid(t.id.oid()),
+                    int(t.attnum(c.id)),
+                    text(default),
+                ]);
             }
         }
     }
@@ -362,7 +367,8 @@ fn index_option(column: &IndexColumn) -> i64 {
 fn index_row(ctx: Context<'_>, rows: &mut Maker, t: &TableRef, i: &IndexDesc) {
     let ty = |c: ColumnId| t.part_type(t.ordinal(c));
     // An expression has no number.
-    let number = |c: ColumnId| if i.expressions.iter().any(|e| e.id == c) { 0 } else { i64::from(c.0) };
+    let number =
+        |c: ColumnId| if i.expressions.iter().any(|e| e.id == c) { 0 } else { i64::from(t.attnum(c)) };
     let has = |hint| flag(t.notes.hints.contains_key(&(Part::Index(i.id), hint)));
     let expressions: Vec<&str> = i.expressions.iter().map(|e| e.text.as_str()).collect();
     let key = || i.columns.iter().map(|c| c.column);

@@ -156,7 +156,7 @@ pub(super) fn pg_trigger(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 int(trigger.kind()),
                 text(trigger.enabled.letter()),
                 int(trigger.arguments.len()),
-                vector(DataType::Int2, trigger.columns.iter().map(|c| i64::from(c.0))),
+                vector(DataType::Int2, trigger.columns.iter().map(|c| i64::from(t.attnum(*c)))),
                 trigger.argument_bytes(),
                 trigger.condition.as_deref().map_or(Datum::Null, text),
                 trigger.old_table.as_deref().map_or(Datum::Null, text),

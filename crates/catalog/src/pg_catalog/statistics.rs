@@ -72,7 +72,10 @@ pub(super) fn pg_statistic_ext(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             oid(s.head.schema.0),
             ctx.role(&s.head.owner),
             int(-1),
-            vector(meridian_datum::DataType::Int2, s.columns.iter().map(|c| i64::from(c.0))),
+            vector(
+                meridian_datum::DataType::Int2,
+                s.columns.iter().map(|c| i64::from(ctx.scope.snapshot.attnum(s.table.0, *c))),
+            ),
             Datum::Array(
                 meridian_datum::ArrayValue::new(meridian_datum::DataType::InternalChar, kinds).into(),
             ),
