@@ -67,6 +67,7 @@ impl Session {
         let (store, log) = (&*self.shared.kv, t.deferred.log());
         let own = t.kv.clone().filter(|_| !t.kv_read_only);
         let txn: Arc<dyn KvTxn> = own.unwrap_or_else(|| store.begin(ReadWriteOptions::default()).into());
+        txn.set_lock_timeout(self.settings.lock().effective().lock_timeout);
         // The writes are encoded for these descriptors, so schema changes must wait.
         txn.leave_locks(false);
         let is_current = self.cancel.guard(CatalogStore::lock_unchanged(&*txn, &catalog, &used)).await?;
