@@ -32,6 +32,8 @@ pub enum Hint {
     Collation = 10,
     /// Of a database: the locale of its default collation.
     Locale = 115,
+    /// Of a database: `IS_TEMPLATE`, where its name does not tell.
+    Template = 116,
     /// Of a column or a check: the table has it only because a parent has.
     Inherited = 120,
     /// Of a check: `NO INHERIT`.
@@ -41,7 +43,7 @@ pub enum Hint {
 }
 
 impl Hint {
-    const ALL: [Hint; 14] = [
+    const ALL: [Hint; 15] = [
         Hint::Inherited,
         Hint::NoInherit,
         Hint::Options,
@@ -56,6 +58,7 @@ impl Hint {
         Hint::Parameters,
         Hint::Collation,
         Hint::Locale,
+        Hint::Template,
     ];
 }
 

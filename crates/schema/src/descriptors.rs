@@ -21,7 +21,7 @@ impl DdlServices {
         catalog: &CatalogSnapshot,
     ) -> Result<Vec<CatalogChange>> {
         Ok(match ddl {
-            Ddl::CreateDatabase { name, owner, regions, hints } => {
+            Ddl::CreateDatabase { name, owner, regions, hints, .. } => {
                 self.check_regions(None, regions.as_ref()).await?;
                 let id = DatabaseId(self.allocate().await?);
                 let public = SchemaId(self.allocate().await?);

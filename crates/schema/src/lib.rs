@@ -331,6 +331,9 @@ impl DdlServices {
                 Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => {
                     return Err(SqlError::internal("statements with rows run in the session's transaction"));
                 }
+                Ddl::CreateDatabase { name, owner, hints, template: Some(template), .. } => {
+                    self.copy_database(*template, name, owner.as_deref(), hints).await?;
+                }
                 Ddl::DropDatabase { database, .. } => {
                     let slots = Slots::new(self.kv.clone(), self.session.retention());
                     let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();

@@ -97,7 +97,20 @@ impl Notes {
 }
 
 impl Head {
-    /// The references of a domain, a view or a composite type to its collations.
+    /// The stored name of the collation of a composite type's field, by its position.
+    pub fn field_collation(&self, at: usize) -> Option<String> {
+        self.notes.collation(Part::Column(ColumnId(at as u32 + 1))).map(stored_name)
+    }
+
+    /// Sets the collations of all fields of a composite type, or of all columns of a view.
+    pub fn set_field_collations(&mut self, names: Vec<Option<String>>) {
+        self.notes.hints.retain(|(_, hint), _| *hint != Hint::Collation);
+        for (name, number) in names.into_iter().zip(1..) {
+            self.notes.set_collation(Part::Column(ColumnId(number)), name);
+        }
+    }
+
+    /// The references of a domain or a composite type to its collations.
     pub(crate) fn collation_references(&self) -> impl Iterator<Item = Reference> + '_ {
         let named = self.notes.hints.iter().filter(|((_, hint), _)| *hint == Hint::Collation);
         named.filter_map(|(_, name)| reference((self.id, Part::Whole), stored_oid(name)?))
@@ -120,6 +133,14 @@ impl TableDesc {
 }
 
 impl DatabaseDesc {
+    /// `true` if anybody who may create databases may copy it, and nobody may drop it.
+    pub fn is_template(&self) -> bool {
+        self.notes
+            .hints
+            .get(&(Part::Whole, Hint::Template))
+            .map_or(self.name == TEMPLATE, |value| value == "true")
+    }
+
     /// The locale of its default collation.
     pub fn locale(&self) -> Locale {
         let stored = self.notes.hints.get(&(Part::Whole, Hint::Locale));

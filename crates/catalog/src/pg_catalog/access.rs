@@ -53,6 +53,11 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
     };
     let hinted: Vec<(Hint, usize)> = hinted.iter().map(|(hint, column)| (*hint, at(column))).collect();
     let snapshot = ctx.scope.snapshot;
+    let composites = ctx.objects().take_while(|_| number.is_some()).filter_map(|object| match object {
+        crate::Object::Type(ty) => Some((ty.relation()?, &ty.head.notes)),
+        _ => None,
+    });
+    let composites: std::collections::HashMap<u32, &Notes> = composites.collect();
     for row in &mut rows {
         let object = ObjectId(row[id].as_int().unwrap_or_default() as u32);
         let part = match number {
@@ -84,7 +89,11 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
         }
         if let Some((ty, collation)) = collated.filter(|(_, at)| row[*at] != Datum::Int(0)) {
             let of_domain = || Some(snapshot.type_collation(&snapshot.user_type(row[ty].as_int()? as u32)?));
-            if let Some(own) = notes.and_then(|notes| notes.collation(part)).or_else(of_domain) {
+            if let Some(own) = notes
+                .or_else(|| composites.get(&object.0).copied())
+                .and_then(|notes| notes.collation(part))
+                .or_else(of_domain)
+            {
                 row[collation] = oid(own);
             }
         }

@@ -34,7 +34,7 @@ pub(super) fn pg_database(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             text(locale.ctype),
             locale.icu.into(),
             locale.version.into(),
-            flag(d.name == crate::collation::TEMPLATE),
+            flag(d.is_template()),
         ]);
     }
     rows.finish()

@@ -28,8 +28,6 @@ pub(super) struct Path {
     user: String,
     schemas: Vec<String>,
     row_security: bool,
-    /// The collation of the call's arguments, which the variables have.
-    collation: Option<u32>,
 }
 
 /// What was made of a text.
@@ -111,11 +109,23 @@ impl<'h, 'b> Run<'h, 'b> {
         let path = Arc::new(Path {
             user: session.user().into_owned(),
             schemas: session.search_path(),
-            collation: self.routine.as_ref().and_then(|routine| routine.collation),
             row_security: session.setting("row_security").is_none_or(|value| value == "on"),
         });
         self.path = Some(path.clone());
         path
+    }
+
+    /// The collation that a declaration names.
+    pub(super) fn collation(&mut self, name: &[String]) -> Result<u32> {
+        let path = self.path();
+        let stmt = self.host.statement();
+        stmt.catalog.find_collation(stmt.session.database(), &path.schemas, &path.user, name).ok_or_else(
+            || {
+                let message =
+                    format!("collation \"{}\" for encoding \"UTF8\" does not exist", name.join("."));
+                SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+            },
+        )
     }
 
     fn with_context<T>(
@@ -133,8 +143,6 @@ impl<'h, 'b> Run<'h, 'b> {
             &path.user,
             path.schemas.clone(),
         );
-        let collated = path.collation.map(|collation| variables.clone().collated(collation));
-        let variables = collated.as_ref().unwrap_or(variables);
         plan(&PlanContext {
             snapshot: &stmt.catalog,
             database: stmt.session.database(),
@@ -291,7 +299,12 @@ impl<'h, 'b> Run<'h, 'b> {
         if !all.0.iter().any(is_table) {
             return seen;
         }
-        let using = types.iter().map(|ty| Variable { name: "".into(), ty: ty.clone(), is_bare: false });
+        let using = types.iter().map(|ty| Variable {
+            name: "".into(),
+            ty: ty.clone(),
+            is_bare: false,
+            collation: None,
+        });
         seen.0.push(VariableRow { name: "".into(), values: using.collect(), is_absent: false });
         let mut held = self.frame.values().into_iter();
         for row in &all.0 {

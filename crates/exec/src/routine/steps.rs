@@ -20,7 +20,7 @@ use crate::memory::Reservation;
 /// A routine that is running.
 pub struct Run<'h, 'b> {
     pub(super) host: &'h mut dyn Host,
-    pub(super) routine: Option<Arc<Routine>>,
+    routine: Option<Arc<Routine>>,
     arguments: Vec<Datum>,
     pub(super) frame: Frame<'b>,
     pub(super) path: Option<Arc<Path>>,
@@ -58,7 +58,7 @@ impl<'h, 'b> Run<'h, 'b> {
             host,
             routine: routine.cloned(),
             arguments,
-            frame: Frame::default(),
+            frame: Frame::new(routine.and_then(|routine| routine.collation)),
             path: None,
             authority: None,
             rows: Vec::new(),
@@ -308,7 +308,7 @@ impl<'h, 'b> Run<'h, 'b> {
 
     async fn declare(&mut self, d: &'b meridian_plan::routine::syntax::Declaration) -> Result<()> {
         match &d.what {
-            Declared::Variable { ty, is_constant, not_null, value } => {
+            Declared::Variable { ty, collation, is_constant, not_null, value } => {
                 let ty = self.declared(ty, &d.kept)?;
                 let first = match value {
                     Some(value) => Some(self.assigned(value).await?),
@@ -317,7 +317,9 @@ impl<'h, 'b> Run<'h, 'b> {
                 if ty == VariableType::Cursor {
                     self.frame.declare(Slot::new(&cursor_row(&d.name), VariableType::Record));
                 }
-                self.frame.declare(Slot::new(&d.name, ty));
+                let collations =
+                    collation.iter().map(|name| self.collation(name).map(Some)).collect::<Result<_>>()?;
+                self.frame.declare(Slot { collations, ..Slot::new(&d.name, ty) });
                 if let Some(first) = first {
                     let slot = self.frame.find(&d.name).expect("just declared");
                     self.put(Place { slot, field: None }, first).await?;

@@ -77,6 +77,10 @@ impl<'b> Run<'_, 'b> {
             visible(table).map(|(_, c)| (Arc::from(c.name.as_str()), c.ty.of_values())).collect();
         self.heed_conflicts(block);
         self.frame.enter(&self.function_name());
+        let catalog = &self.host.statement().catalog;
+        let collations = visible(table).map(|(_, c)| catalog.column_collation(&table.notes, c.id, &c.ty));
+        let collations: Vec<_> =
+            collations.map(|oid| (oid > meridian_catalog::collation::DEFAULT).then_some(oid)).collect();
         for (name, row) in [("new", call.new), ("old", call.old)] {
             // Columns of a row that there is none of are NULL.
             let values = match row {
@@ -86,6 +90,7 @@ impl<'b> Run<'_, 'b> {
             self.frame.declare(Slot {
                 held: Held::Row(Some(RowValue { fields: fields.clone(), values })),
                 is_absent: row.is_none(),
+                collations: collations.clone(),
                 ..Slot::new(name, VariableType::Record)
             });
         }

@@ -38,6 +38,8 @@ pub(super) struct Slot<'b> {
     pub(super) is_absent: bool,
     /// The cursor that it stands for.
     pub(super) cursor: Option<&'b Declaration>,
+    /// The collation of its value, or of each of its fields, as far as they are known.
+    pub(super) collations: Vec<Option<u32>>,
 }
 
 /// Variables that were declared together.
@@ -53,6 +55,8 @@ pub(super) struct Frame<'b> {
     pub(super) conflict: meridian_plan::routine::Conflict,
     slots: Vec<Slot<'b>>,
     levels: Vec<Level>,
+    /// The collation of the call's arguments, for the variables that name none.
+    collation: Option<u32>,
     /// How statements see them, until that changes.
     names: Option<Arc<Variables>>,
 }
@@ -75,6 +79,7 @@ impl<'b> Slot<'b> {
             not_null: false,
             is_absent: false,
             cursor: None,
+            collations: Vec::new(),
         }
     }
 
@@ -96,6 +101,7 @@ impl<'b> Slot<'b> {
             not_null: false,
             is_absent: false,
             cursor: None,
+            collations: Vec::new(),
         }
     }
 
@@ -109,6 +115,10 @@ impl<'b> Slot<'b> {
 }
 
 impl<'b> Frame<'b> {
+    pub(super) fn new(collation: Option<u32>) -> Self {
+        Frame { collation, ..Frame::default() }
+    }
+
     /// The size of all values.
     pub(super) fn heap_size(&self) -> usize {
         let size = |slot: &Slot<'_>| match &slot.held {
@@ -299,17 +309,26 @@ impl<'b> Frame<'b> {
             for at in level.from..end {
                 let slot = &self.slots[at];
                 let is_bare = self.innermost(&slot.name) == Some(at);
-                match &self.slots[self.behind_alias(at)].held {
+                let held = &self.slots[self.behind_alias(at)];
+                let collation = |at: usize| held.collations.get(at).copied().flatten();
+                match &held.held {
                     Held::Value(_) => {
-                        values.push(Variable { name: slot.name.clone(), ty: slot.data_type(), is_bare })
+                        let collation = collation(0).or(self.collation);
+                        values.push(Variable {
+                            name: slot.name.clone(),
+                            ty: slot.data_type(),
+                            is_bare,
+                            collation,
+                        })
                     }
                     Held::Row(Some(row)) if is_bare || !level.label.is_empty() => {
-                        let field = |(name, ty): &(Arc<str>, DataType)| Variable {
+                        let field = |(at, (name, ty)): (usize, &(Arc<str>, DataType))| Variable {
                             name: name.clone(),
                             ty: ty.clone(),
                             is_bare: false,
+                            collation: collation(at),
                         };
-                        let values = row.fields.iter().map(field).collect();
+                        let values = row.fields.iter().enumerate().map(field).collect();
                         records.push(VariableRow {
                             name: if is_bare {
                                 slot.name.clone()

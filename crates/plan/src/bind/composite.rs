@@ -110,7 +110,7 @@ impl Binder<'_> {
     fn field_at(&mut self, value: Expr, number: usize, at: u32) -> Result<Expr> {
         let ty = value.ty();
         if let Some(items) = row::unpacked(&value).filter(|_| !self.verbatim) {
-            return Ok(items[number].clone());
+            return self.collated_field(items[number].clone(), &ty, number);
         }
         let result_type = ty.fields()[number].ty.of_values();
         let arg_types = vec![DataType::Record, DataType::Int4];

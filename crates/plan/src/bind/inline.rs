@@ -33,9 +33,13 @@ fn query_of(desc: &RoutineDesc) -> Option<String> {
 }
 
 /// The parameters that go in, as a body names them.
-pub(super) fn variables_of(desc: &RoutineDesc) -> Variables {
-    let values =
-        desc.inputs().map(|p| Variable { name: p.name.as_str().into(), ty: p.ty.of_values(), is_bare: true });
+pub(super) fn variables_of(desc: &RoutineDesc, collation: Option<u32>) -> Variables {
+    let values = desc.inputs().map(|p| Variable {
+        name: p.name.as_str().into(),
+        ty: p.ty.of_values(),
+        is_bare: true,
+        collation,
+    });
     Variables(
         vec![VariableRow {
             name: desc.head.name.as_str().into(),
@@ -111,7 +115,7 @@ impl Binder<'_> {
             None => self.ctx.search_path.to_vec(),
         };
         let path = self.resolver.authority().open_path(snapshot, self.ctx.database, self.ctx.user, path);
-        let variables = routine.collation.into_iter().fold(variables_of(desc), Variables::collated);
+        let variables = variables_of(desc, routine.collation);
         let types = variables.types();
         let ctx = PlanContext {
             database: &snapshot.database_by_id(schema.database)?.name,

@@ -94,7 +94,7 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<Pro
         search_path: &path,
         ..ctx.clone()
     };
-    let variables = variables_of(desc);
+    let variables = variables_of(desc, routine.collation);
     let owner = Authority::of(ctx.snapshot, &desc.head.owner, ctx.database, true);
     let mut compiler = Compiler {
         ctx,
@@ -178,7 +178,8 @@ impl Compiler<'_> {
     fn declare(&mut self, name: &str, ty: DataType, first: Expr) -> Op {
         let all = &mut self.variables.0[0].values;
         all.iter_mut().filter(|v| *v.name == *name).for_each(|v| v.name = "".into());
-        all.push(Variable { name: name.into(), ty, is_bare: true });
+        let collation = all.first().and_then(|parameter| parameter.collation);
+        all.push(Variable { name: name.into(), ty, is_bare: true, collation });
         Op::Set(all.len() - 1, first)
     }
 
@@ -217,7 +218,9 @@ impl Compiler<'_> {
         self.within(Ends::Block, block.label.as_ref(), |c| {
             let mut ops = Vec::new();
             for d in &block.declarations {
-                let Declared::Variable { ty, not_null: false, value, .. } = &d.what else { return None };
+                let Declared::Variable { ty, not_null: false, value, collation: None, .. } = &d.what else {
+                    return None;
+                };
                 let VariableType::Value(ty) = plan_type(&c.ctx, ty).ok()? else { return None };
                 let first = match value {
                     Some(sql) => c.value(&sql.text, &ty)?,

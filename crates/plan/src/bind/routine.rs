@@ -601,6 +601,7 @@ pub fn trigger_rows(table: &TableRef) -> Variables {
         name: Arc::from(c.name.as_str()),
         ty: c.ty.clone(),
         is_bare: false,
+        collation: table.notes.collation(meridian_catalog::Part::Column(c.id)),
     };
     let row = |name: &str| VariableRow {
         name: name.into(),

@@ -38,8 +38,10 @@ pub enum Ddl {
         owner: Option<String>,
         /// Its regions.
         regions: Option<Regions>,
-        /// `CONNECTION LIMIT`, if it has one.
+        /// Its locale, `CONNECTION LIMIT` and `IS_TEMPLATE`.
         hints: BTreeMap<(Part, Hint), String>,
+        /// The database that is copied, unless that is empty.
+        template: Option<DatabaseId>,
     },
     /// `ALTER DATABASE ... ADD REGION` and the like: the regions that a database is to have.
     Regions {

@@ -118,7 +118,8 @@ fn database(c: &mut Cursor<'_>) -> Result<Command> {
 }
 
 /// The options of CREATE DATABASE whose values the binder checks.
-const BOUND_OPTIONS: [&str; 8] = [
+const BOUND_OPTIONS: [&str; 9] = [
+    "is_template",
     "template",
     "locale",
     "lc_collate",
@@ -161,6 +162,12 @@ pub(super) fn alter_database(c: &mut Cursor<'_>) -> Result<Option<Command>> {
                 return Ok(Some(Command::DatabaseSetting { database, setting, value }));
             }
             let _ = c.word("WITH");
+            if c.word("IS_TEMPLATE") {
+                let _ = c.token(&Token::Eq);
+                let statement = super::DefinedSyntax::MarkTemplate { database, value: value(c)? };
+                c.expect_end()?;
+                return Ok(Some(Command::Defined(Box::new(statement))));
+            }
             if c.words(&["CONNECTION", "LIMIT"]) {
                 let _ = c.token(&Token::Eq);
                 let at = c.position();
@@ -200,20 +207,10 @@ fn database_option(option: &str, value: Option<&str>) -> Result<()> {
             "tablespace" => plain == "pg_default",
             "strategy" => matches!(plain.as_str(), "wal_log" | "file_copy"),
             "allow_connections" => matches!(plain.as_str(), "true" | "on" | "1" | "yes"),
-            "is_template" => matches!(plain.as_str(), "false" | "off" | "0" | "no"),
             _ => false,
         }
     };
-    let known = [
-        "encoding",
-        "owner",
-        "tablespace",
-        "strategy",
-        "allow_connections",
-        "is_template",
-        "icu_rules",
-        "oid",
-    ];
+    let known = ["encoding", "owner", "tablespace", "strategy", "allow_connections", "icu_rules", "oid"];
     if !known.contains(&option) {
         let message = format!("option \"{option}\" not recognized");
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));

@@ -16,7 +16,7 @@ pub(crate) enum TypeSyntax {
     /// `CREATE TYPE name AS ENUM (...)`
     CreateEnum { name: TableName, labels: Vec<String> },
     /// `CREATE TYPE name AS (...)`
-    CreateComposite { name: TableName, fields: Vec<(String, DataType)> },
+    CreateComposite { name: TableName, fields: Vec<(String, DataType, Option<TableName>)> },
     /// `CREATE TYPE name AS RANGE (...)`
     CreateRange { name: TableName, options: super::RangeOptions },
     /// `ALTER TYPE name ...`
@@ -94,18 +94,15 @@ fn create(c: &mut Cursor<'_>) -> Result<Option<TypeSyntax>> {
 }
 
 /// The fields of a composite type, of which there may be none, and the parenthesis behind them.
-fn fields(c: &mut Cursor<'_>) -> Result<Vec<(String, DataType)>> {
+fn fields(c: &mut Cursor<'_>) -> Result<Vec<(String, DataType, Option<TableName>)>> {
     let mut fields = Vec::new();
     if c.token(&Token::RParen) {
         return Ok(fields);
     }
     loop {
         let name = c.ident()?;
-        fields.push((name, with_parser(c, Parser::parse_data_type)?));
-        if c.word("COLLATE") {
-            // Text is ordered by bytes, whatever that is called.
-            c.dotted()?;
-        }
+        let ty = with_parser(c, Parser::parse_data_type)?;
+        fields.push((name, ty, c.word("COLLATE").then(|| table_name(c)).transpose()?));
         if !c.token(&Token::Comma) {
             break;
         }

@@ -64,6 +64,8 @@ pub struct Variable {
     pub ty: DataType,
     /// It can be named without the qualifier.
     pub is_bare: bool,
+    /// Its collation, unless that is its type's.
+    pub collation: Option<u32>,
 }
 
 /// The row of variables behind a table that exists for one call: the rows that a trigger's statement has written. Its first
@@ -85,24 +87,7 @@ pub fn cursor_row(cursor: &str) -> String {
     format!("\0\0{cursor}")
 }
 
-/// Begins the name of a last row without variables, which says what collation all variables have.
-const COLLATED: &str = "\0\0\0";
-
 impl Variables {
-    /// The variables of a call whose arguments have this collation.
-    pub fn collated(mut self, collation: u32) -> Variables {
-        self.0.push(VariableRow {
-            name: format!("{COLLATED}{collation}").into(),
-            values: Vec::new(),
-            is_absent: false,
-        });
-        self
-    }
-
-    pub(crate) fn collation(&self) -> Option<u32> {
-        self.0.last()?.name.strip_prefix(COLLATED)?.parse().ok()
-    }
-
     /// The types of the parameters.
     pub fn types(&self) -> Vec<DataType> {
         self.0.iter().flat_map(|row| &row.values).map(|v| v.ty.clone()).collect()

@@ -75,6 +75,8 @@ pub enum Declared {
     Variable {
         /// Its type.
         ty: TypeName,
+        /// `COLLATE`
+        collation: Option<Vec<String>>,
         /// `CONSTANT`
         is_constant: bool,
         /// `NOT NULL`

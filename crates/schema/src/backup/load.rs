@@ -159,7 +159,11 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     for _ in 0..landing.numbers() {
         numbers.push(services.allocate().await?);
     }
-    let landed = landing.land(&now, &numbers);
+    let mut landed = landing.land(&now, &numbers);
+    let is_copy = !plan.of_copy.is_empty();
+    if is_copy {
+        super::template::make_own(&mut landed.changes, &plan)?;
+    }
     let mut storages: Vec<u32> = landed.tables.values().map(|table| table.storage.0).collect();
     let (mut spaces, heir) = (Vec::new(), plan.owner.clone());
     for (old, new) in &landed.databases {
@@ -220,7 +224,7 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     let outside = landed.foreign_keys().filter(|key| now.table(key.parent).is_some());
     let mut changes = foreign_key::parents(&now, outside, TableId(0))?;
     let latest = services.committed().await?;
-    let of_roles = landed.role_changes(&latest);
+    let of_roles = if is_copy { Vec::new() } else { landed.role_changes(&latest) };
     // A role that another session changes at this very moment is not overwritten: the job begins again.
     let planned_on = (!of_roles.is_empty()).then(|| latest.version());
     changes.extend(landed.changes.into_iter().chain(of_roles));

@@ -21,6 +21,7 @@
 //! | `versions.rs` | the versions of that time in the order of their keys |
 //! | `load.rs` | the job that restores one |
 //! | `rows.rs` | rows of a backup on their way into storages |
+//! | `template.rs` | `CREATE DATABASE ... TEMPLATE` |
 //! | `schedule.rs` | `CREATE SCHEDULE`: backups that are made again and again |
 //! | `look.rs` | `SHOW BACKUPS`, `SHOW BACKUP`, `CHECK BACKUP` |
 
@@ -35,6 +36,7 @@ mod pick;
 mod rows;
 mod schedule;
 mod source;
+mod template;
 mod versions;
 mod write;
 

@@ -74,6 +74,8 @@ pub(super) struct Collations {
     /// The database's, once it is known.
     default: Cell<Option<Collation>>,
     has_labels: bool,
+    /// COLLATE has named the order of a language.
+    pub(super) names_language: bool,
 }
 
 pub(super) fn check_collatable(ty: &DataType) -> Result<()> {
@@ -148,7 +150,11 @@ impl Binder<'_> {
         known.has_labels
             || !known.columns.borrow().is_empty()
             || self.default_collation() != Collation::default()
-            || self.ctx.variables.collation().is_some()
+            || self.variables().any(|v| v.collation.is_some() || v.ty.is_domain())
+    }
+
+    fn variables(&self) -> impl Iterator<Item = &crate::routine::Variable> {
+        self.ctx.variables.0.iter().flat_map(|row| &row.values)
     }
 
     pub(super) fn collation_rules(&self, oid: u32) -> Result<Collation> {
@@ -237,7 +243,12 @@ impl Binder<'_> {
         let of_type = self.ctx.snapshot.type_collation(&ty);
         Ok(match e {
             Expr::Column { index, .. } => self.collation_of_column(*index, &ty).implicit(),
-            Expr::Param { .. } => Derived::Implicit(self.ctx.variables.collation().unwrap_or(of_type)),
+            Expr::Param { index, .. } => {
+                Derived::Implicit(match self.variables().nth(*index).filter(|v| is_collatable(&v.ty)) {
+                    Some(v) => v.collation.unwrap_or_else(|| self.ctx.snapshot.type_collation(&v.ty)),
+                    None => of_type,
+                })
+            }
             Expr::Unplanned(query) if matches!(query.kind, UnplannedKind::Scalar | UnplannedKind::Array) => {
                 self.collation_of_column(query.cols[0], &ty).implicit()
             }
@@ -345,6 +356,7 @@ impl Binder<'_> {
         let inner = self.typed_expr(e, cx)?;
         check_collatable(&inner.ty()).at(self.behind(e).max(position(e)))?;
         let oid = self.resolver.collation(&names_of(name)?).at(position_of(name))?;
+        self.draft.collations.names_language |= self.collation_rules(oid)?.collator.is_some();
         self.labelled(inner, Derived::Explicit(oid))
     }
 

@@ -131,6 +131,20 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
+    /// Refuses a nondeterministic collation in an EXCLUDE constraint, whose index compares bytes.
+    pub(super) fn check_excluded(&mut self, elements: &[IndexElement], d: &Definition) -> Result<()> {
+        for element in elements {
+            if self
+                .written_collation(&element.expr, None, d)?
+                .and_then(|c| c.collator)
+                .is_some_and(|c| !c.is_deterministic())
+            {
+                return Err(not_excluded());
+            }
+        }
+        Ok(())
+    }
+
     /// The parts of a primary key or a unique constraint; none if all order by bytes.
     pub(super) fn constraint_parts(
         &mut self,
@@ -175,10 +189,7 @@ impl DdlBinder<'_> {
     ) -> Result<()> {
         let kept: Vec<_> = table.all_indexes().filter(|i| !out.iter().any(|a| a.drops_index(i.id))).collect();
         // The index of a foreign key compares as the parent's key does.
-        for index in kept
-            .into_iter()
-            .filter(|index| !index.is_internal && index.excluded.is_none() || index.is_shown_unique())
-        {
+        for index in kept.into_iter().filter(|index| !index.is_internal) {
             for (part, key) in index.columns.iter().enumerate() {
                 let (ty, own) = match index.expressions.iter().find(|e| e.id == key.column) {
                     Some(e) => self.own_collation(&crate::parse::parse_expression(&e.text)?, d)?,
@@ -190,6 +201,10 @@ impl DdlBinder<'_> {
                 let named = key.collation.filter(|c| c.is_named).map(|c| c.oid);
                 let collation = for_index(self.key_collation(&ty, own, named)?, index.method, key.class)?;
                 let equality = collation.and_then(|c| c.collator).filter(|c| !c.is_deterministic());
+                if index.excluded.is_some() && !index.is_shown_unique() {
+                    equality.map_or(Ok(()), |_| Err(not_excluded()))?;
+                    continue;
+                }
                 let is_referenced = || {
                     self.ctx
                         .snapshot
@@ -210,4 +225,8 @@ impl DdlBinder<'_> {
         }
         Ok(())
     }
+}
+
+fn not_excluded() -> SqlError {
+    SqlError::unsupported("a nondeterministic collation in an EXCLUDE constraint")
 }

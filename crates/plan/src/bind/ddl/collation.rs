@@ -34,7 +34,7 @@ impl DdlBinder<'_> {
             if !if_not_exists {
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
             }
-            self.effects.notices.push(format!("{message}, skipping"));
+            self.effects.tell(SqlState::DUPLICATE_OBJECT, format!("{message}, skipping"));
             return Ok(Ddl::Nothing);
         }
         let head = super::user_type::new_head(schema, own);

@@ -48,7 +48,10 @@ impl DdlBinder<'_> {
                 Ok(())
             }
             ConstraintKind::ForeignKey(key) => self.foreign_key(key, name, c.timing, not_valid, d),
-            ConstraintKind::Exclude(exclude) => self.exclusion(exclude, name, c.timing, d),
+            ConstraintKind::Exclude(exclude) => {
+                self.exclusion(exclude, name, c.timing, d)?;
+                self.check_excluded(&exclude.elements, d)
+            }
             // ALTER TABLE binds this kind itself.
             ConstraintKind::UsingIndex { index, .. } => {
                 let message = "cannot use an existing index in CREATE TABLE";

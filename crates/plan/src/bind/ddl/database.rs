@@ -1,6 +1,7 @@
 //! CREATE DATABASE and DROP DATABASE.
 
 use meridian_catalog::collation::{Locale, TEMPLATE};
+use meridian_catalog::{DatabaseDesc, Hint, Part, SchemaId};
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::DdlBinder;
@@ -28,48 +29,86 @@ impl DdlBinder<'_> {
             return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
         }
         let owner = owner.map(|owner| self.new_owner(owner)).transpose()?;
-        let mut hints = connection_hint(connection_limit).into_iter().collect();
+        let mut hints: std::collections::BTreeMap<_, _> =
+            connection_hint(connection_limit).into_iter().collect();
         let option = |name: &str| options.iter().find(|(own, _)| own == name).map(|(_, value)| value.clone());
-        self.check_template(option("template").as_deref().unwrap_or(TEMPLATE))?;
-        let locale = new_locale(&option)?;
+        hints.extend(template_hint(name, option("is_template").as_deref())?);
+        let template = self.template(option("template").as_deref().unwrap_or(TEMPLATE))?;
+        let locale = new_locale(template.map_or_else(Locale::of_cluster, DatabaseDesc::locale), &option)?;
+        let (template, regions) = (template.filter(|d| self.has_contents(d)), new_regions(regions)?);
+        if let Some(template) = template {
+            if template.collation() != locale.as_default()? {
+                return Err(SqlError::invalid_parameter(
+                    "new collation is incompatible with the collation of the template database",
+                )
+                .with_hint(
+                    "Use the same collation as in the template database, or use template0 as template.",
+                ));
+            }
+            if regions.is_some() || !self.ctx.snapshot.logs_changes() {
+                return Err(SqlError::unsupported(
+                    "a copy of a database with other regions, or during an upgrade,",
+                ));
+            }
+        }
         // Older nodes cannot read a locale, and have the order of bytes without one.
         if locale.rules()?.collator.is_some() || self.ctx.snapshot.logs_changes() {
             locale.put_into(&mut hints);
         }
-        Ok(Ddl::CreateDatabase { name: name.to_owned(), owner, regions: new_regions(regions)?, hints })
+        Ok(Ddl::CreateDatabase {
+            name: name.to_owned(),
+            owner,
+            regions,
+            hints,
+            template: template.map(|d| d.id),
+        })
     }
 
-    /// Refuses a template that is not empty, because nothing is copied.
-    fn check_template(&self, name: &str) -> Result<()> {
-        let snapshot = self.ctx.snapshot;
-        let Some(template) = snapshot.database(name) else {
-            if name == "template0" || name == TEMPLATE {
-                return Ok(());
+    /// The template of this name. `template0` is no database here, and `template1` may not be one yet.
+    fn template(&self, name: &str) -> Result<Option<&DatabaseDesc>> {
+        match self.ctx.snapshot.database(name) {
+            Some(found) if found.is_template() || self.resolver.authority().is(&found.owner) => {
+                Ok(Some(found))
             }
-            let message = format!("template database \"{name}\" does not exist");
-            return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
-        };
-        let public = snapshot.schema(template.id, "public").map(|schema| schema.id);
-        let is_changed = !template.notes.extensions.is_empty()
-            || template.locale() != Locale::of_cluster()
-            || snapshot.schemas().any(|s| {
-                s.database == template.id
-                    && Some(s.id) != public
-                    && s.id != meridian_catalog::SchemaId::TEMPORARY
-            })
-            || snapshot.tables().any(|t| Some(t.schema) == public)
-            || snapshot.objects().any(|o| snapshot.database_of(o) == Some(template.id));
-        if is_changed {
-            return Err(SqlError::unsupported(format!("CREATE DATABASE as a copy of \"{name}\""))
-                .with_hint("Use TEMPLATE template0, or BACKUP and RESTORE under another name."));
+            Some(_) => {
+                let message = format!("permission denied to copy database \"{name}\"");
+                Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+            }
+            None if name == "template0" || name == TEMPLATE => Ok(None),
+            None => {
+                let message = format!("template database \"{name}\" does not exist");
+                Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message))
+            }
         }
-        Ok(())
+    }
+
+    /// `false` if a copy of the database would be like a new one.
+    fn has_contents(&self, database: &DatabaseDesc) -> bool {
+        let snapshot = self.ctx.snapshot;
+        let Some(public) = snapshot.schema(database.id, "public") else { return true };
+        !database.notes.extensions.is_empty()
+            || !database.notes.defaults.is_empty()
+            || public.notes != Default::default()
+            || snapshot
+                .schemas()
+                .any(|s| s.database == database.id && ![public.id, SchemaId::TEMPORARY].contains(&s.id))
+            || snapshot.tables().any(|t| t.schema == public.id)
+            || snapshot.objects().any(|o| snapshot.database_of(o) == Some(database.id))
+    }
+
+    /// `ALTER DATABASE name IS_TEMPLATE value`
+    pub(super) fn mark_template(&self, name: &str, value: Option<&str>) -> Result<Ddl> {
+        let database = self.own_database(name)?;
+        let mut hints = database.notes.hints.clone();
+        hints.remove(&(Part::Whole, Hint::Template));
+        hints.extend(template_hint(name, value)?);
+        Ok(Ddl::Hint { table: database.id.into(), hints })
     }
 
     pub(super) fn drop_database(&mut self, names: &[TableName], if_exists: bool, force: bool) -> Result<Ddl> {
         let [name] = names else { return Err(SqlError::unsupported("DROP DATABASE of several databases")) };
         let name = name.last();
-        if name == TEMPLATE {
+        if self.ctx.snapshot.database(name).is_some_and(|d| d.is_template()) {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));
         }
         if name == self.ctx.database {
@@ -90,17 +129,31 @@ impl DdlBinder<'_> {
     }
 }
 
-/// The locale that the options of CREATE DATABASE define.
-fn new_locale(option: &dyn Fn(&str) -> Option<String>) -> Result<Locale> {
+fn template_hint(name: &str, value: Option<&str>) -> Result<Option<((Part, Hint), String)>> {
+    let is_template = match value.map(str::to_ascii_lowercase).as_deref() {
+        None => return Ok(None),
+        Some("true" | "on" | "yes" | "1") => true,
+        Some("false" | "off" | "no" | "0") => false,
+        Some(_) => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "is_template requires a Boolean value")),
+    };
+    Ok((is_template != (name == TEMPLATE)).then(|| ((Part::Whole, Hint::Template), is_template.to_string())))
+}
+
+/// The template's locale, as the options of CREATE DATABASE change it.
+fn new_locale(mut locale: Locale, option: &dyn Fn(&str) -> Option<String>) -> Result<Locale> {
     let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     let part = |name: &str| option(name).or_else(|| option("locale"));
-    let mut locale = Locale::of_cluster();
+    let inherited = locale.icu.take();
     locale.collate = part("lc_collate").unwrap_or(locale.collate);
     locale.ctype = part("lc_ctype").unwrap_or(locale.ctype);
-    match option("locale_provider").map(|name| name.to_ascii_lowercase()).as_deref() {
+    match option("locale_provider")
+        .map(|name| name.to_ascii_lowercase())
+        .as_deref()
+        .or(inherited.as_ref().map(|_| "icu"))
+    {
         Some("icu") => {
             let missing = || SqlError::invalid_parameter("ICU locale must be specified");
-            locale.icu = Some(part("icu_locale").ok_or_else(missing)?);
+            locale.icu = Some(part("icu_locale").or(inherited).ok_or_else(missing)?);
         }
         _ if option("icu_locale").is_some() => {
             return invalid("ICU locale cannot be specified unless locale provider is ICU".to_owned());

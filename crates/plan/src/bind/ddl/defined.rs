@@ -34,6 +34,9 @@ impl DdlBinder<'_> {
             }
             DefinedSyntax::RefreshCollation(name) => (self.refresh_collation(name)?, "ALTER COLLATION"),
             DefinedSyntax::RefreshDatabase(name) => (self.refresh_database(name)?, "ALTER DATABASE"),
+            DefinedSyntax::MarkTemplate { database, value } => {
+                (self.mark_template(database, value.as_deref())?, "ALTER DATABASE")
+            }
             DefinedSyntax::Rename { what, name } => {
                 let mut object = self.subject_object(what)?;
                 object.head_mut().name.clone_from(name);

@@ -14,7 +14,7 @@ use crate::bind::expr::Clause;
 use crate::bind::name_of;
 use crate::ddl::{AlterAction, Ddl};
 use crate::parse::FieldChange;
-use crate::parse::ddl::{ColumnChange, TableAction};
+use crate::parse::ddl::{ColumnChange, ColumnOption, TableAction};
 
 impl DdlBinder<'_> {
     /// `ALTER TYPE ... ATTRIBUTE`, with the same change of the tables that are `OF` the type.
@@ -30,9 +30,11 @@ impl DdlBinder<'_> {
         let mut actions: Vec<TableAction> = changes.iter().map(|change| change.action.clone()).collect();
         actions.sort_by_key(|action| !matches!(action, TableAction::DropColumn { .. }));
         let mut all = self.without_dropped_fields(id, &composite.fields, &actions)?;
+        let mut collations = (0..composite.fields.len()).map(|at| desc.head.field_collation(at)).collect();
         for action in &actions {
-            self.alter_field(id, &name, &mut composite.fields, action)?;
+            self.alter_field(id, &name, &mut composite.fields, &mut collations, action)?;
         }
+        desc.head.set_field_collations(collations);
         all.push(Ddl::ReplaceObject(Object::Type(Arc::new(desc))));
         for table in self.ctx.snapshot.typed_tables(id) {
             if changes.iter().any(|change| !change.cascade) {
@@ -110,6 +112,7 @@ impl DdlBinder<'_> {
         id: ObjectId,
         own: &str,
         fields: &mut Vec<Field>,
+        collations: &mut Vec<Option<String>>,
         action: &TableAction,
     ) -> Result<()> {
         let error = |state, name: &str, what: &str| {
@@ -134,6 +137,12 @@ impl DdlBinder<'_> {
                 let field = self.new_field(&[], &unused(name_of(&column.name))?, &column.data_type)?;
                 super::column::room_for_column(fields.len())?;
                 self.refuse_own_member(id, own, &field.ty)?;
+                let named = if let [ColumnOption::Collation(name)] = column.options.as_slice() {
+                    Some(name)
+                } else {
+                    None
+                };
+                collations.push(self.field_collation(named, &field)?);
                 fields.push(field);
             }
             TableAction::DropColumn { column, if_exists, .. } => match find(&name_of(column)) {
@@ -141,12 +150,18 @@ impl DdlBinder<'_> {
                     self.effects.notices.push(format!("{}, skipping", missing.message))
                 }
                 found => {
-                    fields.remove(found?);
+                    let at = found?;
+                    fields.remove(at);
+                    collations.remove(at);
                 }
             },
-            TableAction::AlterColumn { column, change: ColumnChange::SetType { data_type, .. } } => {
+            TableAction::AlterColumn {
+                column,
+                change: ColumnChange::SetType { data_type, collation, .. },
+            } => {
                 let at = find(&name_of(column))?;
                 fields[at] = self.new_field(&[], &name_of(column), data_type)?;
+                collations[at] = self.field_collation(collation.as_ref(), &fields[at])?;
                 self.refuse_own_member(id, own, &fields[at].ty)?;
                 self.refuse_stored(id, &[])?;
                 self.refuse_computed(id, own)?;

@@ -107,6 +107,12 @@ impl<'a> DdlBinder<'a> {
     /// Checks that the current role may make the change, and ends binding.
     pub(crate) fn finish(self, ddl: &Ddl) -> Result<Byproducts> {
         self.permit(ddl)?;
+        // Older nodes could not bind the stored text.
+        if self.draft.collations.names_language && !self.ctx.snapshot.logs_changes() {
+            return Err(meridian_datum::SqlError::unsupported(
+                "this collation before the cluster's upgrade is complete",
+            ));
+        }
         Ok(Byproducts::new(self.resolver, self.effects, self.params, self.draft))
     }
 

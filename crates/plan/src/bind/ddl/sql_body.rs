@@ -151,7 +151,7 @@ impl DdlBinder<'_> {
         if is_polymorphic(desc) {
             return Ok(Vec::new());
         }
-        let variables = variables_of(desc);
+        let variables = variables_of(desc, None);
         let types = variables.types();
         let ctx = PlanContext {
             param_types: &types,

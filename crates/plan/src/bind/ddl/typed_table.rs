@@ -39,7 +39,8 @@ impl DdlBinder<'_> {
         d.lineage.of_type = Some(ty.head.id);
         for field in ty.fields() {
             super::column::refuse_system_name(&field.name)?;
-            d.columns.push(NewColumn::plain(field.name.clone(), field.ty.clone()));
+            let collation = ty.head.field_collation(d.columns.len());
+            d.columns.push(NewColumn { collation, ..NewColumn::plain(field.name.clone(), field.ty.clone()) });
         }
         let mut seen = BTreeSet::new();
         for (name, options) in columns {

@@ -42,14 +42,27 @@ impl DdlBinder<'_> {
         Ok(new_type(schema, own, TypeKind::enum_of(labels.iter().cloned())))
     }
 
-    fn create_composite(&mut self, name: &TableName, fields: &[(String, ast::DataType)]) -> Result<Ddl> {
+    fn create_composite(
+        &mut self,
+        name: &TableName,
+        fields: &[(String, ast::DataType, Option<TableName>)],
+    ) -> Result<Ddl> {
         let (schema, own) = self.new_type_name(name)?;
         let mut made: Vec<Field> = Vec::with_capacity(fields.len());
-        for (name, ty) in fields {
+        let mut collations = Vec::with_capacity(fields.len());
+        for (name, ty, collation) in fields {
             let field = self.new_field(&made, name, ty)?;
+            collations.push(self.field_collation(collation.as_ref(), &field)?);
             made.push(field);
         }
-        Ok(new_type(schema, own, TypeKind::Composite(CompositeDesc { relation: 0, fields: made })))
+        let (mut head, kind) =
+            (new_head(schema, own), TypeKind::Composite(CompositeDesc { relation: 0, fields: made }));
+        head.set_field_collations(collations);
+        Ok(Ddl::CreateObject(Object::Type(Arc::new(TypeDesc { head, array_oid: 0, kind }))))
+    }
+
+    pub(super) fn field_collation(&self, name: Option<&TableName>, field: &Field) -> Result<Option<String>> {
+        name.map_or(Ok(None), |name| self.resolver.collate_clause(name, &field.ty))
     }
 
     pub(super) fn new_field(&self, others: &[Field], name: &str, ty: &ast::DataType) -> Result<Field> {

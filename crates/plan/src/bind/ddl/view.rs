@@ -51,9 +51,7 @@ impl DdlBinder<'_> {
             Some(view) => view.head.clone(),
             None => Head { id: ObjectId(0), schema, name, owner: String::new(), notes: Notes::default() },
         };
-        for (name, number) in collations.into_iter().zip(1..) {
-            head.notes.set_collation(meridian_catalog::Part::Column(ColumnId(number)), name);
-        }
+        head.set_field_collations(collations);
         let (check_option, options) = (v.check_option, v.options.clone());
         let mut view = ViewDesc { head, columns, query, check_option, base, options };
         let Some(known) = known else { return Ok(Ddl::CreateObject(Object::View(Arc::new(view)))) };

@@ -304,9 +304,7 @@ impl<'a> Parser<'a> {
                 || ["NOT", "DEFAULT", "COLLATE"].iter().any(|word| is_word(t, word))
         };
         let ty = self.type_name(ends)?;
-        if self.c.word("COLLATE") {
-            self.dotted()?;
-        }
+        let collation = self.c.word("COLLATE").then(|| self.dotted()).transpose()?;
         let not_null = self.c.words(&["NOT", "NULL"]);
         let has_value =
             self.c.word("DEFAULT") || self.c.token(&Token::Assignment) || self.c.token(&Token::Eq);
@@ -321,7 +319,7 @@ impl<'a> Parser<'a> {
                 format!("variable \"{name}\" must have a default value, since it's declared NOT NULL");
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
-        let what = Declared::Variable { ty, is_constant, not_null, value };
+        let what = Declared::Variable { ty, collation, is_constant, not_null, value };
         Ok(Declaration { name, line, what, kept: Kept::default() })
     }
 
