@@ -101,7 +101,10 @@ impl Exclusion {
     /// Whether rows with these values may not be together, if [`Self::operators`] hold too. Both take part.
     fn conflicts(&self, one: &[Datum], other: &[Datum]) -> bool {
         let equal = self.equal(one);
-        one[..equal].iter().zip(other).all(|(a, b)| a.sql_cmp(b) == Some(Ordering::Equal))
+        // Under a nondeterministic collation, different texts have the same key.
+        let key = |values: &[Datum]| self.writer.key_of_values(&values[..equal]).ok();
+        (one[..equal].iter().zip(other).all(|(a, b)| a.sql_cmp(b) == Some(Ordering::Equal))
+            || key(one).is_some_and(|one| Some(one) == key(other)))
             && (!self.excluded.is_overlapping() || ranges_overlap(&one[equal], &other[equal]))
     }
 

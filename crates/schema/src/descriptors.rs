@@ -66,6 +66,10 @@ impl DdlServices {
                     notes: Notes::default(),
                 })]
             }
+            Ddl::RenameDatabase { database, name } => {
+                let old = DatabaseDesc::clone(catalog.database_by_id(*database).ok_or_else(outdated_plan)?);
+                vec![CatalogChange::ReplaceDatabase(DatabaseDesc { name: name.clone(), ..old })]
+            }
             Ddl::RenameSchema { schema, name } => {
                 vec![CatalogChange::ReplaceSchema(SchemaDesc { name: name.clone(), ..schema.clone() })]
             }

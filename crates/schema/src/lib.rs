@@ -404,6 +404,7 @@ impl DdlServices {
             | Ddl::Regions { .. }
             | Ddl::CreateDatabase { .. }
             | Ddl::CreateSchema { .. }
+            | Ddl::RenameDatabase { .. }
             | Ddl::RenameSchema { .. }
             | Ddl::AlterSequence { .. }
             | Ddl::CreateObject(_)

@@ -192,6 +192,10 @@ impl Session {
             self.refuse_prepared_in(*database).await?;
             self.wait_until_unused(*database, *force).await?;
         }
+        if let Ddl::RenameDatabase { database, .. } = ddl {
+            self.refuse_prepared_in(*database).await?;
+            self.wait_until_unused(*database, false).await?;
+        }
         // Fails if an advisory lock of this session may have passed to another.
         self.locks.bound()?;
         Box::pin(self.include_large_objects(ddl, planned, is_part)).await?;

@@ -84,6 +84,13 @@ pub enum Ddl {
         /// The statements inside it, in the order in which they run. Each is planned when its turn comes.
         elements: Vec<Arc<crate::ParsedStatement>>,
     },
+    /// `ALTER DATABASE ... RENAME TO`
+    RenameDatabase {
+        /// Which.
+        database: DatabaseId,
+        /// The new name.
+        name: String,
+    },
     /// `ALTER SCHEMA ... RENAME TO`
     RenameSchema {
         /// The schema as it is.
@@ -265,6 +272,7 @@ impl Ddl {
             Ddl::CreateDatabase { .. }
             | Ddl::DropDatabase { .. }
             | Ddl::CreateSchema { .. }
+            | Ddl::RenameDatabase { .. }
             | Ddl::RenameSchema { .. }
             | Ddl::AlterDomain(_)
             | Ddl::Extensions { .. }

@@ -15,6 +15,7 @@ impl Explainer<'_> {
             Ddl::Nothing => self.title("Nothing to do"),
             Ddl::Several(changes) => changes.iter().for_each(|change| self.ddl(change)),
             Ddl::CreateDatabase { name, .. } => self.metadata(&format!("Create Database {name}")),
+            Ddl::RenameDatabase { name, .. } => self.metadata(&format!("Rename Database to {name}")),
             Ddl::DropDatabase { .. } => self.dropped("Drop Database"),
             Ddl::CreateSchema { name, .. } => self.metadata(&format!("Create Schema {name}")),
             Ddl::RenameSchema { schema, name } => {

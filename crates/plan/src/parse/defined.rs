@@ -47,6 +47,11 @@ pub(crate) enum DefinedSyntax {
     RefreshCollation(TableName),
     /// `ALTER DATABASE ... REFRESH COLLATION VERSION`
     RefreshDatabase(String),
+    /// `ALTER DATABASE ... RENAME TO`
+    RenameDatabase {
+        database: String,
+        name: String,
+    },
     /// `ALTER DATABASE ... IS_TEMPLATE`
     MarkTemplate {
         database: String,

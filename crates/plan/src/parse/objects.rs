@@ -93,7 +93,7 @@ fn database(c: &mut Cursor<'_>) -> Result<Command> {
             continue;
         }
         let at = c.position();
-        let option = if c.words(&["CONNECTION", "LIMIT"]) { CONNECTION_LIMIT.to_owned() } else { c.ident()? };
+        let option = if names_limit(c) { CONNECTION_LIMIT.to_owned() } else { c.ident()? };
         let _ = c.token(&Token::Eq);
         if option == "owner" && !c.word("DEFAULT") {
             owner = Some(super::roles::role_name(c)?);
@@ -132,6 +132,10 @@ const BOUND_OPTIONS: [&str; 9] = [
 
 const CONNECTION_LIMIT: &str = "connection limit";
 
+fn names_limit(c: &mut Cursor<'_>) -> bool {
+    c.words(&["CONNECTION", "LIMIT"]) || c.word("CONNECTION_LIMIT")
+}
+
 /// The value of `CONNECTION LIMIT`; -1 is none.
 fn limit(value: Option<&str>) -> Result<i32> {
     let Some(value) = value else { return Ok(-1) };
@@ -151,6 +155,11 @@ pub(super) fn alter_database(c: &mut Cursor<'_>) -> Result<Option<Command>> {
                 c.expect_end()?;
                 return Ok(Some(Command::Defined(Box::new(super::DefinedSyntax::RefreshDatabase(database)))));
             }
+            if c.words(&["RENAME", "TO"]) {
+                let statement = super::DefinedSyntax::RenameDatabase { database, name: c.ident()? };
+                c.expect_end()?;
+                return Ok(Some(Command::Defined(Box::new(statement))));
+            }
             let is_reset = c.word("RESET");
             if is_reset || !c.words(&["SET", "TABLESPACE"]) && c.word("SET") {
                 let (setting, value) = match is_reset {
@@ -168,7 +177,7 @@ pub(super) fn alter_database(c: &mut Cursor<'_>) -> Result<Option<Command>> {
                 c.expect_end()?;
                 return Ok(Some(Command::Defined(Box::new(statement))));
             }
-            if c.words(&["CONNECTION", "LIMIT"]) {
+            if names_limit(c) {
                 let _ = c.token(&Token::Eq);
                 let at = c.position();
                 let limit = limit(value(c)?.as_deref()).map_err(|e| e.or_position(at))?;

@@ -56,6 +56,9 @@ impl DdlBinder<'_> {
         d.columns.push(column);
         // A key takes the collation of its column, wherever the clause stands.
         let is_collation = |o: &&&ColumnOption| matches!(o, ColumnOption::Collation(_));
+        if options.iter().filter(is_collation).count() > 1 {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "multiple COLLATE clauses not allowed"));
+        }
         for o in options.iter().filter(is_collation).chain(options.iter().filter(|o| !is_collation(o))) {
             self.column_option(o, ordinal, &mut said_null, d)?;
         }

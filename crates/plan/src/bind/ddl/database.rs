@@ -1,4 +1,4 @@
-//! CREATE DATABASE and DROP DATABASE.
+//! CREATE, ALTER and DROP DATABASE.
 
 use meridian_catalog::collation::{Locale, TEMPLATE};
 use meridian_catalog::{DatabaseDesc, Hint, Part, SchemaId};
@@ -103,6 +103,18 @@ impl DdlBinder<'_> {
         hints.remove(&(Part::Whole, Hint::Template));
         hints.extend(template_hint(name, value)?);
         Ok(Ddl::Hint { table: database.id.into(), hints })
+    }
+
+    pub(super) fn rename_database(&self, old: &str, name: &str) -> Result<Ddl> {
+        let database = self.own_database(old)?.id;
+        if self.ctx.snapshot.database(name).is_some() {
+            let message = format!("database \"{name}\" already exists");
+            return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
+        }
+        if old == self.ctx.database {
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
+        }
+        Ok(Ddl::RenameDatabase { database, name: name.to_owned() })
     }
 
     pub(super) fn drop_database(&mut self, names: &[TableName], if_exists: bool, force: bool) -> Result<Ddl> {

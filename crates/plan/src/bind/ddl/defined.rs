@@ -34,6 +34,9 @@ impl DdlBinder<'_> {
             }
             DefinedSyntax::RefreshCollation(name) => (self.refresh_collation(name)?, "ALTER COLLATION"),
             DefinedSyntax::RefreshDatabase(name) => (self.refresh_database(name)?, "ALTER DATABASE"),
+            DefinedSyntax::RenameDatabase { database, name } => {
+                (self.rename_database(database, name)?, "ALTER DATABASE")
+            }
             DefinedSyntax::MarkTemplate { database, value } => {
                 (self.mark_template(database, value.as_deref())?, "ALTER DATABASE")
             }

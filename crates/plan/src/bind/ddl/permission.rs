@@ -96,7 +96,12 @@ impl DdlBinder<'_> {
             Ddl::CreateDatabase { .. } if !who.attributes.create_db => {
                 denied("permission denied to create database")
             }
-            Ddl::DropDatabase { database, .. } => self.owner_of((*database).into()),
+            Ddl::RenameDatabase { .. } if !who.attributes.create_db => {
+                denied("permission denied to rename database")
+            }
+            Ddl::RenameDatabase { database, .. } | Ddl::DropDatabase { database, .. } => {
+                self.owner_of((*database).into())
+            }
             Ddl::CreateSchema { database, .. } => self.may_create((*database).into()),
             Ddl::RenameSchema { schema, .. } => {
                 self.owner_of(schema.id.into())?;

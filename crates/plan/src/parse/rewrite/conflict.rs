@@ -45,7 +45,8 @@ fn take_one(
     }
     let Some(close) = end(tokens, open + 1, &|t| *t == Token::RParen) else { return Ok(()) };
     let has_predicate = tokens.get(close + 1).is_some_and(|t| is_word(&t.token, "WHERE"));
-    let is_name = |t: &TokenWithSpan| matches!(t.token, Token::Word(_) | Token::Comma);
+    let is_name =
+        |t: &TokenWithSpan| matches!(t.token, Token::Word(_) | Token::Comma) && !is_word(&t.token, "COLLATE");
     if !has_predicate && tokens[open + 1..close].iter().all(is_name) {
         return Ok(());
     }
