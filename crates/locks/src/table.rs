@@ -79,7 +79,7 @@ impl LockTable {
                 self.hold(txn, &need);
                 return Tried::Held;
             }
-            if free && self.preparing.is_empty() {
+            if (free || self.upgrades_alone(&txn, key, mode)) && self.preparing.is_empty() {
                 self.hold(txn, &need);
                 return Tried::Taken;
             }
@@ -150,6 +150,7 @@ impl LockTable {
         let mut work = BTreeSet::new();
         for need in needs {
             self.hold(txn, need);
+            self.recheck_own(txn, &mut work);
             self.recheck_preparing(txn, &need.target, &mut work);
         }
         self.settle(work, events);

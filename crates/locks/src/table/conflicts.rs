@@ -71,6 +71,14 @@ impl LockTable {
         need.mode >= Mode::NoKeyCertify && self.holds(txn, &need.target, Mode::NoKeyExclusive)
     }
 
+    /// True if the only holder of a key goes from `NoKeyExclusive` to `Exclusive`. It must pass the key's waiters,
+    /// because they wait for it.
+    pub(super) fn upgrades_alone(&self, txn: &TxnId, key: &Key, mode: Mode) -> bool {
+        mode == Mode::Exclusive
+            && self.holds(txn, &Target::Point(key.clone()), Mode::NoKeyExclusive)
+            && self.is_alone_in(txn, &meridian_types::Span::point(key))
+    }
+
     fn judge(&self, holders: &Holders, mode: Mode, verdict: &mut Verdict<'_>) {
         for (holder, held) in holders {
             if holder == verdict.requester || !held.conflicts(mode) {

@@ -7,7 +7,7 @@ use meridian_types::{Key, Span, TxnId};
 
 use super::conflicts::Obstacle;
 use super::{LockTable, WaiterKey};
-use crate::request::{Acquired, Discipline, Event, Mode, Need, Target, overlaps};
+use crate::request::{Acquired, Discipline, Event, Mode, Need, Target, Ticket, overlaps};
 
 impl LockTable {
     /// Grants a waiter's needs in order. If one is blocked, queues the waiter for it.
@@ -46,6 +46,7 @@ impl LockTable {
                 }
             }
             self.hold(txn, waiter.need());
+            self.recheck_own(txn, work);
             self.recheck_preparing(txn, &waiter.need().target, work);
             waiter.next += 1;
         }
@@ -111,6 +112,11 @@ impl LockTable {
             self.candidates(&need.target, work);
         }
         work.remove(&key);
+    }
+
+    /// A new lock may satisfy another request of its transaction, or let that one pass the waiters.
+    pub(super) fn recheck_own(&self, txn: TxnId, work: &mut BTreeSet<WaiterKey>) {
+        work.extend(self.waiters.range((txn, Ticket(0))..=(txn, Ticket(u64::MAX))).map(|(key, _)| *key));
     }
 
     pub(super) fn recheck_preparing(&self, txn: TxnId, target: &Target, work: &mut BTreeSet<WaiterKey>) {
