@@ -524,7 +524,7 @@ mod tests {
         let id = DescriptorId::new(300);
         let table = TableId::new(7);
         let lock = |id| SystemKey::AdvisoryLock(AdvisoryKey { database: DescriptorId::new(1), id });
-        let cases: [(SystemKey, &[u8]); 25] = [
+        let cases: [(SystemKey, &[u8]); 27] = [
             (meta(b"\x80\x10"), b"\x08\x01\x01\x80\x10"),
             (SystemKey::Meta { end: None }, b"\x08\x01\x02"),
             (SystemKey::Node(NodeId::new(3)), b"\x08\x02\x03"),
@@ -552,8 +552,6 @@ mod tests {
                 SystemKey::Notification { database: id, number: 258 },
                 b"\x08\x11\xf9\x01\x2c\x02\0\0\0\0\0\0\x01\x02",
             ),
-            (SystemKey::Prepared(5), b"\x08\x69\x05"),
-            (SystemKey::PreparedWrites("s".into()), b"\x08\x6a\x40s\x00"),
             (SystemKey::Slot("s".into()), b"\x08\x12\x40s\x00"),
             (SystemKey::Truncation(TableId::new(5)), b"\x08\x13\x05"),
             (
@@ -561,6 +559,8 @@ mod tests {
                 b"\x08\x14\x02\x40s\x00",
             ),
             (SystemKey::Followed(DescriptorId::new(5)), b"\x08\x15\x05"),
+            (SystemKey::Prepared(5), b"\x08\x69\x05"),
+            (SystemKey::PreparedWrites("s".into()), b"\x08\x6a\x40s\x00"),
         ];
         for (key, golden) in &cases {
             assert_eq!(key.encode().as_bytes(), *golden, "{key:?}");
