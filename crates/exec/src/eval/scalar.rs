@@ -254,9 +254,12 @@ impl Scope<'_> {
         }
         let args = self.datums(args, row)?;
         meridian_budget::tick(256);
+        // A function of this statement may have created the object that is asked about.
+        let present = self.stmt().present();
+        let catalog = present.as_ref().map_or(&self.stmt().catalog, |present| &present.catalog);
         // Some of these functions change the session.
         meridian_budget::shielded(|| {
-            meridian_catalog::evaluate(*function, &args, &self.stmt().catalog, &*self.stmt().session)
+            meridian_catalog::evaluate(*function, &args, catalog, &*self.stmt().session)
         })
     }
 }

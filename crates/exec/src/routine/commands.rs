@@ -146,14 +146,15 @@ pub(crate) struct Enclosing {
 }
 
 impl Statement {
+    /// The session's state, if a command has run since this statement was made.
+    pub(crate) fn present(&self) -> Option<Arc<Present>> {
+        let commands = self.deferred.commands();
+        if commands.count() == self.commands_seen { None } else { commands.state.lock().present.clone() }
+    }
+
     /// A copy of this statement on the session's present state; `None` if no command has run since it was made.
     pub fn caught_up(&self) -> Option<Statement> {
-        let commands = self.deferred.commands();
-        let count = commands.count();
-        if count == self.commands_seen {
-            return None;
-        }
-        let present = commands.state.lock().present.clone()?;
+        let (count, present) = (self.deferred.commands().count(), self.present()?);
         let mut environment = self.within(Vec::new());
         (environment.txn, environment.catalog) = (present.txn.clone(), present.catalog.clone());
         take_settings(&mut environment.eval, &present.eval);

@@ -12,10 +12,10 @@ pub(super) fn mark(tokens: &mut [TokenWithSpan]) {
         let is_star = tokens[at].token == Token::Mul
             && tokens[at - 1].token == Token::Period
             && matches!(tokens[at - 2].token, Token::Word(_));
-        // `(value).*` and `array[1].*`, which a select list takes apart.
+        // `(value).*`, `$1.*` and `array[1].*`, which a select list takes apart.
         let is_of_value = tokens[at].token == Token::Mul
             && tokens[at - 1].token == Token::Period
-            && matches!(tokens[at - 2].token, Token::RParen | Token::RBracket);
+            && matches!(tokens[at - 2].token, Token::RParen | Token::RBracket | Token::Placeholder(_));
         if is_of_value
             || is_star
                 && (compares(tokens, at + 1) || is_compared(tokens, at - 2) || stands_alone(tokens, at))
