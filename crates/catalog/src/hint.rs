@@ -133,6 +133,17 @@ impl TableDesc {
         self.notes.hints.extend(index_parameters_text(parameters).map(|text| (key, text)));
     }
 
+    /// Repeats what a schema change did to the hints. The others may have changed meanwhile, and stay.
+    pub fn repeat_hints(&mut self, before: &TableDesc, after: &TableDesc) {
+        let (before, after) = (&before.notes.hints, &after.notes.hints);
+        self.notes.hints.retain(|key, _| after.contains_key(key) || !before.contains_key(key));
+        for (key, value) in after {
+            if before.get(key) != Some(value) {
+                self.notes.hints.insert(*key, value.clone());
+            }
+        }
+    }
+
     /// Gives a column a collation, or the default one.
     pub fn set_collation(&mut self, column: ColumnId, name: Option<String>) {
         self.notes.set_collation(Part::Column(column), name);

@@ -98,7 +98,10 @@ async fn run(
             notes.security.clone_from(&next.notes.security);
         }
         let owner = current.owner.clone();
-        let next = TableDesc { version, quiet_changes: 0, next_index, notes, owner, ..next };
+        let mut next = TableDesc { version, quiet_changes: 0, next_index, notes, owner, ..next };
+        if !is_undone {
+            next.repeat_hints(old, &alteration.table);
+        }
         let mut changes = changes.clone();
         changes.push(CatalogChange::ReplaceTable(Box::new(next)));
         match services.change(changes).await {

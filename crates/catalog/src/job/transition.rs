@@ -69,7 +69,10 @@ impl Transition {
             column.refuses_null = column.nullable && next.is_some_and(|next| !next.nullable);
         }
         let added = after.columns.iter().filter(|c| before.columns.iter().all(|b| b.id != c.id));
-        table.columns.extend(added.cloned().map(unvalidated));
+        for column in added {
+            table.columns.push(unvalidated(column.clone()));
+            table.set_collation(column.id, after.collation(column.id));
+        }
         let new = self.new_indexes();
         let new = after.indexes.iter().filter(|i| new.contains(&i.id)).cloned();
         table.indexes.extend(new.map(|index| IndexDesc { state: IndexState::WriteOnly, ..index }));
@@ -103,7 +106,11 @@ impl Transition {
     pub fn end(&self, current: &TableDesc, is_made: bool) -> TableDesc {
         let table =
             self.with_id_counters(if is_made { &self.after } else { &self.before }, current.version + 1);
-        TableDesc { notes: current.notes.clone(), owner: current.owner.clone(), ..table }
+        let mut table = TableDesc { notes: current.notes.clone(), owner: current.owner.clone(), ..table };
+        if is_made {
+            table.repeat_hints(&self.before, &self.after);
+        }
+        table
     }
 
     /// Copies `table` with the id counters of `after`. Column and index ids are not reused even after a rollback,
