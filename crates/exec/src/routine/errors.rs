@@ -26,7 +26,7 @@ impl<'h, 'b> Run<'h, 'b> {
                     '%' if chars.next_if_eq(&'%').is_some() => text.push('%'),
                     '%' => {
                         let sql = arguments.next().expect("arguments were counted");
-                        let (value, ty) = self.value(sql).await?;
+                        let (value, ty) = self.shown_value(sql).await?;
                         let shown =
                             if value.is_null() { "<NULL>".to_owned() } else { self.text_of(&value, &ty) };
                         text.push_str(&shown);
@@ -51,7 +51,7 @@ impl<'h, 'b> Run<'h, 'b> {
         };
         let mut parts = Vec::with_capacity(raise.options.len());
         for (name, sql) in &raise.options {
-            let (value, ty) = self.value(sql).await?;
+            let (value, ty) = self.shown_value(sql).await?;
             if value.is_null() {
                 let text = "RAISE statement option cannot be null";
                 return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text));

@@ -406,6 +406,15 @@ impl<'h, 'b> Run<'h, 'b> {
         to_text(&self.host.statement().eval, value, ty)
     }
 
+    /// The value of an expression for a message: a `regclass` and its like come as names.
+    pub(super) async fn shown_value(&mut self, sql: &Sql) -> Result<(Datum, DataType)> {
+        let (value, ty) = self.value(sql).await?;
+        if !ty.is_oid_like() {
+            return Ok((value, ty));
+        }
+        Ok((self.convert(value, &ty, &DataType::Text).await?, DataType::Text))
+    }
+
     /// A value as one of another type, as by an assignment. What no cast takes there goes by its text, as in PostgreSQL.
     pub(super) async fn convert(&mut self, value: Datum, from: &DataType, to: &DataType) -> Result<Datum> {
         let is_domain = to.is_domain() || from != to && !value.is_null() && has_domain(to);
@@ -415,7 +424,9 @@ impl<'h, 'b> Run<'h, 'b> {
         let is_name = |ty: &DataType| ty.is_oid_like() && *ty != DataType::Oid;
         if is_domain || is_name(to) && from.is_string() || is_name(from) && to.is_string() {
             // These need the catalog.
-            let statement = parse_one(&format!("SELECT $1::{}", to.stored_name()))?;
+            // A query gives the name of a `regclass`, and a variable holds its number.
+            let number = if is_name(to) { "::pg_catalog.oid" } else { "" };
+            let statement = parse_one(&format!("SELECT $1::{}{number}", to.stored_name()))?;
             let path = self.path();
             let types = [from.clone()];
             let planned =
