@@ -5,7 +5,7 @@ from_debian default-jdk-headless libeclipselink-java libpostgresql-jdbc-java
 new_database
 watch_errors
 # The schema generator finds out by trying whether an object exists.
-expect_error '42P01 relation "(book|loan|book_subjects|loans|sequence)" does not exist'
+expect_error '42P01 relation "(book|loan|book_subjects|sequence)" does not exist'
 sql <<'END'
 CREATE FUNCTION fee(days int, OUT cents int, OUT currency text) LANGUAGE sql AS $$ SELECT 20 * days, 'EUR' $$;
 CREATE FUNCTION titles() RETURNS refcursor LANGUAGE plpgsql AS $$
