@@ -27,20 +27,26 @@ impl Estimator<'_> {
             let read: Vec<_> = cols.iter().filter_map(known).collect();
             let [(_, first), _, ..] = read.as_slice() else { return None };
             let (mut kept, mut remaining) = (0.0, 1.0);
+            // What each condition keeps outside the common combinations. Together they keep no more than that.
+            let mut outside: Vec<f64> = covered.iter().map(|c| self.keeps_apart(vec![*c], input)).collect();
             for (at, (_, frequency)) in first.iter().enumerate() {
                 let row = read
                     .iter()
                     .map(|(col, values)| Some((*col, &values.get(at)?.0)))
                     .collect::<Option<Vec<_>>>()?;
                 let mut holds = true;
-                for c in &covered {
-                    holds = holds && evaluate(c, &row, &eval)?.as_bool() == Some(true);
+                for (c, outside) in covered.iter().zip(&mut outside) {
+                    match evaluate(c, &row, &eval)?.as_bool() {
+                        Some(true) => *outside -= frequency,
+                        _ => holds = false,
+                    }
                 }
                 kept += if holds { *frequency } else { 0.0 };
                 remaining -= frequency;
             }
             *conds = others;
-            Some(kept + f64::max(remaining, 0.0) * self.keeps_apart(covered, input))
+            let rare = outside.into_iter().fold(remaining * self.keeps_apart(covered, input), f64::min);
+            Some(kept + rare.max(0.0))
         })
     }
 }

@@ -41,7 +41,11 @@ impl Estimator<'_> {
             Rel::Get(g) => self.table_rows(&g.table),
             Rel::Virtual { table, .. } => table.assumed_rows(),
             Rel::Values { rows, .. } => rows.len() as f64,
-            Rel::Function { .. } => 100.0,
+            // `pg_dump` joins the catalog with `unnest` of the oids of all tables.
+            Rel::Function { args, .. } => match args.first() {
+                Some(Expr::Const(Datum::Array(array), _)) => array.elements().len().max(100) as f64,
+                _ => 100.0,
+            },
             Rel::Cte { .. } => 1_000.0,
             Rel::Work { .. } => 10.0,
             Rel::Recursive(r) => recursive_rows(self.rows(&r.base)),
@@ -88,6 +92,27 @@ impl Estimator<'_> {
 
     /// Groups that rows make by some expressions.
     pub(crate) fn groups(&self, keys: &[&Expr], input: Input<'_>, rows: f64) -> f64 {
+        self.groups_by_columns(keys, input, rows).unwrap_or_else(|| self.groups_by_keys(keys, input, rows))
+    }
+
+    /// Expressions make no more groups than the columns of one analyzed table that they read. `None` where that says
+    /// little, because the columns have many values.
+    fn groups_by_columns(&self, keys: &[&Expr], input: Input<'_>, rows: f64) -> Option<f64> {
+        if keys.iter().any(|key| key.is_volatile() || values_at_most(key).is_some()) {
+            return None;
+        }
+        let mut cols = ColSet::new();
+        keys.iter().for_each(|key| key.collect_cols(&mut cols));
+        let (get, _) = input.origin(cols.iter().next()?)?;
+        self.snapshot.statistics(get.table.id).filter(|known| known.has_columns())?;
+        let ordinal = |col| input.origin(col).filter(|(of, _)| std::ptr::eq(*of, get)).map(|(_, at)| at);
+        let distinct = self.distinct_together(get, &cols.iter().map(ordinal).collect::<Option<Vec<_>>>()?);
+        let is_whole = matches!(input, Input::Rels([Rel::Get(_)]));
+        (distinct <= UNKNOWN_DISTINCT.powi(keys.len().min(2) as i32))
+            .then(|| if is_whole { distinct } else { drawn(distinct, rows) })
+    }
+
+    fn groups_by_keys(&self, keys: &[&Expr], input: Input<'_>, rows: f64) -> f64 {
         if keys.is_empty() {
             return 1.0;
         }

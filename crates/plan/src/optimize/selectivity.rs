@@ -269,12 +269,10 @@ impl Estimator<'_> {
 
     /// Distinct values of an expression that is a column of a table; `None` for any other, and where nothing is known.
     fn distinct(&self, e: &Expr, input: Input<'_>) -> Option<f64> {
-        let Some((get, ordinal)) = (match strip_relabel(e) {
-            Expr::Column { index, .. } => input.origin(*index),
-            _ => None,
-        }) else {
+        let Expr::Column { index, .. } = strip_relabel(e) else {
             return input.system_distinct(e.unchanged_column()?);
         };
+        let Some((get, ordinal)) = input.origin(*index) else { return input.system_distinct(*index) };
         let is_key = is_unique(get, &[ordinal]);
         (is_key || self.known(&get.table, ordinal).is_some()).then(|| self.distinct_together(get, &[ordinal]))
     }
@@ -477,6 +475,12 @@ pub(super) fn evaluate(e: &Expr, row: &[(ColId, &Datum)], ctx: &EvalContext) -> 
             meridian_datum::fold(|| function.call(ctx, &args)).ok()?
         }
         Expr::Cast { input, from, to, context } => cast(ctx, sub(input)?, from, to, *context).ok()?,
+        Expr::Array { elements, ty }
+            if elements.len() <= TRIED_ELEMENTS_MAX && !elements.first()?.ty().is_array() =>
+        {
+            let elements = elements.iter().map(sub).collect::<Option<Vec<Datum>>>()?;
+            Datum::Array(meridian_datum::ArrayValue::new(ty.element()?, elements).into())
+        }
         Expr::And(parts) => all(parts, false)?,
         Expr::Or(parts) => all(parts, true)?,
         Expr::Not(inner) => sub(inner)?.as_bool().map_or(Datum::Null, |b| Datum::Bool(!b)),
