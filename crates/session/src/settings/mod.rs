@@ -10,6 +10,7 @@
 pub(crate) mod list;
 mod listing;
 pub(crate) mod network;
+mod options;
 mod rights;
 mod server;
 pub(crate) mod staleness;
@@ -189,7 +190,7 @@ impl Settings {
         }
         for (name, value) in startup {
             let given = match name.eq_ignore_ascii_case("options") {
-                true => parse_options(value),
+                true => options::parse(value),
                 false => vec![(name.clone(), value.clone())],
             };
             for (name, value) in given {
@@ -557,34 +558,6 @@ impl Effective {
             sends_warnings: true,
         }
     }
-}
-
-/// `-c name=value --name=value`, as libpq's `options` has them; a backslash quotes a blank.
-fn parse_options(options: &str) -> Vec<(String, String)> {
-    let mut words: Vec<String> = vec![String::new()];
-    let mut chars = options.chars();
-    while let Some(c) = chars.next() {
-        match c {
-            '\\' => words.last_mut().expect("never empty").extend(chars.next()),
-            c if c.is_whitespace() => words.push(String::new()),
-            c => words.last_mut().expect("never empty").push(c),
-        }
-    }
-    let mut out = Vec::new();
-    let mut words = words.into_iter().filter(|w| !w.is_empty());
-    while let Some(word) = words.next() {
-        let assignment = if word == "-c" {
-            words.next().unwrap_or_default()
-        } else if let Some(rest) = word.strip_prefix("--").or_else(|| word.strip_prefix("-c")) {
-            rest.to_owned()
-        } else {
-            continue;
-        };
-        if let Some((name, value)) = assignment.split_once('=') {
-            out.push((name.replace('-', "_"), value.to_owned()));
-        }
-    }
-    out
 }
 
 #[cfg(test)]
