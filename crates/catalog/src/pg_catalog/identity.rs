@@ -59,10 +59,6 @@ impl Parts<'_> {
         let Some(address) = address(self.snapshot, (self.id, part)) else { return };
         let (whole, quoted, source) = (&self.whole, quote_ident(name), Some((self.id, part)));
         let identity = match part {
-            Part::Index(_) => {
-                let index = Identified::named(address, kind, whole.schema.clone(), name);
-                return self.found.push(Identified { source, ..index });
-            }
             Part::Column(_) => format!("{}.{quoted}", whole.identity),
             Part::Default(_) => format!("for {}.{quoted}", whole.identity),
             _ => format!("{quoted} on {}", whole.identity),
@@ -115,7 +111,10 @@ impl Parts<'_> {
         for c in constraints::of(self.snapshot, table) {
             self.push(Part::Constraint(c.oid), "table constraint", &c.name);
         }
-        listed(table).for_each(|i| self.push(Part::Index(i.id), "index", &i.name));
+        for i in listed(table) {
+let index = Identified::named((super::CLASS_OID, i.oid, 0), "index", self.whole.schema.clone(), &i.name);
+self.found.push(Identified { source: Some((self.id, Part::Index(i.id))), ..index });
+}
         self.notes(&table.notes);
     }
 
