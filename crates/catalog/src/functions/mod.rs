@@ -224,6 +224,9 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::PartitionLevels => partition::evaluate(function, args, scope),
         F::GetViewdef | F::GetRuledef => view::evaluate(function, args, scope),
         F::SequenceParameters => describe::sequence_parameters(&args[0], scope),
+        F::IdentifyObject | F::ObjectAsAddress => {
+            crate::pg_catalog::identity::evaluate(function, args, scope.snapshot)
+        }
         F::TypeNames => Ok(describe::type_names(&args[0], scope)),
         F::GetUserbyid
         | F::FormatType

@@ -465,6 +465,10 @@ catalog_functions! {
     Desummarize -> Void: "brin_desummarize_range"(Class, Int8);
     /// How many pages of a `gin` index were pending.
     CleanPendingList -> Int8: "gin_clean_pending_list"(Class);
+    /// An object's kind, schema, name and identity.
+    IdentifyObject -> Record: "pg_identify_object"(Oid, Oid, Int4);
+    /// An object's kind, names and arguments.
+    ObjectAsAddress -> Record: "pg_identify_object_as_address"(Oid, Oid, Int4);
     /// How an index sorts a column.
     IndexColumnProperty -> Bool: "pg_index_column_has_property"(Class, Int4, Text);
     /// Whether a role may do something with a relation.

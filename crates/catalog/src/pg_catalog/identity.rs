@@ -1,19 +1,23 @@
 //! Objects and their parts under the names by which event triggers know them. No name depends on the search path.
 
-use meridian_datum::DataType;
+use meridian_datum::{DataType, Datum, Result, SqlError};
 
 use super::constraints;
 use super::databases::extension_oid;
 use super::dependencies::{EXTENSION, REWRITE, TYPE, address};
+use super::maker::texts;
 use super::relations::{columns, listed, shown_default};
 use crate::descriptor::TableRef;
 use crate::extensions::EXTENSIONS;
-use crate::functions::{quote_ident, rule_oid};
-use crate::ids::{ColumnId, DatabaseId, ObjectId, SchemaId, TableId};
+use crate::functions::{CatalogFunction, quote_ident, rule_oid};
+use crate::ids::{ColumnId, DatabaseId, FIRST_USER_OID, ObjectId, SchemaId, TableId};
 use crate::notes::{Notes, Part};
 use crate::object::Object;
 use crate::row_type;
 use crate::snapshot::CatalogSnapshot;
+
+/// `pg_database`
+const DATABASE: u32 = 1262;
 
 /// Something that has a row in a system catalog.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,6 +48,65 @@ impl Identified {
         let (kind, name) = (kind.to_owned(), Some(name.to_owned()));
         Identified { source: None, address, kind, schema, name, identity, names, args: Vec::new() }
     }
+}
+
+/// `pg_identify_object` and `pg_identify_object_as_address`. All fields are NULL for what does not exist.
+pub(crate) fn evaluate(
+    function: CatalogFunction,
+    args: &[Datum],
+    snapshot: &CatalogSnapshot,
+) -> Result<Datum> {
+    let wanted: (u32, u32, u32) =
+        [0, 1, 2].map(|at: usize| args[at].as_int().unwrap_or_default() as u32).into();
+    // Only parts with an oid of their own need a search.
+    let owners = std::iter::once(ObjectId(wanted.1))
+        .chain(snapshot.databases().map(|d| d.id.into()))
+        .chain(snapshot.tables().map(|t| t.id.into()))
+        .chain(snapshot.objects().map(Object::id));
+    let found = owners
+        .inspect(|_| meridian_datum::tick(256))
+        .flat_map(|id| snapshot.identified(id))
+        .find(|found| found.address == wanted)
+        .or_else(|| built_in(snapshot, wanted));
+    let quoted = |name: Option<String>| Datum::from(name.as_deref().map(quote_ident));
+    let fields = match (found, function == CatalogFunction::IdentifyObject) {
+        (Some(it), true) => vec![it.kind.into(), quoted(it.schema), quoted(it.name), it.identity.into()],
+        (Some(it), false) => vec![it.kind.into(), texts(it.names), texts(it.args)],
+        (None, _)
+            if (1..FIRST_USER_OID).contains(&wanted.1) || matches!(wanted.0, super::ROLE | DATABASE) =>
+        {
+            return Err(SqlError::unsupported("identifying this kind of object"));
+        }
+        (None, is_identity) => vec![Datum::Null; 3 + usize::from(is_identity)],
+    };
+    Ok(Datum::Record(fields.into()))
+}
+
+/// A built-in object of the kinds that `pg_depend` names.
+fn built_in(snapshot: &CatalogSnapshot, address: (u32, u32, u32)) -> Option<Identified> {
+    let named = |kind, schema: Option<&str>, name: &str| {
+        Identified::named(address, kind, schema.map(str::to_owned), name)
+    };
+    Some(match address {
+        (super::CLASS_OID, oid, 0) => {
+            let table = crate::virtual_tables().find(|table| table.oid == oid)?;
+            named(if table.is_view { "view" } else { "table" }, Some(table.schema), table.name)
+        }
+        (super::NAMESPACE, oid, _) => {
+            named("schema", None, crate::VIRTUAL_SCHEMAS.iter().find(|(_, id)| *id == oid)?.0)
+        }
+        (EXTENSION, oid, _) => {
+            named("extension", None, EXTENSIONS.iter().find(|e| extension_oid(e) == oid)?.name)
+        }
+        (TYPE, oid, _) => {
+            let ty = DataType::from_oid(oid, -1)?;
+            Identified {
+                identity: snapshot.qualified_type(&ty),
+                ..named("type", Some("pg_catalog"), &ty.to_string())
+            }
+        }
+        _ => return None,
+    })
 }
 
 /// Lists the parts of one object.
@@ -112,9 +175,10 @@ impl Parts<'_> {
             self.push(Part::Constraint(c.oid), "table constraint", &c.name);
         }
         for i in listed(table) {
-let index = Identified::named((super::CLASS_OID, i.oid, 0), "index", self.whole.schema.clone(), &i.name);
-self.found.push(Identified { source: Some((self.id, Part::Index(i.id))), ..index });
-}
+            let index =
+                Identified::named((super::CLASS_OID, i.oid, 0), "index", self.whole.schema.clone(), &i.name);
+            self.found.push(Identified { source: Some((self.id, Part::Index(i.id))), ..index });
+        }
         self.notes(&table.notes);
     }
 

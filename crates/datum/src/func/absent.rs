@@ -18,7 +18,7 @@ const ABSENT: &str = "\
     pg_column_compression pg_mcv_list_items \
     has_foreign_data_wrapper_privilege has_server_privilege has_parameter_privilege \
     pg_import_system_collations \
-    pg_identify_object* pg_get_object_address pg_get_catalog_foreign_keys pg_index_has_property \
+    pg_get_object_address pg_get_catalog_foreign_keys pg_index_has_property \
     pg_indexam_has_property pg_settings_get_flags makeaclitem current_query setseed to_ascii ts_stat \
     hash_record* hash_range* hash_multirange* jsonb_hash* hashenum*";
 

@@ -56,7 +56,7 @@ impl Binder<'_> {
     ) -> Result<FromItem> {
         let mut acc = self.table_factor(&item.relation, left, parent)?;
         for join in &item.joins {
-            let visible = left.clone().join(acc.scope.clone())?;
+            let visible = left.clone().beside(acc.scope.clone());
             let right = self.table_factor(&join.relation, &visible, parent)?;
             acc = self.join(acc, right, &join.join_operator, left, parent)?;
         }
@@ -101,13 +101,10 @@ impl Binder<'_> {
                     .iter()
                     .map(|n| Ok((names_of(n)?.pop().unwrap_or_default(), position_of(n))))
                     .collect::<Result<Vec<_>>>()?;
-                let alias = names.last().and_then(|(name, at)| Some((join_alias(name)?.into(), *at)));
+                let alias = names.last().and_then(|(name, _)| Some(join_alias(name)?.into()));
                 names.pop_if(|_| alias.is_some());
                 let (on, mut scope) = self.using(&left.scope, &right.scope, &names, kind)?;
-                if let Some((alias, at)) = alias {
-                    if self.findings.is_some() {
-                        return Err(SqlError::unsupported("an alias behind USING in a view").at(at));
-                    }
+                if let Some(alias) = alias {
                     // The alias of USING exposes only the merged columns, which come first in the scope.
                     let columns = scope.columns[..names.len()].iter().map(|(c, _)| c.clone()).collect();
                     let table =

@@ -570,7 +570,7 @@ fn unsupported_clauses(s: &ast::Select) -> Result<()> {
     let what = if s.top.is_some() {
         "TOP"
     } else if s.into.is_some() {
-        "SELECT INTO"
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "SELECT ... INTO is not allowed here"));
     } else if !s.lateral_views.is_empty() {
         "LATERAL VIEW"
     } else if s.prewhere.is_some() {

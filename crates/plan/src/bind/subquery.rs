@@ -121,6 +121,8 @@ impl Binder<'_> {
         let left_cols = self.draft.new_cols(left.len());
         let mut typed_left = Vec::with_capacity(left.len());
         let mut parts = Vec::with_capacity(left.len());
+        let (is_ordered, mut ties) =
+            (left.len() > 1 && matches!(symbol, "<" | "<=" | ">" | ">="), Vec::new());
         let mut is_equality = symbol == "=";
         for ((l, id), c) in left.into_iter().zip(&left_cols).zip(&bound.columns) {
             let function = lookup_operator(symbol, Some(&l.ty()), &c.ty).at(at)?;
@@ -133,11 +135,20 @@ impl Binder<'_> {
             let mut l = self.coerce(l, &to, CastContext::Implicit, at)?;
             is_equality &= function.arg_types[1].same_type(&c.ty) && to.same_type(&c.ty);
             let own = self.labelled(Expr::column(*id, l.ty()), self.derive(&l)?)?;
+            if is_ordered {
+                ties.push(self.operator("=", own.clone(), Expr::column(c.col, c.ty.clone()), at)?);
+            }
             let part = self.call(function, vec![own, Expr::column(c.col, c.ty.clone())], at)?;
             is_equality &= !part.any(&mut |e| crate::collated::as_key(e).is_some());
             crate::collated::unlabel(&mut l);
             typed_left.push(l);
             parts.push(part);
+        }
+        // The first pair that is not equal decides the order of two rows.
+        if is_ordered && let Some(last) = parts.pop() {
+            let differs = |tie| Expr::IsBool { input: Box::new(tie), value: true, negated: true };
+            let branches = ties.into_iter().map(differs).zip(parts).collect();
+            parts = vec![Expr::Case { branches, otherwise: Box::new(last), ty: DataType::Bool }];
         }
         if symbol != "=" && symbol != "<>" && parts.len() > 1 {
             return Err(SqlError::unsupported(format!("row comparison {symbol} with a subquery")).at(at));

@@ -456,6 +456,20 @@ impl Binder<'_> {
                 let outputs = vec![("slot_name".into(), DataType::Name), (place.into(), lsn)];
                 Ok((SetFunction::Given(types), vec![call], outputs))
             }
+            "pg_identify_object" | "pg_identify_object_as_address" => {
+                let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
+                let (names, ty) = match name {
+                    "pg_identify_object" => ("schema name identity", DataType::Text),
+                    _ => ("object_names object_args", DataType::array(DataType::Text)),
+                };
+                let mut outputs = vec![(Arc::<str>::from("type"), DataType::Text)];
+                outputs.extend(names.split(' ').map(|name| (name.into(), ty.clone())));
+                Ok((
+                    SetFunction::Given(outputs.iter().map(|(_, ty)| ty.clone()).collect()),
+                    vec![call],
+                    outputs,
+                ))
+            }
             "pg_sequence_parameters" => {
                 let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
                 let outputs = meridian_catalog::SEQUENCE_PARAMETERS.map(|(name, ty)| (Arc::from(name), ty));

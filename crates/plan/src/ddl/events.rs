@@ -227,6 +227,9 @@ impl Made<'_> {
             _ => now.iter().filter(|found| !is_new(found)).find(is_renamed),
         };
         let Some(main) = main.or(now.first()) else { return Vec::new() };
+        if matches!(change, Ddl::CreateSchema { .. }) && main.kind == "schema" {
+            return [vec![command(self.tag, main)], self.commands_within(SchemaId(id.0))].concat();
+        }
         let Some(table) = self.after.table(TableId(id.0)) else { return vec![command(self.tag, main)] };
         // PostgreSQL makes the sequences, indexes and foreign keys of a table by commands of their own.
         let sequences = self.new_sequences(table);
@@ -240,6 +243,21 @@ impl Made<'_> {
         }
         rows.extend(sequences.iter().map(|found| command("ALTER SEQUENCE", found)));
         rows
+    }
+
+    /// The commands for the relations that a CREATE SCHEMA has made within it.
+    fn commands_within(&self, schema: SchemaId) -> Vec<Vec<Datum>> {
+        let tables =
+            self.after.tables().filter(|t| t.schema == schema).map(|t| ("CREATE TABLE", t.id.into()));
+        let others = self.after.objects().filter(|o| o.head().schema == schema).filter_map(|o| match o {
+            Object::View(_) => Some(("CREATE VIEW", o.id())),
+            Object::Sequence(_) if o.references().is_empty() => Some(("CREATE SEQUENCE", o.id())),
+            _ => None,
+        });
+        tables
+            .chain(others)
+            .flat_map(|(tag, id)| Made { tag, ..*self }.commands_of(&Ddl::Nothing, id))
+            .collect()
     }
 
     fn new_sequences(&self, table: &TableRef) -> Vec<Identified> {
@@ -288,7 +306,8 @@ impl Made<'_> {
                 let is_first =
                     found.kind == gone[0].kind && (found.source.is_some() || found.kind == "extension");
                 let is_normal = found.source.is_some_and(|source| {
-                    needing.contains(&source) || source.1 == Part::Whole && in_schemas.contains(id)
+                    needing.contains(&source)
+                        || source.1 == Part::Whole && in_schemas.contains(id) && at >= named.len()
                 });
                 rows.push(dropped_row(found, [at < named.len() && is_first, is_normal, id.is_temporary()]));
             }

@@ -8,7 +8,7 @@ use super::Writer;
 use super::names::{alias_of, factors, fixed_name};
 use super::node::{JOIN, STEP};
 use crate::bind::{name_of, names_of};
-use crate::parse::markers::is_rows_from;
+use crate::parse::markers::{is_rows_from, join_alias};
 
 impl<'q> Writer<'_, 'q> {
     /// An item of FROM with its joins.
@@ -46,7 +46,11 @@ impl<'q> Writer<'_, 'q> {
             | J::RightOuter(c)
             | J::FullOuter(c) = &join.join_operator
             {
-                for name in self.joined_by(c, &join.relation, &left)? {
+                for name in self
+                    .joined_by(c, &join.relation, &left)?
+                    .into_iter()
+                    .filter(|name| join_alias(name).is_none())
+                {
                     self.merged_name(&name, &left, &join.relation, true);
                 }
             }
@@ -80,10 +84,11 @@ impl<'q> Writer<'_, 'q> {
             J::FullOuter(c) => (" FULL JOIN ", Some(c)),
             _ => (" CROSS JOIN ", None),
         };
-        let names = match constraint {
+        let mut names = match constraint {
             Some(constraint) => self.joined_by(constraint, &join.relation, left)?,
             None => Vec::new(),
         };
+        let alias = names.pop_if(|name| join_alias(name).is_some());
         let is_cross =
             matches!(constraint, Some(JoinConstraint::Natural)) && names.is_empty() && word == " JOIN ";
         self.key_word(if is_cross { " CROSS JOIN " } else { word }, -STEP, STEP, JOIN);
@@ -101,6 +106,9 @@ impl<'q> Writer<'_, 'q> {
             let names = names.iter().map(|n| self.merged_name(n, left, &join.relation, false));
             let names = names.collect::<Vec<_>>().join(", ");
             self.texts(&[" USING (", &names, ")"]);
+            if let Some(alias) = alias.as_deref().and_then(join_alias) {
+                self.texts(&[" AS ", &quote_ident(alias)]);
+            }
         } else if word != " JOIN " && word != " CROSS JOIN " {
             self.text(" ON TRUE");
         }

@@ -199,7 +199,12 @@ impl<'q> Writer<'_, 'q> {
                 row.or_else(|| self.find(parts, None)).ok_or_else(computed)
             }
             // Rows of a partitioned table have it among their columns.
-            Some(f) => self.find(parts, f.col).or_else(|| self.table_oid(&name, parts)).ok_or_else(missing),
+            // The alias behind USING is no item, so its column is shown as that of a side.
+            Some(f) => self
+                .find(parts, f.col)
+                .or_else(|| self.table_oid(&name, parts))
+                .or_else(|| self.find(&parts[parts.len() - 1..], f.col))
+                .ok_or_else(missing),
             // A name alone in ORDER BY is looked up without being noted.
             None => {
                 let column = self.find(parts, None);
