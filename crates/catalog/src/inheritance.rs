@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use meridian_datum::DataType;
 use prost::Message;
 
 use crate::descriptor::{CheckDesc, ColumnDesc, TableDesc, TableRef};
@@ -136,6 +137,15 @@ impl CatalogSnapshot {
     /// The number of parents from which a table inherits a column or a check.
     pub fn times_inherited(&self, table: &TableDesc, part: &NamedPart) -> usize {
         self.parents_of(table).filter(|parent| parent.passes_on(part)).count()
+    }
+
+    /// `true` if `from` is the row type of a table that inherits from the table of `to`, or that is `OF` that type.
+    pub fn is_subtype(&self, from: &DataType, to: &DataType) -> bool {
+        let (DataType::User(from), DataType::User(to)) = (from, to) else { return false };
+        self.table(TableId(from.oid)).is_some_and(|table| {
+            table.notes.lineage.of_type == Some(ObjectId(to.oid))
+                || self.descendants(TableId(to.oid)).iter().any(|other| other.id == table.id)
+        })
     }
 
     /// The tables that are `OF` a composite type.

@@ -174,6 +174,10 @@ pub(super) fn routine_text(routine: &RoutineDesc, scope: Scope<'_>) -> String {
 
 pub(super) fn class_text(oid: u32, scope: Scope<'_>) -> Option<String> {
     let Some(object) = objects::relation(scope.snapshot, oid) else {
+        let has_it = |o: &&Object| matches!(o, Object::Type(ty) if ty.relation() == Some(oid));
+        if let Some(composite) = scope.snapshot.objects().find(has_it) {
+            return type_text_in(composite.id().0, scope);
+        }
         let (table, sequence) = objects::identity_sequence(scope.snapshot, oid)?;
         let schema = scope.snapshot.schema_name(table);
         let name = quote_ident(&sequence.name);
@@ -360,7 +364,10 @@ impl Names<'_> {
             Some(Relation::Virtual(v)) => Some(v.oid),
             Some(Relation::Index(t, id)) => Some(t.index(id).map_or(0, |i| i.oid)),
             Some(Relation::Object(o)) => Some(o.id().oid()),
-            None => self.identity_sequence(schema, name),
+            None => match self.user_type(text)?.and_then(|oid| self.snapshot.object(ObjectId(oid))) {
+                Some(Object::Type(ty)) if ty.relation().is_some() => ty.relation(),
+                _ => self.identity_sequence(schema, name),
+            },
         })
     }
 

@@ -263,6 +263,8 @@ impl Applier<'_> {
             (ObjectKind::Database, Descriptor::Database(_))
             | (ObjectKind::Schema, Descriptor::Schema(_))
             | (ObjectKind::Relation, Descriptor::Table(_)) => Ok((found, changed)),
+            // A table is also the type of its rows.
+            (ObjectKind::Type, Descriptor::Table(t)) if t.dropped_at.is_none() => Ok((found, changed)),
             (_, Descriptor::Object(_)) if kind.is_object() => Ok((found, changed)),
             _ => Err(CatalogError::Gone { kind, id }),
         }

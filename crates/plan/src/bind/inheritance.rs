@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, ColumnDesc, Object, TableRef};
-use meridian_datum::{DataType, Datum, Result};
+use meridian_datum::{CastContext, DataType, Datum, Result, lookup_function};
 use meridian_kv_api::Locking;
 use sqlparser::ast;
 
@@ -103,6 +103,26 @@ impl Binder<'_> {
             (Rel::Project { input: Box::new(Rel::Get(Box::new(get))), exprs }, cols)
         };
         members.into_iter().map(rows).collect()
+    }
+
+    /// Converts a table's row to the row type of an ancestor, whose fields it has under the same names.
+    pub(super) fn row_of_supertype(&mut self, row: Expr, to: &DataType, at: u32) -> Result<Expr> {
+        if self.verbatim {
+            // The expression is only printed.
+            let (from, context) = (row.ty(), CastContext::Implicit);
+            return Ok(Expr::Cast { input: Box::new(row), from, to: to.clone(), context });
+        }
+        let row = self.shared(row);
+        let items = to
+            .fields()
+            .iter()
+            .map(|field| self.field(row.clone(), &field.name, at))
+            .collect::<Result<_>>()?;
+        // IS NULL would also hold for a row whose fields are all NULL.
+        let nulls = self.call(lookup_function("num_nulls", &[row.ty()])?, vec![row], at)?;
+        let is_there = self.compare("=", nulls, Expr::Const(Datum::Int(0), DataType::Int4), at)?;
+        let branches = vec![(is_there, super::row::packed(items, to.clone()))];
+        Ok(Expr::Case { branches, otherwise: Box::new(Expr::null(to.clone())), ty: to.clone() })
     }
 
     /// Plans the writes that take each row back to the table that it was read from.

@@ -124,6 +124,7 @@ pub(crate) use routine::variables_scope;
 pub use routine::{VariableType, plan_type, trigger_rows};
 pub(crate) use row::{is_expanded, of_columns as row_of_columns};
 pub(crate) use scope::Scope;
+pub(crate) use stored::proven_checks;
 pub use stored::{generated_columns, index_expressions, index_predicate, published_rows};
 pub use successor::{SuccessorExprs, plan_successor};
 

@@ -342,12 +342,14 @@ impl Binder<'_> {
             return Ok(None);
         }
         let function = lookup_operator("=", Some(&ty), &ty).at(at)?;
+        // `regclass` and its kin compare as oids, but their literals are names.
+        let named = Some(ty).filter(DataType::is_oid_like);
         let ty = function.arg_types[0].clone();
         let input = self.coerce(left.clone(), &ty, CastContext::Implicit, at)?;
         let mut set = Vec::with_capacity(items.len());
         let mut has_null = false;
         for (i, p) in items {
-            match self.coerce(i.clone(), &ty, CastContext::Implicit, *p)? {
+            match self.coerce(i.clone(), named.as_ref().unwrap_or(&ty), CastContext::Implicit, *p)? {
                 Expr::Const(Datum::Null, _) => has_null = true,
                 Expr::Const(d, _) => set.push(d),
                 _ => return Ok(None),

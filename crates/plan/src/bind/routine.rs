@@ -362,7 +362,7 @@ impl Resolver<'_> {
         dotted::split(name).0.map_or(Ok(()), |schema| self.check_schema(&schema))?;
         let (mut fits, mut undetermined) = (Vec::new(), None);
         for routine in named {
-            match fit(routine, given, is_variadic) {
+            match fit(self.ctx.snapshot, routine, given, is_variadic) {
                 Ok(found) => fits.extend(found),
                 Err(e) => undetermined = Some(e),
             }
@@ -493,6 +493,7 @@ pub fn plan_type(ctx: &PlanContext<'_>, name: &TypeName) -> Result<VariableType>
 /// # Errors
 /// 42804 where it would fit if something told the types of its parameters.
 fn fit(
+    snapshot: &meridian_catalog::CatalogSnapshot,
     desc: Arc<RoutineDesc>,
     given: &[(Option<String>, DataType)],
     is_variadic: bool,
@@ -525,7 +526,10 @@ fn fit(
             literals.push(wanted);
         } else if ty.same_type(&wanted) {
             exact += usize::from(is_declared);
-        } else if !(can_cast(ty, &wanted, CastContext::Implicit) || is_row_for(ty, &wanted)) {
+        } else if !(can_cast(ty, &wanted, CastContext::Implicit)
+            || is_row_for(ty, &wanted)
+            || snapshot.is_subtype(ty, &wanted))
+        {
             return Ok(None);
         } else {
             preferred +=

@@ -143,3 +143,10 @@ pub fn published_rows(snapshot: &CatalogSnapshot, table: &TableRef, filter: &Sql
     let bound = binder.without_column_privileges(|b| b.kept_condition(filter, table, &cols))?;
     Lowerer::new(snapshot).expr_over(&bound, &cols)
 }
+
+/// The validated checks of a table over its row, in which columns are ordinals. One that needs a session is left out.
+pub(crate) fn proven_checks(snapshot: &CatalogSnapshot, table: &TableDesc) -> Vec<Expr> {
+    let d = definition_of(snapshot, table);
+    let checks = table.checks.iter().filter(|check| check.validated);
+    checks.filter_map(|check| bind_text(snapshot, &d, &check.expr, Clause::Check).ok()).collect()
+}

@@ -106,6 +106,9 @@ impl Binder<'_> {
                 ty: to.clone(),
             });
         }
+        if self.ctx.snapshot.is_subtype(&from, to) {
+            return self.row_of_supertype(expr, to, position);
+        }
         if from.is_composite() && *to == DataType::Record {
             return Ok(expr);
         }

@@ -87,6 +87,41 @@ pub(crate) fn all_implied(row: Row<'_>, conds: &[Expr], wanted: &[Expr]) -> bool
     wanted.iter().all(|w| implied(row, conds, w))
 }
 
+/// `true` if a check of the table is false for every row that meets the conditions (constraint exclusion).
+pub(crate) fn is_excluded(snapshot: &CatalogSnapshot, get: &Get, conds: &[Expr]) -> bool {
+    let known: Vec<Test<'_>> =
+        conds.iter().filter_map(Test::of).filter(|test| matches!(test.input, Expr::Column { .. })).collect();
+    if known.is_empty() || get.table.checks.is_empty() {
+        return false;
+    }
+    crate::bind::proven_checks(snapshot, &get.table).iter_mut().any(|check| {
+        place(check, &get.cols);
+        is_refuted(&known, check)
+    })
+}
+
+/// Whether a condition is false, and not merely NULL, wherever all the tests pass.
+fn is_refuted(known: &[Test<'_>], check: &Expr) -> bool {
+    let test = match check {
+        Expr::And(parts) => return parts.iter().any(|part| is_refuted(known, part)),
+        Expr::Or(arms) => return arms.iter().all(|arm| is_refuted(known, arm)),
+        Expr::InSet { has_null: true, .. } => None,
+        _ => Test::of(check),
+    };
+    let Some(Test { input, kind }) = test else { return false };
+    let holds = |op: &'static str, value: &Datum| {
+        let wanted = Test { input, kind: Kind::Compare(op, value) };
+        known.iter().any(|test| same_expr(test.input, input) && test.is_within(&wanted))
+    };
+    let opposites = [("<", ">="), ("<=", ">"), (">", "<="), (">=", "<"), ("=", "<>"), ("<>", "=")];
+    match kind {
+        Kind::OneOf(set) => set.iter().all(|value| holds("<>", value)),
+        Kind::Compare(op, value) => {
+            opposites.into_iter().any(|(own, opposite)| own == op && holds(opposite, value))
+        }
+    }
+}
+
 /// The same of one condition.
 pub(super) fn implied(row: Row<'_>, conds: &[Expr], wanted: &Expr) -> bool {
     match wanted {

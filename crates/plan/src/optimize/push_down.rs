@@ -114,6 +114,12 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
         }
         Rel::Get(get) => {
             let conds: Vec<Expr> = conds.into_iter().flat_map(split).collect();
+            // Tables that are read through inheritance have no bounds, but may have checks.
+            if get.places.as_ref().is_some_and(|places| places.is_empty())
+                && crate::lower::partial::is_excluded(est.snapshot, &get, &conds)
+            {
+                return prune::nothing(&get);
+            }
             let once = match prune::look(&get, &conds) {
                 prune::Verdict::Never => return prune::nothing(&get),
                 prune::Verdict::Perhaps(once) => once,

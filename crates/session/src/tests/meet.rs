@@ -108,6 +108,7 @@ async fn no_table_is_left_in_a_schema_that_goes() {
         let drop = if round % 2 == 0 { "drop schema s cascade" } else { "drop schema s" };
         let (dropped, created) =
             tokio::join!(run_block(&mut a, drop), run_block(&mut b, "create table s.t (i int)"));
+        let dropped = dropped.replace("NOTICE: drop cascades to table t\n", "");
         match (dropped.as_str(), created.as_str()) {
             ("DROP SCHEMA\n", "CREATE TABLE\n") => made += 1,
             ("DROP SCHEMA\n", told) => {

@@ -200,7 +200,23 @@ impl DdlBinder<'_> {
         if schemas.is_empty() {
             return Ok(Ddl::Nothing);
         }
-        Ok(Ddl::Drop(Dropped { schemas, ..self.with_users(&roots, cascade)? }))
+        // One notice covers the schemas' contents and what depends on them.
+        let earlier = self.effects.notices.len();
+        let dropped = self.with_users(&roots, cascade)?;
+        let tables = dropped.tables.iter().filter(|t| t.partition.is_none()).map(|t| ObjectId::from(t.id));
+        let objects =
+            dropped.objects.iter().filter(|o| o.references().iter().all(|r| r.bond == Bond::Normal));
+        let wholes = tables.chain(objects.map(Object::id)).map(|id| (id, Part::Whole));
+        let gone: Vec<_> = wholes
+            .chain(dropped.parts.iter().copied().filter(|(_, part)| !matches!(part, Part::Member(_))))
+            .collect();
+        self.effects.notices.truncate(earlier);
+        match gone.as_slice() {
+            [] => {}
+            [one] => self.effects.notices.push(format!("drop cascades to {}", self.describe(*one))),
+            several => self.effects.notices.push(format!("drop cascades to {} other objects", several.len())),
+        }
+        Ok(Ddl::Drop(Dropped { schemas, ..dropped }))
     }
 
     /// The objects and parts that are dropped along with `roots`.
