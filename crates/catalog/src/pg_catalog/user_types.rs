@@ -175,7 +175,13 @@ pub(super) fn ranges(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "rngtypid rngsubtype rngmultitypid rngcollation rngsubopc");
     for desc in types_of(ctx) {
         let TypeKind::Range(range) = &desc.kind else { continue };
-        let class = types::opclass_of(crate::AccessMethod::Btree, &range.subtype);
+        // pg_dump needs a class. The types of extensions have none listed, and are ordered as their stored bytes.
+        let ordered = if range.subtype.extension().is_some() {
+            meridian_datum::DataType::Bytea
+        } else {
+            range.subtype.clone()
+        };
+        let class = types::opclass_of(crate::AccessMethod::Btree, &ordered);
         let collation = types::collation_of(&range.subtype);
         rows.push(
             [desc.head.id.oid(), range.subtype.oid(), range.multirange.oid(), collation, class].map(oid),

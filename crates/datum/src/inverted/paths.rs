@@ -54,11 +54,8 @@ const BYTES_MAX: usize = TOKEN_BYTES_MAX - super::HASH_BYTES;
 
 /// The elements of an array, or a single value.
 fn each(value: &Datum) -> impl Iterator<Item = &Datum> {
-    value
-        .as_array()
-        .map_or(std::slice::from_ref(value), |array| array.elements())
-        .iter()
-        .filter(|v| !v.is_null())
+    let all = if let Datum::Array(array) = value { array.elements() } else { std::slice::from_ref(value) };
+    all.iter().filter(|v| !v.is_null())
 }
 
 fn path_token<'l>(labels: impl IntoIterator<Item = &'l str>) -> Vec<u8> {
@@ -84,7 +81,7 @@ fn search_paths(operator: &str, query: &Datum) -> Result<Search> {
         })
     };
     // Between two arrays, `@>` and `<@` are those of all arrays, which empty ones can satisfy.
-    if operator != "?" && query.as_array().is_some() {
+    if operator != "?" && matches!(query, Datum::Array(_)) {
         return Ok(Search::All);
     }
     each(query).map(search).collect::<Result<Vec<_>>>().map(Search::any)

@@ -35,7 +35,10 @@ fn read(text: &str) -> Result<Vec<u8>> {
 
 /// The numbers of an array, or a single one.
 fn list(value: &Datum) -> Result<Vec<i64>> {
-    Ok(value.as_int().into_iter().chain(present(value)?.iter().filter_map(Datum::as_int)).collect())
+    match value {
+        Datum::Int(n) => Ok(vec![*n]),
+        array => Ok(present(array)?.iter().filter_map(Datum::as_int).collect()),
+    }
 }
 
 fn set(value: &Datum) -> Result<BTreeSet<i64>> {

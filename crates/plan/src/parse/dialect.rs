@@ -260,6 +260,15 @@ impl Dialect for Postgres {
             let found = a.clone();
             return Some(parser.expected("the end of the comparison", found));
         }
+        // sqlparser knows `@` as a prefix operator only.
+        if a.token == Token::AtSign {
+            parser.advance_token();
+            return Some(parser.parse_subexpr(precedence).map(|right| Expr::BinaryOp {
+                left: Box::new(left.clone()),
+                op: sqlparser::ast::BinaryOperator::Custom("@".into()),
+                right: Box::new(right),
+            }));
+        }
         if is_keyword(a, Keyword::COLLATE) {
             parser.advance_token();
             let expr = Box::new(left.clone());

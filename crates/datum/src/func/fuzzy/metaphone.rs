@@ -12,9 +12,9 @@ pub(super) fn code(word: &str, length: usize) -> String {
     while p.at < word.len() {
         let (sound, letters) = match p.letter(0) {
             _ if p.at > 0 => sound(p, &word),
-            _ if p.has(0, "AE|GN|KN|PN|WR") => (&word[1..2], 2),
+            _ if p.has(0, "AE|GN|KN|PN|WH|WR") => (&word[1..2], 2),
             _ if p.has(0, VOWEL) => (&word[..1], 1),
-            b'W' if p.has(1, "H") || p.has(1, VOWEL) => ("W", 2),
+            b'W' if p.has(1, VOWEL) => ("W", 2),
             b'X' => ("S", 1),
             _ => sound(p, &word),
         };
@@ -30,11 +30,11 @@ fn sound<'w>(p: Place<'_>, word: &'w str) -> (&'w str, usize) {
     const SILENT: (&str, usize) = ("", 1);
     match p.letter(0) {
         b'C' if p.has(1, "IA") => ("X", 2),
-        b'C' if p.has(1, SOFT) => (if p.has(-1, "S") { "" } else { "S" }, 2),
+        b'C' if p.has(1, SOFT) => (if p.has(-1, "S") { "" } else { "S" }, 1),
         b'C' if p.has(1, "H") => (if p.has(2, "R") || p.has(-1, "S") { "K" } else { "X" }, 2),
         b'C' => ("K", 1),
         letter if letter == p.letter(-1) => SILENT,
-        _ if p.has(-1, "MB|CK|CH|GH|PH|SH|TH") || p.has(0, "TCH|GNED") => SILENT,
+        _ if p.has(-1, "MB|CK|CH|GH|PH|SH|TH") || p.has(0, "GNED") => SILENT,
         b'D' if p.has(1, "G") && p.has(2, SOFT) => ("J", 2),
         b'D' => ("T", 1),
         b'G' if p.has(1, "H") && (p.has(-3, "B|D|H") || p.has(-4, "H")) => SILENT,

@@ -110,10 +110,10 @@ fn path(labels: &[&str]) -> Datum {
 
 /// The elements of an array, or a single value.
 fn each(value: &Datum) -> Result<&[Datum]> {
-    match value.as_array().map(|array| array.dimensions().len()) {
-        None => Ok(std::slice::from_ref(value)),
-        Some(..=1) => present(value),
-        Some(_) => Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must be one-dimensional")),
+    let Datum::Array(array) = value else { return Ok(std::slice::from_ref(value)) };
+    match array.dimensions().len() {
+        ..=1 => present(value),
+        _ => Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must be one-dimensional")),
     }
 }
 
@@ -176,7 +176,10 @@ const INDEX: ScalarFn = |_, a| {
 };
 
 const JOIN: ScalarFn = |_, a| {
-    let texts = a.iter().map(|part| part.as_str().unwrap_or_else(|| text_of(part)));
+    let texts = a.iter().map(|part| match part {
+        Datum::Plain(_) => text_of(part),
+        text => text.as_str().unwrap_or_default(),
+    });
     Ok(LTREE.value(read_path(&texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join("."))?))
 };
 
