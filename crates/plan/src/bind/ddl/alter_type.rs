@@ -95,6 +95,9 @@ impl DdlBinder<'_> {
             for (at, key) in index.columns.iter().enumerate() {
                 let column = table.columns.iter().position(|c| c.id == key.column);
                 if let Some(column) = column.filter(|o| retyped.contains(o)) {
+                    if index.is_inverted() {
+                        self.check_class(index.method, key.class, &d.columns[column].ty)?;
+                    }
                     check_retyped(index, at, &d.columns[column].ty)?;
                 }
             }
@@ -112,7 +115,11 @@ impl DdlBinder<'_> {
                 let ast = crate::parse::parse_expression(&e.text)?;
                 let (_, ty) = self.stored_text(&ast, d, Clause::IndexExpression)?;
                 let at = index.columns.iter().position(|c| c.column == e.id);
-                check_retyped(index, at.expect("expressions are of the key"), &ty)?;
+                let at = at.expect("expressions are of the key");
+                if index.is_inverted() {
+                    self.check_class(index.method, index.columns[at].class, &ty)?;
+                }
+                check_retyped(index, at, &ty)?;
                 out.push(AlterAction::SetExpressionType { expression: e.id, ty });
             }
         }
