@@ -58,7 +58,9 @@ type Probe = Box<dyn Fn() -> Option<(u64, u64)> + Send + Sync>;
 pub(crate) fn device_of(folder: &Path) -> Option<(u64, u64)> {
     let found = rustix::fs::statvfs(folder).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-    Some((bytes(found.f_bavail), bytes(found.f_blocks)))
+    // Reserved blocks are no part of the capacity, as in `df`. With them, a half-empty disk could count as nearly full.
+    let used = found.f_blocks.saturating_sub(found.f_bfree);
+    Some((bytes(found.f_bavail), bytes(used + found.f_bavail)))
 }
 
 /// Refuses puts while the device is full. While it is, every put looks again, so that writes go on as soon as space is freed.
