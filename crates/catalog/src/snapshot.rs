@@ -461,6 +461,12 @@ impl CatalogSnapshot {
         self.logs_changes
     }
 
+    /// Whether the gate was open when this version of the catalog was made.
+    pub fn has(&self, gate: meridian_types::Gate) -> bool {
+        use meridian_types::Gate::{ChangeLog, Versions};
+        gate.version() <= if self.logs_changes { ChangeLog } else { Versions }.version()
+    }
+
     /// Whether there are publications, in whatever database.
     pub fn has_publications(&self) -> bool {
         !self.publications.is_empty()

@@ -12,6 +12,7 @@ mod constrain;
 mod cursors;
 mod differential;
 mod foreign_keys;
+mod gates;
 mod jobs;
 mod logins;
 mod meet;
@@ -175,9 +176,21 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) async fn new() -> World {
+        World::bootstrap(true).await
+    }
+
+    /// A cluster at version 2.
+    pub(crate) async fn before_upgrade() -> World {
+        World::bootstrap(false).await
+    }
+
+    async fn bootstrap(is_upgraded: bool) -> World {
         let kv = MemoryKv::new();
         let txn = kv.begin(ReadWriteOptions::default());
         CatalogStore::bootstrap(&*txn).await.unwrap();
+        if is_upgraded {
+            CatalogStore::apply(&*txn, [meridian_catalog::CatalogChange::BeginChangeLog]).await.unwrap();
+        }
         // Tables of tests have few rows, and their changes are to take the steps of jobs all the same.
         let key = meridian_keys::SystemKey::Setting("schema_changes.small_table_rows".to_owned()).encode();
         txn.write(vec![meridian_kv_api::KvWrite { key, value: Some("0".into()) }]).await.unwrap();

@@ -58,7 +58,8 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 5] = [Gate::Versions, Gate::ChangeLog, Gate::Transactions3, Gate::Catalog3, Gate::Rehearsal];
+    pub const ALL: [Gate; 5] =
+        [Gate::Versions, Gate::ChangeLog, Gate::Transactions3, Gate::Catalog3, Gate::Rehearsal];
 
     /// The version that opens it. The numbers are stored and sent: they never change.
     pub const fn version(self) -> Version {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_kv_api::KvTxn;
+use meridian_types::Gate;
 use rpds::{RedBlackTreeMapSync, VectorSync};
 
 use super::apply::{NameEntry, names_of};
@@ -62,6 +63,9 @@ impl Draft {
     /// # Errors
     /// A name is taken, or a table is not the one that its change was made for. The draft is then unchanged.
     pub fn apply(&mut self, changes: Vec<CatalogChange>, claims: &Claims) -> Result<(), CatalogError> {
+        if !self.catalog.has(Gate::Catalog3) {
+            super::gated::refuse_later_features(&changes)?;
+        }
         let (mut next, mut roles) = (BTreeMap::new(), Vec::new());
         for change in &changes {
             match change {

@@ -179,6 +179,12 @@ pub enum CatalogError {
         /// When.
         until: Timestamp,
     },
+    /// Nodes of the previous release could not read the result: 0A000.
+    #[error("{feature} is not supported before the cluster has version 3")]
+    Gated {
+        /// What they lack.
+        feature: &'static str,
+    },
     /// A stored record cannot be read.
     #[error("catalog record {key} is corrupt: {detail}")]
     Corrupt {
@@ -200,6 +206,7 @@ impl CatalogError {
             CatalogError::Kv(_)
             | CatalogError::Overtaken { .. }
             | CatalogError::Fenced { .. }
+            | CatalogError::Gated { .. }
             | CatalogError::Corrupt { .. } => false,
         }
     }
@@ -215,6 +222,8 @@ impl CatalogError {
             CatalogError::Outdated { .. } | CatalogError::Overtaken { .. } | CatalogError::Fenced { .. } => {
                 SqlError::conflict(message)
             }
+            CatalogError::Gated { .. } => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_hint("Upgrade all nodes, then run SET CLUSTER SETTING version = 3."),
             CatalogError::Corrupt { .. } => SqlError::internal(message),
         }
     }

@@ -29,6 +29,7 @@ mod claims;
 mod codec;
 mod draft;
 mod error;
+mod gated;
 #[cfg(test)]
 mod tests;
 
@@ -127,7 +128,8 @@ pub struct CatalogVersion {
     pub valid_from: Timestamp,
     /// A timestamp at which the previous version can be read.
     pub before: Timestamp,
-    /// Transactions on published tables write the change log. Once set, it is set in all later versions.
+    /// Transactions on published tables write the change log. Once set, it is set in all later versions. It also
+    /// records that the cluster has version 3: see [`CatalogSnapshot::has`].
     pub logs_changes: bool,
 }
 
@@ -407,6 +409,9 @@ impl CatalogStore {
         stored.version += 1;
         let changes: Vec<CatalogChange> = changes.into_iter().collect();
         stored.logs_changes |= changes.contains(&CatalogChange::BeginChangeLog);
+        if !stored.logs_changes {
+            gated::refuse_later_features(&changes)?;
+        }
         let changed = match (apply::apply(txn, stored.version, planned_on, changes).await, planned_on) {
             (Err(error), Some(planned_on)) if found > planned_on && error.contradicts() => {
                 return Err(CatalogError::Overtaken { planned_on, found });

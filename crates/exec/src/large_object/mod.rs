@@ -17,6 +17,7 @@ use meridian_catalog::Privileges;
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::large_object::{Section, Space, parse};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanRequest};
+use meridian_types::Gate;
 use meridian_types::Span;
 
 use crate::cancel::CancelHandle;
@@ -129,7 +130,7 @@ impl<'a> Objects<'a> {
     async fn create(self, wanted: u32) -> Result<u32> {
         const FIRST: u64 = 1 << 24;
         // A backup that an older node writes would leave them out.
-        if !self.stmt.catalog.logs_changes() {
+        if !self.stmt.catalog.has(Gate::Catalog3) {
             return Err(SqlError::unsupported("a large object before the cluster has version 3"));
         }
         loop {

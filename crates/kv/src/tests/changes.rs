@@ -46,7 +46,10 @@ async fn shards_tell_what_was_committed_while_they_split() {
             if rng.below(3) == 0
                 && let Some((at, new)) = splits.next()
             {
-                elsewhere.split_at(k(at), async { Ok(group(new)) }).await.unwrap();
+                elsewhere
+                    .split_at(k(at), crate::Urgency::commanded(), async { Ok(group(new)) })
+                    .await
+                    .unwrap();
             }
             let request = ChangesRequest { span: Span::ALL, after, until, max_bytes: 200 };
             let page = gateway.changes(request).await.unwrap();

@@ -36,11 +36,11 @@ impl SessionFactory {
             }
         };
         tokio::select! {
-                    biased;
-                    () = shutdown => {}
-                    () = work => {}
-        () = self.sweep_prepared() => {}
-                }
+            biased;
+            () = shutdown => {}
+            () = work => {}
+            () = self.sweep_prepared() => {}
+        }
     }
 
     pub(crate) async fn begin_change_log(&self) -> Result<()> {

@@ -232,14 +232,12 @@ async fn changes(
 
 /// A cluster with a change log, a client, and a replication connection with the slot `s`.
 async fn world(setup: &[&str]) -> (World, Session, Session) {
-    let world = World::new().await;
-    world.factory.begin_change_log().await.unwrap();
-    with_slot(world, setup).await
+    with_slot(World::new().await, setup).await
 }
 
 /// The same at cluster version 2.
 async fn world_without_log(setup: &[&str]) -> (World, Session, Session) {
-    with_slot(World::new().await, setup).await
+    with_slot(World::before_upgrade().await, setup).await
 }
 
 async fn with_slot(world: World, setup: &[&str]) -> (World, Session, Session) {

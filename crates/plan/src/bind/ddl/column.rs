@@ -2,6 +2,7 @@
 
 use meridian_catalog::Bond;
 use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, SqlState, TimeZone, to_text};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::DdlBinder;
@@ -242,7 +243,7 @@ impl DdlBinder<'_> {
         let snapshot = self.ctx.snapshot;
         if snapshot
             .relation_of_type(ty)
-            .is_some_and(|id| snapshot.object(id).is_some() || !snapshot.logs_changes())
+            .is_some_and(|id| snapshot.object(id).is_some() || !snapshot.has(Gate::Catalog3))
         {
             return Err(SqlError::unsupported(format!("storing rows of relation {ty} in \"{name}\""))
                 .with_hint("Use a composite type of CREATE TYPE, or to_jsonb()."));

@@ -2,6 +2,7 @@
 
 use meridian_catalog::{AccessMethod, Direction, Excluded, Hint, NamedPart, Timing};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::DdlBinder;
@@ -41,7 +42,7 @@ impl DdlBinder<'_> {
             ConstraintKind::Check { condition, no_inherit } => {
                 self.check(name, condition, not_valid, d)?;
                 // Nodes of the last release accept the clause, but could not read the hint.
-                if *no_inherit && self.ctx.snapshot.logs_changes() {
+                if *no_inherit && self.ctx.snapshot.has(Gate::Catalog3) {
                     let name = d.checks.last().expect("it was just defined").name.clone();
                     d.set_hint(&NamedPart::Check(name), Hint::NoInherit, Some(String::new()));
                 }

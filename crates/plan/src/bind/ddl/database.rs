@@ -3,6 +3,7 @@
 use meridian_catalog::collation::{Locale, TEMPLATE};
 use meridian_catalog::{DatabaseDesc, Hint, Part, SchemaId};
 use meridian_datum::{Result, SqlError, SqlState};
+use meridian_types::Gate;
 
 use super::DdlBinder;
 use super::hint::connection_hint;
@@ -45,14 +46,14 @@ impl DdlBinder<'_> {
                     "Use the same collation as in the template database, or use template0 as template.",
                 ));
             }
-            if regions.is_some() || !self.ctx.snapshot.logs_changes() {
+            if regions.is_some() || !self.ctx.snapshot.has(Gate::Catalog3) {
                 return Err(SqlError::unsupported(
                     "a copy of a database with other regions, or during an upgrade,",
                 ));
             }
         }
         // Older nodes cannot read a locale, and have the order of bytes without one.
-        if locale.rules()?.collator.is_some() || self.ctx.snapshot.logs_changes() {
+        if locale.rules()?.collator.is_some() || self.ctx.snapshot.has(Gate::Catalog3) {
             locale.put_into(&mut hints);
         }
         Ok(Ddl::CreateDatabase {

@@ -69,6 +69,7 @@ mod view_rule;
 use std::mem::swap;
 
 use meridian_datum::Result;
+use meridian_types::Gate;
 
 use super::{Binder, Byproducts, Effects, Findings, Params, PlanDraft, Resolver};
 use crate::PlanContext;
@@ -108,7 +109,7 @@ impl<'a> DdlBinder<'a> {
     pub(crate) fn finish(self, ddl: &Ddl) -> Result<Byproducts> {
         self.permit(ddl)?;
         // Older nodes could not bind the stored text.
-        if self.draft.collations.names_language && !self.ctx.snapshot.logs_changes() {
+        if self.draft.collations.names_language && !self.ctx.snapshot.has(Gate::Catalog3) {
             return Err(meridian_datum::SqlError::unsupported(
                 "this collation before the cluster's upgrade is complete",
             ));

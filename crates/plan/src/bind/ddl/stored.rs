@@ -2,6 +2,7 @@
 
 use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc, quote_ident};
 use meridian_datum::{DataType, Result, SqlError, SqlState, Volatility};
+use meridian_types::Gate;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::DdlBinder;
@@ -50,7 +51,7 @@ impl DdlBinder<'_> {
         check_stored(&declared?, clause).at(at)?;
         // Nodes of the last release know no programs.
         let is_too_new =
-            !self.ctx.snapshot.logs_changes() && bound.any(&mut |e| matches!(e, Expr::Routine { .. }));
+            !self.ctx.snapshot.has(Gate::Catalog3) && bound.any(&mut |e| matches!(e, Expr::Routine { .. }));
         if is_too_new || crate::bind::program::lacks_program(&bound) {
             let what = format!(
                 "a function that does more than compute in {} {}",

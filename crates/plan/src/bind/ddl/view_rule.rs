@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use meridian_catalog::{Head, Notes, Object, Relation, TableRef, ViewDesc};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_types::Gate;
 
 use super::DdlBinder;
 use crate::ddl::{AlterAction, Ddl};
@@ -77,7 +78,7 @@ impl DdlBinder<'_> {
                 format!("cannot convert \"{}\" to a view", table.name),
             ));
         }
-        if !snapshot.logs_changes() {
+        if !snapshot.has(Gate::Catalog3) {
             return Err(SqlError::unsupported("CREATE RULE before the cluster's upgrade is complete"));
         }
         let needs_table = |id| {

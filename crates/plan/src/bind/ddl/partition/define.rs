@@ -2,6 +2,7 @@
 
 use meridian_catalog::{Bound, Edge, PartitionMap, Reader, Strategy, TableRef, ValueBound, is_empty_range};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, cast, has_partition_hash, to_text};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::invalid;
@@ -152,7 +153,7 @@ impl DdlBinder<'_> {
         // The last release would look the type of an enum's bounds up by its name.
         let is_enum = matches!(&ty, DataType::User(t) if matches!(t.kind, meridian_datum::UserKind::Enum(_)));
         let is_column = matches!(part, NewPartitionKey::Column(_));
-        if ty.user_type().is_some() && !(is_enum && is_column && self.ctx.snapshot.logs_changes()) {
+        if ty.user_type().is_some() && !(is_enum && is_column && self.ctx.snapshot.has(Gate::Catalog3)) {
             return Err(SqlError::unsupported("a partition key of a user's type").at(position(e)));
         }
         Ok((part, ty))

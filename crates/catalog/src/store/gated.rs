@@ -1,0 +1,105 @@
+//! Keeps descriptors that the previous release cannot read out of the catalog until [`Gate::Catalog3`] opens.
+//!
+//! The store checks them, so the rule covers every writer: DDL, schema jobs and RESTORE.
+//!
+//! [`Gate::Catalog3`]: meridian_types::Gate::Catalog3
+
+use meridian_datum::DataType;
+
+use super::{CatalogChange, CatalogError, Descriptor};
+use crate::extensions::EXTENSIONS;
+use crate::{Hint, Lineage, Notes, Object, Returns, TableDesc, TypeKind};
+
+const LATER_EXTENSIONS: [&str; 6] = ["bloom", "fuzzystrmatch", "intarray", "lo", "ltree", "tsm_system_rows"];
+const LATER_TYPES: [&str; 2] = ["tid", "cid"];
+
+/// Refuses the first feature in `changes` that needs the gate.
+pub(super) fn refuse_later_features(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+    changes.iter().find_map(in_change).map_or(Ok(()), |feature| Err(CatalogError::Gated { feature }))
+}
+
+fn in_change(change: &CatalogChange) -> Option<&'static str> {
+    if let CatalogChange::SetJob(job) = change {
+        return in_table(&job.transition.as_ref()?.after);
+    }
+    match change.descriptor()?.1? {
+        Descriptor::Database(database) => in_notes(&database.notes),
+        Descriptor::Schema(schema) => in_notes(&schema.notes),
+        Descriptor::Table(table) => in_table(&table),
+        Descriptor::Object(object) => in_object(&object).or_else(|| in_notes(&object.head().notes)),
+    }
+}
+
+fn in_table(table: &TableDesc) -> Option<&'static str> {
+    let mut partition_collations = table.partitioning.iter().flat_map(|p| p.collations.iter().flatten());
+    if table.collated_parts().next().is_some()
+        || table.foreign_keys.iter().any(|key| !key.equalities.is_empty())
+        || partition_collations.any(|collation| collation.collator.is_some())
+    {
+        return Some("this collation");
+    }
+    if table.all_indexes().any(|index| index.has_later_method(table)) {
+        return Some("this kind of index");
+    }
+    if table.partitioning.iter().flat_map(|p| p.types(table)).any(|ty| ty.user_type().is_some()) {
+        return Some("a partition key of a user's type");
+    }
+    in_types(table.columns.iter().map(|column| &column.ty))
+        .or_else(|| in_notes(&table.notes))
+        .or_else(|| in_table(&table.successor.as_ref()?.table))
+}
+
+fn in_object(object: &Object) -> Option<&'static str> {
+    match object {
+        Object::EventTrigger(_) => Some("an event trigger"),
+        Object::Collation(_) => Some("CREATE COLLATION"),
+        Object::Routine(routine) if routine.returns == Returns::EventTrigger => Some("an event trigger"),
+        Object::Routine(routine) => in_types((**routine).clone().types_mut().into_iter().map(|ty| &*ty)),
+        Object::View(view) => in_types(view.columns.iter().map(|column| &column.ty)),
+        Object::Operator(operator) => in_types(operator.operands.iter().chain([&operator.result])),
+        Object::Cast(cast) => in_types([&cast.from, &cast.to]),
+        Object::Type(ty) => match &ty.kind {
+            TypeKind::Domain(domain) => in_types([&domain.base]),
+            TypeKind::Composite(composite) => in_types(composite.fields.iter().map(|field| &field.ty)),
+            TypeKind::Range(range) if range.subtype.extension().is_some() => {
+                Some("a range of an extension's type")
+            }
+            TypeKind::Range(range) => in_types([&range.subtype]),
+            TypeKind::Enum(_) | TypeKind::Multirange(_) => None,
+        },
+        Object::Sequence(_) | Object::Publication(_) | Object::Statistics(_) => None,
+    }
+}
+
+fn in_types<'t>(types: impl IntoIterator<Item = &'t DataType>) -> Option<&'static str> {
+    let is_of_later_extension = |ty: &DataType| {
+        EXTENSIONS.iter().any(|e| Some(e.object) == ty.extension() && LATER_EXTENSIONS.contains(&e.name))
+    };
+    let is_later = |ty: &DataType| LATER_TYPES.contains(&ty.info().name) || is_of_later_extension(ty);
+    types.into_iter().any(is_later).then_some("storing this type")
+}
+
+fn in_notes(notes: &Notes) -> Option<&'static str> {
+    if notes.lineage != Lineage::default() {
+        return Some("a table with INHERITS or OF");
+    }
+    if LATER_EXTENSIONS.iter().any(|name| notes.extensions.contains_key(*name)) {
+        return Some("this extension");
+    }
+    notes.hints.iter().find_map(|((_, hint), value)| match hint {
+        Hint::Collation if ["C", "POSIX", "default", "ucs_basic"].contains(&value.as_str()) => None,
+        Hint::Collation | Hint::Locale => Some("this collation"),
+        Hint::Template => Some("IS_TEMPLATE"),
+        Hint::Inherited | Hint::NoInherit => Some("inheritance"),
+        Hint::Options => Some("a column option"),
+        Hint::Statistics
+        | Hint::Storage
+        | Hint::Compression
+        | Hint::Identity
+        | Hint::Clustered
+        | Hint::Unlogged
+        | Hint::Connections
+        | Hint::Settings
+        | Hint::Parameters => None,
+    })
+}

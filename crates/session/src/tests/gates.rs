@@ -1,0 +1,45 @@
+//! Definitions that the previous release cannot read wait for the cluster version.
+
+use super::{World, run_block};
+
+const LATER: &[&str] = &[
+    "CREATE TABLE child () INHERITS (parent)",
+    "CREATE TABLE typed OF pair",
+    "CREATE TABLE nested (p parent)",
+    "CREATE TABLE places (t tid[])",
+    "CREATE DOMAIN place AS tid",
+    "CREATE FUNCTION at(tid) RETURNS int LANGUAGE sql AS 'SELECT 1'",
+    "CREATE FUNCTION fired() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'",
+    "CREATE COLLATION german (provider = icu, locale = 'de')",
+    r#"CREATE TABLE words (w text COLLATE "de-x-icu")"#,
+    r#"CREATE INDEX ON t (name COLLATE "de-x-icu")"#,
+    r#"CREATE VIEW sorted AS SELECT 1 FROM parent ORDER BY name COLLATE "de-x-icu""#,
+    r#"ALTER TABLE t ALTER name TYPE text COLLATE "sv-x-icu""#,
+    "ALTER TABLE t ADD place tid",
+    "ALTER TABLE t ALTER name SET (n_distinct = 3)",
+    "ALTER TABLE t ADD EXCLUDE USING gist (during WITH -|-)",
+    "CREATE EXTENSION ltree",
+    "SELECT lo_create(0)",
+];
+
+#[tokio::test(start_paused = true)]
+async fn later_definitions_wait_for_the_cluster_version() {
+    let world = World::before_upgrade().await;
+    let mut session = world.session().await;
+    let setup = r#"CREATE TABLE parent (name text COLLATE "C"); CREATE TYPE pair AS (a int, b int);
+        CREATE TABLE t (id int PRIMARY KEY, name text, during int4range); INSERT INTO t VALUES (1, 'a', '[1,2)')"#;
+    let out = run_block(&mut session, setup).await;
+    assert!(!out.contains("ERROR"), "{out}");
+    for sql in LATER {
+        for sql in [sql.to_string(), format!("BEGIN; {sql}")] {
+            let out = run_block(&mut session, &sql).await;
+            assert!(out.contains("ERROR 0A000"), "{sql}: {out}");
+            run_block(&mut session, "ROLLBACK").await;
+        }
+    }
+    world.factory.begin_change_log().await.unwrap();
+    for sql in LATER {
+        let out = run_block(&mut session, sql).await;
+        assert!(!out.contains("ERROR"), "{sql}: {out}");
+    }
+}
