@@ -69,7 +69,7 @@ async fn a_session_that_named_no_level_is_told_how_to_choose_one() {
     let line = "ALTER DATABASE defaultdb SET default_transaction_isolation = 'read committed';";
     assert!(lose(&client, &rival, "BEGIN").await.ends_with(line));
     assert!(!lose(&client, &rival, "BEGIN ISOLATION LEVEL SERIALIZABLE").await.contains("ALTER"));
-    let recorded = "SELECT failures FROM meridian.conflicts
+    let recorded = "SELECT failures FROM meridian.aborts
                     WHERE application_name = 'shop' AND statement LIKE 'SELECT n FROM a%' AND last_values = '1'";
     assert_eq!(number(&rival, recorded).await, 2);
 

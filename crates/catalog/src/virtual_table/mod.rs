@@ -71,7 +71,7 @@ pub enum ClusterTable {
     Transactions,
     /// `meridian.sessions`
     Sessions,
-    /// `meridian.conflicts`
+    /// `meridian.aborts`
     Conflicts,
     /// `meridian.statements`
     Statements,
@@ -286,7 +286,7 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("meridian", "locks") => Cluster(C::Locks),
         ("meridian", "transactions") => Cluster(C::Transactions),
         ("meridian", "sessions") => Cluster(C::Sessions),
-        ("meridian", "conflicts") => Cluster(C::Conflicts),
+        ("meridian", "aborts") => Cluster(C::Conflicts),
         ("meridian", "statements") => Cluster(C::Statements),
         ("meridian", "schema_changes") => Cluster(C::SchemaChanges),
         ("meridian", "jobs") => Cluster(C::Jobs),

@@ -14,8 +14,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// What each name asks for. A page of the console shows at most so much of it.
 pub(super) const VIEWS: &[(&str, &str)] = &[
+    ("aborts", "SELECT * FROM meridian.aborts ORDER BY last_failure DESC LIMIT 100"),
     ("clock", "SELECT * FROM meridian.clock"),
-    ("conflicts", "SELECT * FROM meridian.conflicts ORDER BY last_failure DESC LIMIT 100"),
     ("hot_ranges", "SELECT * FROM meridian.hot_ranges ORDER BY reads + writes DESC LIMIT 100"),
     ("jobs", "SELECT * FROM meridian.jobs ORDER BY created DESC LIMIT 200"),
     ("leases", "SELECT * FROM meridian.leases ORDER BY shard LIMIT 1000"),

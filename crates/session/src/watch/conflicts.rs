@@ -1,4 +1,4 @@
-//! The conflicts that reach clients as 40001: their hint, and their record in `meridian.conflicts`.
+//! The conflicts that reach clients as 40001: their hint, and their record in `meridian.aborts`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ impl Conflicts {
         }
     }
 
-    /// The rows of `meridian.conflicts`.
+    /// The rows of `meridian.aborts`.
     pub(crate) fn rows(&self) -> Vec<Vec<Datum>> {
         let text = |text: &Option<String>| text.as_deref().map_or(Datum::Null, Datum::from);
         let row = |(source, entry): (&Source, &Entry)| {

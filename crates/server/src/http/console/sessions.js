@@ -61,12 +61,12 @@ const rank = session => ['active', 'idle in transaction', 'idle in transaction (
 
 export const sessions = {
   title: 'Sessions',
-  views: ['sessions', 'conflicts'],
-  show: ({ sessions, conflicts }) => [
+  views: ['sessions', 'aborts'],
+  show: ({ sessions, aborts }) => [
     section('Who waits for whom', 'Under each session are those that wait for its locks. SELECT pg_cancel_backend(pid) ends what a session runs.',
       shown(sessions, 'Waits', tree)),
     section('Serialization failures', 'The errors 40001 that clients of this node have got, with the statement whose rows had changed.',
-      shown(conflicts, 'Failures', failures)),
+      shown(aborts, 'Failures', failures)),
     section('Sessions of all nodes', null,
       shown(sessions, 'Sessions', rows => table(SESSIONS, [...rows].sort((a, b) => rank(a) - rank(b)), 'Nobody is connected.'))),
   ],
