@@ -156,6 +156,7 @@ const CASTS: &[&[Cast]] = &[
     money::CASTS,
     range::CASTS,
     search::CASTS,
+    tid::CASTS,
     time_tz::CASTS,
     xid::CASTS,
 ];

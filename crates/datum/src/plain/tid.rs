@@ -4,7 +4,8 @@
 //! must never share one. A key that 48 bits can't hold therefore gets a *wide* value: two numbers of 64 bits, of which
 //! the first has its highest bit set.
 
-use super::{PlainType, comparisons, in_parentheses, keep, malformed, plain};
+use crate::cast::CastContext::Implicit;
+use super::{Cast, PlainType, comparisons, in_parentheses, keep, malformed, plain};
 use crate::datum::Datum;
 use crate::error::SqlError;
 use crate::func::{FunctionDef, Ty, def};
@@ -27,10 +28,7 @@ pub(crate) static TID: PlainType = PlainType {
     default_modifier: -1,
     has_hidden: false,
     read: |_, text| read(text).ok_or_else(|| SqlError::invalid_text("tid", text)),
-    write: |_, bytes| {
-        let (block, offset) = parts(bytes);
-        format!("({block},{offset})")
-    },
+    write: |_, bytes| write(bytes),
     receive: |wire| match wire.len() {
         6 => Ok([&[0; 4], &wire[..4], &[0; 6], &wire[4..]].concat()),
         16 if parts(wire).0 >= WIDE => Ok(wire.to_vec()),
@@ -57,6 +55,11 @@ fn stored(block: u64, offset: u64) -> Vec<u8> {
 fn parts(bytes: &[u8]) -> (u64, u64) {
     let whole = u128::from_be_bytes(bytes.try_into().expect("a tid has sixteen bytes"));
     ((whole >> 64) as u64, whole as u64)
+}
+
+fn write(bytes: &[u8]) -> String {
+    let (block, offset) = parts(bytes);
+    format!("({block},{offset})")
 }
 
 fn read(text: &str) -> Option<Vec<u8>> {
@@ -96,6 +99,9 @@ fn key_of(value: &Datum) -> i64 {
         block => (NEGATIVE - block) * OFFSETS + 1 - offset as i64,
     }
 }
+
+/// Unlike in PostgreSQL the cast is implicit, because programs for release 0.2 use `ctid` as text.
+pub(super) const CASTS: &[Cast] = &[Cast { from: T, to: Ty::Text, context: Implicit, eval: |_, v, _| Ok(Datum::text(write(plain(v).bytes()))) }];
 
 comparisons!(&[T, T]);
 

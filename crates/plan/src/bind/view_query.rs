@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{Sql, ViewDesc};
-use meridian_datum::{Result, SqlError};
+use meridian_datum::{CastContext, DataType, Result, SqlError};
 use sqlparser::ast;
 
 use super::from::{FromItem, named};
@@ -48,8 +48,9 @@ impl Binder<'_> {
         let id = view.head.id;
         self.effects.note_use(id);
         self.nesting.enter_view(view)?;
+        let types: Vec<_> = view.columns.iter().map(|c| &c.ty).collect();
         // A position in the view's text means nothing to the client.
-        let bound = self.as_view(view, |b| b.stored_query(&view.query));
+        let bound = self.as_view(view, |b| b.stored_query_as(&view.query, &types));
         let bound = bound.map_err(SqlError::without_position);
         self.nesting.leave_view();
         let bound = bound.at(at)?;
@@ -86,6 +87,32 @@ impl Binder<'_> {
         let bound = self.within(sql, |b, query| b.query(query, &Scope::default()))?;
         self.draft.size.view(&bound.rel)?;
         Ok(bound)
+    }
+
+    /// Binds a stored query whose columns were recorded with `types`. They keep these types, even if an upgrade has
+    /// changed the type of a system column that the query reads.
+    fn stored_query_as(&mut self, sql: &Sql, types: &[&DataType]) -> Result<BoundQuery> {
+        let mut bound = self.stored_query(sql)?;
+        let has_changed = |now: &DataType, then: &DataType| {
+            now.user_type().is_none() && then.user_type().is_none() && now.oid() != then.oid()
+        };
+        if !bound.columns.iter().zip(types).any(|(c, ty)| has_changed(&c.ty, ty)) {
+            return Ok(bound);
+        }
+        let mut exprs = Vec::new();
+        for (c, &ty) in bound.columns.iter_mut().zip(types) {
+            let (mut value, col) = (Expr::column(c.col, c.ty.clone()), self.draft.new_col());
+            if has_changed(&c.ty, ty) {
+                // Every type casts to and from text.
+                let text = self.built_in_cast(value, &DataType::Text, CastContext::Explicit, 0)?;
+                value = self.built_in_cast(text, ty, CastContext::Explicit, 0)?;
+                c.ty = ty.clone();
+            }
+            self.copy_collations(&[c.col], &[col]);
+            c.col = col;
+            exprs.push((col, value));
+        }
+        Ok(BoundQuery { rel: Rel::Project { input: Box::new(bound.rel), exprs }, ..bound })
     }
 
     /// Binds parts of a stored text, as parts of this statement.
@@ -143,9 +170,9 @@ impl Binder<'_> {
         bound
     }
 
-    /// The plan of a stored query.
-    pub(super) fn rows_of(&mut self, query: &Sql) -> Result<Plan> {
-        let bound = self.stored_query(query)?;
+    /// The plan of a stored query, whose rows go into columns of these types.
+    pub(super) fn rows_of(&mut self, query: &Sql, types: &[&DataType]) -> Result<Plan> {
+        let bound = self.stored_query_as(query, types)?;
         let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
         Lowerer::new(self.ctx.snapshot).query(bound.rel, &cols)
     }
