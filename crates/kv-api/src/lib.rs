@@ -351,6 +351,12 @@ pub trait KvTxn: Send + Sync {
     /// Marks the start of a statement.
     fn begin_statement(&self) {}
 
+    /// Under [`Reads::Statement`], replaces the statement's snapshot and returns it. With `None`, the next read takes a
+    /// new one. A nested statement thus gets its own snapshot, and then puts its caller's back.
+    fn swap_snapshot(&self, _at: Option<Timestamp>) -> Option<Timestamp> {
+        None
+    }
+
     /// Called after [`KvError::Retry`]. Returns `true` if only the current statement read stale rows. The caller then
     /// reruns that statement, and the transaction keeps its locks.
     fn begin_again(&self) -> bool {

@@ -79,6 +79,11 @@ impl View {
         self.is_outdated = false;
     }
 
+    /// See [`KvTxn::swap_snapshot`](crate::KvTxn::swap_snapshot).
+    pub fn swap_snapshot(&mut self, at: Option<Timestamp>) -> Option<Timestamp> {
+        if self.mode == Reads::Statement { std::mem::replace(&mut self.at, at) } else { None }
+    }
+
     /// The snapshot for a plain read, chosen on first use; `None` if the read must lock.
     pub fn snapshot(
         &mut self,

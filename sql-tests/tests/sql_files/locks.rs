@@ -166,11 +166,35 @@ async fn a_claim_commits_beside_a_new_job_and_an_update_beside_a_new_child() {
     admin.batch_execute("CREATE TABLE child (parent int REFERENCES t)").await.unwrap();
     let (worker, _) = session(&cluster, 1).await;
     let claim = "UPDATE t SET n = 1 WHERE id = (SELECT id FROM t j \
-                 WHERE NOT EXISTS (SELECT FROM t WHERE id > j.id) LIMIT 1 FOR UPDATE SKIP LOCKED)";
+                 WHERE NOT EXISTS (SELECT FROM t WHERE id > j.id) LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED)";
     worker.batch_execute("SET transparent_retries = off").await.unwrap();
     worker.batch_execute(&format!("BEGIN; {claim}")).await.unwrap();
     admin.batch_execute("INSERT INTO t VALUES (3, 0)").await.unwrap();
     admin.batch_execute("BEGIN; INSERT INTO child VALUES (2)").await.unwrap();
     worker.batch_execute("COMMIT").await.unwrap();
     admin.batch_execute("COMMIT").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_volatile_function_sees_what_was_committed_while_it_waited() {
+    let (cluster, admin) = cluster("volatile").await;
+    let setup = "CREATE TABLE seen (before int, inside int, after int);
+        CREATE FUNCTION counted() RETURNS bigint LANGUAGE plpgsql
+            AS 'BEGIN PERFORM FROM t WHERE id = 1 FOR UPDATE; RETURN (SELECT count(*) FROM t); END'";
+    admin.batch_execute(setup).await.unwrap();
+    let ((holder, holder_pid), (waiter, waiter_pid)) =
+        (session(&cluster, 0).await, session(&cluster, 1).await);
+    holder
+        .batch_execute("BEGIN; SELECT FROM t WHERE id = 1 FOR UPDATE; INSERT INTO t VALUES (3, 0)")
+        .await
+        .unwrap();
+    waiter.batch_execute("SET default_transaction_isolation = 'read committed'").await.unwrap();
+    let counts = "WITH c AS MATERIALIZED (SELECT count(*) AS before, counted() AS inside FROM t)
+        INSERT INTO seen SELECT *, (SELECT count(*) FROM t WHERE id <= inside) FROM c";
+    let waiting = send(&waiter, counts);
+    waits_for(&admin, waiter_pid, holder_pid).await;
+    holder.batch_execute("COMMIT").await.unwrap();
+    waiting.await.unwrap().unwrap();
+    let seen: String = admin.query_one("SELECT seen::text FROM seen", &[]).await.unwrap().get(0);
+    assert_eq!(seen, "(2,3,2)", "the calling statement keeps its own snapshot");
 }

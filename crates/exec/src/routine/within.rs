@@ -181,7 +181,15 @@ impl Host for Within<'_> {
         if is_command {
             return stmt.deferred.commands().ask(name, Command::Run(text.clone(), Arc::new(statement))).await;
         }
-        run_statement(statement).await
+        if self.only_reads {
+            return run_statement(statement).await;
+        }
+        // At READ COMMITTED each statement of a volatile function has its own snapshot, as in PostgreSQL. A function
+        // that takes a lock and then reads must see the writes of the lock's last holder.
+        let callers = stmt.txn.swap_snapshot(None);
+        let outcome = run_statement(statement).await;
+        stmt.txn.swap_snapshot(callers);
+        outcome
     }
 
     async fn mark(&mut self) -> Result<()> {

@@ -295,6 +295,10 @@ impl KvTxn for MemoryTxn {
         self.local.lock().view.fixed_snapshot()
     }
 
+    fn swap_snapshot(&self, at: Option<Timestamp>) -> Option<Timestamp> {
+        self.local.lock().view.swap_snapshot(at)
+    }
+
     fn begin_statement(&self) {
         self.local.lock().view.begin_statement();
     }

@@ -65,6 +65,10 @@ impl KvTxn for Txn {
         self.live.state.lock().view.fixed_snapshot()
     }
 
+    fn swap_snapshot(&self, at: Option<Timestamp>) -> Option<Timestamp> {
+        self.live.state.lock().view.swap_snapshot(at)
+    }
+
     fn begin_statement(&self) {
         self.is_deadlocked.store(false, Ordering::Relaxed);
         self.live.state.lock().view.begin_statement();

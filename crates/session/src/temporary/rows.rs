@@ -162,6 +162,10 @@ impl KvTxn for Beside {
         self.kv.read_timestamp()
     }
 
+    fn swap_snapshot(&self, at: Option<Timestamp>) -> Option<Timestamp> {
+        self.kv.swap_snapshot(at)
+    }
+
     fn begin_statement(&self) {
         self.begun.store(self.undo.lock().len(), Ordering::Relaxed);
         self.kv.begin_statement();
