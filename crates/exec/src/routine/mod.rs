@@ -164,6 +164,8 @@ async fn run(stmt: &Statement, routine: &Arc<Routine>, args: Vec<Datum>) -> Resu
 /// Those of its statements, and those that it raises.
 pub async fn call(host: &mut dyn Host, routine: &Arc<Routine>, args: Vec<Datum>) -> Result<Vec<Vec<Datum>>> {
     check_depth(host.statement().depth)?;
+    // A recursion can run for ever although no single call takes many steps.
+    meridian_datum::tick(256);
     match routine.desc.language {
         Language::Sql => Run::new(host, Some(routine), args).sql_function().await,
         Language::PlPgSql => {
