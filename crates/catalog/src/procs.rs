@@ -62,7 +62,7 @@ pub(crate) fn all() -> &'static [Proc] {
             let args = args.iter().map(DataType::oid).collect();
             derived(Proc { result: result.oid(), volatility: "s", ..plain(name, args) })
         }));
-        all.extend(all_functions().map(scalar).map(with_variadic_array));
+        all.extend(all_functions().map(scalar));
         all.extend(aggregates());
         // Tools follow each type of a function into `pg_type`, which lacks some pseudo-types.
         let is_typed = |oid: &u32| {
@@ -134,14 +134,6 @@ fn scalar(def: &'static FunctionDef) -> Proc {
         extension: extension.map(|e| e.object),
         ..plain(def.name, args)
     })
-}
-
-/// A signature has the array type in the place of a repeated argument.
-fn with_variadic_array(mut proc: Proc) -> Proc {
-    if let (Some(last), Some(element)) = (proc.args.last_mut(), DataType::from_oid(proc.variadic, -1)) {
-        *last = DataType::array(element).oid();
-    }
-    proc
 }
 
 /// `anyarray`

@@ -207,6 +207,9 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 ctx.constant("pg_proc", || routines::pg_proc(table, procs::of_extension(None), PG_CATALOG));
             for (extension, _, schema) in databases::extensions(ctx) {
                 let own = procs::of_extension(Some(extension.object)).filter(|p| ctx.concerns(p.oid, p.name));
+                // Release 0.2 listed the functions of these extensions in `pg_catalog`, and programs may look there.
+                let is_built_in = matches!(extension.name, "pg_trgm" | "pgcrypto" | "unaccent" | "uuid-ossp");
+                let schema = if is_built_in { PG_CATALOG } else { schema };
                 rows.extend(routines::pg_proc(table, own, schema));
             }
             rows.extend(routines::of_users(ctx, table));

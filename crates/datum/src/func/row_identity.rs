@@ -4,7 +4,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::Result;
 use crate::func::digest::md5;
-use crate::func::registry::Ty::{Any, Oid};
+use crate::func::registry::Ty::{Any, Oid, Text};
 use crate::func::registry::{FunctionDef, def};
 use crate::plain::signature::TID;
 use crate::plain::tid;
@@ -23,7 +23,21 @@ fn version(_: &EvalContext, row: &[Datum]) -> Result<Datum> {
     Ok(if is_there { Datum::Int(i64::from((digest(row) as u32).max(1))) } else { Datum::Null })
 }
 
+/// `meridian_row_id(key, ...)`: the `ctid` of release 0.2, whose nodes name this function in their fragments.
+fn id(_: &EvalContext, key: &[Datum]) -> Result<Datum> {
+    let (high, low) = match key {
+        [Datum::Null, ..] => return Ok(Datum::Null),
+        [Datum::Int(n)] => (u64::from(*n >= 0), *n as u64),
+        key => {
+            let digest = digest(key);
+            ((digest >> 64) as u64, digest as u64)
+        }
+    };
+    Ok(Datum::from(format!("({high},{low})")))
+}
+
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_ctid", &[Any], TID, |_, key| Ok(tid::of_key(key, digest))).variadic().on_null(),
+    def("meridian_row_id", &[Any], Text, id).variadic().on_null(),
     def("meridian_row_version", &[Any], Oid, version).variadic().on_null(),
 ];

@@ -6,9 +6,6 @@ use super::Settings;
 use super::table::{self, Access, Setting};
 use super::value::{Kind, Unit, parse_int, print_real};
 
-/// Settings that PostgreSQL does not list either.
-const UNLISTED: [&str; 5] = ["default_with_oids", "is_superuser", "role", "seed", "session_authorization"];
-
 impl Setting {
     fn unit(&self) -> Unit {
         match self.kind {
@@ -62,7 +59,7 @@ impl Setting {
 }
 
 fn listed() -> Vec<&'static Setting> {
-    let mut all: Vec<_> = table::all().filter(|setting| !UNLISTED.contains(&setting.name)).collect();
+    let mut all: Vec<_> = table::all().collect();
     all.sort_by_cached_key(|setting| setting.name.to_ascii_lowercase());
     all
 }
