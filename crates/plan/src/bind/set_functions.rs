@@ -121,7 +121,13 @@ impl Binder<'_> {
         };
         let value = match declared.filter(DataType::is_composite) {
             Some(ty) if matches!(function, SetFunction::JsonRecords { .. }) => {
-                self.check_fields(row::packed(values, ty.clone()), &ty)?
+                let row = self.check_fields(row::packed(values, ty.clone()), &ty)?;
+                match args.first() {
+                    Some(Expr::Domain { rules, .. }) => {
+                        Expr::Domain { input: Box::new(row), rules: rules.clone() }
+                    }
+                    _ => row,
+                }
             }
             Some(ty) => row::optional(&values, values.clone(), ty),
             None if values.len() == 1 => values.remove(0),

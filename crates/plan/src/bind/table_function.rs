@@ -173,6 +173,16 @@ impl Binder<'_> {
                 origin: (0, 0),
             })
             .collect();
+        // A domain over the row type checks the whole row. The condition holds unless that check fails.
+        let row_check = match (&function, args.first()) {
+            (SetFunction::JsonRecords { fields, .. }, Some(Expr::Domain { rules, .. })) => {
+                let values = columns[..fields.len()].iter().map(|c| c.expr.clone()).collect();
+                let row = Box::new(super::row::packed(values, rules.ty.base()));
+                let checked = Expr::Domain { input: row, rules: rules.clone() };
+                Some(Expr::IsNull { input: Box::new(checked), negated: true })
+            }
+            _ => None,
+        };
         let rel = match function {
             SetFunction::JsonRecords { .. } if outputs.iter().any(|(_, ty)| ty.user_type().is_some()) => {
                 // Values from JSON have met no check of a domain yet.
@@ -189,6 +199,10 @@ impl Binder<'_> {
                 }
             }
             _ => Rel::Function { function, args, ordinality, cols },
+        };
+        let rel = match row_check {
+            Some(check) => Rel::Filter { input: Box::new(rel), conds: vec![check] },
+            None => rel,
         };
         // Where its rows are mere values, the table's name alone is the value, whatever the column is called.
         let value = (is_named && outputs.len() == 1).then(|| columns[0].clone());

@@ -40,7 +40,7 @@ impl DdlBinder<'_> {
             d.columns.push(NewColumn { collation, ..NewColumn::plain(c.name, c.ty) });
         }
         let primary = hidden_key(&mut d);
-let types: Vec<_> = d.columns.iter().map(|c| &c.ty).collect();
+        let types: Vec<_> = d.columns.iter().map(|c| &c.ty).collect();
         let rows = self.with_binder(|b| {
             b.only_defines = !m.with_data;
             b.rows_of(&query, &types)
@@ -107,8 +107,9 @@ let types: Vec<_> = d.columns.iter().map(|c| &c.ty).collect();
         if r.concurrently {
             self.check_concurrently(&table, view, r.with_data)?;
         }
-let types: Vec<_> = table.columns.iter().map(|c| &c.ty).collect();
-        let query = Box::new(self.with_binder(|b| b.run_as(&table.owner, |b| b.rows_of(&view.query, &types)))?);
+        let types: Vec<_> = table.columns.iter().map(|c| &c.ty).collect();
+        let query =
+            Box::new(self.with_binder(|b| b.run_as(&table.owner, |b| b.rows_of(&view.query, &types)))?);
         Ok(Ddl::Refresh { table, query, with_data: r.with_data })
     }
 
