@@ -67,6 +67,13 @@ impl<W: std::fmt::Display> Formula<W> {
         if reader.rest.is_empty() { Ok(formula) } else { Err(syntax_error()) }
     }
 
+    /// The stored form: the printed text, which may nest deeper than the input and so is checked again.
+    pub(super) fn stored(&self) -> Result<Vec<u8>> {
+        let text = self.text();
+        Formula::read(&text, Some)?;
+        Ok(text.into())
+    }
+
     pub(super) fn holds(&self, has: &dyn Fn(&W) -> bool) -> bool {
         match self {
             Formula::Word(word) => has(word),

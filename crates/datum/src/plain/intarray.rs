@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::PlainType;
 use super::formula::Formula;
-use super::textual::{present, received, stored_text, text_of, textual};
+use super::textual::{present, received, text_of, textual};
 use crate::array::ArrayValue;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
@@ -18,7 +18,6 @@ use crate::types::DataType;
 pub(super) static QUERY_INT: PlainType = PlainType {
     read: |_, text| read(text),
     receive: |wire| read(&received(wire)?),
-    write: |_, bytes| formula(stored_text(bytes)).expect("a stored query was read before").text(),
     ..textual(16_241, "query_int", "_query_int")
 };
 
@@ -30,7 +29,7 @@ pub(crate) fn formula(text: &str) -> Result<Formula<i32>> {
 }
 
 fn read(text: &str) -> Result<Vec<u8>> {
-    formula(text).map(|_| text.into())
+    formula(text)?.stored()
 }
 
 /// The numbers of an array, or a single one.

@@ -4,8 +4,8 @@
 //! must never share one. A key that 48 bits can't hold therefore gets a *wide* value: two numbers of 64 bits, of which
 //! the first has its highest bit set.
 
-use crate::cast::CastContext::Implicit;
 use super::{Cast, PlainType, comparisons, in_parentheses, keep, malformed, plain};
+use crate::cast::CastContext::Implicit;
 use crate::datum::Datum;
 use crate::error::SqlError;
 use crate::func::{FunctionDef, Ty, def};
@@ -101,7 +101,12 @@ fn key_of(value: &Datum) -> i64 {
 }
 
 /// Unlike in PostgreSQL the cast is implicit, because programs for release 0.2 use `ctid` as text.
-pub(super) const CASTS: &[Cast] = &[Cast { from: T, to: Ty::Text, context: Implicit, eval: |_, v, _| Ok(Datum::text(write(plain(v).bytes()))) }];
+pub(super) const CASTS: &[Cast] = &[Cast {
+    from: T,
+    to: Ty::Text,
+    context: Implicit,
+    eval: |_, v, _| Ok(Datum::text(write(plain(v).bytes()))),
+}];
 
 comparisons!(&[T, T]);
 

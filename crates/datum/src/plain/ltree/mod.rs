@@ -7,7 +7,7 @@ mod pattern;
 pub(crate) use pattern::Pattern;
 
 use super::formula::Formula;
-use super::textual::{present, received, sent, stored_text, text_of, textual};
+use super::textual::{present, received, text_of, textual};
 use super::{PlainType, comparisons, plain};
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
@@ -34,8 +34,6 @@ pub(super) static LQUERY: PlainType = PlainType {
 pub(super) static LTXTQUERY: PlainType = PlainType {
     read: |_, text| read_formula(text),
     receive: |wire| read_formula(&received(wire)?),
-    write: |_, bytes| write_formula(bytes),
-    send: |bytes| sent(&write_formula(bytes)),
     ..textual(16_235, "ltxtquery", "_ltxtquery")
 };
 
@@ -91,11 +89,7 @@ fn read_path(text: &str) -> Result<Vec<u8>> {
 }
 
 fn read_formula(text: &str) -> Result<Vec<u8>> {
-    Formula::read(text, Word::read).map(|_| text.into())
-}
-
-fn write_formula(bytes: &[u8]) -> String {
-    Formula::read(stored_text(bytes), Word::read).expect("a stored query was read before").text()
+    Formula::read(text, Word::read)?.stored()
 }
 
 /// The labels of an `ltree`.
