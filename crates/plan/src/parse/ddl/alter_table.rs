@@ -211,6 +211,8 @@ fn column_change(c: &mut Cursor<'_>) -> Result<ColumnChange> {
     } else if let Some(change) = sequences::identity_change(c)? {
         ColumnChange::Identity(change)
     } else {
+        // The error points at the word after the verb.
+        c.one_of(&["SET", "RESET"]);
         return Err(c.error());
     })
 }

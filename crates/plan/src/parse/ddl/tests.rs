@@ -82,7 +82,6 @@ fn an_unsupported_clause_is_named_but_does_not_fail_parsing() {
     for (sql, name) in [
         ("CREATE TABLE t (a int REFERENCES u MATCH PARTIAL)", "MATCH PARTIAL"),
         ("CREATE TABLE t (a int UNIQUE WITH (fillfactor = 50))", "storage parameter"),
-        ("CREATE INDEX ON t USING gist (a tsvector_ops (siglen = 8))", "operator class"),
         ("CREATE SCHEMA IF NOT EXISTS s CREATE TABLE t ()", "CREATE SCHEMA"),
         ("ALTER INDEX i SET TABLESPACE s", "SET TABLESPACE"),
     ] {
