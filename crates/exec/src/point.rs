@@ -33,6 +33,8 @@ pub struct CompiledPoint {
     keeps_unique_keys: bool,
     /// The foreign keys that an INSERT must check.
     watch: Option<Arc<Watch>>,
+    /// The conflict that writes meet while a rewrite has locked the table.
+    writable: Result<()>,
 }
 
 impl CompiledPoint {
@@ -48,7 +50,7 @@ impl CompiledPoint {
         let writer = match plan {
             // A SELECT uses the writer only to encode its key, and is allowed while the table is rewritten.
             StatementPlan::PointSelect(_) => TableWriter::ignoring_lock(catalog, table)?,
-            _ => TableWriter::new(catalog, table)?,
+            _ => TableWriter::prepared(catalog, table)?,
         };
         let changed: Vec<usize> = match plan {
             StatementPlan::PointUpdate(p) => writer.changed(p.assignments.iter().map(|(o, _)| *o).collect()),
@@ -63,7 +65,14 @@ impl CompiledPoint {
             StatementPlan::PointInsert(m) => Watch::of(catalog, m)?,
             _ => None,
         };
-        Ok(Some(CompiledPoint { reader, writer: Arc::new(writer), changed, keeps_unique_keys, watch }))
+        Ok(Some(CompiledPoint {
+            reader,
+            writer: Arc::new(writer),
+            changed,
+            keeps_unique_keys,
+            watch,
+            writable: crate::table::check_writable(table),
+        }))
     }
 
     fn reader(&self) -> &IndexReader {
@@ -87,6 +96,7 @@ impl CompiledPoint {
     }
 
     async fn write(&self, stmt: &Statement) -> Result<(Option<Batch>, u64)> {
+        self.writable.clone()?;
         let ctx = stmt.ctx();
         let outcome = match &stmt.planned.plan {
             StatementPlan::PointUpdate(p) => self.update(ctx, p).await?,

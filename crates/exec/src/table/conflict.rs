@@ -6,16 +6,20 @@ use meridian_datum::{Result, SqlError};
 /// The storage parameter that marks a table while a schema change copies its rows with writers locked out.
 pub const REWRITE_LOCK: &str = "meridian_rewriting";
 
+const IS_REWRITTEN: &str = "is being rewritten by a schema change";
+
 /// Fails with 40001 if this version of the descriptor carries [`REWRITE_LOCK`].
 pub fn check_writable(table: &TableDesc) -> Result<()> {
     if table.storage_parameters.iter().any(|(n, _)| n == REWRITE_LOCK) {
-        return Err(SqlError::conflict(format!(
-            "relation \"{}\" is being rewritten by a schema change",
-            table.name
-        ))
-        .with_hint("The statement might succeed if retried."));
+        return Err(SqlError::conflict(format!("relation \"{}\" {IS_REWRITTEN}", table.name))
+            .with_hint("The statement might succeed if retried."));
     }
     Ok(())
+}
+
+/// Whether a conflict comes from [`check_writable`].
+pub fn is_rewrite_lock(conflict: &SqlError) -> bool {
+    conflict.message.ends_with(IS_REWRITTEN)
 }
 
 /// The error of a transaction that was planned on a catalog version that is no longer in force.

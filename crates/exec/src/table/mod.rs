@@ -34,7 +34,7 @@ mod stored;
 mod successor;
 mod writer;
 
-pub use conflict::{REWRITE_LOCK, check_writable, outdated_plan};
+pub use conflict::{REWRITE_LOCK, check_writable, is_rewrite_lock, outdated_plan};
 pub use entries::{Entries, all_entries};
 pub use key::{Prefix, push_datum};
 pub use reader::{Decoded, IndexReader};

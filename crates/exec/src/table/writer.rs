@@ -411,6 +411,11 @@ impl TableWriter {
     /// 40001 while a schema change has locked the table for a rewrite.
     pub fn new(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
         super::conflict::check_writable(table)?;
+        Self::prepared(catalog, table)
+    }
+
+    /// A writer that is made with a plan. Each execution checks the rewrite lock, because only executions are retried.
+    pub(crate) fn prepared(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<TableWriter> {
         table.check_collators()?;
         Ok(TableWriter { log: TableLog::of(catalog, table)?, ..Self::ignoring_lock(catalog, table)? })
     }

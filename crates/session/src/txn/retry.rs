@@ -96,8 +96,17 @@ pub(crate) async fn retry(
     output: Option<u64>,
     sink: &mut dyn ResultSink,
 ) -> Result<Flow, SqlError> {
+    let begun = tokio::time::Instant::now();
     loop {
         let Some((txn, context)) = driver.txn() else { return Err(conflict) };
+        // These retries are a wait for a table's lock, so `lock_timeout` limits them and their number does not.
+        if meridian_exec::table::is_rewrite_lock(&conflict) {
+            if txn.lock_timeout.is_some_and(|timeout| begun.elapsed() >= timeout) {
+                txn.abandon(Lost::Interrupted).await;
+                return Err(meridian_exec::sql_error(meridian_kv_api::KvError::LockTimeout));
+            }
+            txn.retries = txn.retries.min(ATTEMPTS_MAX / 2);
+        }
         txn.next_attempt(&conflict, restart, output, context, sink).await?;
         driver.reset(restart);
         conflict = match replay_journal(driver, sink).await {
