@@ -54,6 +54,9 @@ fn statement(c: &mut Cursor<'_>, clauses: &mut ExtraClauses) -> Result<Option<Sy
 
 fn create(c: &mut Cursor<'_>, clauses: &mut ExtraClauses) -> Result<Option<DdlStatement>> {
     c.refuse("CREATE ", &["OR REPLACE TABLE", "EXTERNAL TABLE"])?;
+    if let Some(extension) = schema::create_language(c)? {
+        return Ok(Some(DdlStatement::CreateExtension(extension)));
+    }
     legacy::create_prefix(c);
     let _ = c.word("LOCAL") || c.word("GLOBAL");
     let temporary = c.word("TEMPORARY") || c.word("TEMP");

@@ -92,3 +92,19 @@ pub(super) fn create_extension(c: &mut Cursor<'_>) -> Result<CreateExtension> {
         }
     }
 }
+
+/// `CREATE LANGUAGE plpgsql` of old dumps and installers, which means CREATE EXTENSION. Reads nothing of other statements.
+pub(super) fn create_language(c: &mut Cursor<'_>) -> Result<Option<CreateExtension>> {
+    let start = c.at;
+    let if_not_exists = c.phrase("OR REPLACE");
+    c.word("TRUSTED");
+    c.word("PROCEDURAL");
+    if c.word("LANGUAGE") && c.is_word("PLPGSQL") {
+        let name = identifier(c)?;
+        if c.expect_end().is_ok() {
+            return Ok(Some(CreateExtension { name, if_not_exists, schema: None }));
+        }
+    }
+    c.at = start;
+    Ok(None)
+}
