@@ -2,15 +2,17 @@
 
 usage: score.py REPORT PERCENT
 """
+import re
 import sys
 from xml.etree import ElementTree
 
 passed = skipped = 0
-# By name, because a test that also fails in its teardown is reported twice.
+# By name, because a test is reported once more for its teardown and for each subtest that fails.
 failures = {}
 for case in ElementTree.parse(sys.argv[1]).iter("testcase"):
     if problems := case.findall("failure") + case.findall("error"):
-        failures.setdefault(f"{case.get('classname')}.{case.get('name')}", problems[0].get("message", ""))
+        test = re.sub(r"^(\w+) .*", r"\1", case.get("name", ""))
+        failures.setdefault(f"{case.get('classname')}.{test}", problems[0].get("message", ""))
     elif case.find("skipped") is not None:
         skipped += 1
     else:
