@@ -208,6 +208,7 @@ pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
     ltree::OPERATORS,
     ltree::COMPARISONS,
     tid::COMPARISONS,
+    tid::OPERATORS,
     mac::OPERATORS,
     money::OPERATORS,
     search::DOCUMENT_OPERATORS,

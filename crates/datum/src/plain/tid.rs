@@ -8,7 +8,7 @@ use super::{Cast, PlainType, comparisons, in_parentheses, keep, malformed, plain
 use crate::cast::CastContext::Implicit;
 use crate::datum::Datum;
 use crate::error::SqlError;
-use crate::func::{FunctionDef, Ty, def};
+use crate::func::{FunctionDef, ScalarFn, Ty, def};
 use crate::types::{TypeCategory, TypeInfo};
 
 pub(crate) static TID: PlainType = PlainType {
@@ -109,6 +109,18 @@ pub(super) const CASTS: &[Cast] = &[Cast {
 }];
 
 comparisons!(&[T, T]);
+
+/// The implicit cast would make `||` with a text ambiguous.
+pub(super) const OPERATORS: &[FunctionDef] =
+    &[def("||", &[T, Ty::Text], Ty::Text, JOIN), def("||", &[Ty::Text, T], Ty::Text, JOIN)];
+
+const JOIN: ScalarFn = |_, parts| {
+    let text = |part: &Datum| match part {
+        Datum::Plain(tid) => write(tid.bytes()),
+        text => text.as_str().unwrap_or_default().to_owned(),
+    };
+    Ok(Datum::text(parts.iter().map(text).collect::<String>()))
+};
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0])))),
