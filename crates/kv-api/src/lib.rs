@@ -348,6 +348,11 @@ pub trait KvTxn: Send + Sync {
     /// The snapshot timestamp, once it is chosen and also binds later statements.
     fn read_timestamp(&self) -> Option<Timestamp>;
 
+    /// How plain reads are isolated.
+    fn reads(&self) -> Reads {
+        Reads::Snapshot
+    }
+
     /// Marks the start of a statement.
     fn begin_statement(&self) {}
 

@@ -198,3 +198,36 @@ async fn a_volatile_function_sees_what_was_committed_while_it_waited() {
     let seen: String = admin.query_one("SELECT seen::text FROM seen", &[]).await.unwrap().get(0);
     assert_eq!(seen, "(2,3,2)", "the calling statement keeps its own snapshot");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_row_that_a_condition_drops_is_not_locked_by_its_unique_key() {
+    let (cluster, admin) = cluster("dropped").await;
+    admin
+        .batch_execute("CREATE TABLE lease (name text UNIQUE, token int); INSERT INTO lease VALUES ('a', 1)")
+        .await
+        .unwrap();
+    admin.batch_execute("BEGIN; SELECT FROM lease FOR UPDATE").await.unwrap();
+    let (other, _) = session(&cluster, 0).await;
+    let take = "SELECT FROM lease WHERE name = 'a' AND token = $1 FOR UPDATE NOWAIT";
+    assert!(other.query(take, &[&2]).await.unwrap().is_empty());
+    assert_eq!(other.query(take, &[&1]).await.unwrap_err().code().unwrap().code(), "55P03");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_deletion_of_a_parent_waits_for_that_of_its_child() {
+    let (cluster, admin) = cluster("orphan").await;
+    let setup =
+        "CREATE TABLE child (id int PRIMARY KEY, parent int REFERENCES t); INSERT INTO child VALUES (1, 1)";
+    admin.batch_execute(setup).await.unwrap();
+    let ((holder, holder_pid), (waiter, waiter_pid)) =
+        (session(&cluster, 0).await, session(&cluster, 1).await);
+    waiter.batch_execute("SET default_transaction_isolation = 'read committed'").await.unwrap();
+    for (end, wanted) in [("ROLLBACK", Some("23503")), ("COMMIT", None)] {
+        holder.batch_execute("BEGIN; DELETE FROM child WHERE id = 1").await.unwrap();
+        let waiting = send(&waiter, "DELETE FROM t WHERE id = 1");
+        waits_for(&admin, waiter_pid, holder_pid).await;
+        holder.batch_execute(end).await.unwrap();
+        let error = waiting.await.unwrap().err();
+        assert_eq!(error.as_ref().map(|error| error.code().unwrap().code()), wanted);
+    }
+}

@@ -4,7 +4,7 @@ use meridian_catalog::{
     CatalogSnapshot, Direction, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, TableDesc, TableRef,
 };
 use meridian_datum::{CastContext, DataType, Datum, EvalContext, Result, SqlError, SqlState, cast, to_text};
-use meridian_kv_api::{Locking, ScanRequest};
+use meridian_kv_api::{Locking, Reads, ScanRequest};
 use meridian_types::{Key, Span, limits};
 
 use super::follow::Cause;
@@ -232,6 +232,9 @@ impl<'a> Finder<'a> {
         locking: Locking,
     ) -> Result<bool> {
         let mut rest = self.span(stmt, side, values)?;
+        if locking == Locking::SHARED && !self.is_primary && stmt.txn.reads() == Reads::Statement {
+            self.await_deletions(stmt, rest.clone()).await?;
+        }
         while let Some(span) = rest {
             // Rows of interleaved tables may lie between.
             let limit = if self.is_primary { 64 } else { 1 };
@@ -246,6 +249,27 @@ impl<'a> Finder<'a> {
             rest = page.resume;
         }
         Ok(false)
+    }
+
+    /// Waits for open transactions that delete the rows of these entries, until one row stays. They lock the entries only
+    /// at their commit, so a lock on the entries would not wait for them, and would block them.
+    async fn await_deletions(&self, stmt: &Statement, mut rest: Option<Span>) -> Result<()> {
+        while let Some(span) = rest {
+            let request = ScanRequest { span, reverse: false, limit: 64, locking: Locking::PLAIN };
+            let page = stmt.wait(stmt.txn.scan(request)).await?;
+            let mut batch = self.entry.batch(page.rows.len());
+            for (key, value) in page.rows.iter() {
+                let _: Decoded = self.entry.read(key, value, &mut batch)?;
+            }
+            for row in 0..batch.len() {
+                let key = self.row_key.key_of_values(&batch.row(row))?;
+                if stmt.written_at(key, Locking::KEY_SHARE).await?.is_some() {
+                    return Ok(());
+                }
+            }
+            rest = page.resume;
+        }
+        Ok(())
     }
 
     /// The rows that refer to a key, locked.

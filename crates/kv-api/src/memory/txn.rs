@@ -295,6 +295,10 @@ impl KvTxn for MemoryTxn {
         self.local.lock().view.fixed_snapshot()
     }
 
+    fn reads(&self) -> Reads {
+        self.local.lock().view.mode()
+    }
+
     fn swap_snapshot(&self, at: Option<Timestamp>) -> Option<Timestamp> {
         self.local.lock().view.swap_snapshot(at)
     }

@@ -65,6 +65,10 @@ impl KvTxn for Txn {
         self.live.state.lock().view.fixed_snapshot()
     }
 
+    fn reads(&self) -> Reads {
+        self.live.state.lock().view.mode()
+    }
+
     fn swap_snapshot(&self, at: Option<Timestamp>) -> Option<Timestamp> {
         self.live.state.lock().view.swap_snapshot(at)
     }

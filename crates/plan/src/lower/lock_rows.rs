@@ -79,11 +79,20 @@ impl Lowerer<'_> {
 fn returns_all_it_locks(rel: &Rel) -> bool {
     match rel {
         Rel::Get(get) => locks_values(get),
-        Rel::Filter { input, .. } => matches!(&**input, Rel::Get(get) if locks_values(get)),
+        Rel::Filter { input, conds } => {
+            matches!(&**input, Rel::Get(get) if locks_values(get) && !filters_unique_row(get, conds))
+        }
         Rel::Project { input, .. } | Rel::Sort { input, .. } => returns_all_it_locks(input),
         Rel::SetOp(s) => s.appends && returns_all_it_locks(&s.left) && returns_all_it_locks(&s.right),
         _ => false,
     }
+}
+
+/// Whether a unique secondary index finds rows that other conditions may drop. Its scan would lock them all the same.
+fn filters_unique_row(get: &Get, conds: &[Expr]) -> bool {
+    let unique = get.table.indexes.iter().filter(|index| index.unique);
+    let lookups = unique.map(|index| spans::spans(get, index, conds)).filter(|spans| spans.points);
+    lookups.map(|spans| spans.used.len()).max().is_some_and(|used| used < conds.len())
 }
 
 /// A key-share lock lets other columns change, so the row's values must come from a plain read.
@@ -156,7 +165,7 @@ impl Marker {
             let spans = spans::spans(get, index, conds);
             spans.points && spans.fixed == index.columns.len()
         });
-        if locks_values(get) && is_one_row {
+        if locks_values(get) && is_one_row && !filters_unique_row(get, conds) {
             return None;
         }
         let mut row = vec![Expr::Const(Datum::Int(self.tables.len() as i64), DataType::Int8)];

@@ -162,6 +162,10 @@ impl KvTxn for Beside {
         self.kv.read_timestamp()
     }
 
+    fn reads(&self) -> meridian_kv_api::Reads {
+        self.kv.reads()
+    }
+
     fn swap_snapshot(&self, at: Option<Timestamp>) -> Option<Timestamp> {
         self.kv.swap_snapshot(at)
     }
