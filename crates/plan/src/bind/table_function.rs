@@ -179,7 +179,9 @@ impl Binder<'_> {
                 let values = columns[..fields.len()].iter().map(|c| c.expr.clone()).collect();
                 let row = Box::new(super::row::packed(values, rules.ty.base()));
                 let checked = Expr::Domain { input: row, rules: rules.clone() };
-                Some(Expr::IsNull { input: Box::new(checked), negated: true })
+                // A row with a NULL field is neither NULL nor NOT NULL, so the test's own result is tested.
+                let is_null = Expr::IsNull { input: Box::new(checked), negated: false };
+                Some(Expr::IsNull { input: Box::new(is_null), negated: true })
             }
             _ => None,
         };
