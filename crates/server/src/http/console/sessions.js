@@ -46,9 +46,9 @@ const CONFLICTS = [
   { name: 'database', of: conflict => conflict.database },
   { name: 'failures', of: conflict => conflict.failures, kind: 'num' },
   { name: 'last', of: conflict => `${lasts(conflict.last_failure)} ago`, kind: 'num' },
-  { name: 'rows that changed', of: conflict => conflict.statement && statement(conflict.statement), kind: 'wide' },
-  { name: 'last values', of: conflict => conflict.last_values && statement(conflict.last_values) },
-  { name: 'last cause', of: conflict => conflict.last_cause, kind: 'wide' },
+  { name: 'rows that changed', of: conflict => conflict.statement && statement(conflict.statement), kind: 'wide shared' },
+  { name: 'last values', of: conflict => conflict.last_values && statement(conflict.last_values), kind: 'wide shared' },
+  { name: 'last cause', of: conflict => conflict.last_cause, kind: 'wide shared' },
 ];
 
 function failures(rows) {
