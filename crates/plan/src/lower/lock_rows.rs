@@ -90,7 +90,7 @@ fn returns_all_it_locks(rel: &Rel) -> bool {
 
 /// Whether a unique secondary index finds rows that other conditions may drop. Its scan would lock them all the same.
 fn filters_unique_row(get: &Get, conds: &[Expr]) -> bool {
-    let unique = get.table.indexes.iter().filter(|index| index.unique);
+    let unique = get.table.indexes.iter().filter(|index| index.unique && index.predicate.is_none());
     let lookups = unique.map(|index| spans::spans(get, index, conds)).filter(|spans| spans.points);
     lookups.map(|spans| spans.used.len()).max().is_some_and(|used| used < conds.len())
 }
