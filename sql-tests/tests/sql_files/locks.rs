@@ -231,3 +231,23 @@ async fn the_deletion_of_a_parent_waits_for_that_of_its_child() {
         assert_eq!(error.as_ref().map(|error| error.code().unwrap().code()), wanted);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writers_wait_for_a_locking_rewrite_until_their_lock_timeout() {
+    let (cluster, admin) = cluster("rewrite").await;
+    let held = "CREATE FUNCTION held(n int) RETURNS int LANGUAGE plpgsql
+        AS 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN n; END'";
+    admin.batch_execute(held).await.unwrap();
+    let ((writer, writer_pid), (owner, owner_pid)) = (session(&cluster, 0).await, session(&cluster, 0).await);
+    writer.batch_execute("SELECT pg_advisory_lock(7); SET lock_timeout = 200").await.unwrap();
+    let rewrite = send(&owner, "ALTER TABLE t ALTER n TYPE bigint USING held(n) + length(current_user)");
+    waits_for(&admin, owner_pid, writer_pid).await;
+    for sql in ["INSERT INTO t VALUES (3, 0)", "DELETE FROM t WHERE id = 1", "UPDATE t SET n = 0"] {
+        assert_eq!(code(writer.batch_execute(sql).await), "55P03", "{sql}");
+    }
+    writer.batch_execute("RESET lock_timeout; SELECT pg_advisory_unlock(7)").await.unwrap();
+    writer.batch_execute("UPDATE t SET n = n * 100 WHERE id = 1").await.unwrap();
+    rewrite.await.unwrap().unwrap();
+    let written: i64 = admin.query_one("SELECT n FROM t WHERE id = 1", &[]).await.unwrap().get(0);
+    assert_eq!(written, 400);
+}

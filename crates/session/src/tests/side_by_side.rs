@@ -64,24 +64,3 @@ async fn a_change_that_has_timed_out_takes_no_effect() {
     run(&mut a, "commit").await;
     run(&mut a, "alter table t add b int").await;
 }
-
-#[tokio::test(start_paused = true)]
-async fn writers_wait_for_a_locking_rewrite_until_their_lock_timeout() {
-    let world = World::new().await;
-    let (mut owner, mut writer) = (world.session().await, world.session().await);
-    let setup = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1);
-        CREATE FUNCTION slow(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(100); RETURN n; END'";
-    run_block(&mut owner, setup).await;
-    let rewrite = "ALTER TABLE t ALTER n TYPE bigint USING slow(n) + length(current_user)";
-    let writes = async {
-        run_block(&mut writer, "SELECT pg_sleep(10); SET lock_timeout = 200").await;
-        for sql in ["INSERT INTO t VALUES (2, 2)", "DELETE FROM t WHERE id = 1", "UPDATE t SET n = 0"] {
-            let out = run_block(&mut writer, sql).await;
-            assert!(out.contains("ERROR 55P03"), "{sql}: {out}");
-        }
-        run_block(&mut writer, "RESET lock_timeout").await;
-        run_block(&mut writer, "UPDATE t SET n = n * 100 WHERE id = 1 RETURNING n").await
-    };
-    let (rewritten, written) = tokio::join!(run_block(&mut owner, rewrite), writes);
-    assert!(written.contains("500") && !written.contains("ERROR"), "{rewritten} {written}");
-}
