@@ -21,6 +21,7 @@ mod policy;
 mod records;
 mod scrubs;
 mod succession;
+mod vacuum;
 mod versions;
 
 pub use bootstrap::{SYSTEM_GROUP, USER_GROUP, number, requests};

@@ -219,6 +219,8 @@ impl Member {
             self.node.clone(),
         );
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(heed));
+        let vacuum = crate::vacuum::run(gateway.clone(), self.node.clone());
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(vacuum));
         let rising = versions.run(gateway.clone(), settings.clone());
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(rising));
         let leading = Leading {

@@ -4,7 +4,8 @@ use meridian_keys::version;
 use meridian_storage::{Cursor, Family, Reader, StorageError};
 use meridian_types::{Span, Timestamp};
 
-use crate::{Marks, STEPS_BEFORE_SEEK, shown_since, split, split_stored};
+use crate::dead_rows::stretches;
+use crate::{Marks, leave_row, shown_since, split, split_stored};
 
 /// True if a version or tombstone in `span` became visible after `since`, and at or before `at`.
 ///
@@ -18,11 +19,23 @@ pub fn has_changed<R: Reader + ?Sized>(
     if span.is_empty() {
         return Ok(false);
     }
-    let mut cursor = reader.cursor(Family::Data, &version::versions_in(span));
+    for stretch in stretches(reader.gaps(), version::versions_in(span), since, false) {
+        if finds_change(&mut *reader.cursor(Family::Data, &stretch.versions), (since, at), marks)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn finds_change(
+    cursor: &mut dyn Cursor,
+    (since, at): (Timestamp, Timestamp),
+    marks: Option<&Marks>,
+) -> Result<bool, StorageError> {
     let mut row = Vec::new();
     let mut more = cursor.first()?;
     while more {
-        let (prefix, commit) = split(&*cursor)?;
+        let (prefix, commit) = split(cursor)?;
         row.clear();
         row.extend_from_slice(prefix);
         let (mark, _) = split_stored(cursor.value(), cursor.key())?;
@@ -30,25 +43,11 @@ pub fn has_changed<R: Reader + ?Sized>(
         match shown {
             Some(from) if from > since => return Ok(true),
             // The row's remaining versions are older.
-            Some(_) => more = leave_row(&mut *cursor, &mut row)?,
+            Some(_) => more = leave_row(cursor, &mut row)?,
             None => more = cursor.next()?,
         }
     }
     Ok(false)
-}
-
-/// Moves to the first version of the next row.
-fn leave_row(cursor: &mut dyn Cursor, row: &mut Vec<u8>) -> Result<bool, StorageError> {
-    for _ in 0..STEPS_BEFORE_SEEK {
-        if !cursor.next()? {
-            return Ok(false);
-        }
-        if split(cursor)?.0 != row.as_slice() {
-            return Ok(true);
-        }
-    }
-    version::make_row_end(row);
-    cursor.seek(row)
 }
 
 #[cfg(test)]

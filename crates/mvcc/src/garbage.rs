@@ -9,6 +9,7 @@ use meridian_types::Timestamp;
 /// below it can be read: every older one is *shadowed*. A tombstone that is the newest at or below the horizon is kept
 /// all the same, because whoever feeds this filter (a compaction of some of an engine's files) does not necessarily see
 /// all versions of a row: without the tombstone an older one, elsewhere, would come back to life.
+/// [`crate::expired_in`] finds such tombstones.
 ///
 /// Invariant: what is dropped is older than a version that is kept.
 #[derive(Debug)]

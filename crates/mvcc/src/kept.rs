@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_keys::version;
-use meridian_storage::{Family, KeptPage, PageCache, Reader, StorageError};
+use meridian_storage::{KeptPage, PageCache, Reader, StorageError};
 use meridian_types::{Key, KeyValues, Span, Timestamp};
 
-use crate::scan::{PageBuilder, ScanOptions, forward, scan};
+use crate::scan::{ScanOptions, Scanner};
 
 /// A reader of cached pages at one timestamp.
 pub struct KeptRows<'a> {
     reader: &'a dyn Reader,
+    scanner: Scanner<'a, dyn Reader + 'a>,
     pages: &'a PageCache,
     at: Timestamp,
     /// The page used last. The keys of one request are usually close together.
@@ -22,10 +23,11 @@ pub struct KeptRows<'a> {
 }
 
 impl<'a> KeptRows<'a> {
-    /// `None` where the reader keeps no pages.
-    pub fn new(reader: &'a dyn Reader, at: Timestamp) -> Option<Self> {
+    /// `None` where the reader keeps no pages. Scans inside `hull` share a cursor.
+    pub fn new(reader: &'a dyn Reader, at: Timestamp, hull: Option<&Span>) -> Option<Self> {
         assert!(at < Timestamp::MAX, "a read under locks asks for kept pages");
-        Some(KeptRows { reader, pages: reader.pages()?, at, last: None, row: Vec::new() })
+        let scanner = Scanner::new(reader, hull);
+        Some(KeptRows { reader, scanner, pages: reader.pages()?, at, last: None, row: Vec::new() })
     }
 
     fn page_of(&mut self, key: &[u8]) -> Option<&KeptPage> {
@@ -49,12 +51,12 @@ impl<'a> KeptRows<'a> {
         Some(found.map(|(_, value)| Bytes::copy_from_slice(value)))
     }
 
-    /// Like [`scan`], but the page may be shorter. Returns the rows and the rest of the span.
+    /// Like [`Scanner::scan`], but the page may be shorter. Returns the rows and the rest of the span.
     pub fn scan(&mut self, options: &ScanOptions<'_>) -> Result<(KeyValues, Option<Span>), StorageError> {
         assert!(options.at == self.at, "kept rows are read at one timestamp");
         let span = options.span;
         if options.reverse || span.is_empty() || options.limit_rows == 0 {
-            return scan(self.reader, options).map(|page| (page.rows, page.resume));
+            return self.scanner.scan(options).map(|page| (page.rows, page.resume));
         }
         let (rows, end) = match self.page_of(span.start.as_bytes()) {
             Some(page) => part_of(page, options),
@@ -65,18 +67,22 @@ impl<'a> KeptRows<'a> {
     }
 
     /// Reads a page from the engine, and caches it if the cache admits it. Returns its rows and its end key.
-    fn read(&self, options: &ScanOptions<'_>) -> Result<(KeyValues, Option<Key>), StorageError> {
+    fn read(&mut self, options: &ScanOptions<'_>) -> Result<(KeyValues, Option<Key>), StorageError> {
         let mut versions = version::versions_in(options.span);
         let mut span = options.span.clone();
-        let filling = self.pages.begin(&versions.start);
+        let filling =
+            if self.pages.counts(options.limit_rows) { self.pages.begin(&versions.start) } else { None };
         if let Some(next) = filling.as_ref().and_then(|filling| filling.next.as_ref())
             && span.contains(next.span.start.as_bytes())
         {
             (span.end, versions.end) = (Some(next.span.start.clone()), Some(next.versions.start.clone()));
         }
         let options = ScanOptions { span: &span, ..*options };
-        let mut page = PageBuilder::new(&options);
-        forward(&mut *self.reader.cursor(Family::Data, &versions), &mut page)?;
+        // A page to be kept needs a cursor that is younger than its filling.
+        let page = match filling {
+            Some(_) => Scanner::new(self.reader, None).collect(&options, versions)?,
+            None => self.scanner.collect(&options, versions)?,
+        };
         let counts = self.pages.counts(page.len());
         let lasting = filling.zip(page.lasts_since()).filter(|_| counts);
         let held = lasting.as_ref().and_then(|(filling, _)| filling.room(page.bytes()));

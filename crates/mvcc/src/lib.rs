@@ -19,18 +19,20 @@
 //! Cost: a point read is one seek, bounded to its row so that the engine can use its bloom filter. A cached row needs
 //! no seek, and [`Rows`] shares one cursor among many reads. A scan steps over unwanted versions, and seeks past long
 //! runs of them (`STEPS_BEFORE_SEEK`), so its cost follows the number of rows, not of versions. All rows of a page
-//! share one allocation.
+//! share one allocation. Long runs of deleted rows are read once and skipped afterwards.
 //!
 //! Versioned storage as in Spanner (OSDI 2012), section 4; the layout of keys in `meridian-keys`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod changes;
+mod dead_rows;
 mod garbage;
 mod history;
 mod kept;
 mod marks;
 mod scan;
+mod vacuum;
 
 pub use changes::has_changed;
 pub use garbage::Garbage;
@@ -40,7 +42,8 @@ pub use marks::{
     Hidden, Marks, erase_versions, hidden_in, hide_version, hide_versions, marks_of, push_hidden,
     shown_versions,
 };
-pub use scan::{Page, ScanOptions, scan};
+pub use scan::{Page, ScanOptions, Scanner, scan};
+pub use vacuum::{Expired, expired_in};
 
 use bytes::Bytes;
 use meridian_keys::version;
@@ -159,11 +162,12 @@ fn newest_shown(
 pub struct Rows<'a> {
     cursor: Box<dyn Cursor + 'a>,
     marks: Option<&'a Marks>,
+    sought: Vec<u8>,
 }
 
 impl<'a> Rows<'a> {
     pub fn new<R: Reader + ?Sized>(reader: &'a R, marks: Option<&'a Marks>) -> Self {
-        Rows { cursor: reader.rows(), marks }
+        Rows { cursor: reader.rows(), marks, sought: Vec::new() }
     }
 
     /// As [`get`].
@@ -173,11 +177,13 @@ impl<'a> Rows<'a> {
 
     /// As [`look`].
     pub fn look(&mut self, key: &[u8], at: Timestamp) -> Result<Option<Seen>, StorageError> {
-        let versions = version::versions_from(key, at);
-        if !self.cursor.seek(versions.start.as_bytes())? || !versions.contains(self.cursor.key()) {
+        self.sought.clear();
+        version::push(&mut self.sought, key, at);
+        let row = &self.sought[..self.sought.len() - version::SUFFIX_LEN];
+        if !self.cursor.seek(&self.sought)? || !self.cursor.key().starts_with(row) {
             return Ok(None);
         }
-        newest_shown(&mut *self.cursor, at, self.marks, |key| versions.contains(key))
+        newest_shown(&mut *self.cursor, at, self.marks, |key| key.starts_with(row))
     }
 }
 
@@ -250,6 +256,20 @@ pub fn push_version(
 /// Removes every version of every key in `span` without a trace: a replica leaves the node, or is built anew.
 pub fn erase_span(batch: &mut WriteBatch, span: &Span) {
     batch.delete_span(Family::Data, version::versions_in(span));
+}
+
+/// Moves to the first version of the next row.
+fn leave_row(cursor: &mut dyn Cursor, row: &mut Vec<u8>) -> Result<bool, StorageError> {
+    for _ in 0..STEPS_BEFORE_SEEK {
+        if !cursor.next()? {
+            return Ok(false);
+        }
+        if split(cursor)?.0 != row.as_slice() {
+            return Ok(true);
+        }
+    }
+    version::make_row_end(row);
+    cursor.seek(row)
 }
 
 /// Splits the version key under the cursor into row prefix and commit timestamp.

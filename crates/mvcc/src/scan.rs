@@ -1,10 +1,15 @@
 //! Scans of a span at one timestamp, in pages.
 
 use meridian_keys::version;
-use meridian_storage::{Cursor, Family, Reader, StorageError};
+use meridian_storage::{Cursor, Family, Narrowed, Reader, StorageError};
 use meridian_types::{HeldBytes, Key, KeyValues, Span, Timestamp, limits};
 
+use crate::dead_rows::{Runs, stretches};
 use crate::{Marks, STEPS_BEFORE_SEEK, corrupt, is_shown, shown_since, split, split_stored, value_of};
+
+/// A page of user data ends after this many rows that the read does not see, so that no read holds its thread for long.
+/// System spans are exempt: their readers may count on a single page.
+const UNSEEN_ROWS_MAX: usize = 10_000;
 
 /// What to scan.
 #[derive(Clone, Copy, Debug)]
@@ -41,29 +46,69 @@ impl Page {
 
 /// Reads one page of the rows that a read at `options.at` sees.
 pub fn scan<R: Reader + ?Sized>(reader: &R, options: &ScanOptions<'_>) -> Result<Page, StorageError> {
-    if options.span.is_empty() {
-        return Ok(Page::empty(None));
-    }
-    if options.limit_rows == 0 {
-        return Ok(Page::empty(Some(options.span.clone())));
-    }
-    let mut cursor = reader.cursor(Family::Data, &version::versions_in(options.span));
-    scan_with(&mut *cursor, options)
+    Scanner::new(reader, None).scan(options)
 }
 
-/// Reads one page by a cursor over the versions of the span.
-pub(crate) fn scan_with(cursor: &mut dyn Cursor, options: &ScanOptions<'_>) -> Result<Page, StorageError> {
-    let mut page = PageBuilder::new(options);
-    if options.reverse {
-        backward(cursor, &mut page)?;
-    } else {
-        forward(cursor, &mut page)?;
+/// Scans that can share one cursor. Opening a cursor costs more than reading a short span.
+pub struct Scanner<'a, R: ?Sized> {
+    reader: &'a R,
+    /// The versions of all spans to be scanned, if the cursor is shared.
+    hull: Option<Span>,
+    shared: Option<Box<dyn Cursor + 'a>>,
+}
+
+impl<'a, R: Reader + ?Sized> Scanner<'a, R> {
+    /// Scans inside `hull` share a cursor.
+    pub fn new(reader: &'a R, hull: Option<&Span>) -> Self {
+        Scanner { reader, hull: hull.map(version::versions_in), shared: None }
     }
-    Ok(page.finish(None))
+
+    /// As [`scan`].
+    pub fn scan(&mut self, options: &ScanOptions<'_>) -> Result<Page, StorageError> {
+        if options.span.is_empty() {
+            return Ok(Page::empty(None));
+        }
+        if options.limit_rows == 0 {
+            return Ok(Page::empty(Some(options.span.clone())));
+        }
+        Ok(self.collect(options, version::versions_in(options.span))?.finish(None))
+    }
+
+    /// Collects one page from `versions`, which are those of the span in `options`.
+    pub(crate) fn collect<'o>(
+        &mut self,
+        options: &'o ScanOptions<'o>,
+        versions: Span,
+    ) -> Result<PageBuilder<'o>, StorageError> {
+        let reader = self.reader;
+        let mut page = PageBuilder::new(options, Runs::new(reader.gaps()));
+        for stretch in stretches(reader.gaps(), versions, options.at, options.reverse) {
+            let span = &stretch.versions;
+            // A cursor must end at a gap: after a vacuum, the engine would step over its own deletion markers there.
+            match self.hull.as_ref().filter(|hull| stretch.gap.is_none() && hull.contains_span(span)) {
+                _ if span.is_empty() => {}
+                Some(hull) => {
+                    let cursor = self.shared.get_or_insert_with(|| reader.cursor(Family::Data, hull));
+                    visit(&mut Narrowed::new(&mut **cursor, span), &mut page)?;
+                }
+                None => visit(&mut *reader.cursor(Family::Data, span), &mut page)?,
+            }
+            let Some((gap, deleted)) = stretch.gap.filter(|_| !page.is_full()) else { break };
+            page.newest = page.newest.max(deleted);
+            page.runs.pass_gap(&gap);
+        }
+        page.runs.survey(reader, options.at, options.marks)?;
+        Ok(page)
+    }
+}
+
+/// Adds the rows under a cursor to a page, until it is full.
+pub(crate) fn visit(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), StorageError> {
+    if page.options.reverse { backward(cursor, page) } else { forward(cursor, page) }
 }
 
 /// Visits rows in ascending order. The cursor moves from version to version, and looks at each key once.
-pub(crate) fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), StorageError> {
+fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), StorageError> {
     let ScanOptions { at, marks, .. } = *page.options;
     let mut row = Vec::new();
     // `is_read`: the row's visible version was found. `steps`: cursor moves since then, or since the row began.
@@ -72,6 +117,9 @@ pub(crate) fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Re
     while more {
         let (prefix, commit) = split(cursor)?;
         if prefix != row {
+            if !page.enters(prefix)? {
+                return Ok(());
+            }
             row.clear();
             row.extend_from_slice(prefix);
             (is_read, steps) = (false, 0);
@@ -88,6 +136,8 @@ pub(crate) fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Re
                     if page.is_full() {
                         return Ok(());
                     }
+                } else {
+                    page.runs.pass_row(&row);
                 }
                 (is_read, steps) = (true, 0);
             }
@@ -116,9 +166,13 @@ fn backward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), S
     let mut more = cursor.last()?;
     while more {
         let (prefix, mut commit) = split(cursor)?;
+        if !page.enters(prefix)? {
+            return Ok(());
+        }
         row.clear();
         row.extend_from_slice(prefix);
         let mut found = false;
+        let existed = commit <= at;
         let mut in_row = true;
         let mut steps = 0;
         while in_row && commit <= at {
@@ -154,6 +208,8 @@ fn backward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), S
             if page.is_full() {
                 return Ok(());
             }
+        } else if existed {
+            page.runs.pass_row(&row);
         }
         if in_row {
             more = skip_backward(cursor, &row)?;
@@ -228,15 +284,44 @@ pub(crate) struct PageBuilder<'a> {
     is_newest: bool,
     /// The forward scan saw a version that has a mark.
     has_marks: bool,
+    /// Rows that the scan has met, seen or not.
+    met: usize,
+    /// The first row that was not read, if the page ended after too many unseen ones.
+    unread: Option<Key>,
+    runs: Runs,
 }
 
 impl<'a> PageBuilder<'a> {
-    pub(crate) fn new(options: &'a ScanOptions<'a>) -> Self {
+    pub(crate) fn new(options: &'a ScanOptions<'a>, runs: Runs) -> Self {
         let (keys, values, ends, newest) = (Vec::new(), Vec::new(), Vec::new(), Timestamp::ZERO);
-        PageBuilder { options, keys, values, ends, full: false, newest, is_newest: true, has_marks: false }
+        PageBuilder {
+            options,
+            keys,
+            values,
+            ends,
+            full: false,
+            newest,
+            is_newest: true,
+            has_marks: false,
+            met: 0,
+            unread: None,
+            runs,
+        }
+    }
+
+    /// Counts the next row. False if the page ends before it.
+    #[inline]
+    fn enters(&mut self, row: &[u8]) -> Result<bool, StorageError> {
+        if self.met - self.len() == UNSEEN_ROWS_MAX && meridian_keys::user_span().contains(row) {
+            self.unread = Some(version::user_key(row).map_err(|e| corrupt(row, &e.to_string()))?);
+            self.full = true;
+        }
+        self.met += 1;
+        Ok(!self.full)
     }
 
     fn push(&mut self, row: &[u8], value: &[u8]) -> Result<(), String> {
+        self.runs.close();
         version::push_user_key(&mut self.keys, row).map_err(|e| e.to_string())?;
         self.values.extend_from_slice(value);
         self.ends.push((self.keys.len(), self.values.len()));
@@ -277,12 +362,13 @@ impl<'a> PageBuilder<'a> {
             None => KeyValues::new(self.keys, self.values, self.ends),
         };
         let span = self.options.span;
-        let resume = match rows.last() {
-            Some((last, _)) if self.full && self.options.reverse => {
-                Some(Span::new(span.start.clone(), Some(Key::copy_from(last))))
-            }
-            Some((last, _)) if self.full => Some(Span::new(Key::copy_from(last).next(), span.end.clone())),
-            _ => None,
+        let last = || rows.last().filter(|_| self.full).map(|(last, _)| Key::copy_from(last));
+        let resume = if self.options.reverse {
+            let end = self.unread.map(|unread| unread.next()).or_else(last);
+            end.map(|end| Span::new(span.start.clone(), Some(end)))
+        } else {
+            let start = self.unread.or_else(|| Some(last()?.next()));
+            start.map(|start| Span::new(start, span.end.clone()))
         };
         Page { rows, resume: resume.filter(|rest| !rest.is_empty()), newest: self.newest }
     }

@@ -148,8 +148,10 @@ fn long_histories_are_skipped_by_seeks() {
         for at in [1, 5_000, 10_000] {
             let cursor = engine.cursor(Family::Data, &version::versions_in(&Span::ALL));
             let mut counting = Counting(cursor, std::cell::Cell::new(0));
-            let seen = crate::scan::scan_with(&mut counting, &ScanOptions { reverse, ..all(at) }).unwrap();
-            assert_eq!(seen.rows.len(), 3);
+            let options = ScanOptions { reverse, ..all(at) };
+            let mut page = crate::scan::PageBuilder::new(&options, Default::default());
+            crate::scan::visit(&mut counting, &mut page).unwrap();
+            assert_eq!(page.len(), 3);
             assert!(counting.1.get() <= 3 * 2 * (STEPS_BEFORE_SEEK + 2), "{} moves", counting.1.get());
         }
     }

@@ -21,6 +21,7 @@ use crate::heat::Heat;
 use crate::resting::{NEVER_IDLE, Rest};
 use crate::size::Size;
 use crate::stalled::Stall;
+use crate::vacuum::Vacuumed;
 
 /// The recipient of a reply.
 #[derive(Debug)]
@@ -74,6 +75,7 @@ pub(crate) struct Core {
     pub(crate) size: Option<Size>,
     /// Detects a leader whose proposals are not being chosen.
     pub(crate) stall: Stall,
+    pub(crate) vacuumed: Option<Vacuumed>,
 }
 
 impl Core {
@@ -124,6 +126,7 @@ impl Cell {
                 heat: Heat::default(),
                 size: None,
                 stall: Stall::default(),
+                vacuumed: None,
             }),
             scheduled: AtomicU64::new(u64::MAX),
             rests: AtomicBool::new(false),

@@ -75,4 +75,6 @@ counters! {
     snapshots_refused,
     /// Replicas dropped because their groups no longer had them as members.
     replicas_removed,
+    /// Versions of deleted rows that the vacuum has removed.
+    versions_vacuumed,
 }

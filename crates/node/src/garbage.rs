@@ -21,7 +21,7 @@ use parking_lot::RwLock;
 pub struct Horizons {
     retention_ns: AtomicU64,
     dropped_retention_ns: AtomicU64,
-    /// In order of their starts. Replicas of a node overlap for a moment only, while one takes another's place.
+    /// Spans of versions, in order. Replicas of a node overlap for a moment only, while one takes another's place.
     spans: RwLock<Arc<[(Span, Timestamp)]>>,
 }
 
@@ -59,6 +59,7 @@ impl Horizons {
 
     /// Makes horizons that the replicas heed known to compactions that begin from here on.
     pub(crate) fn publish(&self, mut spans: Vec<(Span, Timestamp)>) {
+        spans.iter_mut().for_each(|(span, _)| *span = version::versions_in(span));
         spans.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
         *self.spans.write() = spans.into();
     }

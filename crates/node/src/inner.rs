@@ -9,7 +9,7 @@ use meridian_rpc::CallError;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::Transport;
 use meridian_shard::{Config, CreateReplica, Input, Recovery, Replica, RequestId, Response};
-use meridian_storage::{Durability, Engine, PageCache, StorageError, WriteBatch};
+use meridian_storage::{Durability, Engine, Gaps, PageCache, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Span};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
@@ -106,11 +106,13 @@ pub(crate) struct Inner {
     /// The groups that this node leads and that do not rest.
     pub(crate) awake_leaders: Mutex<BTreeSet<GroupId>>,
     pub(crate) is_merging_files: AtomicBool,
+    pub(crate) is_vacuuming: AtomicBool,
 }
 
 impl Inner {
     pub(crate) fn new(config: crate::NodeConfig, driving: Driving) -> Result<Self, StorageError> {
         let pages = PageCache::new(0, config.options.page_rows_min);
+        let gaps = Gaps::new(config.options.row_cache_bytes / 4, config.options.page_rows_min);
         Ok(Inner {
             marks: Marks::load(&*config.log)?,
             #[cfg(feature = "planted-bugs")]
@@ -122,7 +124,7 @@ impl Inner {
             options: config.options,
             peers: Mutex::default(),
             clock: config.clock,
-            data: Arc::new(RowCache::new(config.data, config.options.row_cache_bytes, pages)),
+            data: Arc::new(RowCache::new(config.data, config.options.row_cache_bytes, pages, gaps)),
             log: config.log,
             transport: config.transport,
             cells: RwLock::default(),
@@ -149,6 +151,7 @@ impl Inner {
             disk_failed: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
             awake_leaders: Mutex::default(),
+            is_vacuuming: AtomicBool::new(false),
             is_merging_files: AtomicBool::new(false),
         })
     }

@@ -68,6 +68,7 @@ mod system_clock;
 mod tests;
 mod timer;
 mod traces;
+mod vacuum;
 
 pub use chronyd::DEFAULT_CHRONYD;
 pub use clock::{NodeClock, SimulatedMaster, TimeMaster, machine_time};
@@ -83,3 +84,4 @@ pub use oscillator::Oscillator;
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
 pub use system_clock::{CheckedMaster, KernelClock};
+pub use vacuum::FillBound;

@@ -61,7 +61,7 @@ pub struct NodeOptions {
     pub row_cache_bytes: usize,
     /// The memory of the machine, of which [pages](Node::keep_pages) get a part.
     pub memory_bytes: usize,
-    /// A scan of fewer rows is not kept.
+    /// A page of fewer rows is not kept, nor a gap of fewer deleted ones.
     pub page_rows_min: usize,
     /// After so many rounds of housekeeping, ten a second, without a chosen entry a leader gives up.
     pub stalled_rounds: u64,
@@ -228,6 +228,16 @@ impl Node {
         if let Some(pages) = self.inner.data.pages() {
             pages.resize(self.inner.options.memory_bytes / 100 * percent);
         }
+    }
+
+    /// True if [`Node::vacuum`] may find work.
+    pub fn wants_vacuum(&self) -> bool {
+        self.inner.wants_vacuum()
+    }
+
+    /// Starts to remove the deleted rows below the horizons of this node's replicas.
+    pub fn vacuum(&self, fills: crate::FillBound) {
+        self.inner.vacuum(fills);
     }
 
     /// Drops pages of so many bytes, for a process that is short of memory. The limit holds until the next [`Node::keep_pages`].

@@ -15,9 +15,8 @@
 //! Invariant: a cached version is the newest of its row, except for writes that have not returned. The replica holds
 //! back any read that such a write could affect (I-8).
 //!
-//! Reads of older versions and engine snapshots bypass the cache. Scans have their own [`PageCache`], which is told of
-//! writes in the same way. Compaction needs no invalidation: it drops a row's newest version only if that is a
-//! tombstone, which reads like a missing row.
+//! Reads of older versions and engine snapshots bypass the cache. Scans have their own [`PageCache`] and [`Gaps`], which
+//! are told of writes in the same way. Compaction needs no invalidation, because it keeps a row's newest version.
 //!
 //! Memory is bounded. Each stripe has a young and an old half, and a hit moves a row to the young one. When the young
 //! half is full, it replaces the old one.
@@ -29,8 +28,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_keys::version;
 use meridian_storage::{
-    Cursor, Durability, Engine, Family, Mutation, NextRow, PageCache, Reader, Recall, Space, StorageError,
-    Ticket, WriteBatch,
+    Cursor, Durability, Engine, Family, Gaps, Mutation, NextRow, PageCache, Reader, Recall, Space,
+    StorageError, Ticket, WriteBatch,
 };
 use meridian_types::{Span, Timestamp};
 use parking_lot::Mutex;
@@ -104,13 +103,14 @@ pub(crate) struct RowCache {
     /// Bytes of half a stripe.
     half: usize,
     pages: PageCache,
+    gaps: Gaps,
 }
 
 impl RowCache {
     /// Caches up to `bytes` of rows. From now on all data writes to `engine` must go through the cache.
-    pub(crate) fn new(engine: Arc<dyn Engine>, bytes: usize, pages: PageCache) -> Self {
+    pub(crate) fn new(engine: Arc<dyn Engine>, bytes: usize, pages: PageCache, gaps: Gaps) -> Self {
         let stripes = std::iter::repeat_with(Mutex::default).take(STRIPES).collect();
-        RowCache { engine, stripes, half: bytes / STRIPES / 2, pages }
+        RowCache { engine, stripes, half: bytes / STRIPES / 2, pages, gaps }
     }
 
     fn stripe(&self, row: &[u8]) -> &Mutex<Stripe> {
@@ -118,7 +118,12 @@ impl RowCache {
     }
 
     /// Updates the caches after a write. If the write failed, its effect is unknown and its rows are evicted.
-    fn note(&self, batch: &WriteBatch, is_written: bool) {
+    fn note(&self, batch: &WriteBatch, is_written: bool, had_files: bool) {
+        // A removed version revives no row, so only new ones cut gaps.
+        self.gaps.written(batch.mutations().iter().filter_map(|mutation| match mutation {
+            Mutation::Put { family: Family::Data, key, .. } => version::row_prefix(key),
+            _ => None,
+        }));
         self.pages.written(batch.mutations().iter().filter_map(|mutation| match mutation {
             Mutation::Put { family: Family::Data, key, .. }
             | Mutation::Delete { family: Family::Data, key } => Some(&key[..]),
@@ -130,16 +135,33 @@ impl RowCache {
                     self.note_version(key, is_written.then_some(&value[..]));
                 }
                 Mutation::PutRows { rows } => {
+                    self.gaps.written(rows.iter().filter_map(|(key, _)| version::row_prefix(key)));
                     self.pages.written(rows.iter().map(|(key, _)| key));
                     rows.iter().for_each(|(key, value)| self.note_version(key, is_written.then_some(value)));
                 }
                 Mutation::Delete { family: Family::Data, key } => self.note_version(key, None),
                 Mutation::DeleteSpan { family: Family::Data, span } => self.forget(span),
-                Mutation::Settle { .. } => self.forget(&Span::ALL),
+                Mutation::Settle { .. } if had_files => self.forget(&Span::ALL),
                 Mutation::Ingest { versions, .. } => self.forget_rows(versions),
-                Mutation::Put { .. } | Mutation::Delete { .. } | Mutation::DeleteSpan { .. } => {}
+                Mutation::Put { .. }
+                | Mutation::Delete { .. }
+                | Mutation::DeleteSpan { .. }
+                | Mutation::Settle { .. } => {}
             }
         }
+    }
+
+    fn has_files(&self, files: &Span) -> bool {
+        self.engine.cursor(Family::Files, files).first() != Ok(false)
+    }
+
+    /// True if the batch may settle files. Every split and every removal of a table settles, mostly nothing.
+    fn settles_files(&self, batch: &WriteBatch) -> bool {
+        batch.moves_files()
+            && batch.mutations().iter().any(|mutation| match mutation {
+                Mutation::Settle { files } => self.has_files(files),
+                other => matches!(other, Mutation::Put { family: Family::Files, .. }),
+            })
     }
 
     /// Updates a cached row with a new version. `None` evicts the row.
@@ -162,6 +184,7 @@ impl RowCache {
     /// tables' rows.
     fn forget_rows(&self, versions: &Span) {
         self.pages.forget(versions);
+        self.gaps.forget(versions);
         for stripe in &self.stripes {
             let stripe = &mut *stripe.lock();
             stripe.ticket += 1;
@@ -174,6 +197,7 @@ impl RowCache {
     /// Evicts the pages in a span, and all single rows, since those are not ordered by key.
     fn forget(&self, versions: &Span) {
         self.pages.forget(versions);
+        self.gaps.forget(versions);
         for stripe in &self.stripes {
             let mut stripe = stripe.lock();
             *stripe = Stripe { ticket: stripe.ticket + 1, ..Stripe::default() };
@@ -202,6 +226,10 @@ impl Reader for RowCache {
         Some(&self.pages)
     }
 
+    fn gaps(&self) -> Option<&Gaps> {
+        Some(&self.gaps)
+    }
+
     fn remember(&self, ticket: Ticket, row: &[u8], at: Timestamp, stored: &[u8]) {
         if stored.len() > STORED_BYTES_MAX {
             return;
@@ -223,8 +251,9 @@ impl Engine for RowCache {
     }
 
     fn write_kept(&self, batch: &WriteBatch, durability: Durability) -> Result<(), StorageError> {
+        let had_files = self.settles_files(batch);
         let written = self.engine.write_kept(batch, durability);
-        self.note(batch, written.is_ok());
+        self.note(batch, written.is_ok(), had_files);
         written
     }
 
@@ -241,6 +270,9 @@ impl Engine for RowCache {
     }
 
     fn place(&self, files: &Span) -> Result<(), StorageError> {
+        if !self.has_files(files) {
+            return Ok(());
+        }
         let placed = self.engine.place(files);
         self.forget(&Span::ALL);
         placed
@@ -303,7 +335,12 @@ mod tests {
 
     #[test]
     fn a_read_row_is_remembered_and_a_write_replaces_it() {
-        let cache = RowCache::new(Arc::new(MemoryEngine::default()), 1 << 20, PageCache::new(1 << 20, 1));
+        let cache = RowCache::new(
+            Arc::new(MemoryEngine::default()),
+            1 << 20,
+            PageCache::new(1 << 20, 1),
+            Gaps::new(1 << 20, 1),
+        );
         put(&cache, b"a", 10, b"x");
         assert!(matches!(cache.recall(&row(b"a")), Recall::Unknown(Some(_))));
         assert_eq!(value(&cache, b"a", 50), Some((ts(10), Bytes::from("x"))));
@@ -321,7 +358,12 @@ mod tests {
 
     #[test]
     fn what_was_overwritten_while_it_was_read_is_not_remembered() {
-        let cache = RowCache::new(Arc::new(MemoryEngine::default()), 1 << 20, PageCache::new(1 << 20, 1));
+        let cache = RowCache::new(
+            Arc::new(MemoryEngine::default()),
+            1 << 20,
+            PageCache::new(1 << 20, 1),
+            Gaps::new(1 << 20, 1),
+        );
         put(&cache, b"a", 10, b"x");
         let Recall::Unknown(Some(ticket)) = cache.recall(&row(b"a")) else { panic!("it was not read yet") };
         put(&cache, b"a", 20, b"y");
@@ -331,7 +373,12 @@ mod tests {
 
     #[test]
     fn an_erased_span_is_forgotten() {
-        let cache = RowCache::new(Arc::new(MemoryEngine::default()), 1 << 20, PageCache::new(1 << 20, 1));
+        let cache = RowCache::new(
+            Arc::new(MemoryEngine::default()),
+            1 << 20,
+            PageCache::new(1 << 20, 1),
+            Gaps::new(1 << 20, 1),
+        );
         put(&cache, b"a", 10, b"x");
         assert!(value(&cache, b"a", 50).is_some());
         let mut batch = WriteBatch::new();
@@ -342,8 +389,12 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_rows_in_demand_stay() {
-        let cache =
-            RowCache::new(Arc::new(MemoryEngine::default()), 64 * 2 * 1024, PageCache::new(1 << 20, 1));
+        let cache = RowCache::new(
+            Arc::new(MemoryEngine::default()),
+            64 * 2 * 1024,
+            PageCache::new(1 << 20, 1),
+            Gaps::new(1 << 20, 1),
+        );
         put(&cache, b"hot", 10, b"x");
         for i in 0..4_000u32 {
             put(&cache, &i.to_be_bytes(), 10, &[7; 100]);
@@ -367,7 +418,12 @@ mod tests {
         for seed in 0..40 {
             let mut rng = SmallRng::seed_from_u64(seed);
             let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
-            let cache = RowCache::new(engine.clone(), 0, PageCache::new(rng.random_range(300..3_000), 1));
+            let cache = RowCache::new(
+                engine.clone(),
+                0,
+                PageCache::new(rng.random_range(300..3_000), 1),
+                Gaps::new(1 << 20, 1),
+            );
             let (mut marks, mut open) = (Marks::default(), None::<(Timestamp, u8)>);
             let mut shown = Timestamp::ZERO;
             for now in 1..1_500u64 {
@@ -402,7 +458,8 @@ mod tests {
                             marks,
                         };
                         let wanted = meridian_mvcc::scan(&*engine, &all).unwrap().rows;
-                        let mut kept = KeptRows::new(&cache, at).unwrap();
+                        let mut kept =
+                            KeptRows::new(&cache, at, (now % 2 == 0).then_some(&Span::ALL)).unwrap();
                         if let Some(value) = kept.get(key(n).as_bytes()) {
                             let wanted =
                                 meridian_mvcc::get_marked(&*engine, key(n).as_bytes(), at, marks).unwrap();
@@ -432,7 +489,8 @@ mod tests {
         for seed in 0..50 {
             let mut rng = SmallRng::seed_from_u64(seed);
             let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
-            let cache = RowCache::new(engine.clone(), 16 << 10, PageCache::new(1 << 20, 1));
+            let cache =
+                RowCache::new(engine.clone(), 16 << 10, PageCache::new(1 << 20, 1), Gaps::new(1 << 20, 1));
             let key = |rng: &mut SmallRng| vec![rng.random_range(0..3u8); rng.random_range(1..4)];
             let mut pending: Vec<(Ticket, Vec<u8>, Timestamp, Vec<u8>)> = Vec::new();
             for now in 1..2_000u64 {

@@ -25,7 +25,8 @@
 //! above the entry and cover it. So it is refused: the backfill waits for the load, and reads the rows again.
 //!
 //! A version below the garbage-collection horizon does no harm: of each row the newest version at or below the horizon
-//! stays, tombstones included, and hides what is filled in beneath it.
+//! stays, tombstones included, and hides what is filled in beneath it. The vacuum spares the tombstones that are younger
+//! than any unfinished backfill.
 
 use bytes::Bytes;
 use meridian_types::{Span, Timestamp};

@@ -13,7 +13,7 @@
 //! strong read may be done at the horizon where that is above the newest commit. A read that was let in before the horizon rose past it is refused when it
 //! has been done: see [`Replica::gc_horizon`].
 
-use meridian_types::Timestamp;
+use meridian_types::{Slot, Timestamp};
 
 use crate::command::Command;
 use crate::replica::{Replica, Step};
@@ -58,6 +58,16 @@ impl Replica {
         let mut due = self.state.abandoned.iter().take_while(|(at, _)| *at <= horizon);
         horizon > self.state.gc_horizon
             && due.any(|(_, span)| !meridian_keys::change_log::contains(span.start.as_bytes()))
+    }
+
+    /// The greatest commit timestamp that was handed to the data engine.
+    pub fn last_commit(&self) -> Timestamp {
+        self.state.last_commit
+    }
+
+    /// The last slot that was handed to the data engine.
+    pub fn emitted_slot(&self) -> Slot {
+        self.state.emitted
     }
 
     /// Reads below are refused. A driver that reads outside of the replica's lock looks again when it has read: a

@@ -19,7 +19,7 @@
 
 use bytes::Bytes;
 use meridian_locks::{Need, Target, Tried};
-use meridian_mvcc::{HistoryOptions, KeptRows, Rows, ScanOptions};
+use meridian_mvcc::{HistoryOptions, KeptRows, Rows, ScanOptions, Scanner};
 use meridian_storage::{Reader, StorageError};
 use meridian_types::{ChangePosition, Duration, Key, KeyValues, Span, Timestamp, TxnId};
 
@@ -312,7 +312,7 @@ impl Replica {
     /// SKIP LOCKED: locks those rows of the page that are free, row by row, and leaves out the others. The rest of the
     /// span is not locked: such a statement asks for some rows, not for all.
     pub(crate) fn skip_locked(&mut self, id: RequestId, work: Work, cx: &mut Step<'_>) {
-        let Work::Read { txn, mode, wait: WaitPolicy::SkipLocked { most, since }, ops, .. } = work else {
+        let Work::Read { txn, mode, wait: WaitPolicy::SkipLocked { most, since }, mut ops, .. } = work else {
             unreachable!("the caller matched")
         };
         let marks = self.marks_for(&txn.id);
@@ -326,7 +326,7 @@ impl Replica {
         };
         // Rows in the overlay count as locked.
         let mut skip = self.overlaid_keys(&ops);
-        for op in &ops {
+        for op in &mut ops {
             match op {
                 ReadOp::Get(key) => {
                     if skip.contains(key) {
@@ -341,9 +341,9 @@ impl Replica {
                 ReadOp::Scan { span, reverse, limit_rows, .. } => {
                     let mut rest = Some(span.clone());
                     let mut locked = 0;
-                    while let Some(span) = rest.take().filter(|_| locked < *limit_rows) {
+                    while let Some(unread) = rest.take().filter(|_| locked < *limit_rows) {
                         let options = ScanOptions {
-                            span: &span,
+                            span: &unread,
                             at: Timestamp::MAX,
                             reverse: *reverse,
                             limit_rows: *limit_rows,
@@ -352,6 +352,7 @@ impl Replica {
                         };
                         let page =
                             meridian_mvcc::scan(cx.reader, &options).expect("the data engine can be read");
+                        let is_short = page.rows.len() < *limit_rows;
                         for (key, _) in page.rows {
                             if locked == *limit_rows {
                                 break;
@@ -366,6 +367,13 @@ impl Replica {
                             }
                         }
                         rest = page.resume;
+                        // This runs under the replica's lock, so a long run of dead rows takes several requests.
+                        if let Some(rest) = rest.as_ref().filter(|_| is_short) {
+                            *limit_rows = locked;
+                            if locked == 0 {
+                                *span = rest.clone();
+                            }
+                        }
                     }
                 }
                 // These operations are not used with SKIP LOCKED.
@@ -410,6 +418,16 @@ fn is_nothing_between(reader: &dyn Reader, ops: &[ReadOp]) -> Result<bool, Stora
     meridian_mvcc::is_empty(reader, &Span::new(least.clone(), Some(greatest.next())))
 }
 
+/// The span that covers all scans of a request, if they are enough to share a cursor.
+fn hull_of_scans(ops: &[ReadOp]) -> Option<Span> {
+    let spans =
+        ops.iter().filter_map(|op| if let ReadOp::Scan { span, .. } = op { Some(span) } else { None });
+    spans.clone().nth(ROWS_AT_ONCE - 1)?;
+    let start = spans.clone().map(|span| &span.start).min()?;
+    let end = spans.map(|span| &span.end).max_by_key(|end| (end.is_none(), *end))?;
+    Some(Span::new(start.clone(), end.clone()))
+}
+
 /// Executes an admitted read. The driver calls this outside the replica's lock. `reader` must show at least the slots
 /// that were confirmed at admission.
 pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageError> {
@@ -419,7 +437,10 @@ pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageErro
         results.resize(serve.ops.len(), ReadResult::Value(None));
     } else {
         let mut rows = None;
-        let mut kept = serve.registration.is_none().then(|| KeptRows::new(reader, serve.at)).flatten();
+        let hull = hull_of_scans(&serve.ops);
+        let mut scanner = Scanner::new(reader, hull.as_ref());
+        let mut kept =
+            serve.registration.is_none().then(|| KeptRows::new(reader, serve.at, hull.as_ref())).flatten();
         for (at, op) in serve.ops.iter().enumerate() {
             if let Some(kept) = &mut kept
                 && let Some(result) = serve_kept(kept, serve, op)?
@@ -430,7 +451,7 @@ pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageErro
             if rows.is_none() && serve.ops.len() >= ROWS_AT_ONCE {
                 rows = Some(Rows::new(reader, serve.marks.as_deref()));
             }
-            results.push(serve_op(reader, rows.as_mut(), serve, (at, op), &mut newest)?);
+            results.push(serve_op(reader, rows.as_mut(), &mut scanner, serve, (at, op), &mut newest)?);
         }
     }
     for (at, value) in &serve.overlay {
@@ -462,6 +483,7 @@ fn serve_kept(
 fn serve_op(
     reader: &dyn Reader,
     rows: Option<&mut Rows<'_>>,
+    scanner: &mut Scanner<'_, dyn Reader + '_>,
     serve: &Serve,
     (position, op): (usize, &ReadOp),
     newest: &mut Timestamp,
@@ -502,11 +524,11 @@ fn serve_op(
                 span,
                 at: serve.at,
                 reverse: *reverse,
-                limit_rows: limit_rows + serve.skip.len(),
+                limit_rows: if *limit_rows == 0 { 0 } else { limit_rows + serve.skip.len() },
                 limit_bytes: *limit_bytes,
                 marks: serve.marks.as_deref(),
             };
-            let page = meridian_mvcc::scan(reader, &options)?;
+            let page = scanner.scan(&options)?;
             *newest = page.newest.max(*newest);
             if serve.skip.is_empty() {
                 return Ok(ReadResult::Rows { rows: page.rows, resume: page.resume });

@@ -26,13 +26,17 @@
 
 mod batch;
 pub mod conformance;
+mod gaps;
 mod memory;
+mod narrowed;
 mod pages;
 mod recall;
 mod space;
 
 pub use batch::{Mutation, WriteBatch};
+pub use gaps::{DeadRun, Gaps, Survey};
 pub use memory::{CrashPoint, Fault, MemoryEngine};
+pub use narrowed::Narrowed;
 pub use pages::{Filling, KeptPage, PageCache};
 pub use recall::{Recall, Ticket};
 pub use space::{Room, Space};
@@ -149,6 +153,11 @@ pub trait Reader: Send + Sync {
 
     /// Where the reader keeps pages of scans, if it does.
     fn pages(&self) -> Option<&PageCache> {
+        None
+    }
+
+    /// Where the reader notes spans of deleted rows, if it does.
+    fn gaps(&self) -> Option<&Gaps> {
         None
     }
 }

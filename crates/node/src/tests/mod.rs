@@ -4,6 +4,7 @@ mod abandoned;
 mod backlog;
 mod cluster;
 mod commits;
+mod dead_rows;
 mod faults;
 mod files;
 mod log;

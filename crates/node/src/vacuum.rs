@@ -1,0 +1,198 @@
+//! The vacuum: removes deleted rows that have fallen below the horizon, and frees their space (docs/decisions/0076).
+//!
+//! Each replica vacuums by itself, since no read can tell the difference (I-6). One thread per node works in small
+//! steps.
+//!
+//! Invariant: a tombstone stays while this replica may still apply a backfill beneath it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use meridian_keys::version;
+use meridian_mvcc::Expired;
+use meridian_shard::{ReadMode, ReadOp, Request};
+use meridian_storage::{Durability, Family, Room, StorageError, WriteBatch};
+use meridian_types::{Duration, Span, Timestamp};
+use tokio::sync::oneshot;
+
+use crate::background::Hurry;
+use crate::cell::{Cell, Core, Phase, Waiter};
+use crate::driver::RequestState;
+use crate::inner::Inner;
+
+/// Versions that one step looks at, and the pause after it.
+const STEP_VERSIONS: usize = 4_096;
+const STEP_PAUSE: Duration = Duration::from_millis(5);
+
+/// Versions that are deleted under the replica's lock at a time.
+const BATCH_VERSIONS: usize = 256;
+
+/// After a pass, a replica rests for this multiple of the pauses in it.
+const REST_FACTOR: u64 = 10;
+
+/// A shard that is being written gets this many passes in each retention period, at most.
+const PASSES_PER_RETENTION: u64 = 8;
+
+/// A step that frees fewer bytes leaves them to ordinary compactions.
+const DENSE_BYTES: usize = 32 << 10;
+
+/// The engine steps over its own deletion markers until they are compacted, so no more than this may pile up.
+const RECLAIM_VERSIONS: usize = 1 << 18;
+
+/// How long a lagging replica may take to catch up, before it is left for a later pass.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// What is known about backfills, which write versions into the past.
+#[derive(Clone, Copy, Debug)]
+pub struct FillBound {
+    /// A replica that can serve a read at this timestamp has applied all backfills below `floor`.
+    pub known_at: Timestamp,
+    /// No unfinished or future backfill writes below this timestamp.
+    pub floor: Timestamp,
+}
+
+/// The outcome of a replica's last pass.
+#[derive(Clone, Debug)]
+pub(crate) struct Vacuumed {
+    span: Span,
+    horizon: Timestamp,
+    /// The span has no older tombstone.
+    oldest_left: Timestamp,
+    /// Monotonic time.
+    rests_until: Timestamp,
+}
+
+impl Inner {
+    /// True if no vacuum runs, and some replica may have expired tombstones.
+    pub(crate) fn wants_vacuum(&self) -> bool {
+        let is_due = |cell: &Arc<Cell>| self.due_horizon(&cell.core.lock(), Timestamp::MAX).is_some();
+        !self.is_vacuuming.load(Ordering::Acquire) && self.cells().iter().any(is_due)
+    }
+
+    /// The horizon of a pass over this replica, if one is due.
+    fn due_horizon(&self, core: &Core, floor: Timestamp) -> Option<Timestamp> {
+        let (horizon, last_commit) = (core.replica.gc_horizon().min(floor), core.replica.last_commit());
+        let step = Duration::from_nanos(self.horizons.retention().as_nanos() / PASSES_PER_RETENTION);
+        let last =
+            core.vacuumed.as_ref().filter(|last| last.span.contains_span(&core.replica.descriptor().span));
+        let is_due = last.is_none_or(|last| {
+            last.oldest_left <= horizon.min(last_commit)
+                && (horizon >= last_commit || horizon.saturating_sub(step) >= last.horizon)
+                && self.clock.mono() >= last.rests_until
+        });
+        let has_rows = core.phase == Phase::Serving && core.replica.holds_data();
+        (is_due && has_rows && horizon > Timestamp::ZERO).then_some(horizon)
+    }
+
+    /// Starts a pass over each replica that is due.
+    pub(crate) fn vacuum(self: &Arc<Self>, fills: FillBound) {
+        if self.is_vacuuming.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let inner = self.clone();
+        // The thread takes the replicas' locks, so it must not have a low priority.
+        self.in_background("vacuum".to_owned(), Hurry::Some, async move {
+            for cell in inner.cells() {
+                match inner.vacuum_replica(&cell, fills).await {
+                    Ok(()) | Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => {}
+                    Err(error) => inner.data_failed(&error),
+                }
+            }
+            inner.is_vacuuming.store(false, Ordering::Release);
+        });
+    }
+
+    async fn vacuum_replica(
+        self: &Arc<Self>,
+        cell: &Arc<Cell>,
+        fills: FillBound,
+    ) -> Result<(), StorageError> {
+        let (mut pass, slot) = {
+            let core = cell.core.lock();
+            let Some(horizon) = self.due_horizon(&core, fills.floor) else { return Ok(()) };
+            let (span, oldest_left) =
+                (core.replica.descriptor().span.clone(), core.replica.last_commit().next());
+            (
+                Vacuumed { span, horizon, oldest_left, rests_until: Timestamp::ZERO },
+                core.replica.emitted_slot(),
+            )
+        };
+        // The horizon must reach the engine before the deletions, or a crash could take it back.
+        let has_horizon = || {
+            let core = cell.core.lock();
+            core.applied >= slot || core.phase != Phase::Serving
+        };
+        let known_at = fills.known_at.max(cell.core.lock().replica.gc_horizon());
+        if !self.until(has_horizon).await || !self.serves_at(cell, &pass.span, known_at).await {
+            return Ok(());
+        }
+        let (mut rest, mut steps) = (Some(pass.span.clone()), 0);
+        // The first key and the number of the deleted versions that wait for their compaction.
+        let mut dense = None;
+        while let Some(span) = rest {
+            let Some(expired) = self.vacuum_step(cell, &span, pass.horizon)? else { return Ok(()) };
+            pass.oldest_left = pass.oldest_left.min(expired.oldest_left);
+            let is_dense = expired.bytes >= DENSE_BYTES;
+            if is_dense {
+                dense.get_or_insert((span.start, 0)).1 += expired.versions.len();
+            }
+            rest = expired.rest;
+            let is_ripe = |dense: &mut (_, usize)| !is_dense || rest.is_none() || dense.1 >= RECLAIM_VERSIONS;
+            if let Some((start, _)) = dense.take_if(is_ripe)
+                && self.rooms.room() != Room::Full
+            {
+                let end = rest.as_ref().map_or(span.end, |rest| Some(rest.start.clone()));
+                self.data.reclaim(Family::Data, &version::versions_in(&Span::new(start, end)));
+                cell.core.lock().size = None;
+            }
+            steps += 1;
+            tokio::time::sleep(STEP_PAUSE.into()).await;
+        }
+        pass.rests_until =
+            self.clock.mono() + Duration::from_nanos(STEP_PAUSE.as_nanos() * steps * REST_FACTOR);
+        cell.core.lock().vacuumed = Some(pass);
+        Ok(())
+    }
+
+    /// True if the replica has applied everything that a read at `at` must see.
+    async fn serves_at(self: &Arc<Self>, cell: &Arc<Cell>, span: &Span, at: Timestamp) -> bool {
+        let read = Request::Read { mode: ReadMode::At(at), ops: vec![ReadOp::Get(span.start.clone())] };
+        let (sender, answer) = oneshot::channel();
+        match self.request(cell, read, self.node, || Waiter::Local(sender)) {
+            RequestState::Ready(answer) => answer.is_ok(),
+            RequestState::Waiting(_) => {
+                matches!(tokio::time::timeout(PATIENCE.into(), answer).await, Ok(Ok(Ok(_))))
+            }
+        }
+    }
+
+    /// Deletes the expired versions at the start of `span`. `None` if the replica no longer has the span.
+    fn vacuum_step(
+        &self,
+        cell: &Cell,
+        span: &Span,
+        horizon: Timestamp,
+    ) -> Result<Option<Expired>, StorageError> {
+        // A snapshot may bring older versions that this step has not seen, so the rows must stay in place throughout.
+        let (generation, _no_snapshot) = {
+            let core = cell.core.lock();
+            if core.phase != Phase::Serving || !core.replica.descriptor().span.contains_span(span) {
+                return Ok(None);
+            }
+            (core.replica.descriptor().generation, cell.data.read())
+        };
+        let expired = meridian_mvcc::expired_in(&*self.data, span, horizon, STEP_VERSIONS)?;
+        for versions in expired.versions.chunks(BATCH_VERSIONS) {
+            let mut batch = WriteBatch::new();
+            versions.iter().for_each(|key| batch.delete(Family::Data, key.clone()));
+            let core = cell.core.lock();
+            if core.phase != Phase::Serving || core.replica.descriptor().generation != generation {
+                return Ok(None);
+            }
+            self.data.write(batch, Durability::Buffered)?;
+            parking_lot::MutexGuard::unlock_fair(core);
+            self.counters.versions_vacuumed.add(versions.len() as u64);
+        }
+        Ok(Some(expired))
+    }
+}
