@@ -38,19 +38,14 @@ use crate::connect;
 /// Statements of one seed.
 const STATEMENTS: usize = 200;
 
-/// What the planner does without, in turn, for half of all seeds.
-const SWITCHES: [&str; 10] = [
-    "seqscan",
-    "indexscan",
-    "hashjoin",
-    "hashjoin mergejoin",
-    "mergejoin nestloop",
-    "join_order",
-    "semi_join",
-    "scalar_join",
-    "join_filter",
-    "early_rows",
-];
+/// The switches that PostgreSQL has too. Odd seeds go without these methods in turn.
+const METHODS: [&str; 6] = ["", "seqscan", "indexscan", "hashjoin", "hashjoin mergejoin", "mergejoin nestloop"];
+
+/// The names of a server's switches, without `enable_`.
+async fn switches(client: &Client) -> Vec<String> {
+    let sql = "SELECT substr(name, 8) FROM pg_settings WHERE name ~ '^enable_' ORDER BY 1";
+    client.query(sql, &[]).await.expect("settings are listed").iter().map(|row| row.get(0)).collect()
+}
 
 /// Attempts at making one statement smaller.
 const SHRINKS_MAX: usize = 400;
@@ -76,6 +71,8 @@ pub struct Pair {
     oracle: Client,
     subject: Client,
     catalogue: Catalogue,
+    /// The switches that only Meridian has.
+    rules: Vec<String>,
 }
 
 impl Pair {
@@ -91,7 +88,19 @@ impl Pair {
         }
         oracle.batch_execute(&reason::clamped_width_bucket()).await.expect("the functions are created");
         let catalogue = Catalogue::read(&oracle).await;
-        Pair { oracle, subject, catalogue }
+        let (shared, mut rules) = (switches(&oracle).await, switches(&subject).await);
+        rules.retain(|name| !shared.contains(name));
+        Pair { oracle, subject, catalogue, rules }
+    }
+
+    /// Nothing for even seeds. Odd ones lack a fifth of the rules, so ten seeds try each rule on and off.
+    fn switched_off(&self, seed: u64) -> Vec<&str> {
+        if seed & 1 == 0 {
+            return Vec::new();
+        }
+        let turn = (seed / 2) as usize;
+        let rules = self.rules.iter().skip(turn % 5).step_by(5).map(String::as_str);
+        rules.chain(METHODS[turn % METHODS.len()].split_whitespace()).collect()
     }
 
     /// Runs the statements of seeds from `first` on, until `within` is over or `seeds` are done.
@@ -114,10 +123,9 @@ impl Pair {
             client.batch_execute(&schema.create()).await.expect("the tables are made");
         }
         // No plan may change an answer.
-        let off = SWITCHES.get(seed as usize % (2 * SWITCHES.len()));
+        let off = self.switched_off(seed);
         let switch = |to: &str| {
             off.iter()
-                .flat_map(|off| off.split(' '))
                 .map(|way| format!("SET enable_{way} = {to};"))
                 .collect::<String>()
         };
