@@ -1,12 +1,16 @@
 """Relays PostgreSQL's protocol, and prints each error with the newest statement of its connection.
 
-usage: relay.py LOOPBACK_PORT SERVER_HOST SERVER_PORT
+usage: relay.py LOOPBACK_PORT SERVER_HOST SERVER_PORT [RECORD]
+
+RECORD gets a line of JSON for each transaction when it ends, for `differential work --replay`.
 """
 import asyncio
+import json
 import sys
 
 # SSLRequest and GSSENCRequest, which the relay declines because it has to read the messages.
 ENCRYPTION_REQUESTS = (80877103, 80877104)
+RECORD = open(sys.argv[4], "a", buffering=1) if sys.argv[4:] else None
 
 
 def number(data):
@@ -14,7 +18,10 @@ def number(data):
 
 
 class Conversation:
-    def __init__(self):
+    def __init__(self, startup: bytes):
+        words = startup[8:].decode(errors="replace").split("\0")
+        self.database = dict(zip(words[::2], words[1::2])).get("database")
+        self.transaction: list[tuple[str, str | None, str]] = []
         self.prepared = {}
         self.statement = b""
 
@@ -22,13 +29,22 @@ class Conversation:
         fields = body.split(b"\0", 2)
         if kind == "Q":
             self.statement = fields[0]
+            self.note(None, "")
         elif kind == "P":
-            self.statement = self.prepared[fields[0]] = fields[1]
+            self.statement, _ = self.prepared[fields[0]] = fields[1:]
         elif kind == "B":
-            self.statement = self.prepared.get(fields[1], b"")
+            self.statement, types = self.prepared.get(fields[1], (b"", b""))
+            self.note(fields[2].hex(), types.hex())
+
+    def note(self, values: str | None, types: str) -> None:
+        if RECORD:
+            self.transaction.append((self.statement.decode(errors="replace"), values, types))
 
     def from_server(self, kind, body):
-        if kind == "E":
+        if (kind, body) == ("Z", b"I") and self.transaction:
+            print(json.dumps([self.database, self.transaction]), file=RECORD)
+            self.transaction.clear()
+        elif kind == "E":
             fields = {field[:1]: field[1:] for field in body.split(b"\0")}
             columns = (fields[b"C"] + b" " + fields[b"M"], self.statement)
             print(*(" ".join(text.decode(errors="replace").split()) for text in columns), sep="\t", flush=True)
@@ -61,7 +77,7 @@ async def relay(from_client, to_client):
     except (OSError, asyncio.IncompleteReadError):
         return to_client.close()
     to_server.write(startup)
-    conversation = Conversation()
+    conversation = Conversation(startup)
     directions = [
         asyncio.create_task(forward(from_client, to_server, conversation.from_client)),
         asyncio.create_task(forward(from_server, to_client, conversation.from_server)),

@@ -32,7 +32,7 @@ def read_rules(*names: str) -> dict[str, Rule]:
     rules: dict[str, Rule] = {}
     lines: list[str] = []
     for name in names:
-        for line in Path(__file__).with_name(f"{name}.grammar").read_text().splitlines():
+        for line in (Path(__file__).parent / f"{name}.grammar").read_text().splitlines():
             text = line.strip()
             if not text or text.startswith("#"):
                 continue

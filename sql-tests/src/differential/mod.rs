@@ -39,7 +39,8 @@ use crate::connect;
 const STATEMENTS: usize = 200;
 
 /// The switches that PostgreSQL has too. Odd seeds go without these methods in turn.
-const METHODS: [&str; 6] = ["", "seqscan", "indexscan", "hashjoin", "hashjoin mergejoin", "mergejoin nestloop"];
+const METHODS: [&str; 6] =
+    ["", "seqscan", "indexscan", "hashjoin", "hashjoin mergejoin", "mergejoin nestloop"];
 
 /// The names of a server's switches, without `enable_`.
 async fn switches(client: &Client) -> Vec<String> {
@@ -124,11 +125,7 @@ impl Pair {
         }
         // No plan may change an answer.
         let off = self.switched_off(seed);
-        let switch = |to: &str| {
-            off.iter()
-                .map(|way| format!("SET enable_{way} = {to};"))
-                .collect::<String>()
-        };
+        let switch = |to: &str| off.iter().map(|way| format!("SET enable_{way} = {to};")).collect::<String>();
         self.subject.batch_execute(&switch("off")).await.expect("settings are taken");
         for number in 0..STATEMENTS {
             if Instant::now() >= until {

@@ -1,0 +1,90 @@
+"""The same database on both servers."""
+
+import hashlib
+import re
+import struct
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+from typing import NamedTuple
+
+from client import Session
+
+from .meter import Meridian, Meter, Postgres, Request, Work, column
+
+SCHEMA = Path(__file__).with_name("schema.sql").read_text()
+VALUE = re.compile(r"`(.*?)`")
+
+
+class Ports(NamedTuple):
+    postgres: int
+    meridian: int
+    http: int
+
+
+def recreate(port: int, database: str) -> None:
+    with closing(Session(port, "postgres", "root")) as admin:
+        admin.require(f"DROP DATABASE IF EXISTS {database} WITH (FORCE)")
+        admin.require(f"CREATE DATABASE {database} TEMPLATE template0")
+
+
+def load(port: int, database: str, rows: int, is_postgres: bool) -> None:
+    """Keeps a database that an earlier run has filled from the same schema."""
+    digest = hashlib.sha256(SCHEMA.encode()).hexdigest()
+    with closing(Session(port, database, "root")) as session:
+        if digest in session.run("TABLE loaded").lines:
+            return
+    recreate(port, database)
+    with closing(Session(port, database, "root")) as session:
+        for sql in SCHEMA.replace("$ROWS", str(rows)).split(";\n"):
+            session.require(sql)
+        if is_postgres:
+            # A sample of all rows, and no autovacuum, give the same plans in every run. The largest target sizes the sample.
+            tables = """SELECT relname, attname, relkind FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum = 1
+                        WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p')"""
+            for table, key, kind in (line.split("|") for line in column(session, tables)):
+                session.require(f"ALTER TABLE {table} ALTER {key} SET STATISTICS {max(100, rows // 300 + 1)}")
+                if kind == "r":
+                    session.require(f"ALTER TABLE {table} SET (autovacuum_enabled = off)")
+        session.require("ANALYZE")
+        session.require(f"CREATE VIEW loaded AS SELECT '{digest}'")
+
+
+def request(sql: str, bind: bool) -> Request:
+    values = [value.strip("'").encode() for value in VALUE.findall(sql)]
+    if not bind or not values:
+        return Request(sql.replace("`", ""))
+    numbers = iter(range(1, len(values) + 1))
+    fields = b"".join(struct.pack("!i", len(value)) + value for value in values)
+    return Request(VALUE.sub(lambda _: f"${next(numbers)}", sql), struct.pack("!hh", 0, len(values)) + fields + b"\0\0")
+
+
+class Pair:
+    def __init__(self, ports: Ports, rows: int, timeout: float) -> None:
+        self.rows, database = rows, f"work_{rows}"
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda port: load(port, database, rows, port == ports.postgres), ports[:2]))
+        self.postgres = Postgres(ports.postgres, database)
+        self.meridian = Meridian(ports.meridian, database, ports.http)
+        self.janitor = Session(ports.postgres, database, "root")
+        self.meters: tuple[Meter, Meter] = (self.postgres, self.meridian)
+        for meter in self.meters:
+            meter.session.require(f"SET app.person = 77; SET statement_timeout = {int(timeout * 1000)}")
+        self.vacuum()
+
+    def vacuum(self) -> None:
+        """Undone writes leave dead entries in PostgreSQL's indexes, which would count as its work."""
+        self.janitor.require("VACUUM (INDEX_CLEANUP ON)")
+
+    def requests(self, text: str) -> list[Request]:
+        messages = text.removeprefix("BIND").replace("$BATCH", str(self.rows // 100)).split(";;")
+        return [request(sql.strip(), text.startswith("BIND")) for sql in messages]
+
+    def measure(self, text: str) -> tuple[Work, Work]:
+        requests = self.requests(text)
+        return self.postgres.measure(requests), self.meridian.measure(requests)
+
+    def retime(self, text: str, works: tuple[Work, Work]) -> None:
+        """Keeps the shorter time, since other processes and cold caches only add to it."""
+        for meter, work in zip(self.meters, works):
+            work.ms = min(work.ms, meter.run(self.requests(text))[1])
