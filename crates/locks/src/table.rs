@@ -4,6 +4,7 @@ mod conflicts;
 mod queues;
 mod waits_for;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -15,6 +16,8 @@ use crate::segments::{Holders, Segments, add_holder, remove_holder};
 
 /// Most released keys that may stay in [`Owner::points`] before the list is compacted.
 const STALE_MAX: usize = 1 << 18;
+/// More locks than this are released in one pass over the table, if they are most of it.
+const MANY_LOCKS: usize = 64;
 
 #[derive(Default, Debug)]
 struct Owner {
@@ -97,26 +100,17 @@ impl LockTable {
                 _ => {}
             }
         }
-        if let Some(holders) = self.points.get_mut(key) {
-            if holders.iter().any(|(t, m)| *t != txn && m.conflicts(mode)) {
-                return Tried::Refused;
-            }
-            let known = holders.iter().find(|(t, _)| *t == txn).map(|(_, m)| *m);
-            if known.is_some_and(|known| known.includes(mode)) {
-                return Tried::Held;
-            }
-            add_holder(holders, txn, mode);
-            if known.is_none() {
-                self.owners.entry(txn).or_default().points.push(key.clone());
-            }
-            return if known.is_some_and(certifies) { Tried::Held } else { answer };
-        }
-        self.points.insert(key.clone(), Holders::from_elem((txn, mode), 1));
-        self.owners.entry(txn).or_default().points.push(key.clone());
-        answer
-    }
+        // A new entry has no holder that could refuse, so it does not stay empty.
+let holders = self.points.entry(key.clone()).or_default();
+if holders.iter().any(|(t, m)| *t != txn && m.conflicts(mode)) { return Tried::Refused; }
+let known = holders.iter().find(|(t, _)| *t == txn).map(|(_, m)| *m);
+if known.is_some_and(|known| known.includes(mode)) { return Tried::Held; }
+add_holder(holders, txn, mode);
+if known.is_none() { self.owners.entry(txn).or_default().points.push(key.clone()); }
+if known.is_some_and(certifies) { Tried::Held } else { answer }
+}
 
-    /// Takes the locks in `needs` in order, and keeps the granted ones while it waits for the rest. Effects on other
+/// Takes the locks in `needs` in order, and keeps the granted ones while it waits for the rest. Effects on other
     /// requests are appended to `events`.
     ///
     /// # Panics
@@ -335,7 +329,26 @@ impl LockTable {
         }
     }
 
-    /// Removes a transaction from every index, and retries those that it may have kept waiting.
+    /// Removes the locks of an owner that has left `owners`.
+fn remove_locks(&mut self, txn: &TxnId, owner: &Owner) {
+let is_large = owner.points.len() + owner.spans.len() > MANY_LOCKS;
+if is_large && self.owners.is_empty() {
+(self.points, self.segments) = (BTreeMap::new(), Segments::default());
+return;
+}
+if is_large && 4 * owner.points.len() > self.points.len() {
+self.points.retain(|_, holders| !remove_holder(holders, txn) || !holders.is_empty());
+} else {
+for key in &owner.points {
+if let Entry::Occupied(mut entry) = self.points.entry(key.clone()) && remove_holder(entry.get_mut(), txn) && entry.get().is_empty() {
+entry.remove();
+}
+}
+}
+for span in &owner.spans { self.segments.remove(span, txn); }
+}
+
+/// Removes a transaction from every index, and retries those that it may have kept waiting.
     fn drop_owner(&mut self, txn: TxnId, work: &mut BTreeSet<WaiterKey>) -> Vec<Ticket> {
         let mine: Vec<WaiterKey> =
             self.waiters.range((txn, Ticket(0))..=(txn, Ticket(u64::MAX))).map(|(k, _)| *k).collect();
@@ -343,18 +356,8 @@ impl LockTable {
             self.dequeue(*key, work);
         }
         if let Some(owner) = self.owners.remove(&txn) {
-            for key in &owner.points {
-                if let Some(holders) = self.points.get_mut(key) {
-                    remove_holder(holders, &txn);
-                    if holders.is_empty() {
-                        self.points.remove(key);
-                    }
-                }
-            }
-            for span in &owner.spans {
-                self.segments.remove(span, &txn);
-            }
-            if !self.waiters.is_empty() {
+            self.remove_locks(&txn, &owner);
+if !self.waiters.is_empty() {
                 owner.points.into_iter().for_each(|k| self.candidates(&Target::Point(k), work));
                 owner.spans.into_iter().for_each(|s| self.candidates(&Target::Span(s), work));
             }

@@ -1,12 +1,43 @@
 //! Keys and spans of keys.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use bytes::Bytes;
 
 /// An encoded key. Ordered as bytes; what the bytes mean is the business of `meridian-keys` alone.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct Key(Bytes);
+
+impl Ord for Key {
+    /// Most keys differ within a few words, which are compared in less time than a call of `memcmp` takes.
+    #[inline]
+    fn cmp(&self, other: &Key) -> Ordering {
+        let (a, b) = (self.as_bytes(), other.as_bytes());
+        let mut from = 0;
+        while let (Some(x), Some(y)) = (a[from..].first_chunk(), b[from..].first_chunk()) {
+            let (x, y) = (u64::from_be_bytes(*x), u64::from_be_bytes(*y));
+            if x != y {
+                return x.cmp(&y);
+            }
+            from += 8;
+        }
+        while from < a.len() && from < b.len() {
+            if a[from] != b[from] {
+                return a[from].cmp(&b[from]);
+            }
+            from += 1;
+        }
+        a.len().cmp(&b.len())
+    }
+}
+
+impl PartialOrd for Key {
+    #[inline]
+    fn partial_cmp(&self, other: &Key) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl Key {
     /// The smallest key.
