@@ -228,7 +228,7 @@ impl Locking {
         Locking { lock: ReadLock::Exclusive, wait: LockWait::Wait, newer: Newer::Counts };
     /// Like [`Locking::ROW`], for a row that keeps its keys.
     pub const UPDATE: Locking = Locking { lock: ReadLock::NoKeyExclusive, ..Locking::ROW };
-    /// For a row that another one refers to.
+    /// For a row that another one refers to. The value of an existing row may read as empty.
     pub const KEY_SHARE: Locking = Locking { lock: ReadLock::KeyShare, ..Locking::SHARED };
 
     /// The plain read that searches for rows, which [`Locking::found`] then locks.
@@ -297,18 +297,36 @@ pub fn covered(span: &Span, resume: Option<&Span>, reverse: bool) -> Span {
     }
 }
 
-/// [`KvTxn::scan_many`], with one span after the other.
-pub async fn scan_each<T: KvTxn + ?Sized>(
-    txn: &T,
-    spans: Vec<Span>,
-    locking: Locking,
-) -> Result<Vec<ScanPage>, KvError> {
-    let limit = (meridian_types::limits::SCAN_PAGE_ROWS / spans.len().max(1)).max(64);
+/// A request for the first page of each of many short spans.
+#[derive(Clone, Debug)]
+pub struct SpansRequest {
+    pub spans: Vec<Span>,
+    /// Each span is read in descending order.
+    pub reverse: bool,
+    /// At most this many rows of each span; not 0.
+    pub limit: usize,
+    pub locking: Locking,
+}
+
+/// [`KvTxn::scan_spans`], with one span after the other.
+pub async fn scan_each<T: KvTxn + ?Sized>(txn: &T, request: SpansRequest) -> Result<Vec<ScanPage>, KvError> {
+    let SpansRequest { spans, reverse, limit, locking } = request;
+    let limit = limit.min((meridian_types::limits::SCAN_PAGE_ROWS / spans.len().max(1)).max(64));
     let mut pages = Vec::with_capacity(spans.len());
     for span in spans {
-        pages.push(txn.scan(ScanRequest { span, reverse: false, limit, locking }).await?);
+        pages.push(txn.scan(ScanRequest { span, reverse, limit, locking }).await?);
     }
     Ok(pages)
+}
+
+/// How a transaction may save requests when it makes many small ones (docs/decisions/0079). By default it does not.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Batching {
+    /// Plain reads may fetch neighbouring rows, and prefer this node's replica.
+    pub reads: bool,
+    /// Locking reads by key may get their locks later. The caller must be able to retry the transaction, and must call
+    /// [`KvTxn::take_late_locks`] before it reports the statement's outcome.
+    pub locks: bool,
 }
 
 /// One write: a value, or a deletion.
@@ -393,11 +411,33 @@ pub trait KvTxn: Send + Sync {
     /// Reads one page of a span.
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, KvError>;
 
-    /// Reads the first page of each of many short spans, in ascending order. The spans share one size budget, so the
-    /// pages may be much shorter than those of [`KvTxn::scan`].
-    async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
-        scan_each(self, spans, locking).await
+    /// Reads the first page of each of many short spans. The spans share one size budget, so the pages may be much
+    /// shorter than those of [`KvTxn::scan`].
+    async fn scan_spans(&self, request: SpansRequest) -> Result<Vec<ScanPage>, KvError> {
+        scan_each(self, request).await
     }
+
+    /// [`KvTxn::scan_spans`] in ascending order, for all rows.
+    async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
+        self.scan_spans(SpansRequest { spans, reverse: false, limit: usize::MAX, locking }).await
+    }
+
+    /// Applies to later reads; [`Batching::locks`] only until [`KvTxn::end_statement`].
+    fn set_batching(&self, _batching: Batching) {}
+
+    /// True if locking reads were answered whose locks are not taken yet.
+    fn has_late_locks(&self) -> bool {
+        false
+    }
+
+    /// Takes those locks. Fails with [`KvError::Retry`] if one of the answers no longer holds.
+    async fn take_late_locks(&self) -> Result<(), KvError> {
+        Ok(())
+    }
+
+    /// Marks the end of a client's statement. If it still has late locks, they are forgotten, and the caller must undo
+    /// the statement.
+    fn end_statement(&self) {}
 
     /// Cuts a span into ascending stretches by the cached shard map. Sends no message.
     fn stretches(&self, span: Span) -> Vec<Stretch> {

@@ -248,6 +248,11 @@ impl View {
         self.at.unwrap_or_default()
     }
 
+    /// A timestamp at or above all versions that the transaction has read.
+    pub fn newest_seen(&self) -> Timestamp {
+        self.at().max(self.newest)
+    }
+
     /// True if a newer snapshot can replace this one without validation.
     pub fn is_movable(&mut self) -> bool {
         match self.mode {

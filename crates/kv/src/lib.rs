@@ -65,9 +65,11 @@ mod repair;
 mod rescue;
 mod router;
 mod scrub;
+mod series;
 mod shard_update;
 mod snapshot;
 mod split;
+mod sweep;
 #[cfg(test)]
 mod tests;
 mod traffic;

@@ -139,6 +139,7 @@ impl Load {
 impl Txn {
     /// Brings all writes that are held to the shards.
     pub(crate) async fn hide_buffer(&self) -> Result<(), KvError> {
+        self.confirm_guesses().await?;
         let (layers, first, wait_limits) = {
             let mut state = self.open()?;
             state.load.is_torn = true;
@@ -220,6 +221,7 @@ impl Txn {
         keys: Keys,
         wait_limits: &WaitLimits,
     ) -> Result<bool, KvError> {
+        self.open()?.late.note_hidden(&writes);
         let (core, id) = (self.core(), self.open_id());
         let mut tries = Tries::with(wait_limits);
         while !writes.is_empty() {

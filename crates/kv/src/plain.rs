@@ -11,7 +11,7 @@
 use bytes::Bytes;
 use meridian_kv_api::{
     FragmentPage, KvError, KvTxn, LockWait, Locking, Newer, ReadCheck, ReadLock, Reads, RetryReason,
-    ScanPage, ScanRequest, View, covered,
+    ScanPage, ScanRequest, SpansRequest, View, covered,
 };
 use meridian_shard::ReadSet;
 use meridian_types::{Key, Span, Timestamp};
@@ -59,7 +59,7 @@ impl Txn {
         locking: Locking,
     ) -> Result<Option<Option<Bytes>>, KvError> {
         while let Some((at, snapshot)) = self.plain(locking)? {
-            let value = snapshot.read_key(key).await?;
+            let value = self.series.get(&snapshot, key).await?;
             if self.note_read(at, locking, Span::point(key)) {
                 return Ok(Some(value));
             }
@@ -74,7 +74,7 @@ impl Txn {
         locking: Locking,
     ) -> Result<Option<Vec<Option<Bytes>>>, KvError> {
         while let Some((at, snapshot)) = self.plain(locking)? {
-            let values = read::points(&snapshot, keys).await?;
+            let values = self.series.points(&snapshot, keys).await?;
             if keys.iter().all(|key| self.note_read(at, locking, Span::point(key))) {
                 return Ok(Some(values));
             }
@@ -85,7 +85,7 @@ impl Txn {
     /// Like [`Txn::get_plainly`], for one page of a scan.
     pub(crate) async fn scan_plainly(&self, request: &ScanRequest) -> Result<Option<ScanPage>, KvError> {
         while let Some((at, snapshot)) = self.plain(request.locking)? {
-            let page = read::page(&snapshot, request).await?;
+            let page = self.series.page(&snapshot, request).await?;
             if self.note_read(at, request.locking, page.covered(&request.span, request.reverse)) {
                 return Ok(Some(page));
             }
@@ -110,17 +110,17 @@ impl Txn {
     }
 
     /// Like [`Txn::get_plainly`], for the first pages of many spans.
-    pub(crate) async fn scan_many_plainly(
+    pub(crate) async fn scan_spans_plainly(
         &self,
-        spans: &[Span],
-        locking: Locking,
+        request: &SpansRequest,
     ) -> Result<Option<Vec<ScanPage>>, KvError> {
+        let SpansRequest { ref spans, reverse, locking, .. } = *request;
         while let Some((at, snapshot)) = self.plain(locking)? {
-            let pages = read::pages(&snapshot, spans).await?;
+            let pages = self.series.pages(&snapshot, request).await?;
             if pages
                 .iter()
                 .zip(spans)
-                .all(|(page, span)| self.note_read(at, locking, page.covered(span, false)))
+                .all(|(page, span)| self.note_read(at, locking, page.covered(span, reverse)))
             {
                 return Ok(Some(pages));
             }

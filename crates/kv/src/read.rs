@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use meridian_kv_api::{KvError, ScanPage, ScanRequest};
+use meridian_kv_api::{KvError, ScanPage, ScanRequest, SpansRequest};
 use meridian_shard::{ReadOp, ReadResult, ShardError};
 use meridian_types::{Key, Span, Timestamp, limits};
 
@@ -170,6 +170,15 @@ pub(crate) async fn cut_by_shard(
 
 /// Reads one page of a span, without the transaction's buffered writes.
 pub(crate) async fn page<R: Reader>(reader: &R, request: &ScanRequest) -> Result<ScanPage, KvError> {
+    page_within(reader, request, limits::SCAN_PAGE_BYTES).await
+}
+
+/// Like [`page`], for a page that ends with the row that reaches `limit_bytes`.
+pub(crate) async fn page_within<R: Reader>(
+    reader: &R,
+    request: &ScanRequest,
+    limit_bytes: usize,
+) -> Result<ScanPage, KvError> {
     let (span, reverse) = (&request.span, request.reverse);
     if span.is_empty() || request.limit == 0 {
         let resume = (!span.is_empty()).then(|| span.clone());
@@ -189,7 +198,7 @@ pub(crate) async fn page<R: Reader>(reader: &R, request: &ScanRequest) -> Result
             span: part.clone(),
             reverse,
             limit_rows: request.limit.min(limits::SCAN_PAGE_ROWS),
-            limit_bytes: limits::SCAN_PAGE_BYTES,
+            limit_bytes,
         };
         match reader.read_shard(&route.shard, vec![op], false, &mut tries).await {
             Ok(results) => return page_of(results, span, part, reverse),
@@ -200,9 +209,16 @@ pub(crate) async fn page<R: Reader>(reader: &R, request: &ScanRequest) -> Result
 }
 
 /// Reads the first page of each span, with one message to each shard. Together they are about as large as one page.
-pub(crate) async fn pages<R: Reader>(reader: &R, spans: &[Span]) -> Result<Vec<ScanPage>, KvError> {
-    let mut pages = vec![ScanPage::default(); spans.len()];
-    let mut missing: Vec<usize> = (0..spans.len()).filter(|at| !spans[*at].is_empty()).collect();
+/// `known` has the pages that need no read, by position.
+pub(crate) async fn pages<R: Reader>(
+    reader: &R,
+    request: &SpansRequest,
+    mut known: Vec<Option<ScanPage>>,
+) -> Result<Vec<ScanPage>, KvError> {
+    let SpansRequest { ref spans, reverse, limit, locking } = *request;
+    known.resize(spans.len(), None);
+    let mut missing: Vec<usize> =
+        (0..spans.len()).filter(|at| known[*at].is_none() && !spans[*at].is_empty()).collect();
     let limit_bytes = limits::SCAN_PAGE_BYTES / missing.len().max(1);
     let mut tries = Tries::new();
     while !missing.is_empty() {
@@ -210,9 +226,8 @@ pub(crate) async fn pages<R: Reader>(reader: &R, spans: &[Span]) -> Result<Vec<S
         reader.before_round(false)?;
         let part = |group: &Group, at: usize| spans[at].intersect(&group.shard.descriptor.span);
         let asks = groups.iter().map(|group| async move {
-            let limit_rows = limits::SCAN_PAGE_ROWS;
-            let op =
-                |at: &usize| ReadOp::Scan { span: part(group, *at), reverse: false, limit_rows, limit_bytes };
+            let limit_rows = limit.min(limits::SCAN_PAGE_ROWS);
+            let op = |at: &usize| ReadOp::Scan { span: part(group, *at), reverse, limit_rows, limit_bytes };
             reader
                 .read_shard(&group.shard, group.positions.iter().map(op).collect(), false, &mut Tries::new())
                 .await
@@ -223,7 +238,14 @@ pub(crate) async fn pages<R: Reader>(reader: &R, spans: &[Span]) -> Result<Vec<S
             match answer {
                 Ok(results) if results.len() == group.positions.len() => {
                     for (&at, result) in group.positions.iter().zip(results) {
-                        pages[at] = page_of([result], &spans[at], part(group, at), false)?;
+                        let own = part(group, at);
+                        known[at] = Some(if reverse && own.end != spans[at].end {
+                            // The span's last rows lie in a later shard.
+                            let whole = ScanRequest { span: spans[at].clone(), reverse, limit, locking };
+                            Box::pin(page_within(reader, &whole, limit_bytes)).await?
+                        } else {
+                            page_of([result], &spans[at], own, reverse)?
+                        });
                     }
                 }
                 Ok(results) => return Err(unexpected("Read of several spans", &results)),
@@ -235,7 +257,7 @@ pub(crate) async fn pages<R: Reader>(reader: &R, spans: &[Span]) -> Result<Vec<S
             tries.pause(reader.core(), "the shards of a read keep moving").await?;
         }
     }
-    Ok(pages)
+    Ok(known.into_iter().map(Option::unwrap_or_default).collect())
 }
 
 /// Builds a page from one shard's reply. Its resume span includes the part of `span` in further shards.

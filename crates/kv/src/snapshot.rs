@@ -11,7 +11,8 @@
 //! the table is GLOBAL, the local replica asks the leader to close the timestamp and then serves all reads at it.
 //!
 //! Scans prefer the local replica, and reads at a closed timestamp the quickest one. The leader is the fallback for
-//! both. A slow read is also sent to a second replica ([`crate::hedge`]).
+//! both. A slow read is also sent to a second replica ([`crate::hedge`]). Many reads in a row are a
+//! [series](crate::series).
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,8 +22,8 @@ use std::task::Poll;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
-    FragmentPage, FragmentRequest, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, Savepoint,
-    ScanPage, ScanRequest, Stretch, Traffic,
+    Batching, FragmentPage, FragmentRequest, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions,
+    Savepoint, ScanPage, ScanRequest, SpansRequest, Stretch, Traffic,
 };
 use meridian_rpc::CallError;
 use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response};
@@ -36,8 +37,12 @@ use crate::hedge::Kind;
 use crate::limits::{CLOSED_LAG, FOLLOWER_TIMEOUT};
 use crate::read::{self, Reader, value_of};
 use crate::router::Shard;
+use crate::series::Series;
 use crate::traffic::Counter;
 use crate::txn::Txn;
+
+/// How long a read by key waits for the local replica, when the leader would answer in one short round trip.
+const LOCAL_PATIENCE: std::time::Duration = std::time::Duration::from_millis(5);
 
 /// A read-only transaction.
 ///
@@ -53,6 +58,12 @@ pub(crate) struct Snapshot {
     /// Any replica is likely to have closed the present, as those of GLOBAL tables have.
     nearby: AtomicBool,
     traffic: Counter,
+    /// Reads by key try the local replica before a leader elsewhere.
+    prefers_local: AtomicBool,
+    /// The local replica has failed such a read.
+    has_lagged: AtomicBool,
+    /// Unused under a read-write transaction, whose series outlasts its snapshots.
+    series: Series,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +86,9 @@ impl Snapshot {
             hedges,
             nearby,
             traffic: Counter::default(),
+            prefers_local: AtomicBool::new(false),
+            has_lagged: AtomicBool::new(false),
+            series: Series::default(),
         }
     }
 
@@ -85,8 +99,44 @@ impl Snapshot {
         // Without a bound on the clock, no timestamp is known to be closed.
         let closed = core.now().map_or(Timestamp::ZERO, |now| now.earliest().saturating_sub(CLOSED_LAG));
         let chosen = Mutex::new(Some(Chosen { at, is_closed: at <= closed, by_leader: false }));
-        let (hedges, nearby) = (AtomicBool::new(true), AtomicBool::new(false));
-        Snapshot { core, options, chosen, first_scan: OnceLock::new(), hedges, nearby, traffic }
+        Snapshot { chosen, traffic, ..Snapshot::new(core, options) }
+    }
+
+    /// The timestamp, once it is chosen and serves all keys.
+    pub(crate) fn common_timestamp(&self) -> Option<Timestamp> {
+        self.chosen().filter(|chosen| !chosen.by_leader).map(|chosen| chosen.at)
+    }
+
+    pub(crate) fn prefer_local(&self, on: bool) {
+        self.prefers_local.store(on, Ordering::Relaxed);
+    }
+
+    /// True if the local replica was preferred in vain since the last call.
+    pub(crate) fn take_lag(&self) -> bool {
+        self.has_lagged.swap(false, Ordering::Relaxed)
+    }
+
+    pub(crate) fn has_local_replica(&self, key: &Key) -> bool {
+        self.core.router.shard(key).is_some_and(|shard| shard.has_data_on(self.core.node))
+    }
+
+    fn tries_local(&self, shard: &Shard) -> bool {
+        let local = self.core.node;
+        self.prefers_local.load(Ordering::Relaxed)
+            && shard.leader() != Some(local)
+            && shard.has_data_on(local)
+    }
+
+    /// Reads at this node's follower. `None` if it is late or refuses; the leader then reports any real error.
+    async fn read_locally(&self, shard: &Shard, ops: Vec<ReadOp>) -> Option<Vec<ReadResult>> {
+        let mode = ReadMode::At(self.common_timestamp()?);
+        let call = self.core.call_patiently(self.core.node, shard.group(), Request::Read { mode, ops });
+        let Ok(Ok(response)) = tokio::time::timeout(LOCAL_PATIENCE, call).await else {
+            self.has_lagged.store(true, Ordering::Relaxed);
+            return None;
+        };
+        self.count(shard, self.core.node, &response);
+        self.accept(mode, response).ok()
     }
 
     /// Reads one key.
@@ -288,6 +338,12 @@ impl Snapshot {
             return None;
         }
         let mode = chosen.map_or(ReadMode::Strong, |chosen| ReadMode::At(chosen.at));
+        if self.tries_local(&shard)
+            && let Some(mut results) =
+                Box::pin(self.read_locally(&shard, vec![ReadOp::Get(key.clone())])).await
+        {
+            return results.pop().map(value_of);
+        }
         let request = Request::Read { mode, ops: vec![ReadOp::Get(key.clone())] };
         let asked = is_elsewhere.then(Instant::now);
         let answer = self.core.call_patiently(node, shard.group(), request).await;
@@ -336,6 +392,13 @@ impl Reader for Snapshot {
         let kind = if is_point { Kind::Points } else { Kind::Scan };
         let make = || Request::Read { mode, ops: ops.clone() };
         let follower = self.follower(shard, chosen, kind);
+        if is_point
+            && follower.is_none()
+            && self.tries_local(shard)
+            && let Some(results) = Box::pin(self.read_locally(shard, ops.clone())).await
+        {
+            return Ok(results);
+        }
         let first = follower.unwrap_or_else(|| self.core.leader_or_guess(shard));
         let answer = async {
             if let Some(node) = follower
@@ -366,11 +429,11 @@ impl KvTxn for Snapshot {
     }
 
     async fn get(&self, key: Key, _locking: Locking) -> Result<Option<Bytes>, KvError> {
-        self.read_key(&key).await
+        self.series.get(self, &key).await
     }
 
     async fn multi_get(&self, keys: Vec<Key>, _locking: Locking) -> Result<Vec<Option<Bytes>>, KvError> {
-        read::points(self, &keys).await
+        self.series.points(self, &keys).await
     }
 
     async fn lock_free(
@@ -383,11 +446,15 @@ impl KvTxn for Snapshot {
     }
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, KvError> {
-        read::page(self, &request).await
+        self.series.page(self, &request).await
     }
 
-    async fn scan_many(&self, spans: Vec<Span>, _locking: Locking) -> Result<Vec<ScanPage>, KvError> {
-        read::pages(self, &spans).await
+    async fn scan_spans(&self, request: SpansRequest) -> Result<Vec<ScanPage>, KvError> {
+        self.series.pages(self, &request).await
+    }
+
+    fn set_batching(&self, batching: Batching) {
+        self.series.switch(batching.reads);
     }
 
     fn stretches(&self, span: Span) -> Vec<Stretch> {

@@ -11,6 +11,7 @@
 //! must then be told when the transaction ends.
 
 mod hold;
+mod late_locks;
 mod locking;
 mod operations;
 
@@ -29,6 +30,7 @@ use crate::gateway::Core;
 use crate::heartbeat::LiveTxn;
 use crate::load::Load;
 use crate::router::Shard;
+use crate::series::Series;
 use crate::wait_limits::WaitLimits;
 
 pub(crate) use locking::LockingReader;
@@ -64,6 +66,7 @@ pub(crate) struct TxnState {
     sent: Option<Sent>,
     /// Writes already hidden at the shards, and the savepoints.
     pub(crate) load: Load,
+    pub(crate) late: late_locks::LateLocks,
     lock_timeout: Option<Duration>,
     phase: Phase,
     is_listed: bool,
@@ -129,6 +132,10 @@ pub(crate) struct Txn {
     is_patient: bool,
     /// The current statement has met a deadlock, and wounds after all.
     is_deadlocked: AtomicBool,
+    /// The plain reads.
+    pub(crate) series: Series,
+    /// The reads behind [guesses](late_locks), which have their own snapshot.
+    guess_series: Series,
 }
 
 impl Txn {
@@ -142,6 +149,7 @@ impl Txn {
             view: View::starting_at(options.reads, options.old),
             sent: None,
             load: Load::default(),
+            late: Default::default(),
             lock_timeout: None,
             phase: if id.is_some() { Phase::Open } else { Phase::Dead(unborn()) },
             is_listed: false,
@@ -151,7 +159,15 @@ impl Txn {
             live.aged.get_or_init(|| id);
         }
         let is_patient = matches!(options.reads, Reads::Snapshot | Reads::Statement);
-        Txn { core, id, live, is_patient, is_deadlocked: AtomicBool::new(false) }
+        Txn {
+            core,
+            id,
+            live,
+            is_patient,
+            is_deadlocked: AtomicBool::new(false),
+            series: Series::default(),
+            guess_series: Series::default(),
+        }
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {
@@ -223,6 +239,7 @@ impl Txn {
             state.phase = Phase::Ended;
             state.buffer = WriteBuffer::new();
             state.sent = None;
+            state.late.end_statement();
             std::mem::take(&mut state.touched)
         };
         self.unlist();

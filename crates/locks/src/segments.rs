@@ -107,14 +107,14 @@ impl Segments {
         if span.is_empty() {
             return;
         }
-// Most spans meet no other, which the last segment before their end shows.
-let below = span.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-let last = self.by_start.range::<Key, _>((Bound::Unbounded, below)).next_back();
-if last.is_none_or(|(_, last)| last.end.as_ref().is_some_and(|end| *end <= span.start)) {
-let holders = Holders::from_elem((txn, mode), 1);
-self.by_start.insert(span.start.clone(), Segment { end: span.end.clone(), holders });
-return;
-}
+        // Most spans meet no other, which the last segment before their end shows.
+        let below = span.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        let last = self.by_start.range::<Key, _>((Bound::Unbounded, below)).next_back();
+        if last.is_none_or(|(_, last)| last.end.as_ref().is_some_and(|end| *end <= span.start)) {
+            let holders = Holders::from_elem((txn, mode), 1);
+            self.by_start.insert(span.start.clone(), Segment { end: span.end.clone(), holders });
+            return;
+        }
         self.cut(&span.start);
         if let Some(end) = &span.end {
             self.cut(end);

@@ -101,16 +101,22 @@ impl LockTable {
             }
         }
         // A new entry has no holder that could refuse, so it does not stay empty.
-let holders = self.points.entry(key.clone()).or_default();
-if holders.iter().any(|(t, m)| *t != txn && m.conflicts(mode)) { return Tried::Refused; }
-let known = holders.iter().find(|(t, _)| *t == txn).map(|(_, m)| *m);
-if known.is_some_and(|known| known.includes(mode)) { return Tried::Held; }
-add_holder(holders, txn, mode);
-if known.is_none() { self.owners.entry(txn).or_default().points.push(key.clone()); }
-if known.is_some_and(certifies) { Tried::Held } else { answer }
-}
+        let holders = self.points.entry(key.clone()).or_default();
+        if holders.iter().any(|(t, m)| *t != txn && m.conflicts(mode)) {
+            return Tried::Refused;
+        }
+        let known = holders.iter().find(|(t, _)| *t == txn).map(|(_, m)| *m);
+        if known.is_some_and(|known| known.includes(mode)) {
+            return Tried::Held;
+        }
+        add_holder(holders, txn, mode);
+        if known.is_none() {
+            self.owners.entry(txn).or_default().points.push(key.clone());
+        }
+        if known.is_some_and(certifies) { Tried::Held } else { answer }
+    }
 
-/// Takes the locks in `needs` in order, and keeps the granted ones while it waits for the rest. Effects on other
+    /// Takes the locks in `needs` in order, and keeps the granted ones while it waits for the rest. Effects on other
     /// requests are appended to `events`.
     ///
     /// # Panics
@@ -330,25 +336,30 @@ if known.is_some_and(certifies) { Tried::Held } else { answer }
     }
 
     /// Removes the locks of an owner that has left `owners`.
-fn remove_locks(&mut self, txn: &TxnId, owner: &Owner) {
-let is_large = owner.points.len() + owner.spans.len() > MANY_LOCKS;
-if is_large && self.owners.is_empty() {
-(self.points, self.segments) = (BTreeMap::new(), Segments::default());
-return;
-}
-if is_large && 4 * owner.points.len() > self.points.len() {
-self.points.retain(|_, holders| !remove_holder(holders, txn) || !holders.is_empty());
-} else {
-for key in &owner.points {
-if let Entry::Occupied(mut entry) = self.points.entry(key.clone()) && remove_holder(entry.get_mut(), txn) && entry.get().is_empty() {
-entry.remove();
-}
-}
-}
-for span in &owner.spans { self.segments.remove(span, txn); }
-}
+    fn remove_locks(&mut self, txn: &TxnId, owner: &Owner) {
+        let is_large = owner.points.len() + owner.spans.len() > MANY_LOCKS;
+        if is_large && self.owners.is_empty() {
+            (self.points, self.segments) = (BTreeMap::new(), Segments::default());
+            return;
+        }
+        if is_large && 4 * owner.points.len() > self.points.len() {
+            self.points.retain(|_, holders| !remove_holder(holders, txn) || !holders.is_empty());
+        } else {
+            for key in &owner.points {
+                if let Entry::Occupied(mut entry) = self.points.entry(key.clone())
+                    && remove_holder(entry.get_mut(), txn)
+                    && entry.get().is_empty()
+                {
+                    entry.remove();
+                }
+            }
+        }
+        for span in &owner.spans {
+            self.segments.remove(span, txn);
+        }
+    }
 
-/// Removes a transaction from every index, and retries those that it may have kept waiting.
+    /// Removes a transaction from every index, and retries those that it may have kept waiting.
     fn drop_owner(&mut self, txn: TxnId, work: &mut BTreeSet<WaiterKey>) -> Vec<Ticket> {
         let mine: Vec<WaiterKey> =
             self.waiters.range((txn, Ticket(0))..=(txn, Ticket(u64::MAX))).map(|(k, _)| *k).collect();
@@ -357,7 +368,7 @@ for span in &owner.spans { self.segments.remove(span, txn); }
         }
         if let Some(owner) = self.owners.remove(&txn) {
             self.remove_locks(&txn, &owner);
-if !self.waiters.is_empty() {
+            if !self.waiters.is_empty() {
                 owner.points.into_iter().for_each(|k| self.candidates(&Target::Point(k), work));
                 owner.spans.into_iter().for_each(|s| self.candidates(&Target::Span(s), work));
             }

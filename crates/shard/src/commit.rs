@@ -392,7 +392,11 @@ impl Replica {
     /// off the history at `s`.
     pub(crate) fn note_written(&mut self, s: Timestamp, writes: &[Write], spans: &[Span]) {
         let recent = &mut self.leader_mut().recent;
-        if spans.is_empty() { recent.wrote(writes, s); } else { recent.lose(s); }
+        if spans.is_empty() {
+            recent.wrote(writes, s);
+        } else {
+            recent.lose(s);
+        }
     }
 
     /// Pins a transaction and moves it to `phase`. The caller must propose its entry before it handles the returned

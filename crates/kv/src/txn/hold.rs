@@ -10,6 +10,8 @@ use crate::call::{Resend, Tries};
 impl Txn {
     /// See [`KvTxn::lock_for_hold`].
     pub(super) async fn lock_all(&self) -> Result<Held, KvError> {
+        self.confirm_guesses().await?;
+        self.end_statement();
         let is_validated = self.needs_validation() || self.has_read_old();
         let buffer = {
             let mut state = self.open()?;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
-    FragmentPage, KvError, KvTxn, KvWrite, Loading, LockWait, Locking, NewRows, Reads, Savepoint, ScanPage,
-    ScanRequest, Stretch, Traffic, Waits, WriteBuffer,
+    Batching, FragmentPage, KvError, KvTxn, KvWrite, Loading, LockWait, Locking, NewRows, Reads, Savepoint,
+    ScanPage, ScanRequest, SpansRequest, Stretch, Traffic, Waits, WriteBuffer,
 };
 use meridian_shard::ReadSet;
 use meridian_types::{Key, Span, Timestamp, TxnId};
@@ -17,7 +17,7 @@ use super::{LockingReader, Phase, Txn};
 use crate::commit::Bounds;
 use crate::limits::{CHUNK_BYTES, HELD_BYTES_MAX};
 use crate::plain::CHANGED;
-use crate::read;
+use crate::{read, sweep};
 
 impl Txn {
     /// The transaction's own write of `key`, if that answers the read. NOWAIT and SKIP LOCKED reads must still ask the
@@ -28,7 +28,7 @@ impl Txn {
         if locking.wait != LockWait::Wait {
             return Ok(None);
         }
-        Ok(state.buffer.get(key).cloned())
+        Ok(state.buffer.get(key).cloned().or_else(|| state.late.parent(key, locking).map(Some)))
     }
 
     /// Reports an aborted commit as stopped if it was cancelled, so that the caller does not retry it.
@@ -98,6 +98,12 @@ impl KvTxn for Txn {
         if let Some(value) = self.own_write(&key, locking)? {
             return Ok(value);
         }
+        if !self.reads_plainly(locking)
+            && self.may_guess(1, locking)
+            && let Some(value) = Box::pin(self.guess(&key, locking)).await?
+        {
+            return Ok(value);
+        }
         if self.reads_plainly(locking) {
             if let Some(value) = self.get_plainly(&key, locking).await? {
                 return Ok(self.live.state.lock().buffer.get(&key).cloned().unwrap_or(value));
@@ -138,6 +144,9 @@ impl KvTxn for Txn {
         }
         let plain = match self.reads_plainly(locking) {
             true => self.multi_get_plainly(&stored, locking).await?,
+            false if self.may_guess(stored.len(), locking) => {
+                Box::pin(self.guess_all(&stored, locking)).await?
+            }
             false => None,
         };
         let read = match plain {
@@ -147,12 +156,15 @@ impl KvTxn for Txn {
                 let reader = LockingReader::new(self, locking);
                 let read = self.note(read::points(&reader, &stored).await)?;
                 self.check_locked_read(reader.newest(), locking).await?;
+                self.live.state.lock().late.note_locked(&stored, &read, locking);
                 read
             }
         };
         let state = self.live.state.lock();
         for ((i, key), value) in positions.into_iter().zip(&stored).zip(read) {
-            values[i] = state.buffer.get(key).cloned().unwrap_or(value);
+            // A read that waits has looked into the buffer already.
+            let own = if locking.wait == LockWait::Wait { None } else { state.buffer.get(key) };
+            values[i] = own.cloned().unwrap_or(value);
         }
         Ok(values)
     }
@@ -176,15 +188,48 @@ impl KvTxn for Txn {
         Ok(state.buffer.overlay(page, &request.span, request.reverse, request.limit))
     }
 
-    async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
-        if self.reads_plainly(locking)
-            && let Some(pages) = self.scan_many_plainly(&spans, locking).await?
-        {
-            let state = self.live.state.lock();
-            let overlaid = |(page, span)| state.buffer.overlay(page, span, false, usize::MAX);
-            return Ok(pages.into_iter().zip(&spans).map(overlaid).collect());
-        }
-        meridian_kv_api::scan_each(self, spans, locking).await
+    async fn scan_spans(&self, mut request: SpansRequest) -> Result<Vec<ScanPage>, KvError> {
+        let plain = match self.reads_plainly(request.locking) {
+            true => self.scan_spans_plainly(&request).await?,
+            false => None,
+        };
+        let pages = match plain {
+            Some(pages) => pages,
+            None if request.locking.wait == LockWait::SkipLocked => {
+                return meridian_kv_api::scan_each(self, request).await;
+            }
+            None => {
+                request.locking = Box::pin(self.lock_plainly(request.locking)).await?;
+                let reader = LockingReader::new(self, request.locking);
+                let pages = self.note(match self.series.is_on() {
+                    true => sweep::pages(&reader, &request, false).await,
+                    false => read::pages(&reader, &request, Vec::new()).await,
+                })?;
+                self.check_locked_read(reader.newest(), request.locking).await?;
+                pages
+            }
+        };
+        let state = self.live.state.lock();
+        let overlaid = |(page, span)| state.buffer.overlay(page, span, request.reverse, request.limit);
+        Ok(pages.into_iter().zip(&request.spans).map(overlaid).collect())
+    }
+
+    fn set_batching(&self, batching: Batching) {
+        self.series.switch(batching.reads);
+        self.guess_series.switch(batching.locks);
+        self.live.state.lock().late.is_allowed = batching.locks;
+    }
+
+    fn has_late_locks(&self) -> bool {
+        !self.live.state.lock().late.is_empty()
+    }
+
+    async fn take_late_locks(&self) -> Result<(), KvError> {
+        self.confirm_guesses().await
+    }
+
+    fn end_statement(&self) {
+        self.live.state.lock().late.end_statement();
     }
 
     fn stretches(&self, span: Span) -> Vec<Stretch> {
@@ -269,6 +314,7 @@ impl KvTxn for Txn {
     }
 
     async fn send_ahead(&self) -> Result<(), KvError> {
+        self.confirm_guesses().await?;
         if self.live.state.lock().load.is_begun() {
             return self.hide_buffer().await;
         }
@@ -305,6 +351,13 @@ impl KvTxn for Txn {
 
     async fn commit(&self) -> Result<Option<Timestamp>, KvError> {
         self.live.state.lock().load.check_whole()?;
+        if self.has_late_locks() {
+            let wait_limits = self.commit_wait_limits(&self.live.state.lock());
+            if let Ok(Err(error)) | Err(error) = wait_limits.unless_stopped(self.confirm_guesses()).await {
+                self.abandon();
+                return self.unless_stopped(Err(error));
+            }
+        }
         let mut reads = ReadSet::default();
         if self.has_read_old() {
             match self.note(Box::pin(self.advance_snapshot()).await) {
@@ -384,6 +437,7 @@ impl KvTxn for Txn {
     }
 
     async fn rollback_confirmed(&self) -> Result<(), KvError> {
+        self.confirm_guesses().await?;
         let (touched, wait_limits) = {
             let mut state = self.live.state.lock();
             match &state.phase {

@@ -221,11 +221,27 @@ impl KvTxn for Beside {
         }
     }
 
-    async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
-        if spans.iter().any(|span| self.own.has(&span.start)) {
-            return meridian_kv_api::scan_each(self, spans, locking).await;
+    async fn scan_spans(&self, request: meridian_kv_api::SpansRequest) -> Result<Vec<ScanPage>, KvError> {
+        if request.spans.iter().any(|span| self.own.has(&span.start)) {
+            return meridian_kv_api::scan_each(self, request).await;
         }
-        self.kv.scan_many(spans, locking).await
+        self.kv.scan_spans(request).await
+    }
+
+    fn set_batching(&self, batching: meridian_kv_api::Batching) {
+        self.kv.set_batching(batching);
+    }
+
+    fn has_late_locks(&self) -> bool {
+        self.kv.has_late_locks()
+    }
+
+    async fn take_late_locks(&self) -> Result<(), KvError> {
+        self.kv.take_late_locks().await
+    }
+
+    fn end_statement(&self) {
+        self.kv.end_statement();
     }
 
     fn stretches(&self, span: Span) -> Vec<meridian_kv_api::Stretch> {

@@ -1,0 +1,219 @@
+//! Locks that a statement asks for one by one, and gets in batches (docs/decisions/0079).
+//!
+//! ```text
+//!   many small locking reads --> further ones are *guessed* from a fresh snapshot, without a lock
+//!   a full batch, the statement's end --> the leaders lock and read these keys; another value: the transaction restarts
+//! ```
+//! A guess that holds is what a locking read at that later moment returns, and its lock stays until the commit.
+//!
+//! Invariant: no write leaves the gateway while a guess is open.
+
+use std::collections::{BTreeMap, HashSet};
+
+use bytes::Bytes;
+use meridian_kv_api::{KvError, LockWait, Locking, ReadLock, Reads, SpanSet};
+use meridian_shard::Write;
+use meridian_types::{Key, Span, Timestamp};
+
+use super::{LockingReader, Txn};
+use crate::plain::CHANGED;
+use crate::read;
+use crate::series::index_of;
+use crate::snapshot::Snapshot;
+
+/// Small locking reads that a statement makes at once. Short statements thus queue for hot rows, and never restart.
+const PROMPT_READS: usize = 64;
+/// A read of more keys is worth its own request.
+const SMALL_READ_KEYS: usize = 8;
+const BATCH_KEYS: usize = 1024;
+const BATCH_BYTES: usize = 1 << 20;
+/// The most memory for [`LateLocks::parents`].
+const PARENTS_BYTES: usize = 8 << 20;
+
+/// The guesses of a transaction's current statement.
+#[derive(Default)]
+pub(crate) struct LateLocks {
+    pub(super) is_allowed: bool,
+    small_reads: usize,
+    /// The snapshot of the current batch.
+    at: Option<Timestamp>,
+    guesses: Vec<(Locking, BTreeMap<Key, Option<Bytes>>)>,
+    guessed_bytes: usize,
+    /// Covers the transaction's hidden writes, which no snapshot shows.
+    hidden: SpanSet,
+    /// Keys that exist and are held with [`Locking::KEY_SHARE`], so that only this transaction can delete them.
+    parents: HashSet<Key>,
+    parents_bytes: usize,
+}
+
+impl LateLocks {
+    pub(super) fn is_empty(&self) -> bool {
+        self.guesses.is_empty()
+    }
+
+    fn is_full(&self) -> bool {
+        self.guessed_bytes >= BATCH_BYTES || self.guesses.iter().any(|(_, keys)| keys.len() >= BATCH_KEYS)
+    }
+
+    pub(super) fn end_statement(&mut self) {
+        *self = LateLocks { hidden: std::mem::take(&mut self.hidden), ..LateLocks::default() };
+    }
+
+    /// Notes ascending writes that are about to be hidden at the shards.
+    pub(crate) fn note_hidden(&mut self, mut writes: &[Write]) {
+        while let Some(first) = writes.first() {
+            let mut count = 1;
+            if let Some(index) = index_of(&first.key) {
+                count = writes.partition_point(|write| index.contains(write.key.as_bytes()));
+                self.hidden.insert(Span::new(first.key.clone(), Some(writes[count - 1].key.next())));
+            }
+            writes = &writes[count..];
+        }
+    }
+
+    /// The answer to a repeated check of a foreign key.
+    pub(super) fn parent(&self, key: &Key, locking: Locking) -> Option<Bytes> {
+        if locking != Locking::KEY_SHARE {
+            return None;
+        }
+        (self.parents.contains(key) && !self.hidden.contains(key)).then(Bytes::new)
+    }
+
+    /// Remembers what a locking read has found, if the statement is large enough to ask again.
+    pub(super) fn note_locked(&mut self, keys: &[Key], values: &[Option<Bytes>], locking: Locking) {
+        if locking != Locking::KEY_SHARE || !self.is_allowed || keys.len() + self.small_reads <= PROMPT_READS
+        {
+            return;
+        }
+        for (key, value) in keys.iter().zip(values) {
+            if value.is_some() && self.parents_bytes < PARENTS_BYTES {
+                self.parents_bytes += key.as_bytes().len() + 2 * size_of::<Key>();
+                self.parents.insert(key.clone());
+            }
+        }
+    }
+
+    fn guessed(&self, key: &Key, locking: Locking) -> Option<Option<Bytes>> {
+        self.guesses.iter().find(|(of, _)| *of == locking)?.1.get(key).cloned()
+    }
+
+    fn add(&mut self, key: Key, value: Option<Bytes>, locking: Locking) -> Option<Bytes> {
+        let at = self.guesses.iter().position(|(of, _)| *of == locking).unwrap_or_else(|| {
+            self.guesses.push((locking, BTreeMap::new()));
+            self.guesses.len() - 1
+        });
+        self.guessed_bytes += key.as_bytes().len() + value.as_ref().map_or(0, Bytes::len);
+        self.guesses[at].1.entry(key).or_insert(value).clone()
+    }
+}
+
+impl Txn {
+    /// Counts a locking read of so many keys. Returns `true` if [`Txn::guess`] is worth a try.
+    pub(super) fn may_guess(&self, keys: usize, locking: Locking) -> bool {
+        if keys > SMALL_READ_KEYS || locking.wait != LockWait::Wait || locking.lock == ReadLock::None {
+            return false;
+        }
+        let late = &mut self.live.state.lock().late;
+        late.small_reads += usize::from(late.is_allowed);
+        late.is_allowed && late.small_reads > PROMPT_READS
+    }
+
+    /// Answers a locking read without its lock; `None` if the caller has to take the lock now.
+    pub(super) async fn guess(&self, key: &Key, locking: Locking) -> Result<Option<Option<Bytes>>, KvError> {
+        let Some(shard) = self.core.router.shard(key) else { return Ok(None) };
+        let saves_a_trip = shard.leader() != Some(self.core.node) && shard.has_data_on(self.core.node);
+        let is_check = locking == Locking::EXCLUSIVE || locking == Locking::KEY_SHARE;
+        let (at, guesses_rows) = {
+            let mut state = self.open()?;
+            if let Some(value) = state.late.guessed(key, locking) {
+                return Ok(Some(value));
+            }
+            // At the weaker levels a concurrent change of a row must not restart the transaction.
+            let guesses_rows = saves_a_trip && state.view.mode() == Reads::Proved;
+            let is_of_table = meridian_keys::IndexKey::parse(key.as_bytes()).is_ok();
+            if !(is_check || guesses_rows) || !is_of_table || state.late.hidden.contains(key) {
+                return Ok(None);
+            }
+            let at = match state.late.at {
+                Some(at) => at,
+                None => self.core.now()?.latest(),
+            };
+            let at = at.max(state.view.newest_seen());
+            state.late.at = Some(at);
+            (at, guesses_rows)
+        };
+        let snapshot = Snapshot::new_at(self, at);
+        let value = match saves_a_trip {
+            true => Some(self.guess_series.get(&snapshot, key).await?),
+            false => self.guess_series.get_ahead(&snapshot, key).await?,
+        };
+        // A check that would fail waits for its lock: the holder may be about to make it pass.
+        let is_usable = |value: &Option<Bytes>| match is_check {
+            true => value.is_some() == (locking == Locking::KEY_SHARE),
+            false => guesses_rows,
+        };
+        let Some(value) = value.filter(is_usable) else { return Ok(None) };
+        let (value, is_full) = {
+            let mut state = self.open()?;
+            (state.late.add(key.clone(), value, locking), state.late.is_full())
+        };
+        if is_full {
+            self.confirm_guesses().await?;
+        }
+        Ok(Some(value))
+    }
+
+    /// Like [`Txn::guess`], for all of the keys or none.
+    pub(super) async fn guess_all(
+        &self,
+        keys: &[Key],
+        locking: Locking,
+    ) -> Result<Option<Vec<Option<Bytes>>>, KvError> {
+        let mut values = Vec::with_capacity(keys.len());
+        for key in keys {
+            let Some(value) = self.guess(key, locking).await? else { return Ok(None) };
+            values.push(value);
+        }
+        Ok(Some(values))
+    }
+
+    /// Takes the locks of all open guesses.
+    ///
+    /// # Errors
+    /// [`KvError::Retry`] if a guess was wrong.
+    pub(crate) async fn confirm_guesses(&self) -> Result<(), KvError> {
+        if self.live.state.lock().late.is_empty() {
+            return Ok(());
+        }
+        self.note(Box::pin(self.lock_guessed()).await)
+    }
+
+    async fn lock_guessed(&self) -> Result<(), KvError> {
+        loop {
+            // The guesses stay in place meanwhile, because a handler may catch a cancellation and go on.
+            let (locking, keys, guessed) = {
+                let mut state = self.open()?;
+                let Some((locking, guesses)) = state.late.guesses.first() else {
+                    (state.late.at, state.late.guessed_bytes) = (None, 0);
+                    return Ok(());
+                };
+                let keys: Vec<Key> = guesses.keys().cloned().collect();
+                (*locking, keys, guesses.values().cloned().collect::<Vec<_>>())
+            };
+            let reader = LockingReader::new(self, locking);
+            let found = read::points(&reader, &keys).await?;
+            let holds = if locking == Locking::KEY_SHARE {
+                found.iter().all(Option::is_some)
+            } else {
+                found == guessed
+            };
+            if !holds {
+                return Err(CHANGED);
+            }
+            self.check_locked_read(reader.newest(), locking).await?;
+            let mut state = self.open()?;
+            state.late.note_locked(&keys, &found, locking);
+            state.late.guesses.retain(|(of, guesses)| *of != locking || !guesses.keys().eq(&keys));
+        }
+    }
+}
