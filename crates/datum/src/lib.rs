@@ -56,6 +56,7 @@ pub use key::{is_key_type, key_is_exact, push_key, read_key};
 pub use meridian_budget::{reserve, tick};
 pub use partition_hash::{has_partition_hash, partition_hash};
 pub use plain::{Plain, PlainValue};
+pub use row::large;
 pub use row::{RowDecoder, decode_values, encode_row, encode_row_with_nulls, encode_values};
 pub use state::SqlState;
 pub use timezone::{Abbreviations, TimeZone, zone_release};

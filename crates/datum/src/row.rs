@@ -3,7 +3,7 @@
 //! A row is a list of `(column identifier, tag, value)`, ascending by identifier:
 //!
 //! ```text
-//! row    := version(0x01) field*
+//! row    := version field*                        version: 1, or 2 if a field is a reference
 //! field  := varint(delta << 4 | tag) payload      delta: identifier minus the one before (from 0)
 //!
 //! tag  value                     payload
@@ -20,6 +20,7 @@
 //!  9   array, row                varint length, then a nested encoding
 //! 10   char(n)                   varint number of trailing blanks, varint length, bytes without them
 //! 11   NULL                      none
+//! 12   reference to a large one  varint length, its tag, then size and CRC-32C of 4 bytes little-endian each
 //! ```
 //!
 //! It is self-describing to the extent that a reader can skip every field it does not want; what a value means beyond
@@ -28,6 +29,7 @@
 
 mod decode;
 mod encode;
+pub mod large;
 
 use crate::error::SqlError;
 use crate::state::SqlState;
@@ -37,8 +39,10 @@ pub use decode::{RowDecoder, decode_values};
 pub use encode::{encode_row, encode_row_with_nulls, encode_values};
 pub(crate) use encode::{varint, write_bytes, zigzag};
 
-/// The first byte of every row.
+/// The first byte of a row.
 const VERSION: u8 = 1;
+/// The first byte of a row that has [`large`] values.
+const WITH_REFERENCES: u8 = 2;
 
 const TAG_FALSE: u64 = 0;
 const TAG_TRUE: u64 = 1;
@@ -52,6 +56,7 @@ const TAG_UUID: u64 = 8;
 const TAG_NESTED: u64 = 9;
 const TAG_CHAR: u64 = 10;
 const TAG_NULL: u64 = 11;
+const TAG_REFERENCE: u64 = 12;
 /// Bits that a tag takes in a field's first varint.
 const TAG_BITS: u32 = 4;
 

@@ -34,6 +34,7 @@
 //! | `80 01 01 columns` | the [`change_log`] | records of changes | transactions on published tables |
 //! | `80 database 01 columns` | a [`large_object`] | pages, comment, head | `lo_create` and the like |
 //! | `80 table index columns` | [`IndexKey`]: a row or an index entry | encoded columns | SQL |
+//! | `80 table PIECES columns column number` | one of the [`pieces`] of a large value | packed bytes | SQL |
 //! | `80 table index bucket columns` | the same of an index with buckets; see [`bucket()`] | encoded columns | SQL |
 //! | `80 table index columns 05 table index columns` | a row of a child table, interleaved in its parent's row | encoded columns | SQL |
 //!
@@ -62,6 +63,7 @@ mod index;
 pub mod large_object;
 pub mod local;
 mod ordered;
+pub mod pieces;
 mod pretty;
 mod system;
 pub mod version;

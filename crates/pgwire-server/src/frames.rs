@@ -11,9 +11,12 @@ use pgwire::messages::{DecodeContext, PgWireFrontendMessage, startup};
 use crate::errors::protocol_violation;
 use crate::{bodies, function_call};
 
-/// Bytes of one message. PostgreSQL takes up to 1 GiB; a statement or a parameter beyond this is refused with 54000,
+/// Bytes of one message. PostgreSQL takes up to 1 GiB; a statement beyond this is refused with 54000,
 /// so that one client can't take the node's memory.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
+
+/// Bytes of Bind and CopyData, which have room for the largest value in hexadecimal digits.
+const DATA_BYTES_MAX: usize = 2 * meridian_datum::large::LARGE_BYTES_MAX + MESSAGE_BYTES_MAX;
 
 /// A greater length is no length, as in PostgreSQL.
 const LENGTH_MAX: usize = (1 << 30) - 1;
@@ -61,13 +64,14 @@ impl Frames {
         if !(4..=LENGTH_MAX).contains(&length) {
             return Err(FrameError::Broken(protocol_violation("invalid message length")));
         }
-        if length > MESSAGE_BYTES_MAX {
+        let limit = if matches!(buffer[0], b'B' | b'd') { DATA_BYTES_MAX } else { MESSAGE_BYTES_MAX };
+        if length > limit {
             let tag = buffer[0];
             self.refused = 1 + length;
             self.skip(buffer);
-            let message = format!("message of {length} bytes exceeds the limit of {MESSAGE_BYTES_MAX} bytes");
+            let message = format!("message of {length} bytes exceeds the limit of {limit} bytes");
             let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
-                .with_hint("Send large data in several statements, or with COPY.");
+                .with_hint("Send large data as parameters or with COPY. A value has 256 MB at most.");
             return Err(FrameError::BadBody { tag, error });
         }
         if buffer.len() < 1 + length {

@@ -6,12 +6,13 @@ use crate::array::{ArrayValue, Dimension, MAX_DIMENSIONS};
 use crate::column::{Column, IntKind};
 use crate::datum::Datum;
 use crate::decimal::{Decimal, MAX_SCALE};
-use crate::error::Result;
+use crate::error::{Result, SqlError};
 use crate::interval::Interval;
 use crate::jsonb::Jsonb;
+use crate::row::large::Reference;
 use crate::row::{
     TAG_BIG_DECIMAL, TAG_BITS, TAG_BYTES, TAG_CHAR, TAG_DECIMAL, TAG_FALSE, TAG_FLOAT, TAG_INT, TAG_INTERVAL,
-    TAG_NESTED, TAG_NULL, TAG_TRUE, TAG_UUID, VERSION, corrupt,
+    TAG_NESTED, TAG_NULL, TAG_REFERENCE, TAG_TRUE, TAG_UUID, VERSION, WITH_REFERENCES, corrupt,
 };
 use crate::types::DataType;
 
@@ -91,7 +92,7 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline]
-    fn skip(&mut self, tag: u64) -> Result<()> {
+    pub(super) fn skip(&mut self, tag: u64) -> Result<()> {
         match tag {
             TAG_FALSE | TAG_TRUE | TAG_NULL => {}
             TAG_INT => {
@@ -101,7 +102,7 @@ impl<'a> Cursor<'a> {
                 let n = self.byte()?;
                 self.take(usize::from(n))?;
             }
-            TAG_BYTES | TAG_BIG_DECIMAL | TAG_NESTED => {
+            TAG_BYTES | TAG_BIG_DECIMAL | TAG_NESTED | TAG_REFERENCE => {
                 self.bytes()?;
             }
             TAG_DECIMAL => {
@@ -158,7 +159,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads the payload of a field as a value of the type.
-    fn value(&mut self, tag: u64, data_type: &DataType) -> Result<Datum> {
+    pub(super) fn value(&mut self, tag: u64, data_type: &DataType) -> Result<Datum> {
         let small = |v: i64| i32::try_from(v).map_err(|_| corrupt("a field is out of its type's range"));
         Ok(match (tag, data_type) {
             (TAG_NULL, _) => Datum::Null,
@@ -321,7 +322,16 @@ pub fn decode_values(bytes: &[u8], types: &[DataType]) -> Result<Vec<Datum>> {
     }
 }
 
+/// Makes the datum for a reference in the column with this identifier.
+type OnReference<'a> = &'a dyn Fn(u32, Reference) -> Result<Datum>;
+
 impl RowDecoder {
+    /// XX000 for a reference that the caller is not prepared for.
+    #[cold]
+    pub fn refuse(id: u32, _: Reference) -> Result<Datum> {
+        Err(SqlError::internal(format!("the large value of column {id} was not read with its row")))
+    }
+
     /// A decoder of columns `(identifier, type, index in the output)`.
     pub fn new(wanted: impl IntoIterator<Item = (u32, DataType, usize)>) -> Self {
         let wanted = wanted.into_iter();
@@ -349,7 +359,7 @@ impl RowDecoder {
         mut absent: impl FnMut(&'d Wanted),
     ) -> Result<()> {
         let mut cursor = Cursor { rest: row };
-        if cursor.byte()? != VERSION {
+        if !matches!(cursor.byte()?, VERSION | WITH_REFERENCES) {
             return Err(corrupt("its version is unknown"));
         }
         let mut wanted = self.wanted.iter();
@@ -385,11 +395,25 @@ impl RowDecoder {
     /// Pushes one value per wanted column onto `columns`; for an absent one what is missing, which is NULL unless said
     /// otherwise.
     pub fn decode_columns(&self, row: &[u8], columns: &mut [Column]) -> Result<()> {
+        self.decode_columns_with(row, columns, &Self::refuse)
+    }
+
+    /// Like [`RowDecoder::decode_columns`], for a row that may have references.
+    pub fn decode_columns_with(
+        &self,
+        row: &[u8],
+        columns: &mut [Column],
+        large: OnReference<'_>,
+    ) -> Result<()> {
         // Does not allocate unless something is absent.
         let mut missing = Vec::new();
         self.walk(
             row,
-            |column, tag, cursor| cursor.push(tag, &column.data_type, &mut columns[column.at]),
+            |column, tag, cursor| match tag {
+                TAG_REFERENCE => large(column.id, Reference::decode(cursor.bytes()?)?)
+                    .map(|value| columns[column.at].push(value)),
+                _ => cursor.push(tag, &column.data_type, &mut columns[column.at]),
+            },
             |column| missing.push(column),
         )?;
         for column in missing {
@@ -400,13 +424,21 @@ impl RowDecoder {
 
     /// Sets one value per wanted column in `values`, in the same way.
     pub fn decode_datums(&self, row: &[u8], values: &mut [Datum]) -> Result<()> {
+        self.decode_datums_with(row, values, &Self::refuse)
+    }
+
+    /// Like [`RowDecoder::decode_datums`], for a row that may have references.
+    pub fn decode_datums_with(&self, row: &[u8], values: &mut [Datum], large: OnReference<'_>) -> Result<()> {
         for column in &self.wanted {
             values[column.at].clone_from(&column.missing);
         }
         self.walk(
             row,
             |column, tag, cursor| {
-                values[column.at] = cursor.value(tag, &column.data_type)?;
+                values[column.at] = match tag {
+                    TAG_REFERENCE => large(column.id, Reference::decode(cursor.bytes()?)?)?,
+                    _ => cursor.value(tag, &column.data_type)?,
+                };
                 Ok(())
             },
             |_| {},

@@ -80,7 +80,7 @@ fn tag(value: &Datum) -> u64 {
     }
 }
 
-fn write_field(delta: u64, value: &Datum, out: &mut Vec<u8>) {
+pub(super) fn write_field(delta: u64, value: &Datum, out: &mut Vec<u8>) {
     varint(delta << TAG_BITS | tag(value), out);
     match value {
         Datum::Null | Datum::Bool(_) => {}

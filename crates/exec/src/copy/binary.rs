@@ -14,7 +14,7 @@ const HEADER_BYTES: usize = SIGNATURE.len() + 8;
 const CRITICAL_FLAGS: u32 = 0xffff_0000;
 
 /// Bytes of one field, as many as a parameter may have: it is held until it is complete.
-const FIELD_BYTES_MAX: usize = 64 << 20;
+const FIELD_BYTES_MAX: usize = meridian_datum::large::LARGE_BYTES_MAX;
 
 /// Writes what a stream begins with.
 pub(super) fn write_header(out: &mut Vec<u8>) {

@@ -31,6 +31,8 @@ pub struct CopyIn {
     fields: Fields,
     types: Vec<DataType>,
     batch: Batch,
+    /// The bytes that the rows of `batch` had in the stream.
+    batch_bytes: usize,
     rows: u64,
     /// The triggers of the statement have been called.
     has_begun: bool,
@@ -105,6 +107,7 @@ impl CopyIn {
             fields: Fields::default(),
             types,
             batch,
+            batch_bytes: 0,
             rows: 0,
             has_begun: false,
             needs_header,
@@ -179,11 +182,16 @@ impl CopyIn {
         self.flush().await
     }
 
+    fn is_full(&self) -> bool {
+        self.batch.len() >= WRITE_ROWS || self.batch_bytes >= ops::BATCH_BYTES
+    }
+
     async fn take_tuples(&mut self) -> Result<()> {
         while let Some(tuples) = &mut self.tuples
             && let Some(fields) = tuples.next()?
         {
             let (statement, types) = (&self.statement, &self.types);
+            self.batch_bytes += fields.iter().flatten().map(ExactSizeIterator::len).sum::<usize>();
             if fields.is_empty() {
                 self.batch.push_empty_row();
             } else {
@@ -206,7 +214,7 @@ impl CopyIn {
                     Ok::<(), SqlError>(())
                 })?;
             }
-            if self.batch.len() >= WRITE_ROWS {
+            if self.is_full() {
                 self.flush().await?;
             }
         }
@@ -223,13 +231,14 @@ impl CopyIn {
                     return Err(e.with_context(|| at_line(table, self.records.line())));
                 }
             };
+            self.batch_bytes += range.len();
             let is_header = std::mem::replace(&mut self.needs_header, false);
             let taken =
                 if is_header { self.take_header(range.clone()) } else { self.take_record(range.clone()) };
             if let Err(e) = taken {
                 return Err(self.explain(e, self.records.line(), self.records.bytes(range)));
             }
-            if self.batch.len() >= WRITE_ROWS {
+            if self.is_full() {
                 Box::pin(self.flush()).await?;
             }
         }
@@ -329,6 +338,7 @@ impl CopyIn {
         if !self.has_begun {
             self.call_statement_triggers(false).await?;
         }
+        self.batch_bytes = 0;
         let batch = std::mem::replace(&mut self.batch, Batch::with_capacity(&self.types, WRITE_ROWS));
         let (statement, mut origins) = (self.statement.clone(), std::mem::take(&mut self.origins));
         let (p, ctx) = (parts(&statement), statement.ctx());

@@ -27,6 +27,9 @@ pub(super) struct Records {
     is_plain: Box<[bool; 256]>,
 }
 
+/// Room for the largest value in hexadecimal digits, and for the rest of its row.
+const RECORD_BYTES_MAX: usize = 2 * meridian_datum::large::LARGE_BYTES_MAX + (64 << 20);
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LineEnd {
     Lf,
@@ -93,6 +96,11 @@ impl Records {
                 }
                 Step::Unknown => return Ok(None),
             }
+        }
+        if !self.is_ended && self.buffer.len() - self.start > RECORD_BYTES_MAX {
+            self.line += 1;
+            let message = format!("line exceeds the limit of {RECORD_BYTES_MAX} bytes");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let is_last = at_end && !self.is_ended && self.start < self.buffer.len();
         Ok(is_last.then(|| self.take(self.buffer.len(), self.buffer.len())))

@@ -47,6 +47,11 @@ impl KeyBuilder {
         Key::new(self.buf)
     }
 
+    /// Appends a whole key, behind other whole keys.
+    pub fn push_key(&mut self, key: &Key) {
+        self.push_raw(key.as_bytes());
+    }
+
     pub(crate) fn push_raw(&mut self, bytes: &[u8]) {
         self.buf.extend_from_slice(bytes);
     }
