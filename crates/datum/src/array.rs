@@ -8,6 +8,9 @@ use crate::types::DataType;
 /// Most dimensions an array may have, as in PostgreSQL (`MAXDIM`).
 pub const MAX_DIMENSIONS: usize = 6;
 
+/// As many elements as PostgreSQL can address.
+pub(crate) const ELEMENTS_MAX: i64 = 134_217_727;
+
 /// An array: its elements in row-major order and its dimensions.
 ///
 /// Invariant: the product of the dimensions' lengths is the number of elements; an empty array has no dimensions.
@@ -107,6 +110,51 @@ impl ArrayValue {
 
     /// The element at the subscripts, `None` where PostgreSQL yields NULL (out of bounds, wrong number of subscripts).
     pub fn get(&self, subscripts: &[i64]) -> Option<&Datum> {
+        self.elements.get(self.offset(subscripts)?)
+    }
+
+    /// Appends to an array of one dimension. Returns `false`, and changes nothing, for other arrays and beyond the limits.
+    pub fn try_extend(&mut self, more: &[Datum]) -> bool {
+        let fits = self.lengthen(more.len());
+        if fits {
+            self.elements.extend_from_slice(more);
+        }
+        fits
+    }
+
+    /// Sets an element that exists, or one behind the end of an array of one dimension. Returns `false`, and changes
+    /// nothing, for other subscripts.
+    pub fn try_set(&mut self, subscripts: &[i64], value: &Datum) -> bool {
+        if let Some(at) = self.offset(subscripts) {
+            self.elements[at] = value.clone();
+            return true;
+        }
+        let ([only], [subscript]) = (&self.dimensions[..], subscripts) else { return false };
+        let Ok(at) = usize::try_from(subscript - i64::from(only.lower)) else { return false };
+        let fits = self.lengthen(at + 1 - self.len());
+        if fits {
+            self.elements.resize(at, Datum::Null);
+            self.elements.push(value.clone());
+        }
+        fits
+    }
+
+    /// Counts elements that the caller is about to append.
+    fn lengthen(&mut self, more: usize) -> bool {
+        let [only] = &mut self.dimensions[..] else { return false };
+        let len = i64::from(only.len) + more as i64;
+        if len > ELEMENTS_MAX || len + i64::from(only.lower) > i64::from(i32::MAX) {
+            return false;
+        }
+        if len as usize > self.elements.capacity() {
+            meridian_budget::reserve(len as usize * size_of::<Datum>());
+            self.elements.reserve(more);
+        }
+        only.len = len as i32;
+        true
+    }
+
+    fn offset(&self, subscripts: &[i64]) -> Option<usize> {
         if subscripts.len() != self.dimensions.len() || subscripts.is_empty() {
             return None;
         }
@@ -118,6 +166,6 @@ impl ArrayValue {
             }
             at = at * i64::from(d.len) + offset;
         }
-        self.elements.get(usize::try_from(at).expect("offsets are not negative"))
+        usize::try_from(at).ok()
     }
 }

@@ -87,6 +87,25 @@ pub fn cast_column(
         return Ok(Column::Text(out));
     }
     let mut out = Column::with_capacity(to, column.len());
+    if let (Column::Text(texts), DataType::Text | DataType::Varchar(_)) = (column, from)
+        && (to.is_integer()
+            || matches!(
+                to,
+                DataType::Bool
+                    | DataType::Float8
+                    | DataType::Numeric(None)
+                    | DataType::Date
+                    | DataType::Timestamp
+                    | DataType::TimestampTz
+                    | DataType::Uuid
+            ))
+    {
+        for row in 0..texts.len() {
+            meridian_budget::tick(32);
+            out.push(texts.get(row).map_or(Ok(Datum::Null), |text| crate::parse_text(ctx, text, to))?);
+        }
+        return Ok(out);
+    }
     for row in 0..column.len() {
         out.push(cast(ctx, column.get(row), from, to, context)?);
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::array::{ArrayValue, Dimension};
+use crate::array::{ArrayValue, Dimension, ELEMENTS_MAX};
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
@@ -13,9 +13,6 @@ use crate::func::string::output;
 use crate::interrupt::is_among;
 use crate::state::SqlState;
 use crate::types::DataType;
-
-/// As many elements as PostgreSQL can address.
-const ELEMENTS_MAX: i64 = 134_217_727;
 
 fn made(a: ArrayValue) -> Result<Datum> {
     Ok(Datum::Array(Arc::new(a)))
@@ -44,7 +41,8 @@ fn push(to: &Datum, element: &Datum, front: bool) -> Result<Datum> {
             "argument must be empty or one-dimensional array",
         ));
     }
-    let mut elements = to.elements().to_vec();
+    let mut elements = Vec::with_capacity(to.len() + 1);
+    elements.extend_from_slice(to.elements());
     if front {
         elements.insert(0, element.clone());
     } else {

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use crate::column::kernels::Kernel;
+use crate::column::{Column, TextVector};
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::format::quote_json;
@@ -16,6 +18,14 @@ pub(super) trait Document<'a>: Copy {
     fn kind(self) -> Kind;
     /// The elements of an array, or the values of an object's members.
     fn items(self) -> Vec<Self>;
+    /// How many items it has.
+    fn count(self) -> usize {
+        self.items().len()
+    }
+    /// One of its items, counted from 0.
+    fn nth(self, at: usize) -> Option<Self> {
+        self.items().get(at).copied()
+    }
     fn members(self) -> Result<Vec<(Cow<'a, str>, Self)>>;
     fn member(self, key: &str) -> Result<Option<Self>>;
     /// As a value of its own.
@@ -38,6 +48,14 @@ impl<'a> Document<'a> for Node<'a> {
         self.items().collect()
     }
 
+    fn count(self) -> usize {
+        self.len()
+    }
+
+    fn nth(self, at: usize) -> Option<Self> {
+        (at < self.len()).then(|| self.item(at))
+    }
+
     fn members(self) -> Result<Vec<(Cow<'a, str>, Self)>> {
         Ok(self.members().map(|(key, value)| (Cow::Borrowed(key), value)).collect())
     }
@@ -51,7 +69,7 @@ impl<'a> Document<'a> for Node<'a> {
     }
 
     fn text(self) -> Result<Datum> {
-        Ok(self.plain().into())
+        Ok(self.string().map_or_else(|| self.plain().into(), Datum::from))
     }
 }
 
@@ -98,9 +116,8 @@ fn element<'a, D: Document<'a>>(document: D, at: i64) -> Option<D> {
     if document.kind() != Kind::Array {
         return None;
     }
-    let items = document.items();
-    let at = if at < 0 { at + items.len() as i64 } else { at };
-    usize::try_from(at).ok().and_then(|at| items.get(at).copied())
+    let at = if at < 0 { at + document.count() as i64 } else { at };
+    usize::try_from(at).ok().and_then(|at| document.nth(at))
 }
 
 /// What a path of keys and numbers leads to.
@@ -149,9 +166,30 @@ fn numbered_part(a: &[Datum]) -> Option<Node<'_>> {
     numbered(a)
 }
 
+/// `->>` with one key, or `#>>` with one path, over a column of `jsonb`. The texts go straight into their column.
+pub(crate) fn json_texts(documents: &[Datum], place: &Datum) -> Result<Column> {
+    let (mut out, mut printed) = (TextVector::with_capacity(documents.len()), String::new());
+    for document in documents {
+        let found = match (document, place) {
+            (Datum::Jsonb(document), Datum::Text(key)) => document.root().member(key),
+            (Datum::Jsonb(document), Datum::Array(path)) => follow(document.root(), path.elements())?,
+            _ => None,
+        };
+        match found {
+            Some(node) if !matches!(node.kind(), Kind::Null | Kind::String) => {
+                printed.clear();
+                node.write(&mut printed);
+                out.push(Some(&printed));
+            }
+            _ => out.push(found.and_then(Node::string)),
+        }
+    }
+    Ok(Column::Text(out))
+}
+
 fn array_length<'a, D: Document<'a>>(document: D) -> Result<Datum> {
     match document.kind() {
-        Kind::Array => Ok(Datum::Int(document.items().len() as i64)),
+        Kind::Array => Ok(Datum::Int(document.count() as i64)),
         Kind::Object => Err(SqlError::invalid_parameter("cannot get array length of a non-array")),
         _ => Err(SqlError::invalid_parameter("cannot get array length of a scalar")),
     }
@@ -205,10 +243,11 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
     def("#>>", &[Json, TextArray], Text, |_, a| text(follow(Written::of(&a[0]), path(&a[1]))?)),
     def("->", &[Jsonb, Text], Jsonb, |_, a| value::<Node<'_>>(member(a)?)),
     def("->", &[Jsonb, Int4], Jsonb, |_, a| value(numbered_part(a))),
-    def("->>", &[Jsonb, Text], Text, |_, a| text::<Node<'_>>(member(a)?)),
+    def("->>", &[Jsonb, Text], Text, |_, a| text::<Node<'_>>(member(a)?)).kernel(Kernel::JsonText),
     def("->>", &[Jsonb, Int4], Text, |_, a| text(numbered_part(a))),
     def("#>", &[Jsonb, TextArray], Jsonb, |_, a| value(follow(Node::of(&a[0]), path(&a[1]))?)),
-    def("#>>", &[Jsonb, TextArray], Text, |_, a| text(follow(Node::of(&a[0]), path(&a[1]))?)),
+    def("#>>", &[Jsonb, TextArray], Text, |_, a| text(follow(Node::of(&a[0]), path(&a[1]))?))
+        .kernel(Kernel::JsonText),
 ];
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[

@@ -60,6 +60,7 @@ pub(crate) use crate::format::natural_type as untyped;
 pub(crate) use date_part::of_timetz;
 pub(crate) use datetime::{add_spans, divided, scaled_by, zone_named};
 pub(crate) use float::apply as float_op;
+pub(crate) use json_access::json_texts;
 pub(crate) use json_strings::{EachString, Leaves, changed_strings, each_string, flags};
 pub(crate) use pattern::LikePattern;
 pub use populate::json_records;

@@ -8,7 +8,7 @@
 
 use std::borrow::Cow;
 
-use crate::array::{ArrayValue, Dimension, check_dimensions};
+use crate::array::{ArrayValue, Dimension, ELEMENTS_MAX, check_dimensions};
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
@@ -22,9 +22,6 @@ use crate::types::DataType;
 pub const FROM_START: i64 = i64::MIN;
 /// `a[n:]`
 pub const TO_END: i64 = i64::MAX;
-
-/// Most elements of an array, as in PostgreSQL.
-const ELEMENTS_MAX: i64 = 134_217_727;
 
 /// Most elements that an assignment fills up in a document.
 const GAP_MAX: usize = 10_000_000;

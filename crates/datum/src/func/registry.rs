@@ -270,10 +270,13 @@ impl ResolvedFunction {
             return done;
         }
         let mut out = Column::with_capacity(&self.result_type, rows);
-        let mut values = Vec::with_capacity(args.len());
+        let mut values = vec![Datum::Null; args.len()];
         for row in 0..rows {
-            values.clear();
-            values.extend(args.iter().map(|a| a.get(row)));
+            for (value, arg) in values.iter_mut().zip(args) {
+                if row == 0 || matches!(arg, Operand::Column(_)) {
+                    *value = arg.get(row);
+                }
+            }
             out.push(self.call(ctx, &values)?);
         }
         Ok(out)

@@ -40,7 +40,7 @@ impl<'a> Value<'a> {
     /// # Errors
     /// 54001 where it is nested too deeply, 54000 where it is too long.
     pub(crate) fn finish(self) -> Result<Jsonb> {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(128);
         self.encode(&mut out, 0)?;
         Ok(Jsonb(out.into()))
     }
@@ -65,7 +65,10 @@ impl<'a> Value<'a> {
                 out.extend_from_slice(s.as_bytes());
             }
             Value::Node(node) => {
-                if depth + node.depth() > JSONB_DEPTH_MAX {
+                // Each level takes more than a word, so a short part need not be walked.
+                if depth + node.0.len() / super::WORD > JSONB_DEPTH_MAX
+                    && depth + node.depth() > JSONB_DEPTH_MAX
+                {
                     return Err(too_deep());
                 }
                 out.extend_from_slice(node.0);

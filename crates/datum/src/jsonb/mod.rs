@@ -72,7 +72,7 @@ fn is_whole(bytes: &[u8], depth: usize) -> bool {
     match *kind {
         NULL | FALSE | TRUE => rest.is_empty(),
         NUMBER => rest.len() >= 2 && u32::from(u16::from_le_bytes([rest[0], rest[1]])) <= MAX_SCALE,
-        STRING => std::str::from_utf8(rest).is_ok(),
+        STRING => is_text(rest),
         ARRAY | OBJECT if depth < JSONB_DEPTH_MAX => {
             let Some(count) = word(0) else { return false };
             let tables = if *kind == OBJECT { 2 } else { 1 };
@@ -85,7 +85,7 @@ fn is_whole(bytes: &[u8], depth: usize) -> bool {
                     let Some(end) = word(1 + table * count + i).map(|end| base + end) else { return false };
                     let Some(part) = rest.get(start..end) else { return false };
                     let is_key = tables == 2 && table == 0;
-                    if !(if is_key { std::str::from_utf8(part).is_ok() } else { is_whole(part, depth + 1) }) {
+                    if !(if is_key { is_text(part) } else { is_whole(part, depth + 1) }) {
                         return false;
                     }
                     start = end;
@@ -95,6 +95,10 @@ fn is_whole(bytes: &[u8], depth: usize) -> bool {
         }
         _ => false,
     }
+}
+
+fn is_text(bytes: &[u8]) -> bool {
+    bytes.is_ascii() || std::str::from_utf8(bytes).is_ok()
 }
 
 /// What a value is.
@@ -218,7 +222,9 @@ impl<'a> Node<'a> {
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low.midpoint(high);
-            match compare_keys(self.key(middle), key) {
+            // Bytes are compared, which spares a check for UTF-8.
+            let own = self.part(0, middle);
+            match own.len().cmp(&key.len()).then_with(|| own.cmp(key.as_bytes())) {
                 std::cmp::Ordering::Less => low = middle + 1,
                 std::cmp::Ordering::Greater => high = middle,
                 std::cmp::Ordering::Equal => return Some(self.item(middle)),
