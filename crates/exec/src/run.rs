@@ -98,8 +98,13 @@ impl std::fmt::Debug for Execution {
 impl Execution {
     /// Starts a statement whose plan is an operator tree: a query, a write, or COPY TO.
     pub fn start(statement: Arc<Statement>) -> Self {
+        Self::start_for(statement, usize::MAX)
+    }
+
+    /// The same for a caller that stops after `wanted` rows.
+    pub(crate) fn start_for(statement: Arc<Statement>, wanted: usize) -> Self {
         statement.share(&statement);
-        let rows = Producer::new(|slot| Box::pin(crate::contained(drive(statement.clone(), slot))));
+        let rows = Producer::new(|slot| Box::pin(crate::contained(drive(statement.clone(), slot, wanted))));
         let computed = if statement.planned.is_costly { LONG_WHEN_BUSY } else { Duration::ZERO };
         Execution { statement, steps: Some(Steps { rows, computed }), permit: None }
     }
@@ -209,11 +214,11 @@ pub(crate) async fn hand_out(slot: &Slot, batch: Batch) {
     std::future::poll_fn(|_| if slot.lock().is_none() { Poll::Ready(()) } else { Poll::Pending }).await;
 }
 
-async fn drive(statement: Arc<Statement>, slot: Slot) -> Result<()> {
+async fn drive(statement: Arc<Statement>, slot: Slot, wanted: usize) -> Result<()> {
     if statement.planned.writes_apart {
         return write_then_answer(&statement, &slot).await;
     }
-    run_plan(&statement, plan_of(&statement.planned.plan), &slot).await?;
+    run_plan(&statement, plan_of(&statement.planned.plan), &slot, wanted).await?;
     run_unread_writes(&statement).await
 }
 
@@ -233,8 +238,11 @@ fn plan_of(plan: &StatementPlan) -> &Plan {
     panic!("only operator trees are executed by operators")
 }
 
-async fn run_plan(statement: &Statement, plan: &Plan, slot: &Slot) -> Result<()> {
+async fn run_plan(statement: &Statement, plan: &Plan, slot: &Slot, wanted: usize) -> Result<()> {
     let mut op = ops::build(statement.ctx(), plan)?;
+    if wanted != usize::MAX {
+        op.limit(wanted);
+    }
     while let Some(batch) = op.next().await? {
         hand_out(slot, batch).await;
     }

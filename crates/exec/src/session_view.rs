@@ -86,6 +86,9 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// The setting does not take the value.
     fn restore_setting(&self, name: &str, value: Option<&str>) -> Result<()>;
 
+    /// The role and the settings that routines depend on.
+    fn routine_settings(&self) -> Arc<crate::routine::RoutineSettings>;
+
     /// The settings as they are, for an exception handler.
     fn mark_settings(&self) -> crate::routine::SessionMark;
 

@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicIsize, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicIsize, AtomicU32, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use meridian_budget::thread_bytes;
@@ -27,6 +27,9 @@ const LONG_TURN: Duration = Duration::from_millis(50);
 /// A request whose turns have each taken a millisecond so often in a row takes the next ones beside the sessions' thread.
 const BUSY_TURNS: u32 = 8;
 
+/// The same for DO and CALL. They borrow their session, so they cannot move to the threads of long statements.
+const ROUTINE_TURNS: u32 = 2;
+
 /// The longest wait for the thread that takes the other tasks over.
 const HAND_OVER: Duration = Duration::from_millis(10);
 
@@ -40,6 +43,8 @@ pub struct Supervisor {
     request_bytes: AtomicUsize,
     /// The sum over all turns.
     session_bytes: AtomicIsize,
+    /// The busy turns after which the current request leaves the thread.
+    busy_turns: AtomicU32,
 }
 
 struct Turn {
@@ -75,17 +80,24 @@ impl Drop for EndTurn {
 impl Supervisor {
     /// A supervisor whose session has allocated nothing.
     pub fn new(cancel: CancelHandle, node: Arc<NodeMemory>) -> Arc<Self> {
-        Arc::new(Supervisor { cancel, node, request_bytes: 0.into(), session_bytes: 0.into() })
+        Arc::new(Supervisor {
+            cancel,
+            node,
+            request_bytes: 0.into(),
+            session_bytes: 0.into(),
+            busy_turns: BUSY_TURNS.into(),
+        })
     }
 
     /// Runs one request of the session's client.
     pub fn request<F: Future>(self: &Arc<Self>, mut work: Pin<&mut F>) -> impl Future<Output = F::Output> {
         self.request_bytes.store(0, Ordering::Relaxed);
+        self.busy_turns.store(BUSY_TURNS, Ordering::Relaxed);
         let mut busy = 0;
         std::future::poll_fn(move |cx| {
             let begun = Instant::now();
             let mut turn = |patience| self.turn(begun, patience, || work.as_mut().poll(cx));
-            let state = if busy >= BUSY_TURNS && has_threads() {
+            let state = if busy >= self.busy_turns.load(Ordering::Relaxed) && has_threads() {
                 block_in_place(|| turn(Duration::MAX))
             } else {
                 turn(SESSION_TURN)
@@ -119,6 +131,15 @@ impl Supervisor {
     pub fn check_session(&self) -> Result<()> {
         self.node.check_session(self.session_bytes.load(Ordering::Relaxed).max(0).unsigned_abs())
     }
+}
+
+/// Has the running request, a DO or a CALL, leave the sessions' thread as soon as a query would.
+pub fn leave_early() {
+    TURN.with_borrow(|turn| {
+        if let Some(turn) = turn {
+            turn.supervisor.busy_turns.store(ROUTINE_TURNS, Ordering::Relaxed);
+        }
+    });
 }
 
 /// Puts work that is about to be spawned under the supervisor of the caller.

@@ -10,7 +10,9 @@ use meridian_catalog::SessionInfo;
 use meridian_datum::{Batch, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::SessionView;
 use meridian_exec::Statement;
-use meridian_exec::routine::{Host, Outcome, call, run_block, run_statement};
+use meridian_exec::routine::{
+    Host, Outcome, Query, Row, Wanted, call, leave_early, run_block, run_statement,
+};
 use meridian_plan::routine::Routine;
 use meridian_plan::routine::syntax::{Block, Level};
 use meridian_plan::session::SessionStatement;
@@ -60,6 +62,7 @@ impl Session {
         let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
         // The routine's schema changes must run inside the transaction.
         let has_more = std::mem::replace(&mut t.has_more, true);
+        leave_early();
         let done = match self.routine_statement() {
             Ok(statement) => run(&mut TopLevel { session: self, sink, statement, is_atomic }).await,
             Err(e) => Err(e),
@@ -124,27 +127,29 @@ impl Session {
 impl TopLevel<'_> {
     async fn run_statement(
         &mut self,
-        planned: Arc<PlannedStatement>,
+        query: &Query,
         params: Vec<Datum>,
+        wanted: Wanted,
     ) -> Result<Outcome, SqlError> {
-        let session = &mut *self.session;
+        let (session, planned) = (&mut *self.session, &query.planned);
         match &planned.plan {
             StatementPlan::Query(_)
             | StatementPlan::PointSelect(_)
             | StatementPlan::PointInsert(_)
             | StatementPlan::PointUpdate(_)
             | StatementPlan::PointDelete(_) => {
-                session.send_notices(&planned, self.sink);
+                session.send_notices(planned, self.sink);
                 if !planned.is_read_only && session.portals.any(Portal::has_pending_reads) {
                     Box::pin(session.materialize_cursors()).await?;
                 }
-                session.check_room(&planned)?;
+                session.check_room(planned)?;
                 let drawn = session.begin_restartable();
                 loop {
                     session.preserve_cursor_snapshots().await?;
                     // This checks privileges and the access mode.
-                    let statement = session.statement(&planned, params.clone())?;
-                    let running = pin!(run_statement(statement.drawing_from(&self.statement)));
+                    let statement =
+                        Arc::new(session.statement(planned, params.clone())?.drawing_from(&self.statement));
+                    let running = pin!(run_statement(statement, query, wanted));
                     match session.serve(running).await {
                         Err(e) if session.restart_statement(&e, drawn) => {}
                         done => return done,
@@ -157,7 +162,7 @@ impl TopLevel<'_> {
             StatementPlan::Explain(_) | StatementPlan::Session(_) | StatementPlan::Ddl(_) => {}
         }
         session.send_warnings(self.sink);
-        let outcome = session.run_for_routine(&planned, params, Some(&mut *self.sink)).await?;
+        let outcome = Box::pin(session.run_for_routine(planned, params, Some(&mut *self.sink))).await?;
         let next = self.session.routine_statement()?;
         self.statement = next.drawing_from(&self.statement);
         Ok(outcome)
@@ -176,18 +181,14 @@ impl Host for TopLevel<'_> {
         true
     }
 
-    async fn compute(&mut self, expr: &Expr, variables: &[Datum]) -> Result<Datum, SqlError> {
-        self.session.serve(pin!(meridian_exec::routine::compute(&self.statement, expr, variables))).await
+    async fn compute(&mut self, expr: &Expr, variables: Row<'_>) -> Result<Datum, SqlError> {
+        let ctx = self.statement.ctx();
+        self.session.serve(pin!(ctx.value(expr, variables))).await
     }
 
-    async fn run(
-        &mut self,
-        text: &Arc<str>,
-        planned: Arc<PlannedStatement>,
-        params: Vec<Datum>,
-    ) -> Result<Outcome, SqlError> {
-        let result = self.run_statement(planned.clone(), params).await;
-        self.session.audit(&planned, || text.clone(), &result);
+    async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Outcome, SqlError> {
+        let result = self.run_statement(query, params, wanted).await;
+        self.session.audit(&query.planned, || query.text.clone(), &result);
         result
     }
 

@@ -178,6 +178,10 @@ impl SessionView for View {
         self.settings.lock().set(name, value, true)
     }
 
+    fn routine_settings(&self) -> Arc<meridian_exec::routine::RoutineSettings> {
+        self.settings.lock().for_routines(self.is_unlisted.then_some(&*self.user))
+    }
+
     fn mark_settings(&self) -> meridian_exec::routine::SessionMark {
         Box::new(self.settings.lock().mark())
     }

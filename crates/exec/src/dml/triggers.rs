@@ -18,7 +18,7 @@ use super::TableRow;
 use crate::context::Statement;
 use crate::eval::Row;
 use crate::events::Written;
-use crate::routine::{TriggerCall, fire, plan_context};
+use crate::routine::{TriggerCall, TriggerVariables, fire, plan_context};
 
 /// The triggers of a table that are not disabled, in the order of their names.
 #[derive(Debug)]
@@ -32,6 +32,7 @@ pub struct Triggers {
 pub(crate) struct Trigger {
     pub(crate) desc: TriggerDesc,
     pub(crate) routine: Arc<Routine>,
+    pub(crate) variables: TriggerVariables,
 }
 
 impl Trigger {
@@ -81,7 +82,7 @@ impl Triggers {
                 _ => Arc::new(trigger_function(desc)?),
             };
             let routine = Arc::new(Routine::of_trigger(function));
-            Some(Arc::new(Trigger { desc: desc.clone(), routine }))
+            Some(Arc::new(Trigger { desc: desc.clone(), routine, variables: TriggerVariables::default() }))
         });
         let all: Vec<_> = all.collect();
         (!all.is_empty()).then(|| Triggers { table: table.clone(), all })

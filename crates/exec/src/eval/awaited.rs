@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either, Ready, ready};
 use meridian_catalog::advisory::AdvisoryCall;
 use meridian_catalog::{CatalogFunction, ObjectId, Part, Privileges, SequenceDesc, permission_denied};
 use meridian_datum::{Batch, Datum, Result, SqlError, SqlState, Volatility};
@@ -15,6 +15,7 @@ use meridian_keys::SystemKey;
 use meridian_kv_api::Locking;
 use meridian_plan::Expr;
 use meridian_plan::planned::AsOf;
+use smallvec::SmallVec;
 
 use super::{Resolved, Row, domain};
 use crate::context::{Ctx, Statement};
@@ -37,8 +38,18 @@ pub(super) fn is_call(e: &Expr) -> bool {
 }
 
 /// Whether an expression calls such a function.
-pub(super) fn calls(e: &Expr) -> bool {
+pub(crate) fn calls(e: &Expr) -> bool {
     e.any(&mut is_call)
+}
+
+/// Whether an expression has calls that are not answered for all rows yet.
+fn has_open_calls(e: &Expr, answers: &Resolved) -> bool {
+    if is_call(e) {
+        return !(answers.is_steady && answers.is_constant(e));
+    }
+    let mut found = false;
+    e.for_each_child(&mut |child| found = found || has_open_calls(child, answers));
+    found
 }
 
 /// Whether a value may be another one when it is asked for again. Answers of these functions are kept.
@@ -63,7 +74,11 @@ pub(super) async fn call_all(
 ) -> Result<()> {
     match rows {
         Rows::Batch(batch) => {
+            answers.is_steady = batch.len() > 1 && !exprs.iter().any(|e| e.is_volatile());
             for at in 0..batch.len() {
+                if at.is_power_of_two() && !exprs.iter().any(|e| has_open_calls(e, answers)) {
+                    break;
+                }
                 ctx.stmt.expect_rows((batch.len() - at - 1) as u64);
                 for e in exprs {
                     answers.shared.clear();
@@ -99,14 +114,14 @@ fn walk<'f>(
     row: Row<'f>,
     rows: usize,
     answers: &'f mut Resolved,
-) -> BoxFuture<'f, Result<()>> {
-    Box::pin(async move {
-        if !calls(e) {
-            return Ok(());
-        }
+) -> Either<Ready<Result<()>>, BoxFuture<'f, Result<()>>> {
+    if !has_open_calls(e, answers) {
+        return Either::Left(ready(Ok(())));
+    }
+    Either::Right(Box::pin(async move {
         match e {
             Expr::Subquery(s) if s.is_volatile => {
-                let value = ctx.answer(s, row).await?;
+                let value = Box::pin(ctx.answer(s, row)).await?;
                 answers.add(&**s, row, rows, value);
                 Ok(())
             }
@@ -154,7 +169,7 @@ fn walk<'f>(
                 Ok(())
             }
             _ => {
-                let mut children = Vec::new();
+                let mut children: SmallVec<[&Expr; 4]> = SmallVec::new();
                 e.for_each_child(&mut |child| children.push(child));
                 for child in children {
                     walk(ctx, child, row, rows, answers).await?;
@@ -169,26 +184,27 @@ fn walk<'f>(
                         // What the binder could not ask for.
                         check_sequence(ctx.stmt, *function, &args[0])?;
                     }
-                    let answer = call(ctx.stmt, *function, &args).await?;
+                    let answer = Box::pin(call(ctx.stmt, *function, &args)).await?;
                     answers.add(e, row, rows, answer);
                 }
                 if let Expr::Routine { routine, args } = e {
                     let scope = ctx.scope_with(answers);
                     let args = args.iter().map(|a| scope.datum(a, row)).collect::<Result<Vec<_>>>()?;
                     let answer = crate::routine::value(ctx.stmt, routine, args).await?;
-                    answers.add(e, row, rows, answer);
+                    let is_for_all = answers.is_steady && e.is_row_independent();
+                    answers.add(e, row, if is_for_all { 0 } else { rows }, answer);
                 }
                 if let Expr::Domain { input, rules } = e
                     && is_call(e)
                 {
                     let value = ctx.scope_with(answers).datum(input, row)?;
-                    domain::check(ctx, &value, rules).await?;
+                    Box::pin(domain::check(ctx, &value, rules)).await?;
                     answers.add(e, row, rows, value);
                 }
                 Ok(())
             }
         }
-    })
+    }))
 }
 
 async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Result<Datum> {

@@ -7,6 +7,7 @@
 
 mod awaited;
 mod domain;
+mod membership;
 mod program;
 mod scalar;
 mod subquery;
@@ -17,8 +18,8 @@ use std::sync::LazyLock;
 use meridian_datum::{Batch, Column, Datum, EvalContext, Result, TimeZone};
 use meridian_plan::Expr;
 
-pub(crate) use awaited::sequence;
-pub use scalar::Row;
+pub(crate) use awaited::{calls, sequence};
+pub use scalar::{Columns, Row};
 pub(crate) use subquery::Resolved;
 pub(crate) use subquery::SubqueryCache;
 

@@ -4,11 +4,20 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use meridian_datum::{ArrayValue, Batch, DataType, Datum, Result, SqlError, SqlState, cast};
+use meridian_datum::{
+    ArrayValue, Batch, DataType, Datum, ResolvedFunction, Result, SqlError, SqlState, cast,
+};
 use meridian_plan::Expr;
 use smallvec::SmallVec;
 
 use super::Scope;
+use super::membership::{SHORT, is_membership};
+
+/// Values that an expression reads where they lie.
+pub trait Columns: std::fmt::Debug + Sync {
+    /// The value of a column.
+    fn column(&self, index: usize) -> &Datum;
+}
 
 /// The row that an expression's columns refer to.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +30,8 @@ pub enum Row<'a> {
     Values(&'a [Datum]),
     /// Two rows side by side: the columns of the first, then those of the second.
     Pair(&'a [Datum], &'a [Datum]),
+    /// The variables of a routine.
+    Variables(&'a dyn Columns),
 }
 
 impl Row<'_> {
@@ -29,6 +40,7 @@ impl Row<'_> {
             Row::None => panic!("an expression without input mentions column {index}"),
             Row::Batch(batch, row) => batch.get(index, *row),
             Row::Values(values) => values[index].clone(),
+            Row::Variables(variables) => variables.column(index).clone(),
             Row::Pair(a, b) => match a.get(index) {
                 Some(d) => d.clone(),
                 None => b[index - a.len()].clone(),
@@ -43,16 +55,41 @@ impl Scope<'_> {
         self.eval.interruptible(|| self.scalar(e, row))
     }
 
+    /// Leaves and operators are apart from the other forms, whose large stack frame they would pay for.
+    #[inline]
     pub(super) fn scalar(&self, e: &Expr, row: Row<'_>) -> Result<Datum> {
+        match e {
+            Expr::Const(Datum::Int(n), _) => Ok(Datum::Int(*n)),
+            Expr::Column { index, .. } => Ok(row.get(*index)),
+            Expr::Call { function, args } if args.len() == 2 => {
+                self.binary(function, &args[0], &args[1], row)
+            }
+            _ => self.any_form(e, row),
+        }
+    }
+
+    fn binary(&self, function: &ResolvedFunction, left: &Expr, right: &Expr, row: Row<'_>) -> Result<Datum> {
+        let args = [self.scalar(left, row)?, self.scalar(right, row)?];
+        match args {
+            // Arithmetic and comparisons of integers take no memory that would have to be announced.
+            [Datum::Int(_), Datum::Int(_)] if function.def.kernel.is_some() => {
+                meridian_budget::tick(8);
+                (function.def.eval)(self.eval, &args)
+            }
+            _ => function.call(self.eval, &args),
+        }
+    }
+
+    fn any_form(&self, e: &Expr, row: Row<'_>) -> Result<Datum> {
         match e {
             Expr::Const(d, _) => Ok(d.clone()),
             Expr::Column { index, .. } => Ok(row.get(*index)),
             Expr::Param { index, .. } => Ok(self.param(*index)),
             Expr::Outer { index, .. } => Ok(self.outer[*index].clone()),
-            Expr::Call { function, args } => {
-                let args = self.datums(args, row)?;
-                function.call(self.eval, &args)
-            }
+            Expr::Call { function, args } => match &args[..] {
+                [only] => function.call(self.eval, &[self.scalar(only, row)?]),
+                _ => function.call(self.eval, &self.datums(args, row)?),
+            },
             Expr::Session { .. } => self.session_value(e, row),
             Expr::Routine { routine, args } => self
                 .answer(super::subquery::address(e), row)
@@ -152,17 +189,15 @@ impl Scope<'_> {
         match e {
             Expr::AnyAll { all, function, left, array } => {
                 let left = self.scalar(left, row)?;
-                let array = self.scalar(array, row)?;
-                let Some(array) = array.as_array() else { return Ok(Datum::Null) };
-                let mut unknown = false;
-                for element in array.elements() {
-                    match function.call(self.eval, &[left.clone(), element.clone()])?.as_bool() {
-                        Some(b) if b != *all => return Ok(Datum::Bool(b)),
-                        Some(_) => {}
-                        None => unknown = true,
-                    }
+                let Datum::Array(values) = self.scalar(array, row)? else { return Ok(Datum::Null) };
+                if values.len() > SHORT
+                    && is_membership(function, *all)
+                    && array.is_row_independent()
+                    && let Some(members) = self.members(&values, 1)
+                {
+                    return Ok(members.test(&left, *all).into());
                 }
-                Ok(if unknown { Datum::Null } else { Datum::Bool(*all) })
+                self.search(function, *all, left, &values).map(Datum::from)
             }
             Expr::Array { elements, ty } => {
                 let values = elements.iter().map(|x| self.scalar(x, row)).collect::<Result<Vec<_>>>()?;

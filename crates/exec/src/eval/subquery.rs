@@ -6,8 +6,8 @@
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use meridian_datum::{ArrayValue, Batch, Column, Datum, Result, SqlError, SqlState, lookup_aggregate};
 use meridian_plan::expr::{Subquery, SubqueryComparison, SubqueryKind};
@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use super::awaited::{Rows, call_all, calls, is_call};
+use super::membership::{ArrayCache, is_membership};
 use super::{Row, Scope};
 use crate::context::{Ctx, Statement};
 use crate::ops;
@@ -26,6 +27,8 @@ pub struct Resolved {
     answers: Vec<(usize, Answer)>,
     /// The values of [`Expr::Shared`] by id, in the expression and the row whose calls are being made.
     pub(super) shared: Vec<(usize, Datum)>,
+    /// Nothing volatile is called for this batch, so a call that needs no row is made once.
+    pub(super) is_steady: bool,
     /// The size of the answers that are kept for each row.
     bytes: usize,
 }
@@ -41,7 +44,12 @@ enum Answer {
 impl Resolved {
     /// No subqueries.
     pub const fn none() -> Self {
-        Resolved { answers: Vec::new(), shared: Vec::new(), bytes: 0 }
+        Resolved { answers: Vec::new(), shared: Vec::new(), is_steady: false, bytes: 0 }
+    }
+
+    /// `true` if a call has one answer for all rows.
+    pub(super) fn is_constant(&self, call: &Expr) -> bool {
+        self.answers.iter().any(|(of, answer)| *of == address(call) && matches!(answer, Answer::Constant(_)))
     }
 
     /// Refuses answers that outgrow the statement's memory, and more of them once it is cancelled.
@@ -107,6 +115,7 @@ pub(crate) struct SubqueryCache {
     /// Values of subqueries with arguments.
     values: Mutex<HashMap<ValueKey, Result<Datum>>>,
     value_bytes: AtomicUsize,
+    pub(super) arrays: ArrayCache,
 }
 
 /// What a subquery yielded.
@@ -116,6 +125,8 @@ struct SubqueryRows {
     /// Rows without NULLs, for comparisons by equality; NULLs beside them.
     set: Option<HashSet<Vec<Datum>>>,
     has_null: bool,
+    /// The value of `ARRAY(...)`.
+    array: OnceLock<Result<Datum>>,
 }
 
 /// What answers are found by: neither subqueries nor calls move while a statement runs.
@@ -171,6 +182,11 @@ impl<'a> Ctx<'a> {
         for s in asked.subqueries {
             let answer = if s.args.is_empty() && !has_left(s) {
                 Answer::Constant(self.answer(s, Row::None).await)
+            } else if let Some(left) = plain_left(s).filter(|_| !batch.is_empty()) {
+                match self.constant_rows(s).await {
+                    Ok(rows) => Answer::Rows(self.compare_batch(s, left, &rows, batch)?),
+                    Err(error) => Answer::Constant(Err(error)),
+                }
             } else {
                 let mut rows = Vec::with_capacity(batch.len());
                 for row in 0..batch.len() {
@@ -246,6 +262,25 @@ impl<'a> Ctx<'a> {
         value
     }
 
+    /// Compares each row of a batch with the rows of a subquery.
+    fn compare_batch(
+        &self,
+        s: &Subquery,
+        left: &[Expr],
+        rows: &SubqueryRows,
+        batch: &Batch,
+    ) -> Result<Vec<Result<Datum>>> {
+        let (scope, mut values) = (self.scope(), Vec::with_capacity(left.len()));
+        let answer = |row| -> Result<Datum> {
+            values.clear();
+            for e in left {
+                values.push(scope.scalar(e, Row::Batch(batch, row))?);
+            }
+            self.value_of(s, rows, &values)
+        };
+        self.stmt.eval.interruptible(|| Ok((0..batch.len()).map(answer).collect()))
+    }
+
     async fn constant_rows(&self, s: &Subquery) -> Result<Arc<SubqueryRows>> {
         let known = self.stmt.subqueries.rows.lock().get(&address(s)).cloned();
         if let Some(rows) = known {
@@ -276,12 +311,13 @@ impl<'a> Ctx<'a> {
         }
         let has_null = rows.iter().any(|r| r.iter().any(Datum::is_null));
         let is_equality = match &s.kind {
-            SubqueryKind::Any(c) | SubqueryKind::All(c) => c.is_equality,
+            SubqueryKind::Any(c) => c.is_equality || asks_membership(c, false),
+            SubqueryKind::All(c) => asks_membership(c, true),
             _ => false,
         };
         let set = (is_equality && rows.len() > 4)
             .then(|| rows.iter().filter(|r| !r.iter().any(Datum::is_null)).cloned().collect());
-        Ok(SubqueryRows { rows, set, has_null })
+        Ok(SubqueryRows { rows, set, has_null, array: OnceLock::new() })
     }
 
     fn value_of(&self, s: &Subquery, rows: &SubqueryRows, left: &[Datum]) -> Result<Datum> {
@@ -295,21 +331,23 @@ impl<'a> Ctx<'a> {
                     "more than one row returned by a subquery used as an expression",
                 )),
             },
-            SubqueryKind::Array => {
-                let element = s.ty.element().expect("ARRAY(subquery) has an array type");
-                let values: Vec<Datum> = rows.rows.iter().map(|r| r[0].clone()).collect();
-                if s.plan.types[0].is_array() && !values.is_empty() {
-                    let function = lookup_aggregate("array_agg", std::slice::from_ref(&s.ty))?;
-                    let mut state = function.init();
-                    let column = Column::from_datums(&s.ty, values);
-                    function.update_batch(&mut state, &[&column], None, column.len())?;
-                    return function.finish(&self.stmt.eval, &state);
-                }
-                Ok(Datum::Array(Arc::new(ArrayValue::new(element, values))))
-            }
+            SubqueryKind::Array => rows.array.get_or_init(|| self.array_of_rows(s, rows)).clone(),
             SubqueryKind::Any(c) => self.quantified(c, rows, left, true),
             SubqueryKind::All(c) => self.quantified(c, rows, left, false),
         }
+    }
+
+    fn array_of_rows(&self, s: &Subquery, rows: &SubqueryRows) -> Result<Datum> {
+        let element = s.ty.element().expect("ARRAY(subquery) has an array type");
+        let values: Vec<Datum> = rows.rows.iter().map(|r| r[0].clone()).collect();
+        if s.plan.types[0].is_array() && !values.is_empty() {
+            let function = lookup_aggregate("array_agg", std::slice::from_ref(&s.ty))?;
+            let mut state = function.init();
+            let column = Column::from_datums(&s.ty, values);
+            function.update_batch(&mut state, &[&column], None, column.len())?;
+            return function.finish(&self.stmt.eval, &state);
+        }
+        Ok(Datum::Array(Arc::new(ArrayValue::new(element, values))))
     }
 
     /// ANY is decided by a true comparison, ALL by a false one.
@@ -324,15 +362,15 @@ impl<'a> Ctx<'a> {
             return Ok(Datum::Bool(!any));
         }
         let left_null = left.iter().any(Datum::is_null);
-        if any
-            && !left_null
-            && let Some(set) = &rows.set
-        {
+        if left_null && left.len() == 1 && rows.set.is_some() {
+            return Ok(Datum::Null);
+        }
+        if !left_null && let Some(set) = &rows.set {
             if set.contains(left) {
-                return Ok(Datum::Bool(true));
+                return Ok(Datum::Bool(any));
             }
             if !rows.has_null || left.len() == 1 {
-                return Ok(if rows.has_null { Datum::Null } else { Datum::Bool(false) });
+                return Ok(if rows.has_null { Datum::Null } else { Datum::Bool(!any) });
             }
         }
         let scope = self.scope();
@@ -346,6 +384,25 @@ impl<'a> Ctx<'a> {
         }
         Ok(if unknown { Datum::Null } else { Datum::Bool(!any) })
     }
+}
+
+/// `true` if one value is looked for among those of the subquery.
+fn asks_membership(c: &SubqueryComparison, all: bool) -> bool {
+    let Expr::Call { function, args } = &c.condition else { return false };
+    let column = |e: &Expr| {
+        let e = match e {
+            Expr::Cast { input, from, to, .. } if meridian_datum::cast::is_no_op(from, to) => &**input,
+            _ => e,
+        };
+        if let Expr::Column { index, .. } = e { Some(*index) } else { None }
+    };
+    c.left.len() == 1 && is_membership(function, all) && args.iter().map(column).eq([Some(0), Some(1)])
+}
+
+/// The left side of a comparison with an uncorrelated subquery, if it needs no answers itself.
+fn plain_left(s: &Subquery) -> Option<&[Expr]> {
+    let (SubqueryKind::Any(c) | SubqueryKind::All(c)) = &s.kind else { return None };
+    (s.args.is_empty() && !c.left.iter().any(|e| e.has_subquery() || calls(e))).then_some(&c.left[..])
 }
 
 fn has_left(s: &Subquery) -> bool {

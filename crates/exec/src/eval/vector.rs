@@ -6,12 +6,18 @@
 //! divides by zero.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
-use meridian_datum::{Batch, Column, DataType, Datum, Nulls, Operand, Result, Vector, cast_column};
+use meridian_datum::column::kernels;
+use meridian_datum::{
+    ArrayValue, Batch, Column, DataType, Datum, Nulls, Operand, ResolvedFunction, Result, Vector, Volatility,
+    cast_column,
+};
 use meridian_plan::Expr;
 use smallvec::SmallVec;
 
 use super::Scope;
+use super::membership::{SHORT, as_list, is_membership};
 use super::scalar::{Row, in_set, is_null};
 
 /// The columns on the way to a result may take this much, or [`VECTORISED_ROW_BYTES`] for each row of a very long batch.
@@ -101,6 +107,11 @@ impl Values<'_> {
     }
 }
 
+/// `true` if an expression has one value for all rows of a batch. Answers of calls are left out, as they are kept by row.
+fn is_constant(e: &Expr) -> bool {
+    e.is_row_independent() && !e.is_volatile() && !super::calls(e)
+}
+
 fn owned<'a>(column: Column) -> Values<'a> {
     Values::Column(Cow::Owned(column))
 }
@@ -184,23 +195,38 @@ impl Scope<'_> {
             }
             // A large value that is only a step on the way is made for one row at a time, and not for a column of them.
             Expr::Call { args, .. } if len > 1 && args.iter().any(Expr::expands) => {
-                self.row_by_row(e, view).map(owned)
+                self.without_kernel(e, view)
             }
             Expr::Call { function, args } => {
                 let args: SmallVec<[Values<'b>; 3]> =
                     args.iter().map(|a| self.values(a, view)).collect::<Result<_>>()?;
+                if len > 0
+                    && function.def.volatility != Volatility::Volatile
+                    && args.iter().all(|a| matches!(a, Values::Constant(_)))
+                {
+                    let constants: SmallVec<[Datum; 3]> = args.iter().map(|a| a.get(0)).collect();
+                    return function.call(self.eval, &constants).map(Values::Constant);
+                }
                 let operands: SmallVec<[Operand<'_>; 3]> = args.iter().map(Values::operand).collect();
                 Ok(owned(function.call_columns(self.eval, &operands, len)?))
             }
             Expr::Cast { input, from, to, context } => Ok(match self.values(input, view)? {
                 Values::Constant(d) if len > 0 => {
-                    Values::Constant(meridian_datum::cast(self.eval, d, from, to, *context)?)
+                    Values::Constant(self.cast_constant(d, from, to, *context)?)
                 }
                 Values::Constant(_) => owned(Column::new(to)),
                 Values::Column(c) => owned(cast_column(self.eval, &c, from, to, *context)?),
             }),
             Expr::And(args) => self.kleene_column(args, view, false).map(owned),
-            Expr::Or(args) => self.kleene_column(args, view, true).map(owned),
+            Expr::Or(args) => match self.list_column(args, view)? {
+                Some(column) => Ok(owned(column)),
+                None => self.kleene_column(args, view, true).map(owned),
+            },
+            Expr::AnyAll { all, function, left, array } => {
+                let (left, array) = (self.values(left, view)?, self.values(array, view)?);
+                self.quantified_column(function, *all, &left, &array, len).map(owned)
+            }
+            Expr::Case { .. } | Expr::Coalesce { .. } if is_constant(e) => self.without_kernel(e, view),
             Expr::Not(input) => Ok(match self.values(input, view)? {
                 Values::Constant(d) => Values::Constant(d.as_bool().map_or(Datum::Null, |b| Datum::Bool(!b))),
                 Values::Column(c) => owned(negate(c.into_owned())),
@@ -231,8 +257,69 @@ impl Scope<'_> {
                 }
                 Ok(owned(Column::Bool(out)))
             }
-            _ => self.row_by_row(e, view).map(owned),
+            _ => self.without_kernel(e, view),
         }
+    }
+
+    fn without_kernel<'b>(&self, e: &Expr, view: View<'b>) -> Result<Values<'b>> {
+        let is_answered = matches!(e, Expr::Routine { .. }) && self.resolved.is_constant(e);
+        if !view.is_empty() && (is_answered || is_constant(e)) {
+            return self.scalar(e, Row::Batch(view.batch, view.home(0))).map(Values::Constant);
+        }
+        self.row_by_row(e, view).map(owned)
+    }
+
+    /// Evaluates a disjunction as one lookup, if it is a long list of values.
+    fn list_column(&self, parts: &[Expr], view: View<'_>) -> Result<Option<Column>> {
+        let Some((function, left, items)) = as_list(parts) else { return Ok(None) };
+        // A cast that fails is an error only for the rows that get as far.
+        let Ok(values) = items.iter().map(|item| self.scalar(item, Row::None)).collect::<Result<Vec<_>>>()
+        else {
+            return Ok(None);
+        };
+        let array = Values::Constant(Datum::Array(Arc::new(ArrayValue::new(left.ty(), values))));
+        self.quantified_column(function, false, &self.values(left, view)?, &array, view.len()).map(Some)
+    }
+
+    /// ANY or ALL of a comparison with the elements of an array.
+    fn quantified_column(
+        &self,
+        function: &ResolvedFunction,
+        all: bool,
+        left: &Values<'_>,
+        array: &Values<'_>,
+        len: usize,
+    ) -> Result<Column> {
+        let mut out = Vector::with_capacity(len);
+        if let Values::Constant(Datum::Array(array)) = array {
+            if is_membership(function, all)
+                && let Some(members) = self.members(array, len)
+            {
+                (0..len).for_each(|row| out.push(members.test(&left.get(row), all)));
+                return Ok(Column::Bool(out));
+            }
+            if function.def.kernel.is_some() && len > SHORT {
+                let start = Column::Bool(Vector::from_values(vec![all; len]));
+                let found = array.elements().iter().try_fold(start, |found, element| {
+                    meridian_budget::tick(len);
+                    let part = function
+                        .call_columns(self.eval, &[left.operand(), Operand::Constant(element)], len)
+                        .ok()?;
+                    Some(if all { kernels::and(&found, &part) } else { kernels::or(&found, &part) })
+                });
+                // After an error, the search below tells whether any row gets as far as that element.
+                if let Some(found) = found {
+                    return Ok(found);
+                }
+            }
+        }
+        for row in 0..len {
+            out.push(match array.get(row).as_array() {
+                Some(array) => self.search(function, all, left.get(row), array)?,
+                None => None,
+            });
+        }
+        Ok(Column::Bool(out))
     }
 
     fn row_by_row(&self, e: &Expr, view: View<'_>) -> Result<Column> {

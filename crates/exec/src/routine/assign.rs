@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use meridian_datum::func::parts;
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
-use meridian_plan::routine::syntax::{Kept, Sql, Subscript, Target};
+use meridian_plan::routine::syntax::{Sql, Subscript, Target};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{StatementPlan, VariableType};
+use smallvec::SmallVec;
 
 use super::sql::Rows;
 use super::steps::Run;
@@ -14,7 +15,7 @@ use super::variables::{Place, RowValue};
 
 impl Run<'_, '_> {
     /// Gives a row to the variables of INTO: to one record, or field by field.
-    pub(super) async fn put_row(&mut self, targets: &[Target], row: RowValue) -> Result<()> {
+    pub(super) async fn put_row(&mut self, targets: &[Target], mut row: RowValue) -> Result<()> {
         if let [one] = targets {
             let place = self.frame.place(one)?;
             if self.frame.is_row(place) {
@@ -26,7 +27,7 @@ impl Run<'_, '_> {
         }
         self.check_width(targets.len(), &row)?;
         for (at, target) in targets.iter().enumerate() {
-            let value = row.values.get(at).cloned().unwrap_or_default();
+            let value = row.values.get_mut(at).map(std::mem::take).unwrap_or_default();
             let ty = row.fields.get(at).map_or(DataType::Text, |(_, ty)| ty.clone());
             self.give(target, Assigned::Value(value, ty)).await?;
         }
@@ -55,14 +56,14 @@ impl Run<'_, '_> {
         if targets == row.values.len() { Ok(()) } else { self.extra_check("strict_multi_assignment", error) }
     }
 
-    async fn put_whole(&mut self, slot: usize, row: RowValue) -> Result<()> {
+    async fn put_whole(&mut self, slot: usize, mut row: RowValue) -> Result<()> {
         let VariableType::Row(fields) = self.frame.slot(slot).ty.clone() else {
             self.frame.set_row(slot, row);
             return Ok(());
         };
         let mut values = Vec::with_capacity(fields.len());
         for (at, (_, ty)) in fields.iter().enumerate() {
-            let value = row.values.get(at).cloned().unwrap_or_default();
+            let value = row.values.get_mut(at).map(std::mem::take).unwrap_or_default();
             let from = row.fields.get(at).map_or(DataType::Text, |(_, ty)| ty.clone());
             values.push(self.convert(value, &from, ty).await?);
         }
@@ -86,6 +87,10 @@ impl Run<'_, '_> {
         if target.subscripts.is_empty() {
             return self.put(place, value).await;
         }
+        Box::pin(self.give_part(place, target, value)).await
+    }
+
+    async fn give_part(&mut self, place: Place, target: &Target, value: Assigned) -> Result<()> {
         let Some(ty) = self.frame.type_at(place) else {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "a record has no elements"));
         };
@@ -98,16 +103,16 @@ impl Run<'_, '_> {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         };
         let (value, from) = value.value();
-        let array = self.frame.value_at(place);
         let bounds = self.bounds(&target.subscripts).await?;
         let changed = if target.subscripts.iter().any(|s| matches!(s, Subscript::Slice(_))) {
             let list = |ty, elements| Datum::Array(Arc::new(ArrayValue::new(ty, elements)));
             let bounds = list(DataType::Int8, bounds.concat().into_iter().map(Datum::Int).collect());
+            let array = self.frame.value_at(place);
             let args = [array, self.convert(value, &from, &ty).await?, bounds, list(element, Vec::new())];
             let eval = &self.host.statement().eval;
             eval.interruptible(|| (parts::WITH_SLICE.eval)(eval, &args))?
         } else {
-            let subscripts: Vec<i64> = bounds.iter().map(|[_, last]| *last).collect();
+            let subscripts: SmallVec<[i64; 2]> = bounds.iter().map(|[_, last]| *last).collect();
             let value = match target.subscripts.last() {
                 Some(Subscript::Field(name)) => {
                     let at =
@@ -117,7 +122,12 @@ impl Run<'_, '_> {
                                 format!("column \"{name}\" not found in data type {element}"),
                             )
                         })?;
-                    let mut fields = match array.as_array().and_then(|array| array.get(&subscripts)) {
+                    let mut fields = match self
+                        .frame
+                        .value_at(place)
+                        .as_array()
+                        .and_then(|array| array.get(&subscripts))
+                    {
                         Some(Datum::Record(fields)) => fields.to_vec(),
                         _ => Vec::new(),
                     };
@@ -128,6 +138,15 @@ impl Run<'_, '_> {
                 _ => self.convert(value, &from, &element).await?,
             };
             let eval = &self.host.statement().eval;
+            // A domain has to accept the changed array before the variable gets it.
+            if !declared.is_domain()
+                && let Some(array) = self.frame.array_mut(place)
+                && eval.interruptible(|| Ok(array.try_set(&subscripts, &value)))?
+            {
+                self.meter.note_shared(value.heap_size());
+                return Ok(());
+            }
+            let array = self.frame.value_at(place);
             Datum::Array(Arc::new(
                 eval.interruptible(|| parts::with_element(array.as_array(), &element, &subscripts, value))?,
             ))
@@ -137,23 +156,24 @@ impl Run<'_, '_> {
     }
 
     /// The first and the last index of each subscript. Beside a slice, `[n]` means `[1:n]`.
-    async fn bounds(&mut self, subscripts: &[Subscript]) -> Result<Vec<[i64; 2]>> {
-        let mut all = Vec::with_capacity(subscripts.len());
+    async fn bounds(&mut self, subscripts: &[Subscript]) -> Result<SmallVec<[[i64; 2]; 2]>> {
+        let mut all = SmallVec::new();
         for subscript in subscripts {
             let (written, mut pair) = match subscript {
-                Subscript::Element(text) => ([None, Some(text.clone())], [1, 1]),
-                Subscript::Slice(texts) => (texts.clone(), [parts::FROM_START, parts::TO_END]),
+                Subscript::Element(text) => ([None, Some(text)], [1, 1]),
+                Subscript::Slice([first, last]) => {
+                    ([first.as_ref(), last.as_ref()], [parts::FROM_START, parts::TO_END])
+                }
                 Subscript::Field(_) => continue,
             };
             for (bound, text) in pair.iter_mut().zip(written) {
                 let Some(text) = text else { continue };
-                *bound =
-                    self.integer(&Sql { text, line: 0, kept: Kept::default() }).await?.ok_or_else(|| {
-                        SqlError::new(
-                            SqlState::NULL_VALUE_NOT_ALLOWED,
-                            "array subscript in assignment must not be null",
-                        )
-                    })?;
+                *bound = self.integer(text).await?.ok_or_else(|| {
+                    SqlError::new(
+                        SqlState::NULL_VALUE_NOT_ALLOWED,
+                        "array subscript in assignment must not be null",
+                    )
+                })?;
             }
             all.push(pair);
         }
@@ -172,8 +192,7 @@ impl Run<'_, '_> {
                     "jsonb subscript does not support slices",
                 ));
             };
-            let sql = Sql { text: text.clone(), line: 0, kept: Kept::default() };
-            let (step, ty) = self.value(&sql).await?;
+            let (step, ty) = self.value(text).await?;
             begins_with_number |= path.is_empty() && ty.is_integer();
             path.push(self.convert(step, &ty, &DataType::Text).await?);
         }

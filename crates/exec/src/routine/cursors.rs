@@ -12,6 +12,7 @@ use meridian_plan::VariableType;
 use meridian_plan::routine::cursor_row;
 use meridian_plan::routine::syntax::{Declared, Direction, Into, Opened, Sql, Target};
 
+use super::Wanted;
 use super::sql::{Keys, Rows, apart};
 use super::steps::Run;
 use super::variables::{RowValue, Slot};
@@ -95,18 +96,17 @@ impl<'h, 'b> Run<'h, 'b> {
             let given = arguments.iter().find(|(name, _)| name.as_ref() == Some(parameter));
             let (_, sql) = given.unwrap_or(&arguments[at]);
             let (value, from) = self.value(sql).await?;
-            let kept = meridian_plan::routine::syntax::Kept::default();
-            let VariableType::Value(ty) = self.declared(ty, &kept)? else {
+            let VariableType::Value(ty) = self.declared(ty, &declaration.kept)? else {
                 return Err(SqlError::unsupported("a row as the argument of a cursor"));
             };
             values.push((parameter, self.convert(value, &from, &ty).await?, ty));
         }
-        self.frame.enter(name);
+        self.frame.enter(&declaration.name);
         for (parameter, value, ty) in values {
             self.frame.declare(Slot::value(parameter, ty, value));
         }
         self.keeps_keys = true;
-        let rows = self.statement(query).await;
+        let rows = self.statement(query, Wanted::All).await;
         self.keeps_keys = false;
         self.frame.leave();
         rows.map(apart)
@@ -229,7 +229,7 @@ impl<'h, 'b> Run<'h, 'b> {
         let Some(key) = key else { return };
         let name = cursor_row(cursor);
         if self.frame.find(&name).is_none() {
-            self.frame.declare(Slot::new(&name, VariableType::Record));
+            self.frame.declare(Slot::new(name.clone(), VariableType::Record));
         }
         let slot = self.frame.find(&name).expect("just declared");
         self.frame.set_row(slot, key);
@@ -247,7 +247,7 @@ impl<'h, 'b> Run<'h, 'b> {
     async fn ask_session(&mut self, command: &str, name: &str) -> Result<Rows> {
         self.host.statement().session.cursor_place(name).ok_or_else(|| no_cursor(name))?;
         let text = format!("{command} \"{}\"", name.replace('"', "\"\"")).into();
-        self.statement(&Sql { text, line: 0, kept: Default::default() }).await
+        self.statement(&Sql { text, line: 0, kept: Default::default() }, Wanted::All).await
     }
 
     async fn fetch_from_session(

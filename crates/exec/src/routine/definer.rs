@@ -107,6 +107,15 @@ impl SessionView for AsOwner {
         self.session.restore_setting(name, value)
     }
 
+    fn routine_settings(&self) -> Arc<super::RoutineSettings> {
+        let mut settings = self.session.routine_settings();
+        if *settings.user != *self.owner {
+            let own = Arc::make_mut(&mut settings);
+            (own.user, own.is_unlisted) = (self.owner.as_str().into(), false);
+        }
+        settings
+    }
+
     fn mark_settings(&self) -> super::SessionMark {
         self.session.mark_settings()
     }

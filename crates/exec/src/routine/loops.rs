@@ -6,9 +6,11 @@ use meridian_datum::{ArrayValue, DataType, Datum, Dimension, Result, SqlError, S
 use meridian_plan::VariableType;
 use meridian_plan::routine::syntax::{Over, Sql, Step, Target};
 
+use super::Wanted;
+use super::feed::Feed;
 use super::sql::Keys;
 use super::steps::{Flow, Run};
-use super::variables::{Place, RowValue, Slot};
+use super::variables::{Fields, Place, RowValue, Slot};
 
 /// What becomes of a loop after a round.
 enum After {
@@ -22,7 +24,7 @@ impl<'h, 'b> Run<'h, 'b> {
     async fn round(&mut self, label: Option<&str>, steps: &'b [Step]) -> Result<After> {
         let is_own = |to: &Option<String>| to.as_deref().is_none_or(|to| Some(to) == label);
         // A round without statements takes its turn, too.
-        if steps.is_empty() {
+        if steps.is_empty() && self.count_step() {
             self.host.statement().checkpoint().await?;
         }
         Ok(match self.steps(steps).await? {
@@ -35,7 +37,7 @@ impl<'h, 'b> Run<'h, 'b> {
 
     pub(super) async fn run_loop(
         &mut self,
-        label: Option<&str>,
+        label: Option<&'b str>,
         over: &'b Over,
         steps: &'b [Step],
     ) -> Result<Flow> {
@@ -62,26 +64,24 @@ impl<'h, 'b> Run<'h, 'b> {
                 self.numbers(label, variable, bounds, steps).await
             }
             Over::Rows { targets, source } => {
-                let rows = self.source(source).await?;
+                let rows = self.source(source, Wanted::AsAsked).await?;
                 if !rows.has_rows {
                     return Err(SqlError::new(
                         SqlState::SYNTAX_ERROR,
                         "cannot open a query that gives no rows",
                     ));
                 }
-                let fields = rows.fields;
-                let rows = rows.rows.into_iter().map(|values| RowValue { fields: fields.clone(), values });
-                self.rows(label, targets, rows.collect(), None, steps).await
+                let feed = Feed::new(rows.rows, self.rest.take());
+                self.rows(label, targets, (rows.fields, feed), None, steps).await
             }
             Over::Cursor { variable, cursor, arguments } => {
-                let (rows, keys) = self.bound_rows(cursor, arguments).await?;
-                let fields = rows.fields;
-                let rows = rows.rows.into_iter().map(|values| RowValue { fields: fields.clone(), values });
+                let (rows, keys) = Box::pin(self.bound_rows(cursor, arguments)).await?;
                 self.frame.enter(label.unwrap_or(""));
                 self.frame.declare(Slot::new(variable, VariableType::Record));
                 let target = [Target { path: vec![variable.clone()], subscripts: Vec::new() }];
                 let keys = keys.as_ref().map(|keys| (cursor.as_str(), keys));
-                let done = self.rows(label, &target, rows.collect(), keys, steps).await;
+                let done =
+                    self.rows(label, &target, (rows.fields, Feed::new(rows.rows, None)), keys, steps).await;
                 self.frame.leave();
                 done
             }
@@ -96,17 +96,16 @@ impl<'h, 'b> Run<'h, 'b> {
                     return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
                 };
                 let rows = slices(array, *slice as usize)?;
-                if *slice == 0 && targets.len() > 1 && element.is_composite() {
-                    // Several variables take an element apart.
+                let takes_fields = targets.len() > 1 || self.frame.is_row(self.frame.place(&targets[0])?);
+                if *slice == 0 && takes_fields && element.is_composite() {
                     let fields: Arc<[_]> =
                         element.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
                     let row = |element: &Datum| match element {
-                        Datum::Record(values) => RowValue { fields: fields.clone(), values: values.to_vec() },
-                        _ => RowValue { fields: fields.clone(), values: vec![Datum::Null; fields.len()] },
+                        Datum::Record(values) => values.to_vec(),
+                        _ => vec![Datum::Null; fields.len()],
                     };
-                    return self
-                        .rows(label, targets, array.elements().iter().map(row).collect(), None, steps)
-                        .await;
+                    let feed = Feed::new(rows.iter().map(row).collect(), None);
+                    return self.rows(label, targets, (fields, feed), None, steps).await;
                 }
                 let takes_arrays =
                     self.frame.type_at(self.frame.place(&targets[0])?).is_some_and(|ty| ty.is_array());
@@ -119,16 +118,16 @@ impl<'h, 'b> Run<'h, 'b> {
                 }
                 let ty = if *slice == 0 { element.clone() } else { DataType::array(element) };
                 let fields: Arc<[_]> = Arc::from([(Arc::from("element"), ty)]);
-                let rows = rows.into_iter().map(|v| RowValue { fields: fields.clone(), values: vec![v] });
-                self.rows(label, targets, rows.collect(), None, steps).await
+                let feed = Feed::new(rows.into_iter().map(|value| vec![value]).collect(), None);
+                self.rows(label, targets, (fields, feed), None, steps).await
             }
         }
     }
 
     async fn numbers(
         &mut self,
-        label: Option<&str>,
-        variable: &str,
+        label: Option<&'b str>,
+        variable: &'b str,
         (first, last, by, is_reverse): (&Sql, &Sql, Option<&Sql>, bool),
         steps: &'b [Step],
     ) -> Result<Flow> {
@@ -175,16 +174,32 @@ impl<'h, 'b> Run<'h, 'b> {
 
     async fn rows(
         &mut self,
-        label: Option<&str>,
+        label: Option<&'b str>,
         targets: &[Target],
-        rows: Vec<RowValue>,
+        (fields, feed): (Fields, Feed),
         keys: Option<(&str, &Keys)>,
         steps: &'b [Step],
     ) -> Result<Flow> {
-        let runs = !rows.is_empty();
-        let mut end = Flow::Next;
-        for (at, row) in rows.into_iter().enumerate() {
-            self.put_row(targets, row).await?;
+        self.feeds.push(feed);
+        let done = self.fed_rounds(label, targets, &fields, keys, steps).await;
+        self.feeds.pop();
+        done
+    }
+
+    /// Runs a round for each row of the innermost feed.
+    async fn fed_rounds(
+        &mut self,
+        label: Option<&str>,
+        targets: &[Target],
+        fields: &Fields,
+        keys: Option<(&str, &Keys)>,
+        steps: &'b [Step],
+    ) -> Result<Flow> {
+        let (feed, mut runs, mut end) = (self.feeds.len() - 1, false, Flow::Next);
+        for at in 0.. {
+            let Some(values) = self.feeds[feed].next().await? else { break };
+            runs = true;
+            self.put_row(targets, RowValue { fields: fields.clone(), values }).await?;
             if let Some((cursor, keys)) = keys {
                 self.stand(cursor, Some(keys), Some(at));
             }

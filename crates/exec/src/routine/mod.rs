@@ -11,11 +11,17 @@
 //! ```
 
 mod assign;
+mod body;
 mod commands;
 mod cursors;
 mod definer;
 mod errors;
+mod feed;
+mod in_place;
 mod loops;
+mod meter;
+mod plans;
+mod returns;
 mod sql;
 mod stack;
 mod steps;
@@ -26,24 +32,28 @@ mod within;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use meridian_catalog::{Language, Returns, RoutineDesc, RoutineVolatility};
+use meridian_catalog::{Returns, RoutineDesc, RoutineVolatility};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::PlannedStatement;
 use meridian_plan::routine::Routine;
-use meridian_plan::routine::syntax::{Block, Level};
+use meridian_plan::routine::syntax::{Block, Kept, Level};
 
 use crate::context::Statement;
 pub(crate) use definer::AsOwner;
 pub(crate) use within::Within;
 pub use within::run_statement;
 
+pub use crate::eval::{Columns, Row};
+pub use crate::supervisor::leave_early;
+use body::{Body, Code};
 pub use commands::{Command, Commands, Present, Request, SchemaBefore, Served, SessionMark};
 pub(crate) use commands::{Enclosing, take_settings};
 pub use cursors::{Cursor, Cursors, only_forward};
-pub use sql::compute;
+pub use feed::Rest;
+pub use plans::{Query, RoutineSettings};
 pub use stack::grown;
 pub use steps::Run;
-pub(crate) use trigger::{TriggerCall, fire, plan_context};
+pub(crate) use trigger::{TriggerCall, TriggerVariables, fire, plan_context};
 
 /// How deep routines may call each other; PostgreSQL ends after some hundreds, by its stack.
 const DEPTH_MAX: u32 = 500;
@@ -57,13 +67,26 @@ pub struct Outcome {
     pub affected: u64,
     /// For EXECUTE and FETCH, the statement that has the columns of the rows.
     pub prepared: Option<Arc<PlannedStatement>>,
+    /// For [`Wanted::AsAsked`], the query that has the rows.
+    pub rest: Option<Box<Rest>>,
+}
+
+/// Which rows of a statement a routine needs. A statement that writes always runs to its end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Wanted {
+    /// All.
+    All,
+    /// No more than so many.
+    First(usize),
+    /// Those that a loop gets to.
+    AsAsked,
 }
 
 impl Outcome {
     /// The lines of a plan, from which functions read estimates.
     pub fn of_explain(lines: &[String]) -> Outcome {
         let rows: Vec<_> = lines.iter().map(|line| vec![Datum::text(line.as_str())]).collect();
-        Outcome { affected: rows.len() as u64, rows, prepared: None }
+        Outcome { affected: rows.len() as u64, rows, ..Outcome::default() }
     }
 }
 
@@ -76,18 +99,11 @@ pub trait Host: Send {
     /// Brings [`Host::statement`] up to date with the commands that functions have run. Returns `true` if there were any.
     fn catch_up(&mut self) -> bool;
 
-    /// Computes an expression that may call volatile functions.
-    async fn compute(&mut self, expr: &meridian_plan::Expr, variables: &[Datum]) -> Result<Datum> {
-        compute(self.statement(), expr, variables).await
-    }
+    /// Computes an expression that calls routines, or other functions that may wait.
+    async fn compute(&mut self, expr: &meridian_plan::Expr, variables: Row<'_>) -> Result<Datum>;
 
     /// Runs a statement.
-    async fn run(
-        &mut self,
-        text: &Arc<str>,
-        planned: Arc<PlannedStatement>,
-        params: Vec<Datum>,
-    ) -> Result<Outcome>;
+    async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Outcome>;
 
     /// Marks a place to return to. Marks lie in each other.
     ///
@@ -151,8 +167,9 @@ async fn run(stmt: &Statement, routine: &Arc<Routine>, args: Vec<Datum>) -> Resu
     if routine.desc.is_strict && args.iter().any(Datum::is_null) {
         return Ok(Vec::new());
     }
+    check_depth(stmt.depth + 1)?;
     let mut host = Within::new(stmt, &routine.desc)?;
-    let done = stack::grown(call(&mut host, routine, args)).await;
+    let done = stack::grown(std::pin::pin!(call(&mut host, routine, args))).await;
     // Settings of the function end with it, whatever became of it.
     host.restore()?;
     done
@@ -166,12 +183,12 @@ pub async fn call(host: &mut dyn Host, routine: &Arc<Routine>, args: Vec<Datum>)
     check_depth(host.statement().depth)?;
     // A recursion can run for ever although no single call takes many steps.
     meridian_datum::tick(256);
-    match routine.desc.language {
-        Language::Sql => Run::new(host, Some(routine), args).sql_function().await,
-        Language::PlPgSql => {
-            let block = body(&routine.desc)?;
-            Run::new(host, Some(routine), args).function(&block).await
-        }
+    let body = Body::of(&routine.desc, &host.statement().catalog)?;
+    let mut run = Run::new(host, Some(&**routine), &body.casts);
+    run.parameters(args);
+    match &body.code {
+        Code::Sql(statements) => Box::pin(run.sql_function(statements)).await,
+        Code::Block(block) => run.function(block).await,
     }
 }
 
@@ -188,12 +205,10 @@ fn check_depth(depth: u32) -> Result<()> {
 /// # Errors
 /// Those of its statements, and those that it raises.
 pub async fn run_block(host: &mut dyn Host, block: &Block) -> Result<()> {
-    Run::new(host, None, Vec::new()).function(block).await.map(drop)
-}
-
-/// The body of a function, read once for each version of its descriptor.
-fn body(desc: &RoutineDesc) -> Result<Arc<Block>> {
-    desc.memo.get_or_make(|| meridian_plan::routine::parse_body(&desc.body).map(Arc::new))
+    let casts = Kept::default();
+    let mut run = Run::new(host, None, &casts);
+    run.parameters(Vec::new());
+    run.function(block).await.map(drop)
 }
 
 /// Whether it may only read.
@@ -208,9 +223,7 @@ fn shown(desc: &RoutineDesc) -> String {
 }
 
 /// Whether a routine gives nothing.
-fn is_void(routine: Option<&Arc<Routine>>) -> bool {
-    routine.is_none_or(|r| {
-        matches!(r.desc.returns, Returns::Value(DataType::Void) | Returns::EventTrigger)
-            || r.desc.is_procedure && r.columns.is_empty()
-    })
+fn is_void(routine: &Routine) -> bool {
+    matches!(routine.desc.returns, Returns::Value(DataType::Void) | Returns::EventTrigger)
+        || routine.desc.is_procedure && routine.columns.is_empty()
 }

@@ -1,55 +1,22 @@
-//! SQL of a body: planned when it is first reached, and kept while the catalog and the variables stay as they are.
+//! Runs the statements and expressions of a body.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use meridian_catalog::{Authority, CatalogSnapshot};
-use meridian_datum::natural_type;
+use futures::future::BoxFuture;
+use meridian_datum::cast::is_no_op;
 use meridian_datum::{
-    CastContext, DataType, Datum, Result, SqlError, SqlState, can_cast, cast, parse_text, to_text,
+    CastContext, DataType, Datum, Result, SqlError, SqlState, can_cast, cast, natural_type, parse_text,
+    to_text,
 };
-use meridian_plan::needs::Needs;
-use meridian_plan::routine::Routine;
-use meridian_plan::routine::syntax::{Kept, Source, Sql, TypeName};
-use meridian_plan::routine::{KEY_COLUMN, Variable, VariableRow, Variables};
-use meridian_plan::{
-    NO_VARIABLES, ParsedStatement, PlanContext, PlannedStatement, PlannedValue, VariableType, plan_statement,
-    plan_type, plan_value,
-};
+use meridian_plan::PlannedStatement;
+use meridian_plan::routine::syntax::{Source, Sql};
+use meridian_plan::routine::{KEY_COLUMN, Routine, Variable, VariableRow, Variables};
 
-use super::Outcome;
+use super::plans::{Calls, Form, Planned, Query, Usage, Value, in_statement};
 use super::steps::Run;
 use super::variables::{Fields, Place, RowValue};
+use super::{Outcome, Wanted};
 use crate::eval::Row;
-
-/// Where names are looked for.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Path {
-    user: String,
-    schemas: Vec<String>,
-    row_security: bool,
-}
-
-/// What was made of a text.
-struct Planned {
-    catalog: Weak<CatalogSnapshot>,
-    path: Arc<Path>,
-    variables: Arc<Variables>,
-    form: Form,
-}
-
-#[derive(Clone)]
-enum Form {
-    Value(Arc<PlannedValue>),
-    Statement(Arc<PlannedStatement>),
-}
-
-/// A type that a declaration was found to have.
-struct PlannedType {
-    catalog: Weak<CatalogSnapshot>,
-    path: Arc<Path>,
-    ty: VariableType,
-}
 
 /// The rows of a statement with their columns.
 #[derive(Debug)]
@@ -97,157 +64,41 @@ impl Rows {
 }
 
 impl<'h, 'b> Run<'h, 'b> {
-    /// Where names are looked for now. All planning begins here, so this also takes up changes of the catalog.
-    pub(super) fn path(&mut self) -> Arc<Path> {
-        if self.host.catch_up() {
-            (self.path, self.authority) = (None, None);
-        }
-        if let Some(path) = &self.path {
-            return path.clone();
-        }
-        let session = &self.host.statement().session;
-        let path = Arc::new(Path {
-            user: session.user().into_owned(),
-            schemas: session.search_path(),
-            row_security: session.setting("row_security").is_none_or(|value| value == "on"),
-        });
-        self.path = Some(path.clone());
-        path
-    }
-
-    /// The collation that a declaration names.
-    pub(super) fn collation(&mut self, name: &[String]) -> Result<u32> {
-        let path = self.path();
-        let stmt = self.host.statement();
-        stmt.catalog.find_collation(stmt.session.database(), &path.schemas, &path.user, name).ok_or_else(
-            || {
-                let message =
-                    format!("collation \"{}\" for encoding \"UTF8\" does not exist", name.join("."));
-                SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-            },
-        )
-    }
-
-    fn with_context<T>(
-        &self,
-        path: &Path,
-        variables: &Variables,
-        types: &[DataType],
-        plan: impl FnOnce(&PlanContext<'_>) -> T,
-    ) -> T {
-        let stmt = self.host.statement();
-        let session_user = stmt.session.session_user();
-        let schemas = stmt.authority().open_path(
-            &stmt.catalog,
-            stmt.session.database(),
-            &path.user,
-            path.schemas.clone(),
-        );
-        plan(&PlanContext {
-            snapshot: &stmt.catalog,
-            database: stmt.session.database(),
-            user: &path.user,
-            session_user: &session_user,
-            row_security: path.row_security,
-            search_path: &schemas,
-            param_types: types,
-            eval: &stmt.eval,
-            variables,
-            random_serials: false,
-            checks_bodies: stmt.session.setting("check_function_bodies").is_none_or(|value| value == "on"),
-            steering: Default::default(),
-        })
-    }
-
-    fn plan(&mut self, text: &str, is_value: bool, variables: &Variables) -> Result<Form> {
-        let path = self.path();
-        let types = variables.types();
-        let source = if is_value { format!("SELECT {text}") } else { text.to_owned() };
-        let mut statement = parse_one(&source)?;
-        check_not_alone(&statement)?;
-        if self.keeps_keys {
-            statement = statement.with_keys();
-        }
-        self.with_context(&path, variables, &types, |ctx| {
-            if is_value && let Some(value) = plan_value(ctx, &statement) {
-                return Ok(Form::Value(Arc::new(value)));
-            }
-            plan_statement(ctx, &statement).map(|planned| Form::Statement(Arc::new(planned)))
-        })
-        .map_err(|e| e.without_position().with_context(|| format!("SQL statement \"{text}\"")))
-    }
-
-    /// The plan of a text of the body.
-    fn planned(&mut self, sql: &Sql, is_value: bool) -> Result<Form> {
-        let (path, variables) = (self.path(), self.frame.names());
-        if let Some(known) = sql.kept.get::<Planned>() {
-            let is_current =
-                std::ptr::eq(known.catalog.as_ptr(), Arc::as_ptr(&self.host.statement().catalog));
-            let is_same = Arc::ptr_eq(&known.variables, &variables) || known.variables == variables;
-            if is_current && is_same && (Arc::ptr_eq(&known.path, &path) || known.path == path) {
-                return Ok(known.form.clone());
-            }
-        }
-        let form = self.plan(&sql.text, is_value, &variables)?;
-        let keeps = match &form {
-            Form::Value(_) => true,
-            Form::Statement(planned) => planned.cacheable,
+    async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Rows> {
+        self.read_ahead().await?;
+        self.host.statement().checkpoint().await?;
+        let custom = self.custom_plan(query, &params)?;
+        let query = custom.as_ref().map_or(query, |custom| &custom.query);
+        // It may change settings, also by a function.
+        self.is_stale = true;
+        let Outcome { rows, affected, prepared, rest } =
+            self.host.run(query, params, wanted).await.map_err(|e| in_statement(e, &query.text))?;
+        self.rest = rest;
+        let (fields, planned) = match prepared {
+            Some(planned) => (super::plans::fields_of(&planned), planned),
+            None => (query.fields.clone(), query.planned.clone()),
         };
-        if keeps {
-            let catalog = Arc::downgrade(&self.host.statement().catalog);
-            sql.kept.put(Arc::new(Planned { catalog, path, variables, form: form.clone() }));
-        }
-        Ok(form)
-    }
-
-    /// Refuses what the current role may not do.
-    fn authorize(&mut self, needs: &Needs) -> Result<()> {
-        if needs.is_empty() {
-            return Ok(());
-        }
-        let path = self.path();
-        let stmt = self.host.statement();
-        let is_known = |(of, ..): &(Arc<Path>, u64, Authority)| *of == path;
-        if !self.authority.as_ref().is_some_and(is_known) {
-            // Apart from those that sessions give.
-            static NUMBERS: AtomicU64 = AtomicU64::new(1 << 63);
-            self.authority = Some((path, NUMBERS.fetch_add(1, Ordering::Relaxed), stmt.authority()));
-        }
-        let (_, number, who) = self.authority.as_ref().expect("worked out above");
-        needs.check(who, *number, &stmt.catalog, stmt.session.database())
-    }
-
-    async fn run(
-        &mut self,
-        text: &Arc<str>,
-        planned: Arc<PlannedStatement>,
-        params: Vec<Datum>,
-    ) -> Result<Rows> {
-        self.authorize(&planned.needs)?;
-        let Outcome { rows, affected, prepared } = self
-            .host
-            .run(text, planned.clone(), params)
-            .await
-            .map_err(|e| e.without_position().with_context(|| format!("SQL statement \"{text}\"")))?;
-        // It may have set where names are looked for, also by a function.
-        self.path = None;
-        let planned = prepared.unwrap_or(planned);
-        let (columns, query) = (planned.columns.as_deref(), (text.clone(), planned.clone()));
-        let fields = columns.unwrap_or_default().iter().map(|c| (Arc::from(c.name.as_str()), c.ty.clone()));
-        Ok(Rows { query, fields: fields.collect(), rows, affected, has_rows: columns.is_some() })
+        Ok(Rows {
+            has_rows: planned.columns.is_some(),
+            query: (query.text.clone(), planned),
+            fields,
+            rows,
+            affected,
+        })
     }
 
     /// Runs a statement of the body.
-    pub(super) async fn statement(&mut self, sql: &Sql) -> Result<Rows> {
-        let Form::Statement(planned) = self.planned(sql, false)? else {
+    pub(super) async fn statement(&mut self, sql: &Sql, wanted: Wanted) -> Result<Rows> {
+        let planned = self.planned(sql, Usage::Statement)?;
+        let Form::Statement(query) = &planned.form else {
             return Err(SqlError::internal("a statement is no value"));
         };
-        let values = self.frame.values();
-        self.run(&sql.text, planned, values).await
+        let values = self.frame.values(&planned.layout);
+        self.run(query, values, wanted).await
     }
 
     /// Runs a text that was computed, over values that it names `$1`, `$2` and so on.
-    pub(super) async fn dynamic(&mut self, text: &Sql, using: &[Sql]) -> Result<Rows> {
+    async fn dynamic(&mut self, text: &Sql, using: &[Sql], wanted: Wanted) -> Result<Rows> {
         let (command, ty) = self.value(text).await?;
         if command.is_null() {
             let message = "query string argument of EXECUTE is null";
@@ -260,25 +111,25 @@ impl<'h, 'b> Run<'h, 'b> {
             types.push(ty);
             values.push(value);
         }
+        let variables = self.transition_tables(&mut types, &mut values);
+        if let Some(known) = self.known_command(&text.kept, &command, &variables, &types) {
+            return self.run(&known.query, values, wanted).await;
+        }
         let statements = meridian_plan::parse(&command).map_err(SqlError::without_position)?;
         if self.keeps_keys && statements.len() != 1 {
             let message = "cannot open multi-query plan as cursor";
             return Err(SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, message));
         }
-        let variables = self.transition_tables(&mut types, &mut values);
+        let is_alone = statements.len() == 1;
         let mut last = None;
         // Each is planned after those before it have run, because they may create what it names.
-        for mut statement in statements {
-            self.host.statement().checkpoint().await?;
-            check_not_alone(&statement)?;
-            if self.keeps_keys {
-                statement = statement.with_keys();
+        for statement in statements {
+            let query = self.plan_query(&command, statement, &variables, &types)?;
+            if is_alone {
+                let known = self.keep_command(&text.kept, query, variables, types);
+                return self.run(&known.query, values, wanted).await;
             }
-            let path = self.path();
-            let planned = self.with_context(&path, &variables, &types, |ctx| plan_statement(ctx, &statement));
-            let planned = planned
-                .map_err(|e| e.without_position().with_context(|| format!("SQL statement \"{command}\"")))?;
-            last = Some(self.run(&command, Arc::new(planned), values.clone()).await?);
+            last = Some(self.run(&query, values.clone(), Wanted::All).await?);
         }
         Ok(last.unwrap_or_else(|| Rows {
             query: (command, self.host.statement().planned.clone()),
@@ -295,8 +146,8 @@ impl<'h, 'b> Run<'h, 'b> {
             row.name.starts_with('\0')
                 && row.values.first().is_some_and(|rows| rows.name.is_empty() && rows.ty.is_array())
         };
-        let (all, mut seen) = (self.frame.names(), Variables(Vec::new(), Default::default()));
-        if !all.0.iter().any(is_table) {
+        let (all, mut seen) = (self.frame.layout(), Variables(Vec::new(), Default::default()));
+        if !all.variables.0.iter().any(is_table) {
             return seen;
         }
         let using = types.iter().map(|ty| Variable {
@@ -306,8 +157,8 @@ impl<'h, 'b> Run<'h, 'b> {
             collation: None,
         });
         seen.0.push(VariableRow { name: "".into(), values: using.collect(), is_absent: false });
-        let mut held = self.frame.values().into_iter();
-        for row in &all.0 {
+        let mut held = self.frame.values(&all).into_iter();
+        for row in &all.variables.0 {
             let own: Vec<Datum> = held.by_ref().take(row.values.len()).collect();
             if is_table(row) {
                 types.extend(row.values.iter().map(|variable| variable.ty.clone()));
@@ -319,49 +170,66 @@ impl<'h, 'b> Run<'h, 'b> {
     }
 
     /// The rows of a query, however it is written.
-    pub(super) async fn source(&mut self, source: &Source) -> Result<Rows> {
+    pub(super) async fn source(&mut self, source: &Source, wanted: Wanted) -> Result<Rows> {
         match source {
-            Source::Text(sql) => self.statement(sql).await,
-            Source::Computed { text, using } => self.dynamic(text, using).await,
+            Source::Text(sql) => self.statement(sql, wanted).await,
+            Source::Computed { text, using } => Box::pin(self.dynamic(text, using, wanted)).await,
         }
     }
 
     /// The rows of a cursor's query, and apart from them their keys, where each is a row of one table.
     pub(super) async fn with_keys(&mut self, source: &Source) -> Result<(Rows, Option<Keys>)> {
         self.keeps_keys = true;
-        let rows = self.source(source).await;
+        let rows = self.source(source, Wanted::All).await;
         self.keeps_keys = false;
         rows.map(apart)
     }
 
     /// The value of an expression, and its type.
     pub(super) async fn value(&mut self, sql: &Sql) -> Result<(Datum, DataType)> {
-        match self.planned(sql, true)? {
-            Form::Value(planned) => {
-                self.authorize(&planned.needs)?;
-                let values = self.frame.values();
-                let value = match planned.expr.is_volatile() {
-                    true => self.host.compute(&planned.expr, &values).await?,
-                    false => compute(self.host.statement(), &planned.expr, &values).await?,
-                };
-                Ok((value, planned.expr.ty()))
-            }
-            Form::Statement(planned) => {
-                let values = self.frame.values();
-                let text: Arc<str> = format!("SELECT {}", sql.text).into();
-                let Rows { fields, mut rows, .. } = self.run(&text, planned, values).await?;
-                if fields.len() != 1 {
-                    let message = format!("query returned {} columns", fields.len());
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-                }
-                if rows.len() > 1 {
-                    let message = "query returned more than one row";
-                    return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message));
-                }
-                let value = rows.pop().and_then(|mut row| row.pop()).unwrap_or_default();
-                Ok((value, fields[0].1.clone()))
-            }
+        let planned = self.planned(sql, Usage::Expression)?;
+        match &planned.form {
+            Form::Value(value) => Ok((self.computed(value).await?, value.ty.clone())),
+            Form::Statement(query) => self.queried(&planned, query).await,
         }
+    }
+
+    /// Computes an expression that calls nothing which waits.
+    #[inline]
+    pub(super) fn at_once(&self, value: &Value) -> Result<Datum> {
+        self.host.statement().ctx().scope().datum(&value.expr, Row::Variables(&self.frame))
+    }
+
+    /// Computes an expression whose plan has just been found.
+    pub(super) async fn computed(&mut self, value: &Value) -> Result<Datum> {
+        if value.calls == Calls::Nothing {
+            return self.at_once(value);
+        }
+        self.read_ahead().await?;
+        self.is_stale |= value.calls == Calls::Volatile;
+        self.host.compute(&value.expr, Row::Variables(&self.frame)).await
+    }
+
+    /// The value of an expression that takes a query.
+    fn queried<'r>(
+        &'r mut self,
+        planned: &'r Planned,
+        query: &'r Query,
+    ) -> BoxFuture<'r, Result<(Datum, DataType)>> {
+        Box::pin(async move {
+            let values = self.frame.values(&planned.layout);
+            let Rows { fields, mut rows, .. } = self.run(query, values, Wanted::First(2)).await?;
+            if fields.len() != 1 {
+                let message = format!("query returned {} columns", fields.len());
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            }
+            if rows.len() > 1 {
+                let message = "query returned more than one row";
+                return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message));
+            }
+            let value = rows.pop().and_then(|mut row| row.pop()).unwrap_or_default();
+            Ok((value, fields[0].1.clone()))
+        })
     }
 
     /// Adds the variables that a query names to the error of its INTO STRICT, if `print_strict_params` asks for that.
@@ -394,6 +262,9 @@ impl<'h, 'b> Run<'h, 'b> {
     /// Whether a condition holds; NULL does not.
     pub(super) async fn holds(&mut self, sql: &Sql) -> Result<bool> {
         let (value, ty) = self.value(sql).await?;
+        if let Datum::Bool(holds) = value {
+            return Ok(holds);
+        }
         Ok(self.convert(value, &ty, &DataType::Bool).await?.as_bool() == Some(true))
     }
 
@@ -417,22 +288,38 @@ impl<'h, 'b> Run<'h, 'b> {
 
     /// A value as one of another type, as by an assignment. What no cast takes there goes by its text, as in PostgreSQL.
     pub(super) async fn convert(&mut self, value: Datum, from: &DataType, to: &DataType) -> Result<Datum> {
-        let is_domain = to.is_domain() || from != to && !value.is_null() && has_domain(to);
-        if !is_domain && (value.is_null() || from == to) {
-            return Ok(value);
+        match Conversion::between(from, to) {
+            Conversion::None => Ok(value),
+            _ if value.is_null() && !to.is_domain() => Ok(value),
+            Conversion::Cast => self.cast(value, from, to),
+            Conversion::Planned => self.convert_by_plan(value, from, to).await,
         }
-        let is_name = |ty: &DataType| ty.is_oid_like() && *ty != DataType::Oid;
-        if is_domain || is_name(to) && from.is_string() || is_name(from) && to.is_string() {
-            // These need the catalog.
-            // A query gives the name of a `regclass`, and a variable holds its number.
-            let number = if is_name(to) { "::pg_catalog.oid" } else { "" };
-            let statement = parse_one(&format!("SELECT $1::{}{number}", to.stored_name()))?;
-            let path = self.path();
-            let types = [from.clone()];
-            let planned =
-                self.with_context(&path, &NO_VARIABLES, &types, |ctx| plan_statement(ctx, &statement))?;
-            let mut rows = self.run(&format!("$1::{to}").into(), Arc::new(planned), vec![value]).await?.rows;
-            return Ok(rows.pop().and_then(|mut row| row.pop()).unwrap_or_default());
+    }
+
+    fn convert_by_plan<'r>(
+        &'r mut self,
+        value: Datum,
+        from: &'r DataType,
+        to: &'r DataType,
+    ) -> BoxFuture<'r, Result<Datum>> {
+        Box::pin(async move {
+            let planned = self.planned_cast(from, to)?;
+            match &planned.form {
+                Form::Value(cast) => {
+                    self.host.statement().ctx().scope().datum(&cast.expr, Row::Values(&[value]))
+                }
+                Form::Statement(query) => {
+                    let mut rows = self.run(query, vec![value], Wanted::All).await?.rows;
+                    Ok(rows.pop().and_then(|mut row| row.pop()).unwrap_or_default())
+                }
+            }
+        })
+    }
+
+    /// Does a [`Conversion::Cast`].
+    pub(super) fn cast(&self, value: Datum, from: &DataType, to: &DataType) -> Result<Datum> {
+        if value.is_null() {
+            return Ok(value);
         }
         let eval = &self.host.statement().eval;
         if can_cast(from, to, CastContext::Assignment) {
@@ -440,55 +327,34 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         eval.interruptible(|| parse_text(eval, &to_text(eval, &value, from), to))
     }
+}
 
-    /// A type that is declared.
-    pub(super) fn declared(&mut self, name: &TypeName, kept: &Kept) -> Result<VariableType> {
-        // Of another variable.
-        if let TypeName::TypeOf(path) = name
-            && let [first, ..] = path.as_slice()
-            && self.frame.find(first).is_some()
-        {
-            let target =
-                meridian_plan::routine::syntax::Target { path: path.clone(), subscripts: Vec::new() };
-            let place = self.frame.place(&target)?;
-            if place.field.is_none() {
-                return Ok(self.frame.slot(place.slot).ty.clone());
-            }
-            return Ok(VariableType::Value(self.frame.type_at(place).unwrap_or(DataType::Text)));
+/// How an assignment takes a value to another type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Conversion {
+    None,
+    Cast,
+    /// Domains and the names of objects need the catalog.
+    Planned,
+}
+
+impl Conversion {
+    pub(super) fn between(from: &DataType, to: &DataType) -> Conversion {
+        if to.is_domain() {
+            Conversion::Planned
+        } else if is_no_op(from, to) {
+            Conversion::None
+        } else if has_domain(to) || is_name(to) && from.is_string() || is_name(from) && to.is_string() {
+            Conversion::Planned
+        } else {
+            Conversion::Cast
         }
-        let path = self.path();
-        if let Some(known) = kept.get::<PlannedType>()
-            && std::ptr::eq(known.catalog.as_ptr(), Arc::as_ptr(&self.host.statement().catalog))
-            && (Arc::ptr_eq(&known.path, &path) || known.path == path)
-        {
-            return Ok(known.ty.clone());
-        }
-        let ty = self.with_context(&path, &NO_VARIABLES, &[], |ctx| plan_type(ctx, name));
-        let ty = ty.map_err(SqlError::without_position)?;
-        let catalog = Arc::downgrade(&self.host.statement().catalog);
-        kept.put(Arc::new(PlannedType { catalog, path, ty: ty.clone() }));
-        Ok(ty)
     }
 }
 
-/// The value of an expression over the variables of a routine.
-///
-/// # Errors
-/// Those of the expression.
-pub async fn compute(
-    statement: &crate::Statement,
-    expr: &meridian_plan::Expr,
-    variables: &[Datum],
-) -> Result<Datum> {
-    let (ctx, row) = (statement.ctx(), Row::Values(variables));
-    let resolved = ctx.resolve_row([expr], row).await?;
-    ctx.scope_with(&resolved).datum(expr, row)
-}
-
-/// Refuses a statement that needs a transaction of its own.
-fn check_not_alone(statement: &ParsedStatement) -> Result<()> {
-    let Some(what) = statement.stands_alone() else { return Ok(()) };
-    Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{what} cannot be executed from a function")))
+/// `true` for `regclass` and its like.
+pub(super) fn is_name(ty: &DataType) -> bool {
+    ty.is_oid_like() && *ty != DataType::Oid
 }
 
 /// `true` if a type is a domain, or has one among its fields at any depth.
@@ -523,17 +389,4 @@ pub(super) fn apart(mut all: Rows) -> (Rows, Option<Keys>) {
     let rows = all.rows.iter_mut().map(|row| row.split_off(own)).collect();
     all.fields = fields;
     (all, Some(Keys { fields: key, rows }))
-}
-
-/// The one statement of a text.
-pub(super) fn parse_one(text: &str) -> Result<ParsedStatement> {
-    let mut statements = meridian_plan::parse(text).map_err(SqlError::without_position)?;
-    match (statements.pop(), statements.is_empty()) {
-        (Some(statement), true) => Ok(statement),
-        (None, _) => Err(SqlError::new(SqlState::SYNTAX_ERROR, "there is no statement to run")),
-        (Some(_), false) => {
-            let message = "cannot insert multiple commands into a prepared statement";
-            Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
-        }
-    }
 }

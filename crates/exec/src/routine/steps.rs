@@ -3,33 +3,43 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meridian_catalog::{Authority, Mode, Parameter, Returns};
+use meridian_catalog::{Mode, Returns};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
 use meridian_plan::planned::CommandTag;
 use meridian_plan::routine::cursor_row;
 use meridian_plan::routine::syntax::{Action, Block, Declared, Into, Kept, Level, Source, Sql, Step, Target};
-use meridian_plan::routine::{Conflict, Routine, condition_matches};
+use meridian_plan::routine::{Routine, condition_matches};
+use smallvec::SmallVec;
 
-use super::assign::Assigned;
-use super::sql::{Path, Rows};
+use super::feed::{Feed, Rest};
+use super::meter::Meter;
+use super::plans::{Form, RoutineSettings, Usage};
+use super::sql::Rows;
 use super::variables::{Frame, Place, RowValue, Slot};
-use super::{Host, is_void, shown};
+use super::{Host, Wanted, is_void, shown};
 use crate::memory::Reservation;
 
 /// A routine that is running.
 pub struct Run<'h, 'b> {
     pub(super) host: &'h mut dyn Host,
-    routine: Option<Arc<Routine>>,
-    arguments: Vec<Datum>,
+    pub(super) routine: Option<&'b Routine>,
     pub(super) frame: Frame<'b>,
-    pub(super) path: Option<Arc<Path>>,
-    pub(super) authority: Option<(Arc<Path>, u64, Authority)>,
-    /// What RETURN NEXT and RETURN QUERY have gathered.
-    rows: Vec<Vec<Datum>>,
-    pub(super) memory: Reservation,
-    /// The memory of the variables, and the thread's count of allocated bytes when they were measured.
-    variables: (Reservation, isize),
+    /// The slots of the parameters that go out.
+    pub(super) output_slots: Vec<usize>,
+    pub(super) settings: Arc<RoutineSettings>,
+    /// Something has run that may have changed `settings`.
+    pub(super) is_stale: bool,
+    /// The body's conversions that need the catalog.
+    pub(super) casts: &'b Kept,
+    /// The rows of the loops around this place, the innermost last.
+    pub(super) feeds: Vec<Feed>,
+    /// The query that has just been run with [`Wanted::AsAsked`], until its loop takes it.
+    pub(super) rest: Option<Box<Rest>>,
+    /// What RETURN NEXT and RETURN QUERY have gathered, and its memory.
+    pub(super) rows: Vec<Vec<Datum>>,
+    pub(super) memory: Option<Reservation>,
+    pub(super) meter: Meter,
     pub(super) row_count: u64,
     /// What the handlers around this place have caught, the innermost last.
     pub(super) caught: Vec<SqlError>,
@@ -51,19 +61,20 @@ pub(super) enum Flow {
 }
 
 impl<'h, 'b> Run<'h, 'b> {
-    pub(super) fn new(host: &'h mut dyn Host, routine: Option<&Arc<Routine>>, arguments: Vec<Datum>) -> Self {
-        let memory = host.statement().memory.reservation();
-        let variables = (host.statement().memory.reservation(), meridian_budget::thread_bytes());
+    pub(super) fn new(host: &'h mut dyn Host, routine: Option<&'b Routine>, casts: &'b Kept) -> Self {
         Run {
+            settings: host.statement().session.routine_settings(),
+            is_stale: false,
             host,
-            routine: routine.cloned(),
-            arguments,
+            routine,
             frame: Frame::new(routine.and_then(|routine| routine.collation)),
-            path: None,
-            authority: None,
+            output_slots: Vec::new(),
+            casts,
+            feeds: Vec::new(),
+            rest: None,
             rows: Vec::new(),
-            memory,
-            variables,
+            memory: None,
+            meter: Meter::new(),
             row_count: 0,
             caught: Vec::new(),
             steps: 0,
@@ -73,8 +84,8 @@ impl<'h, 'b> Run<'h, 'b> {
     }
 
     /// Declares the parameters, under the function's name.
-    fn parameters(&mut self) {
-        let Some(routine) = self.routine.clone() else { return self.frame.enter("") };
+    pub(super) fn parameters(&mut self, arguments: Vec<Datum>) {
+        let Some(routine) = self.routine else { return self.frame.enter("") };
         self.frame.enter(&routine.desc.head.name);
         if routine.desc.returns == Returns::EventTrigger
             && let Some(firing) = self.host.statement().deferred.firing()
@@ -82,12 +93,12 @@ impl<'h, 'b> Run<'h, 'b> {
             self.frame.declare(Slot::value("tg_event", DataType::Text, firing.event.name().into()));
             self.frame.declare(Slot::value("tg_tag", DataType::Text, firing.tag.into()));
         }
-        let mut values = std::mem::take(&mut self.arguments).into_iter();
+        let mut values = arguments.into_iter();
         let mut rows = Vec::new();
         for p in routine.desc.inputs() {
             let value = values.next().unwrap_or_default();
             if p.ty.is_composite() && !p.ty.is_array() {
-                rows.push((p.name.clone(), p.ty.clone(), value.clone()));
+                rows.push((p.name.as_str(), &p.ty, value.clone()));
             }
             self.frame.declare(Slot::value(&p.name, p.ty.clone(), value));
         }
@@ -99,34 +110,38 @@ impl<'h, 'b> Run<'h, 'b> {
                 Datum::Record(values) => values.to_vec(),
                 _ => vec![Datum::Null; fields.len()],
             };
-            self.frame.declare(Slot::new(&name, VariableType::Row(fields.clone())));
-            let slot = self.frame.find(&name).expect("just declared");
+            self.frame.declare(Slot::new(name, VariableType::Row(fields.clone())));
+            let slot = self.frame.find(name).expect("just declared");
             self.frame.set_row(slot, RowValue { fields, values });
         }
         for p in routine.desc.parameters.iter().filter(|p| matches!(p.mode, Mode::Out | Mode::Table)) {
             self.frame.declare(Slot::value(&p.name, p.ty.clone(), Datum::Null));
         }
+        for (at, p) in routine.desc.parameters.iter().enumerate().filter(|(_, p)| p.mode.is_output()) {
+            self.output_slots.push(self.frame.find(&p.name).filter(|_| !p.name.is_empty()).unwrap_or(at));
+        }
     }
 
     /// Runs the statements of a function in SQL: the rows of the last one.
-    pub(super) async fn sql_function(mut self) -> Result<Vec<Vec<Datum>>> {
-        self.parameters();
-        let routine = self.routine.clone().expect("SQL functions have descriptors");
+    pub(super) async fn sql_function(&mut self, statements: &[Sql]) -> Result<Vec<Vec<Datum>>> {
+        let routine = self.routine.expect("SQL functions have descriptors");
         let of = |e: SqlError| e.with_context(|| format!("SQL function \"{}\"", routine.desc.head.name));
-        let statements: Arc<Vec<Sql>> = routine.desc.memo.get_or_make(|| {
-            let statements = meridian_plan::parse(&routine.desc.body).map_err(SqlError::without_position)?;
-            let sql = |s: &meridian_plan::ParsedStatement| Sql {
-                text: s.text.clone(),
-                line: 0,
-                kept: Kept::default(),
-            };
-            Ok::<_, SqlError>(Arc::new(statements.iter().map(sql).collect()))
-        })?;
-        let mut last = None;
-        for sql in statements.iter() {
-            last = Some(self.statement(sql).await.map_err(of)?);
+        let (mut last, gives_one) = (None, !routine.desc.returns_set && !is_void(routine));
+        for (at, sql) in statements.iter().enumerate() {
+            let is_result = gives_one && at + 1 == statements.len();
+            if is_result && !routine.gives_rows() {
+                let planned = self.planned(sql, Usage::Result).map_err(of)?;
+                if let Form::Value(result) = &planned.form {
+                    let value = self.at_once(result).map_err(of)?;
+                    return Ok(vec![vec![
+                        self.convert(value, &result.ty, &routine.result).await.map_err(of)?,
+                    ]]);
+                }
+            }
+            let wanted = if is_result { Wanted::First(1) } else { Wanted::All };
+            last = Some(self.statement(sql, wanted).await.map_err(of)?);
         }
-        if is_void(Some(&routine)) {
+        if is_void(routine) {
             return Ok(vec![vec![Datum::Null]]);
         }
         let mismatch = |detail: String| {
@@ -138,7 +153,7 @@ impl<'h, 'b> Run<'h, 'b> {
             return Err(of(mismatch(detail.to_owned())));
         };
         let wanted = routine.output_types();
-        let last = last.shaped_for(&routine);
+        let last = last.shaped_for(routine);
         if routine.gives_rows() && routine.columns.is_empty() {
             // Nothing tells what a `record` consists of.
             return Ok(last.rows);
@@ -167,20 +182,19 @@ impl<'h, 'b> Run<'h, 'b> {
     }
 
     /// Runs a block as the body of a routine: its rows.
-    pub(super) async fn function(mut self, block: &'b Block) -> Result<Vec<Vec<Datum>>> {
+    pub(super) async fn function(&mut self, block: &'b Block) -> Result<Vec<Vec<Datum>>> {
         self.heed_conflicts(block);
-        self.parameters();
         self.frame.enter("");
         self.frame.declare(Slot::value("found", DataType::Bool, Datum::Bool(false)));
-        let routine = self.routine.clone();
+        let routine = self.routine;
         let flow = self.block(block).await?;
         let Some(routine) = routine else { return Ok(Vec::new()) };
         if routine.desc.returns_set {
-            return Ok(self.rows);
+            return Ok(std::mem::take(&mut self.rows));
         }
         match flow {
             Flow::Return(row) => Ok(vec![row]),
-            _ if is_void(Some(&routine)) => Ok(vec![vec![Datum::Null]]),
+            _ if is_void(routine) => Ok(vec![vec![Datum::Null]]),
             _ if routine.has_outputs() => Ok(vec![self.outputs()]),
             _ => Err(SqlError::new(
                 SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT,
@@ -192,13 +206,15 @@ impl<'h, 'b> Run<'h, 'b> {
 
     /// Settles what a name means that is both a variable and a column.
     pub(super) fn heed_conflicts(&mut self, body: &Block) {
-        let set = || Conflict::named(&self.host.statement().session.setting("plpgsql.variable_conflict")?);
-        self.frame.conflict = body.conflict.or_else(set).unwrap_or(Conflict::Error);
+        self.frame.conflict = body.conflict.unwrap_or(self.settings.conflict);
         self.prints_parameters = body.prints_parameters;
     }
 
     /// Warns or fails, where `plpgsql.extra_warnings` or `plpgsql.extra_errors` asks for a check.
     pub(super) fn extra_check(&mut self, check: &str, error: impl FnOnce() -> SqlError) -> Result<()> {
+        if !self.settings.has_extra_checks {
+            return Ok(());
+        }
         let session = &self.host.statement().session;
         let asks = |setting| {
             let list = session.setting(setting).unwrap_or_default();
@@ -214,25 +230,9 @@ impl<'h, 'b> Run<'h, 'b> {
         Ok(())
     }
 
-    /// The parameters that go out, as they are now.
-    fn outputs(&self) -> Vec<Datum> {
-        let Some(routine) = &self.routine else { return Vec::new() };
-        let value = |(p, number): (&Parameter, usize)| {
-            // They are the outermost variables of their names.
-            let path = match p.name.is_empty() {
-                true => vec![format!("${number}")],
-                false => vec![routine.desc.head.name.clone(), p.name.clone()],
-            };
-            let target = Target { path, subscripts: Vec::new() };
-            self.frame.place(&target).map_or(Datum::Null, |place| self.frame.value_at(place))
-        };
-        routine.desc.parameters.iter().zip(1..).filter(|(p, _)| p.mode.is_output()).map(value).collect()
-    }
-
     pub(super) fn set_found(&mut self, found: bool) -> Result<()> {
-        let target = Target { path: vec!["found".to_owned()], subscripts: Vec::new() };
-        let place = self.frame.place(&target)?;
-        self.frame.set(place, Datum::Bool(found))
+        let slot = self.frame.find("found").ok_or_else(|| SqlError::internal("FOUND is not declared"))?;
+        self.frame.set(Place { slot, field: None }, Datum::Bool(found))
     }
 
     /// Runs a block with its declarations and handlers.
@@ -242,7 +242,7 @@ impl<'h, 'b> Run<'h, 'b> {
             self.frame.enter(block.label.as_deref().unwrap_or(""));
             let done = match block.handlers.is_empty() {
                 true => self.declared_steps(block).await,
-                false => self.guarded(block).await,
+                false => Box::pin(self.guarded(block)).await,
             };
             self.frame.leave_to(depth);
             Ok(match done? {
@@ -269,6 +269,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 .await
                 .map_err(|e| self.at(e, d.line, "during statement block local variable initialization"))?;
         }
+        self.read_ahead().await?;
         self.host.mark().await?;
         let (caught, depth) = (self.caught.len(), self.frame.depth());
         let error = match self.steps(&block.steps).await {
@@ -294,7 +295,7 @@ impl<'h, 'b> Run<'h, 'b> {
         };
         self.host.statement().cancel.check()?;
         self.host.undo().await?;
-        self.path = None;
+        self.is_stale = true;
         self.frame.enter("");
         for (name, value) in [("sqlstate", error.state.code()), ("sqlerrm", &*error.message)] {
             self.frame.declare(Slot::value(name, DataType::Text, Datum::from(value)));
@@ -315,7 +316,7 @@ impl<'h, 'b> Run<'h, 'b> {
                     None => None,
                 };
                 if ty == VariableType::Cursor {
-                    self.frame.declare(Slot::new(&cursor_row(&d.name), VariableType::Record));
+                    self.frame.declare(Slot::new(cursor_row(&d.name), VariableType::Record));
                 }
                 let collations =
                     collation.iter().map(|name| self.collation(name).map(Some)).collect::<Result<_>>()?;
@@ -333,7 +334,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 Ok(())
             }
             Declared::Cursor { .. } => {
-                self.frame.declare(Slot::new(&cursor_row(&d.name), VariableType::Record));
+                self.frame.declare(Slot::new(cursor_row(&d.name), VariableType::Record));
                 let mut slot = Slot::new(&d.name, VariableType::Cursor);
                 slot.cursor = Some(d);
                 self.frame.declare(slot);
@@ -355,113 +356,121 @@ impl<'h, 'b> Run<'h, 'b> {
         format!("PL/pgSQL {of} line {line} at {what}")
     }
 
-    /// Measuring walks through arrays, so it is repeated only when a megabyte was allocated or freed.
-    fn account_variables(&mut self) -> Result<()> {
-        let ((memory, measured_at), now) = (&mut self.variables, meridian_budget::thread_bytes());
-        if now.abs_diff(*measured_at) < 1 << 20 {
-            return Ok(());
-        }
-        *measured_at = now;
-        memory.resize(self.frame.heap_size().saturating_sub(1 << 20))
+    /// Counts a step. Returns `true` when a checkpoint is due.
+    pub(super) fn count_step(&mut self) -> bool {
+        self.steps = self.steps.wrapping_add(1);
+        self.steps.is_multiple_of(128)
     }
 
-    pub(super) async fn steps(&mut self, steps: &'b [Step]) -> Result<Flow> {
-        for step in steps {
-            self.steps += 1;
-            self.account_variables()?;
-            if self.steps.is_multiple_of(1000) {
+    /// Runs a list of steps. The frequent ones are done here, without an allocation; the others have futures of their own.
+    pub(super) async fn steps(&mut self, mut steps: &'b [Step]) -> Result<Flow> {
+        // The steps that follow the branches which are being run.
+        let mut later: SmallVec<[&'b [Step]; 2]> = SmallVec::new();
+        loop {
+            let Some((step, rest)) = steps.split_first() else {
+                let Some(next) = later.pop() else { return Ok(Flow::Next) };
+                steps = next;
+                continue;
+            };
+            steps = rest;
+            if self.meter.is_due() {
+                self.meter.look(&self.frame, &self.host.statement().memory)?;
+            }
+            if self.count_step() {
                 self.host.statement().checkpoint().await?;
             }
-            match self.step(step).await {
+            let done = match &step.action {
+                Action::Null => continue,
+                Action::Assign(target, value) => match self.assign_at_once(target, value) {
+                    Ok(true) => continue,
+                    Ok(false) => self.assign(target, value).await.map(|()| Flow::Next),
+                    Err(error) => Err(error),
+                },
+                Action::If(branches, otherwise) => {
+                    let chosen = self.branch(branches).await.map_err(|e| self.at(e, step.line, "IF"))?;
+                    later.push(std::mem::replace(&mut steps, chosen.unwrap_or(otherwise.as_slice())));
+                    continue;
+                }
+                Action::Case { variable, value, branches, otherwise } => {
+                    let (value, ty) = self.value(value).await?;
+                    self.frame.enter("");
+                    self.frame.declare(Slot::value(variable, ty, value));
+                    let chosen = self.branch(branches).await?;
+                    self.frame.leave();
+                    let chosen = chosen.or(otherwise.as_deref()).ok_or_else(|| {
+                        SqlError::new(SqlState::CASE_NOT_FOUND, "case not found")
+                            .with_hint("CASE statement is missing ELSE part.")
+                    })?;
+                    later.push(std::mem::replace(&mut steps, chosen));
+                    continue;
+                }
+                Action::Leave { goes_on, label, when } => {
+                    let leaves = match when {
+                        Some(when) => self.holds(when).await,
+                        None => Ok(true),
+                    };
+                    leaves.map(|leaves| match leaves {
+                        false => Flow::Next,
+                        true if *goes_on => Flow::Continue(label.clone()),
+                        true => Flow::Exit(label.clone()),
+                    })
+                }
+                Action::Return(value) => self.returned(value.as_ref()).await,
+                Action::ReturnNext(value) => self.return_next(value.as_ref()).await.map(|()| Flow::Next),
+                _ => self.boxed_step(step).await,
+            };
+            match done {
                 Ok(Flow::Next) => {}
                 Ok(flow) => return Ok(flow),
-                Err(error) => {
-                    let is_within = matches!(
-                        step.action,
-                        Action::Block(_) | Action::Loop { .. } | Action::If(..) | Action::Case { .. }
-                    );
-                    return Err(if is_within {
-                        error
-                    } else {
-                        self.at(error, step.line, name_of(&step.action))
-                    });
+                Err(error) if matches!(step.action, Action::Block(_) | Action::Loop { .. }) => {
+                    return Err(error);
                 }
+                Err(error) => return Err(self.at(error, step.line, name_of(&step.action))),
             }
         }
-        Ok(Flow::Next)
     }
 
-    async fn step(&mut self, step: &'b Step) -> Result<Flow> {
+    /// The steps of the first branch whose condition holds.
+    async fn branch(&mut self, branches: &'b [(Sql, Vec<Step>)]) -> Result<Option<&'b [Step]>> {
+        for (condition, steps) in branches {
+            if self.holds(condition).await? {
+                return Ok(Some(steps.as_slice()));
+            }
+        }
+        Ok(None)
+    }
+
+    #[inline(never)]
+    fn boxed_step<'r>(&'r mut self, step: &'b Step) -> BoxFuture<'r, Result<Flow>> {
         match &step.action {
-            Action::Null => {}
-            Action::Block(block) => return self.block(block).await,
-            Action::Assign(target, value) => {
-                let value = self.assigned(value).await?;
-                self.give(target, value).await?;
-            }
-            Action::If(branches, otherwise) => {
-                for (condition, steps) in branches {
-                    if self.holds(condition).await.map_err(|e| self.at(e, step.line, "IF"))? {
-                        return Box::pin(self.steps(steps)).await;
-                    }
-                }
-                return Box::pin(self.steps(otherwise)).await;
-            }
-            Action::Case { variable, value, branches, otherwise } => {
-                let (value, ty) = self.value(value).await?;
-                self.frame.enter("");
-                self.frame.declare(Slot::value(variable, ty, value));
-                let mut chosen = None;
-                for (condition, steps) in branches {
-                    if self.holds(condition).await? {
-                        chosen = Some(steps);
-                        break;
-                    }
-                }
-                self.frame.leave();
-                let Some(steps) = chosen.or(otherwise.as_ref()) else {
-                    return Err(SqlError::new(SqlState::CASE_NOT_FOUND, "case not found")
-                        .with_hint("CASE statement is missing ELSE part."));
-                };
-                return Box::pin(self.steps(steps)).await;
-            }
+            Action::Block(block) => self.block(block),
             Action::Loop { label, over, steps } => {
-                return Box::pin(self.run_loop(label.as_deref(), over, steps)).await;
+                Box::pin(async move { self.run_loop(label.as_deref(), over, steps).await })
             }
-            Action::Leave { goes_on, label, when } => {
-                let leaves = match when {
-                    Some(when) => self.holds(when).await?,
-                    None => true,
-                };
-                if leaves {
-                    let label = label.clone();
-                    return Ok(if *goes_on { Flow::Continue(label) } else { Flow::Exit(label) });
-                }
+            Action::Sql { source, is_perform, into } => {
+                Box::pin(
+                    async move { self.sql(source, *is_perform, into.as_ref()).await.map(|()| Flow::Next) },
+                )
             }
-            Action::Return(value) => return self.returned(value.as_ref()).await,
-            Action::ReturnNext(value) => {
-                let row = self.row_to_return(value.as_ref()).await?;
-                self.memory.grow(row.iter().map(|d| d.heap_size() + size_of::<Datum>()).sum())?;
-                self.rows.push(row);
-            }
+            _ => Box::pin(async move { self.rare_step(step).await }),
+        }
+    }
+
+    async fn rare_step(&mut self, step: &'b Step) -> Result<Flow> {
+        match &step.action {
             Action::ReturnQuery(source) => {
-                let rows = self.source(source).await?;
+                let rows = self.source(source, Wanted::All).await?;
                 self.row_count = rows.rows.len() as u64;
                 self.set_found(!rows.rows.is_empty())?;
-                self.return_rows(rows).await?;
+                self.return_rows(rows)?;
             }
             Action::Raise(raise) => {
                 self.raise(raise).await?;
                 self.host.drain().await?;
             }
             Action::Assert(condition, message) => {
-                let is_checked = self
-                    .host
-                    .statement()
-                    .session
-                    .setting("plpgsql.check_asserts")
-                    .is_none_or(|value| !matches!(&*value, "off" | "false"));
-                if is_checked && !self.holds(condition).await? {
+                self.refresh();
+                if self.settings.checks_asserts && !self.holds(condition).await? {
                     let text = match message {
                         Some(message) => {
                             let (value, ty) = self.value(message).await?;
@@ -472,7 +481,6 @@ impl<'h, 'b> Run<'h, 'b> {
                     return Err(SqlError::new(SqlState::ASSERT_FAILURE, text));
                 }
             }
-            Action::Sql { source, is_perform, into } => self.sql(source, *is_perform, into.as_ref()).await?,
             Action::Diagnostics { is_stacked, items } => {
                 self.diagnostics(*is_stacked, step.line, items).await?
             }
@@ -482,16 +490,26 @@ impl<'h, 'b> Run<'h, 'b> {
             }
             Action::Close(cursor) => self.close(cursor).await?,
             Action::End { commits, chain } => {
+                self.read_ahead().await?;
                 self.host.end(*commits, *chain).await?;
-                self.path = None;
+                self.is_stale = true;
             }
+            _ => return Err(SqlError::internal("a frequent step was taken for a rare one")),
         }
         Ok(Flow::Next)
     }
 
     async fn sql(&mut self, source: &Source, is_perform: bool, into: Option<&Into>) -> Result<()> {
-        let rows = self.source(source).await?;
         let is_dynamic = matches!(source, Source::Computed { .. });
+        self.refresh();
+        let wanted = match into {
+            // A second row only tells that there are too many.
+            Some(into) if !is_dynamic => {
+                Wanted::First(1 + usize::from(into.is_strict || self.settings.has_extra_checks))
+            }
+            _ => Wanted::All,
+        };
+        let rows = self.source(source, wanted).await?;
         self.row_count = rows.affected.max(rows.rows.len() as u64);
         let Some(into) = into else {
             if !is_dynamic && self.put_outputs(&rows).await? {
@@ -539,124 +557,6 @@ impl<'h, 'b> Run<'h, 'b> {
         let first = if rows.is_empty() { vec![Datum::Null; fields.len()] } else { rows.swap_remove(0) };
         self.put_row(&into.targets, RowValue { fields, values: first }).await
     }
-
-    pub(super) fn function_name(&self) -> String {
-        self.routine.as_ref().map_or_else(String::new, |r| r.desc.head.name.clone())
-    }
-
-    async fn returned(&mut self, value: Option<&Sql>) -> Result<Flow> {
-        if self.routine.as_ref().is_some_and(|r| r.desc.returns == Returns::Trigger) {
-            return self.row_of_trigger(value).await.map(Flow::Return);
-        }
-        let Some(routine) = self.routine.clone() else {
-            return match value {
-                None => Ok(Flow::Return(Vec::new())),
-                Some(_) => Err(cannot_return("RETURN cannot have a parameter in function returning void")),
-            };
-        };
-        if routine.desc.returns_set {
-            return match value {
-                None => Ok(Flow::Return(Vec::new())),
-                Some(_) => Err(cannot_return("RETURN cannot have a parameter in function returning set")
-                    .with_hint("Use RETURN NEXT or RETURN QUERY.")),
-            };
-        }
-        if is_void(Some(&routine)) {
-            return match value {
-                None => Ok(Flow::Return(vec![Datum::Null])),
-                Some(sql) if sql.text.eq_ignore_ascii_case("null") => Ok(Flow::Return(vec![Datum::Null])),
-                Some(_) => Err(cannot_return("RETURN cannot have a parameter in function returning void")),
-            };
-        }
-        self.row_to_return(value).await.map(Flow::Return)
-    }
-
-    /// The row that RETURN or RETURN NEXT gives.
-    async fn row_to_return(&mut self, value: Option<&Sql>) -> Result<Vec<Datum>> {
-        let routine = self.routine.clone().expect("only functions return rows");
-        let Some(sql) = value else {
-            if routine.has_outputs() {
-                return Ok(self.outputs());
-            }
-            return Err(cannot_return("missing expression of RETURN"));
-        };
-        if routine.has_outputs() {
-            return Err(cannot_return("RETURN cannot have a parameter in function with OUT parameters"));
-        }
-        let wanted = routine.output_types();
-        let assigned = self.assigned(sql).await?;
-        if !routine.gives_rows() {
-            let (value, from) = assigned.value();
-            return Ok(vec![self.convert(value, &from, &wanted[0]).await?]);
-        }
-        let (values, types): (Vec<Datum>, Vec<DataType>) = match assigned {
-            Assigned::Row(row) => (row.values, row.fields.iter().map(|(_, ty)| ty.clone()).collect()),
-            Assigned::Value(Datum::Record(values), ty) => {
-                let known = if ty.is_composite() { ty.fields() } else { &[] };
-                let types = values.iter().enumerate();
-                let types = types.map(|(at, v)| {
-                    known.get(at).map_or_else(|| meridian_datum::natural_type(v), |f| f.ty.clone())
-                });
-                (values.to_vec(), types.collect())
-            }
-            Assigned::Value(Datum::Null, _) => return Ok(vec![Datum::Null; wanted.len()]),
-            Assigned::Value(..) => {
-                let message = "cannot return non-composite value from function returning composite type";
-                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-            }
-        };
-        if routine.columns.is_empty() {
-            return Ok(values);
-        }
-        if values.len() != wanted.len() {
-            return Err(SqlError::new(
-                SqlState::DATATYPE_MISMATCH,
-                "returned record type does not match expected record type",
-            )
-            .with_detail(format!(
-                "Number of returned columns ({}) does not match expected column count ({}).",
-                values.len(),
-                wanted.len()
-            )));
-        }
-        let mut row = Vec::with_capacity(wanted.len());
-        for ((value, from), to) in values.into_iter().zip(&types).zip(&wanted) {
-            row.push(self.convert(value, from, to).await?);
-        }
-        Ok(row)
-    }
-
-    async fn return_rows(&mut self, rows: Rows) -> Result<()> {
-        let Some(routine) = self.routine.clone().filter(|r| r.desc.returns_set) else {
-            return Err(cannot_return("cannot use RETURN QUERY in a non-SETOF function"));
-        };
-        let wanted = routine.output_types();
-        if rows.fields.len() != wanted.len() {
-            let message = "structure of query does not match function result type";
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(format!(
-                "Number of returned columns ({}) does not match expected column count ({}).",
-                rows.fields.len(),
-                wanted.len()
-            )));
-        }
-        for (at, ((name, from), to)) in rows.fields.iter().zip(&wanted).enumerate() {
-            if !from.same_type(to) && *from != DataType::Unknown {
-                let message = "structure of query does not match function result type";
-                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(format!(
-                    "Returned type {from} does not match expected type {to} in column {}{}.",
-                    at + 1,
-                    if name.is_empty() { String::new() } else { format!(" (position {})", at + 1) }
-                )));
-            }
-        }
-        self.memory.grow(rows.rows.iter().flatten().map(|d| d.heap_size() + size_of::<Datum>()).sum())?;
-        self.rows.extend(rows.rows);
-        Ok(())
-    }
-}
-
-fn cannot_return(message: &'static str) -> SqlError {
-    SqlError::new(SqlState::DATATYPE_MISMATCH, message)
 }
 
 fn name_of(action: &Action) -> &'static str {

@@ -1,9 +1,9 @@
 //! Functions that triggers call.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use meridian_catalog::{Language, TableRef, TriggerEvent};
-use meridian_datum::{ArrayValue, DataType, Datum, Dimension, Result, SqlError, SqlState};
+use meridian_catalog::{TableRef, TriggerEvent};
+use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::{Block, Sql};
 use meridian_plan::routine::{Variables, given_table};
 use meridian_plan::{PlanContext, VariableType};
@@ -11,7 +11,7 @@ use meridian_plan::{PlanContext, VariableType};
 use super::assign::Assigned;
 use super::steps::{Flow, Run};
 use super::variables::{Fields, Held, RowValue, Slot};
-use super::{Within, body, shown, stack};
+use super::{Body, Code, Within, shown, stack};
 use crate::context::Statement;
 use crate::dml::Trigger;
 use crate::events::Written;
@@ -27,17 +27,29 @@ pub(crate) struct TriggerCall<'c> {
     pub(crate) written: Option<&'c Written>,
 }
 
+/// What the calls of one trigger by one statement have in common.
+#[derive(Debug, Default)]
+pub(crate) struct TriggerVariables {
+    /// The fields of NEW and OLD, and their collations.
+    row: OnceLock<(Fields, Vec<Option<u32>>)>,
+    /// `TG_NAME` and the others, except for `TG_OP`.
+    special: OnceLock<Vec<(&'static str, DataType, Datum)>>,
+}
+
 /// Calls the function: the row that it returns, as the table has it, or `None` for NULL.
 pub(crate) async fn fire(stmt: &Statement, call: &TriggerCall<'_>) -> Result<Option<Vec<Datum>>> {
     let routine = &call.trigger.routine;
-    if routine.desc.language != Language::PlPgSql {
+    let body = Body::of(&routine.desc, &stmt.catalog)?;
+    let Code::Block(block) = &body.code else {
         return Err(SqlError::internal("the function of a trigger is written in PL/pgSQL"));
-    }
+    };
     super::check_depth(stmt.depth)?;
-    let block = body(&routine.desc)?;
     let mut host = Within::new(stmt, &routine.desc)?.of_trigger();
-    let run = Run::new(&mut host, Some(routine), Vec::new());
-    let done = stack::grown(run.trigger(&block, call)).await;
+    let done = {
+        let mut run = Run::new(&mut host, Some(&**routine), &body.casts);
+        run.frame.enter(&routine.desc.head.name);
+        stack::grown(run.trigger(block, call, body.names_trigger)).await
+    };
     host.restore()?;
     done
 }
@@ -70,20 +82,50 @@ fn visible(table: &TableRef) -> impl Iterator<Item = (usize, &meridian_catalog::
     table.columns.iter().enumerate().filter(|(_, c)| !c.hidden)
 }
 
+fn row_type(stmt: &Statement, table: &TableRef) -> (Fields, Vec<Option<u32>>) {
+    let fields = visible(table).map(|(_, c)| (Arc::from(c.name.as_str()), c.ty.of_values())).collect();
+    let collations = visible(table).map(|(_, c)| stmt.catalog.column_collation(&table.notes, c.id, &c.ty));
+    let mut collations: Vec<_> =
+        collations.map(|oid| (oid > meridian_catalog::collation::DEFAULT).then_some(oid)).collect();
+    if collations.iter().all(Option::is_none) {
+        collations.clear();
+    }
+    (fields, collations)
+}
+
+fn special_variables(stmt: &Statement, call: &TriggerCall<'_>) -> Vec<(&'static str, DataType, Datum)> {
+    let (table, desc) = (call.table, &call.trigger.desc);
+    let text = |name: &'static str, value: &str| (name, DataType::Text, Datum::from(value));
+    // They are counted from 0.
+    let arguments =
+        ArrayValue::vector(DataType::Text, desc.arguments.iter().map(|a| Datum::from(a.as_str())).collect());
+    vec![
+        text("tg_name", &desc.name),
+        text("tg_when", desc.time.words()),
+        text("tg_level", if desc.is_of_rows { "ROW" } else { "STATEMENT" }),
+        text("tg_table_name", &table.name),
+        text("tg_relname", &table.name),
+        text("tg_table_schema", stmt.catalog.schema_name(table)),
+        ("tg_relid", DataType::Oid, Datum::Int(i64::from(table.id.0))),
+        ("tg_nargs", DataType::Int4, Datum::Int(arguments.len() as i64)),
+        ("tg_argv", DataType::array(DataType::Text), Datum::Array(Arc::new(arguments))),
+    ]
+}
+
 impl<'b> Run<'_, 'b> {
-    async fn trigger(mut self, block: &'b Block, call: &TriggerCall<'_>) -> Result<Option<Vec<Datum>>> {
-        let (table, desc) = (call.table, &call.trigger.desc);
-        let fields: Fields =
-            visible(table).map(|(_, c)| (Arc::from(c.name.as_str()), c.ty.of_values())).collect();
+    async fn trigger(
+        &mut self,
+        block: &'b Block,
+        call: &TriggerCall<'_>,
+        names_trigger: bool,
+    ) -> Result<Option<Vec<Datum>>> {
+        let (table, shared) = (call.table, &call.trigger.variables);
+        let (fields, collations) = shared.row.get_or_init(|| row_type(self.host.statement(), table));
         self.heed_conflicts(block);
-        self.frame.enter(&self.function_name());
-        let catalog = &self.host.statement().catalog;
-        let collations = visible(table).map(|(_, c)| catalog.column_collation(&table.notes, c.id, &c.ty));
-        let collations: Vec<_> =
-            collations.map(|oid| (oid > meridian_catalog::collation::DEFAULT).then_some(oid)).collect();
         for (name, row) in [("new", call.new), ("old", call.old)] {
             // Columns of a row that there is none of are NULL.
             let values = match row {
+                Some(row) if fields.len() == table.columns.len() => row[..fields.len()].to_vec(),
                 Some(row) => visible(table).map(|(at, _)| row[at].clone()).collect(),
                 None => vec![Datum::Null; fields.len()],
             };
@@ -101,35 +143,16 @@ impl<'b> Run<'_, 'b> {
             TriggerEvent::Truncate => "TRUNCATE",
         };
         if let Some(written) = call.written {
-            self.declare_tables(call, written, &fields);
+            self.declare_tables(call, written, fields);
         }
-        let schema = self.host.statement().catalog.schema_name(table).to_owned();
-        let texts = [
-            ("tg_name", desc.name.as_str()),
-            ("tg_when", desc.time.words()),
-            ("tg_level", if desc.is_of_rows { "ROW" } else { "STATEMENT" }),
-            ("tg_op", op),
-            ("tg_table_name", &table.name),
-            ("tg_relname", &table.name),
-            ("tg_table_schema", &schema),
-        ];
-        for (name, value) in texts {
-            self.frame.declare(Slot::value(name, DataType::Text, Datum::from(value)));
-        }
-        self.frame.declare(Slot::value("tg_relid", DataType::Oid, Datum::Int(i64::from(table.id.0))));
-        let count = desc.arguments.len();
-        self.frame.declare(Slot::value("tg_nargs", DataType::Int4, Datum::Int(count as i64)));
-        let arguments = desc.arguments.iter().map(|a| Datum::from(a.as_str())).collect();
-        // They are counted from 0.
-        let arguments = match count {
-            0 => ArrayValue::new(DataType::Text, Vec::new()),
-            _ => {
-                let dimension = Dimension { len: count as i32, lower: 0 };
-                ArrayValue::with_dimensions(DataType::Text, vec![dimension], arguments)
+        if names_trigger {
+            self.frame.declare(Slot::value("tg_op", DataType::Text, Datum::from(op)));
+            for (name, ty, value) in
+                shared.special.get_or_init(|| special_variables(self.host.statement(), call))
+            {
+                self.frame.declare(Slot::value(name, ty.clone(), value.clone()));
             }
-        };
-        let arguments = Datum::Array(Arc::new(arguments));
-        self.frame.declare(Slot::value("tg_argv", DataType::array(DataType::Text), arguments));
+        }
         self.frame.enter("");
         self.frame.declare(Slot::value("found", DataType::Bool, Datum::Bool(false)));
         let Flow::Return(values) = self.block(block).await? else {
@@ -152,6 +175,9 @@ impl<'b> Run<'_, 'b> {
                 fields.len()
             )));
         }
+        if values.len() == row.len() {
+            return Ok(Some(values));
+        }
         let mut row = row.clone();
         for ((at, _), value) in visible(table).zip(values) {
             row[at] = value;
@@ -172,7 +198,7 @@ impl<'b> Run<'_, 'b> {
                 .chain(fields.iter().cloned())
                 .collect();
             let name = given_table(name);
-            self.frame.declare(Slot::new(&name, VariableType::Record));
+            self.frame.declare(Slot::new(name.clone(), VariableType::Record));
             let slot = self.frame.find(&name).expect("just declared");
             self.frame.set_row(slot, RowValue { fields: all, values });
         }
@@ -186,6 +212,9 @@ impl<'b> Run<'_, 'b> {
         let named = self.frame.find(&sql.text.trim().to_ascii_lowercase());
         if named.is_some_and(|slot| self.frame.slot(slot).is_absent) {
             return Ok(Vec::new());
+        }
+        if let Some(row) = named.and_then(|slot| self.frame.row_at(slot)) {
+            return Ok(row.values.clone());
         }
         match self.assigned(sql).await? {
             Assigned::Row(row) => Ok(row.values),

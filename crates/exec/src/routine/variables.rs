@@ -1,14 +1,21 @@
 //! Variables: where they are, what they hold, and how statements see them.
 
-use std::sync::Arc;
+use std::borrow::Cow;
+use std::sync::{Arc, OnceLock};
 
-use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
 use meridian_plan::routine::syntax::{Declaration, Target};
 use meridian_plan::routine::{Variable, VariableRow, Variables, labelled_row};
 
+use crate::eval::Columns;
+
 /// The fields of a row.
 pub(super) type Fields = Arc<[(Arc<str>, DataType)]>;
+
+fn same_fields(a: &Fields, b: &Fields) -> bool {
+    Arc::ptr_eq(a, b) || a == b
+}
 
 /// A row that a variable holds.
 #[derive(Clone, Debug)]
@@ -27,9 +34,19 @@ pub(super) enum Held {
     Alias(usize),
 }
 
+/// A string that is appended to. It becomes a datum only when it is read.
+#[derive(Debug)]
+pub(super) struct Growing {
+    text: String,
+    datum: OnceLock<Datum>,
+}
+
 /// A variable.
+#[derive(Debug)]
 pub(super) struct Slot<'b> {
-    pub(super) name: Arc<str>,
+    pub(super) name: Cow<'b, str>,
+    /// Takes the place of the value in `held`.
+    pub(super) growing: Option<Box<Growing>>,
     pub(super) ty: VariableType,
     pub(super) held: Held,
     pub(super) is_constant: bool,
@@ -43,26 +60,81 @@ pub(super) struct Slot<'b> {
 }
 
 /// Variables that were declared together.
-struct Level {
-    label: Arc<str>,
+#[derive(Debug)]
+struct Level<'b> {
+    label: &'b str,
     /// The first of them.
     from: usize,
 }
 
 /// All that can be named at a place.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct Frame<'b> {
     pub(super) conflict: meridian_plan::routine::Conflict,
     slots: Vec<Slot<'b>>,
-    levels: Vec<Level>,
+    levels: Vec<Level<'b>>,
     /// The collation of the call's arguments, for the variables that name none.
     collation: Option<u32>,
     /// How statements see them, until that changes.
-    names: Option<Arc<Variables>>,
+    layout: Option<Arc<Layout>>,
+}
+
+/// The names and types of a frame, without its values. A plan serves every frame that has its layout.
+#[derive(Debug)]
+pub(super) struct Layout {
+    pub(super) variables: Variables,
+    /// The place of each of `variables`.
+    pub(super) places: Vec<Place>,
+    slots: Vec<SlotLayout>,
+    levels: Vec<(String, usize)>,
+    collation: Option<u32>,
+}
+
+#[derive(Debug)]
+struct SlotLayout {
+    name: String,
+    ty: VariableType,
+    /// Has no values.
+    held: Held,
+    is_absent: bool,
+    collations: Vec<Option<u32>>,
+}
+
+impl SlotLayout {
+    fn of(slot: &Slot<'_>) -> Self {
+        let held = match &slot.held {
+            Held::Value(_) => Held::Value(Datum::Null),
+            Held::Row(Some(row)) => {
+                Held::Row(Some(RowValue { fields: row.fields.clone(), values: Vec::new() }))
+            }
+            other => other.clone(),
+        };
+        SlotLayout {
+            name: slot.name.to_string(),
+            ty: slot.ty.clone(),
+            held,
+            is_absent: slot.is_absent,
+            collations: slot.collations.clone(),
+        }
+    }
+
+    fn describes(&self, slot: &Slot<'_>) -> bool {
+        let is_alike = match (&self.held, &slot.held) {
+            (Held::Value(_), Held::Value(_)) => self.ty == slot.ty,
+            (Held::Row(Some(a)), Held::Row(Some(b))) => same_fields(&a.fields, &b.fields),
+            (Held::Row(None), Held::Row(None)) => true,
+            (Held::Alias(a), Held::Alias(b)) => a == b,
+            _ => false,
+        };
+        is_alike
+            && self.is_absent == slot.is_absent
+            && self.name == slot.name
+            && self.collations == slot.collations
+    }
 }
 
 /// A place in a frame.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Place {
     pub(super) slot: usize,
     /// The field of a row.
@@ -70,9 +142,10 @@ pub(super) struct Place {
 }
 
 impl<'b> Slot<'b> {
-    pub(super) fn value(name: &str, ty: DataType, value: Datum) -> Self {
+    pub(super) fn value(name: &'b str, ty: DataType, value: Datum) -> Self {
         Slot {
             name: name.into(),
+            growing: None,
             ty: VariableType::Value(ty),
             held: Held::Value(value),
             is_constant: false,
@@ -84,7 +157,7 @@ impl<'b> Slot<'b> {
     }
 
     /// A variable without a value.
-    pub(super) fn new(name: &str, ty: VariableType) -> Self {
+    pub(super) fn new(name: impl Into<Cow<'b, str>>, ty: VariableType) -> Self {
         let held = match &ty {
             VariableType::Value(_) | VariableType::Cursor => Held::Value(Datum::Null),
             VariableType::Row(fields) => {
@@ -95,6 +168,7 @@ impl<'b> Slot<'b> {
         };
         Slot {
             name: name.into(),
+            growing: None,
             ty,
             held,
             is_constant: false,
@@ -116,13 +190,15 @@ impl<'b> Slot<'b> {
 
 impl<'b> Frame<'b> {
     pub(super) fn new(collation: Option<u32>) -> Self {
-        Frame { collation, ..Frame::default() }
+        Frame { collation, slots: Vec::with_capacity(8), ..Frame::default() }
     }
 
     /// The size of all values.
     pub(super) fn heap_size(&self) -> usize {
         let size = |slot: &Slot<'_>| match &slot.held {
-            Held::Value(value) => value.heap_size(),
+            Held::Value(value) => {
+                value.heap_size() + slot.growing.as_ref().map_or(0, |growing| growing.text.len())
+            }
             Held::Row(row) => row.iter().flat_map(|row| &row.values).map(Datum::heap_size).sum(),
             Held::Alias(_) => 0,
         };
@@ -130,8 +206,8 @@ impl<'b> Frame<'b> {
     }
 
     /// Begins a level.
-    pub(super) fn enter(&mut self, label: &str) {
-        self.levels.push(Level { label: label.into(), from: self.slots.len() });
+    pub(super) fn enter(&mut self, label: &'b str) {
+        self.levels.push(Level { label, from: self.slots.len() });
     }
 
     /// Ends it.
@@ -139,7 +215,7 @@ impl<'b> Frame<'b> {
         let level = self.levels.pop().expect("a level was entered");
         if self.slots.len() > level.from {
             self.slots.truncate(level.from);
-            self.names = None;
+            self.layout = None;
         }
     }
 
@@ -157,7 +233,7 @@ impl<'b> Frame<'b> {
 
     pub(super) fn declare(&mut self, slot: Slot<'b>) {
         self.slots.push(slot);
-        self.names = None;
+        self.layout = None;
     }
 
     pub(super) fn slot(&self, at: usize) -> &Slot<'b> {
@@ -179,7 +255,7 @@ impl<'b> Frame<'b> {
     }
 
     /// Gives the variable in a slot another name.
-    pub(super) fn alias(&mut self, name: &str, of: usize) {
+    pub(super) fn alias(&mut self, name: &'b str, of: usize) {
         let mut slot = Slot::new(name, self.slots[of].ty.clone());
         slot.held = Held::Alias(of);
         self.declare(slot);
@@ -231,12 +307,48 @@ impl<'b> Frame<'b> {
     }
 
     pub(super) fn value_at(&self, place: Place) -> Datum {
-        match (&self.slots[place.slot].held, place.field) {
-            (Held::Value(value), _) => value.clone(),
-            (Held::Row(Some(row)), Some(field)) => row.values[field].clone(),
-            (Held::Row(Some(row)), None) => Datum::Record(row.values.clone().into()),
-            (Held::Row(None) | Held::Alias(_), _) => Datum::Null,
+        match (self.row_at(place.slot), place.field) {
+            (Some(row), None) => Datum::Record(row.values.as_slice().into()),
+            _ => self.single(place).clone(),
         }
+    }
+
+    /// The value at a place that is no whole row.
+    #[inline]
+    fn single(&self, place: Place) -> &Datum {
+        let slot = &self.slots[place.slot];
+        match (&slot.growing, &slot.held, place.field) {
+            (Some(growing), ..) => growing.datum.get_or_init(|| Datum::text(growing.text.as_str())),
+            (_, Held::Value(value), _) => value,
+            (_, Held::Row(Some(row)), Some(field)) => &row.values[field],
+            _ => &Datum::Null,
+        }
+    }
+
+    /// The array at a place, to be changed there. It is copied if others share it. `None` for NULL and for a constant.
+    pub(super) fn array_mut(&mut self, place: Place) -> Option<&mut ArrayValue> {
+        let slot = &mut self.slots[place.slot];
+        let value = match (&mut slot.held, place.field) {
+            (Held::Value(value), _) => value,
+            (Held::Row(Some(row)), Some(field)) => &mut row.values[field],
+            _ => return None,
+        };
+        match value {
+            Datum::Array(array) if !slot.is_constant => Some(Arc::make_mut(array)),
+            _ => None,
+        }
+    }
+
+    /// The string in a slot, to be changed there. `None` for NULL and for a constant.
+    pub(super) fn text_mut(&mut self, slot: usize) -> Option<&mut String> {
+        let slot = &mut self.slots[slot];
+        if let (Held::Value(Datum::Text(text)), false) = (&slot.held, slot.is_constant) {
+            slot.growing = Some(Box::new(Growing { text: String::from(&**text), datum: OnceLock::new() }));
+            slot.held = Held::Value(Datum::Null);
+        }
+        let growing = slot.growing.as_mut()?;
+        growing.datum.take();
+        Some(&mut growing.text)
     }
 
     pub(super) fn row_at(&self, slot: usize) -> Option<&RowValue> {
@@ -268,8 +380,9 @@ impl<'b> Frame<'b> {
             (Held::Row(Some(row)), Some(field)) => row.values[field] = value,
             (Held::Row(_) | Held::Alias(_), _) => panic!("a row takes rows, and a place is behind its alias"),
         }
+        slot.growing = None;
         if std::mem::take(&mut slot.is_absent) {
-            self.names = None;
+            self.layout = None;
         }
         Ok(())
     }
@@ -277,9 +390,10 @@ impl<'b> Frame<'b> {
     /// Gives a record another row.
     pub(super) fn set_row(&mut self, slot: usize, row: RowValue) {
         let slot = &mut self.slots[slot];
-        let has_same_fields = matches!(&slot.held, Held::Row(Some(old)) if old.fields == row.fields);
+        let has_same_fields =
+            matches!(&slot.held, Held::Row(Some(old)) if same_fields(&old.fields, &row.fields));
         if std::mem::take(&mut slot.is_absent) || !has_same_fields {
-            self.names = None;
+            self.layout = None;
         }
         slot.held = Held::Row(Some(row));
     }
@@ -296,11 +410,37 @@ impl<'b> Frame<'b> {
         Ok(())
     }
 
-    /// How statements see the variables: those of each level under its label, and the fields of rows under their names.
-    pub(super) fn names(&mut self) -> Arc<Variables> {
-        if let Some(names) = &self.names {
-            return names.clone();
+    /// Whether the frame has this layout. It remembers that until its variables change.
+    #[inline]
+    pub(super) fn adopts(&mut self, layout: &Arc<Layout>) -> bool {
+        self.layout.as_ref().is_some_and(|own| Arc::ptr_eq(own, layout)) || self.compare_and_adopt(layout)
+    }
+
+    fn compare_and_adopt(&mut self, layout: &Arc<Layout>) -> bool {
+        let fits = layout.slots.len() == self.slots.len()
+            && (layout.variables.1, layout.collation) == (self.conflict, self.collation)
+            && layout.slots.iter().zip(&self.slots).all(|(known, slot)| known.describes(slot))
+            && self.used_levels().eq(layout.levels.iter().map(|(label, from)| (label.as_str(), *from)));
+        if fits {
+            self.layout = Some(layout.clone());
         }
+        fits
+    }
+
+    /// The labels and first slots of the levels, up to the last one that has variables.
+    fn used_levels(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.levels
+            .iter()
+            .filter(|level| level.from < self.slots.len())
+            .map(|level| (level.label, level.from))
+    }
+
+    /// How statements see the variables: those of each level under its label, and the fields of rows under their names.
+    pub(super) fn layout(&mut self) -> Arc<Layout> {
+        if let Some(layout) = &self.layout {
+            return layout.clone();
+        }
+        let mut places = Vec::with_capacity(self.slots.len());
         let mut rows = Vec::with_capacity(self.levels.len());
         let mut records = Vec::new();
         for (i, level) in self.levels.iter().enumerate() {
@@ -314,8 +454,9 @@ impl<'b> Frame<'b> {
                 match &held.held {
                     Held::Value(_) => {
                         let collation = collation(0).or(self.collation);
+                        places.push(Place { slot: self.behind_alias(at), field: None });
                         values.push(Variable {
-                            name: slot.name.clone(),
+                            name: Arc::from(&*slot.name),
                             ty: slot.data_type(),
                             is_bare,
                             collation,
@@ -329,49 +470,50 @@ impl<'b> Frame<'b> {
                             collation: collation(at),
                         };
                         let values = row.fields.iter().enumerate().map(field).collect();
-                        records.push(VariableRow {
-                            name: if is_bare {
-                                slot.name.clone()
-                            } else {
-                                labelled_row(&level.label, &slot.name).into()
+                        records.push((
+                            self.behind_alias(at),
+                            VariableRow {
+                                name: if is_bare {
+                                    Arc::from(&*slot.name)
+                                } else {
+                                    labelled_row(level.label, &slot.name).into()
+                                },
+                                values,
+                                is_absent: slot.is_absent,
                             },
-                            values,
-                            is_absent: slot.is_absent,
-                        });
+                        ));
                     }
                     Held::Row(_) | Held::Alias(_) => {}
                 }
             }
-            rows.push(VariableRow { name: level.label.clone(), values, is_absent: false });
+            rows.push(VariableRow { name: level.label.into(), values, is_absent: false });
         }
         // Nearer ones come first.
-        records.reverse();
-        rows.extend(records);
-        let names = Arc::new(Variables(rows, self.conflict));
-        self.names = Some(names.clone());
-        names
+        for (slot, record) in records.into_iter().rev() {
+            places.extend((0..record.values.len()).map(|field| Place { slot, field: Some(field) }));
+            rows.push(record);
+        }
+        let layout = Arc::new(Layout {
+            variables: Variables(rows, self.conflict),
+            places,
+            slots: self.slots.iter().map(SlotLayout::of).collect(),
+            levels: self.used_levels().map(|(label, from)| (label.to_owned(), from)).collect(),
+            collation: self.collation,
+        });
+        self.layout = Some(layout.clone());
+        layout
     }
 
-    /// The values in the order of the names.
-    pub(super) fn values(&self) -> Vec<Datum> {
-        let mut values: Vec<Datum> = Vec::with_capacity(self.slots.len());
-        let mut records: Vec<&RowValue> = Vec::new();
-        let is_labelled = |at| {
-            self.levels.iter().rfind(|level| level.from <= at).is_some_and(|level| !level.label.is_empty())
-        };
-        for (at, slot) in self.slots.iter().enumerate() {
-            match &self.slots[self.behind_alias(at)].held {
-                Held::Value(value) => values.push(value.clone()),
-                Held::Row(Some(row)) if self.innermost(&slot.name) == Some(at) || is_labelled(at) => {
-                    records.push(row)
-                }
-                Held::Row(_) | Held::Alias(_) => {}
-            }
-        }
-        for row in records.into_iter().rev() {
-            values.extend(row.values.iter().cloned());
-        }
-        values
+    /// The values in the order of the frame's layout.
+    pub(super) fn values(&self, layout: &Layout) -> Vec<Datum> {
+        layout.places.iter().map(|place| self.single(*place).clone()).collect()
+    }
+}
+
+impl Columns for Frame<'_> {
+    fn column(&self, index: usize) -> &Datum {
+        let layout = self.layout.as_ref().expect("finding an expression's plan has settled the layout");
+        self.single(layout.places[index])
     }
 }
 

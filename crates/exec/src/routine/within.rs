@@ -9,20 +9,20 @@ use meridian_kv_api::{KvTxn, Savepoint};
 use meridian_plan::planned::CommandTag;
 use meridian_plan::routine::syntax::Level;
 use meridian_plan::session::SessionStatement;
-use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_plan::{Expr, PlannedStatement, StatementPlan};
 
 use super::definer::AsOwner;
-use super::{Command, Host, Outcome, SchemaBefore, SessionMark, only_reads};
+use super::{Command, Host, Outcome, Query, Rest, Row, SchemaBefore, SessionMark, Wanted, only_reads};
 use crate::context::{Environment, Statement};
 use crate::foreign_keys::DeferredMark;
 use crate::kv_error::sql_error;
-use crate::point::CompiledPoint;
 use crate::run::Execution;
 
 /// The host of a function that a statement calls.
 pub(crate) struct Within<'s> {
-    /// What the function's values are computed in: the statement, or one like it that runs with the owner's rights.
-    own: Option<Statement>,
+    /// What the function's values are computed in. `outer` serves until the function needs another role, catalog or depth.
+    own: Option<Box<Statement>>,
+    trigger_depth: u32,
     outer: &'s Statement,
     marks: Vec<Mark>,
     /// Why it may not write.
@@ -44,11 +44,15 @@ impl<'s> Within<'s> {
     pub(super) fn new(outer: &'s Statement, desc: &RoutineDesc) -> Result<Self> {
         let mut host = Within {
             own: None,
+            trigger_depth: outer.trigger_depth,
             outer,
             marks: Vec::new(),
             only_reads: only_reads(desc),
             settings: Vec::new(),
         };
+        if !desc.is_definer && desc.settings.is_empty() {
+            return Ok(host);
+        }
         let mut session = outer.session.clone();
         if desc.is_definer {
             session = Arc::new(AsOwner { session, owner: desc.head.owner.clone() });
@@ -62,12 +66,23 @@ impl<'s> Within<'s> {
             host.settings.push((name.clone(), before));
         }
         let environment = Environment { session, ..outer.within(Vec::new()) };
-        host.own = Some(outer.nested(outer.planned.clone(), environment, outer.depth + 1));
+        host.adopt(outer.nested(outer.planned.clone(), environment, outer.depth));
         Ok(host)
+    }
+
+    /// Puts a statement at the depth of the function.
+    fn placed(&self, mut statement: Statement) -> Statement {
+        (statement.depth, statement.trigger_depth) = (self.outer.depth + 1, self.trigger_depth);
+        statement
+    }
+
+    fn adopt(&mut self, own: Statement) {
+        self.own = Some(Box::new(self.placed(own)));
     }
 
     /// The same for a function that a trigger calls.
     pub(super) fn of_trigger(mut self) -> Self {
+        self.trigger_depth += 1;
         if let Some(own) = &mut self.own {
             own.trigger_depth += 1;
         }
@@ -84,22 +99,31 @@ impl<'s> Within<'s> {
 }
 
 /// Runs a statement that needs no session: its rows.
-pub async fn run_statement(statement: Statement) -> Result<Outcome> {
-    let planned = statement.planned.clone();
-    let statement = Arc::new(statement);
-    let mut memory = statement.memory.reservation();
+pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wanted) -> Result<Outcome> {
+    let planned = &query.planned;
     let mut outcome = Outcome::default();
     if let StatementPlan::Query(_) = &planned.plan {
-        let mut execution = Execution::start(statement.clone());
-        while let Some(batch) = execution.next().await? {
+        let enough = match wanted {
+            Wanted::First(rows) if planned.tag == CommandTag::Select && !planned.writes_apart => rows,
+            _ => usize::MAX,
+        };
+        let mut memory = statement.memory.reservation();
+        let mut execution = Execution::start_for(statement, enough);
+        while outcome.rows.len() < enough
+            && let Some(batch) = execution.next().await?
+        {
+            if wanted == Wanted::AsAsked && planned.is_read_only && !planned.has_effects {
+                execution.leave_place();
+                outcome.rest = Some(Box::new(Rest { execution, first: Some(batch), callers: None }));
+                return Ok(outcome);
+            }
             memory.grow(batch.heap_size() + batch.len() * 48)?;
-            outcome.rows.extend((0..batch.len()).map(|row| batch.row(row)));
+            outcome.rows.extend((0..batch.len().min(enough)).map(|row| batch.row(row)));
         }
         outcome.affected = execution.affected();
     } else {
-        let point = CompiledPoint::new(&planned.plan, &statement.catalog)?;
-        let point = point.ok_or_else(|| SqlError::internal("a function's statement has no operators"))?;
-        let (batch, affected) = point.run(&statement).await?;
+        let point = query.point(&statement.catalog)?;
+        let (batch, affected) = point.compiled.run(&statement).await?;
         if let Some(batch) = batch {
             outcome.rows.extend((0..batch.len()).map(|row| batch.row(row)));
         }
@@ -126,21 +150,25 @@ fn name_of(planned: &PlannedStatement) -> &'static str {
 #[async_trait]
 impl Host for Within<'_> {
     fn statement(&self) -> &Statement {
-        self.own.as_ref().unwrap_or(self.outer)
+        self.own.as_deref().unwrap_or(self.outer)
     }
 
     fn catch_up(&mut self) -> bool {
         let Some(next) = self.statement().caught_up() else { return false };
-        self.own = Some(next);
+        self.adopt(next);
         true
     }
 
-    async fn run(
-        &mut self,
-        text: &Arc<str>,
-        planned: Arc<PlannedStatement>,
-        params: Vec<Datum>,
-    ) -> Result<Outcome> {
+    async fn compute(&mut self, expr: &Expr, variables: Row<'_>) -> Result<Datum> {
+        if self.own.is_none() {
+            let outer = self.outer;
+            self.adopt(outer.nested(outer.planned.clone(), outer.within(Vec::new()), outer.depth));
+        }
+        self.statement().ctx().value(expr, variables).await
+    }
+
+    async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Outcome> {
+        let Query { text, planned, .. } = query;
         if let StatementPlan::Session(statement) = &planned.plan {
             let deferred = &self.statement().deferred;
             match statement.as_ref() {
@@ -162,7 +190,7 @@ impl Host for Within<'_> {
             StatementPlan::Explain(_) | StatementPlan::Ddl(_) | StatementPlan::Session(_) => true,
             _ => false,
         };
-        let name = name_of(&planned);
+        let name = name_of(planned);
         let is_of_session = matches!(planned.plan, StatementPlan::Session(_));
         let writes = !planned.is_read_only && !planned.writes_by_calls && !is_of_session;
         if self.only_reads && (writes || is_command) {
@@ -177,18 +205,22 @@ impl Host for Within<'_> {
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
         }
         stmt.deferred.note_used(&planned.uses);
-        let statement = stmt.nested(planned, stmt.within(params), stmt.depth);
+        let statement = Arc::new(self.placed(stmt.nested(planned.clone(), stmt.within(params), stmt.depth)));
         if is_command {
-            return stmt.deferred.commands().ask(name, Command::Run(text.clone(), Arc::new(statement))).await;
+            return stmt.deferred.commands().ask(name, Command::Run(text.clone(), statement)).await;
         }
         if self.only_reads {
-            return run_statement(statement).await;
+            return run_statement(statement, query, wanted).await;
         }
         // At READ COMMITTED each statement of a volatile function has its own snapshot, as in PostgreSQL. A function
         // that takes a lock and then reads must see the writes of the lock's last holder.
         let callers = stmt.txn.swap_snapshot(None);
-        let outcome = run_statement(statement).await;
-        stmt.txn.swap_snapshot(callers);
+        let mut outcome = run_statement(statement, query, wanted).await;
+        if let Ok(Outcome { rest: Some(rest), .. }) = &mut outcome {
+            rest.callers = Some((stmt.txn.clone(), callers));
+        } else {
+            stmt.txn.swap_snapshot(callers);
+        }
         outcome
     }
 

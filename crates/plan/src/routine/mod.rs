@@ -4,6 +4,7 @@
 //! matter, which has SQL of the body planned with the routine's variables among the names ([`Variables`]).
 
 mod check;
+mod kept;
 pub mod program;
 pub mod syntax;
 

@@ -1,8 +1,9 @@
 //! The statements of PL/pgSQL. Expressions and queries are SQL texts, which are planned when they are first reached: what
 //! their names mean depends on the variables around them.
 
-use std::any::Any;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+pub use super::kept::{Found, Kept};
 
 /// SQL within a body.
 #[derive(Debug)]
@@ -11,31 +12,8 @@ pub struct Sql {
     pub text: Arc<str>,
     /// The line of the body that it stands on, from 1.
     pub line: u32,
-    /// What was made of it last.
+    /// Its plans.
     pub kept: Kept,
-}
-
-/// A place for what is made of a text, until something else is.
-#[derive(Default)]
-pub struct Kept(Mutex<Option<Arc<dyn Any + Send + Sync>>>);
-
-impl Kept {
-    /// What is kept.
-    pub fn get<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
-        kept.downcast().ok()
-    }
-
-    /// Keeps something in the place of what was.
-    pub fn put<T: Any + Send + Sync>(&self, made: Arc<T>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(made);
-    }
-}
-
-impl std::fmt::Debug for Kept {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Kept")
-    }
 }
 
 /// A block.
@@ -133,7 +111,7 @@ pub enum Condition {
 }
 
 /// What an assignment changes.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Debug)]
 pub struct Target {
     /// `v`, `r.f`, `label.v`
     pub path: Vec<String>,
@@ -142,12 +120,12 @@ pub struct Target {
 }
 
 /// A step from a value to a part of it. Expressions are SQL text.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Debug)]
 pub enum Subscript {
     /// `[n]`
-    Element(Arc<str>),
+    Element(Sql),
     /// `[m:n]`
-    Slice([Option<Arc<str>>; 2]),
+    Slice([Option<Sql>; 2]),
     /// `.name`, behind an element.
     Field(String),
 }
@@ -293,7 +271,7 @@ pub enum Source {
 }
 
 /// `INTO`
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Debug)]
 pub struct Into {
     /// `STRICT`: exactly one row.
     pub is_strict: bool,

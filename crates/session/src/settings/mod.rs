@@ -12,6 +12,7 @@ mod listing;
 pub(crate) mod network;
 mod options;
 mod rights;
+mod routines;
 mod server;
 pub(crate) mod staleness;
 pub(crate) mod table;
@@ -24,6 +25,7 @@ use meridian_datum::{
     Abbreviations, DateStyle, EvalContext, Formats, IntervalStyle, SqlError, SqlState, Thresholds, TimeZone,
     zone_release,
 };
+use meridian_exec::routine::RoutineSettings;
 use meridian_text::Config;
 
 pub(crate) use rights::Setter;
@@ -44,6 +46,8 @@ pub(crate) struct Settings {
     session: Arc<Layer>,
     local: Arc<Layer>,
     effective: Arc<Effective>,
+    /// Decoded when a routine first asks.
+    routines: Option<Arc<RoutineSettings>>,
     /// The owner of the SECURITY DEFINER procedure that is running, who is the current role meanwhile.
     definer: Option<Arc<str>>,
     /// Counts changes.
@@ -224,6 +228,7 @@ impl Settings {
             generation: 0,
             told: BTreeMap::new(),
             told_generation: 0,
+            routines: None,
         };
         settings.recompute();
         settings.changed_reports();
@@ -305,6 +310,7 @@ impl Settings {
             // The new user of the session begins without a role.
             self.set("role", Some("none"), is_local)?;
         }
+        let (is_path, is_built_in) = (key == "search_path", table::find(&key).is_some());
         let default = || -> Arc<str> {
             let initial = table::find(&key).map_or("", |s| s.default);
             self.defaults.get(&key).cloned().unwrap_or_else(|| initial.into())
@@ -321,7 +327,16 @@ impl Settings {
                 None => Arc::make_mut(&mut self.session).remove(&key),
             };
         }
-        self.recompute();
+        if is_built_in && !is_path {
+            self.recompute();
+            return Ok(());
+        }
+        // Functions set these in each call, so the other settings are not decoded again.
+        (self.generation, self.routines) = (self.generation + 1, None);
+        if is_path {
+            let path = list::split(&self.value("search_path")).unwrap_or_default();
+            Arc::make_mut(&mut self.effective).search_path = path;
+        }
         Ok(())
     }
 
@@ -447,6 +462,7 @@ impl Settings {
     }
 
     fn recompute(&mut self) {
+        self.routines = None;
         self.generation += 1;
         let timeout = |name| {
             let millis = value::parse_int(&self.value(name), Unit::Milliseconds).unwrap_or(0).max(0) as u64;

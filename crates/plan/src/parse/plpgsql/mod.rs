@@ -6,8 +6,6 @@ mod steps;
 
 pub use steps::matches as condition_matches;
 
-use std::sync::Arc;
-
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -355,7 +353,7 @@ impl<'a> Parser<'a> {
         let ends = |t: &Token| matches!(t, Token::RBracket | Token::Colon);
         let bound = |p: &mut Self| match p.c.peek().is_some_and(ends) {
             true => Ok(None),
-            false => p.text_until(ends).map(|(_, sql)| Some(Arc::clone(&sql.text))),
+            false => p.text_until(ends).map(|(_, sql)| Some(sql)),
         };
         while self.c.token(&Token::LBracket) {
             let first = bound(self)?;

@@ -1,0 +1,109 @@
+//! The rows that a FOR loop has yet to visit.
+//!
+//! A query is read as far as its loop gets, while the loop only computes. Any other statement may write or take a new
+//! snapshot, which the query must not notice, so its remaining rows are read before that.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use meridian_datum::{Batch, Datum, Result, SqlError};
+use meridian_kv_api::KvTxn;
+use meridian_types::Timestamp;
+
+use super::steps::Run;
+use crate::run::Execution;
+
+/// A query that may have more rows.
+pub struct Rest {
+    pub(super) execution: Execution,
+    /// Rows that it has given already.
+    pub(super) first: Option<Batch>,
+    /// The snapshot of the calling statement, which its transaction gets back when the query ends.
+    pub(super) callers: Option<(Arc<dyn KvTxn>, Option<Timestamp>)>,
+}
+
+impl std::fmt::Debug for Rest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Rest").field(&self.execution).finish()
+    }
+}
+
+impl Drop for Rest {
+    fn drop(&mut self) {
+        if let Some((txn, snapshot)) = &self.callers {
+            txn.swap_snapshot(*snapshot);
+        }
+    }
+}
+
+/// The rows of one loop, in the order of the fields.
+pub(super) struct Feed {
+    rows: std::vec::IntoIter<Vec<Datum>>,
+    batches: VecDeque<Batch>,
+    /// The next row of the first batch.
+    at: usize,
+    rest: Option<Box<Rest>>,
+    /// Waits for the loop, so that no handler inside the loop catches it.
+    error: Option<SqlError>,
+}
+
+impl Feed {
+    pub(super) fn new(rows: Vec<Vec<Datum>>, mut rest: Option<Box<Rest>>) -> Feed {
+        let batches = rest.as_mut().and_then(|rest| rest.first.take()).into_iter().collect();
+        Feed { rows: rows.into_iter(), batches, at: 0, rest, error: None }
+    }
+
+    pub(super) async fn next(&mut self) -> Result<Option<Vec<Datum>>> {
+        if let Some(row) = self.rows.next() {
+            return Ok(Some(row));
+        }
+        loop {
+            match self.batches.front() {
+                Some(batch) if self.at < batch.len() => {
+                    self.at += 1;
+                    return Ok(Some(batch.row(self.at - 1)));
+                }
+                Some(_) => {
+                    self.batches.pop_front();
+                    self.at = 0;
+                }
+                None if self.rest.is_none() => return self.error.take().map_or(Ok(None), Err),
+                None => {
+                    self.read().await?;
+                }
+            }
+        }
+    }
+
+    /// Reads one more batch, and returns its size.
+    fn read(&mut self) -> BoxFuture<'_, Result<usize>> {
+        Box::pin(async move {
+            let Some(mut rest) = self.rest.take() else { return Ok(0) };
+            let Some(batch) = rest.execution.next().await? else { return Ok(0) };
+            // The loop may take any time over these rows.
+            rest.execution.leave_place();
+            let bytes = batch.heap_size();
+            self.batches.push_back(batch);
+            self.rest = Some(rest);
+            Ok(bytes)
+        })
+    }
+}
+
+impl Run<'_, '_> {
+    /// Reads the queries of the running loops to their ends.
+    pub(super) async fn read_ahead(&mut self) -> Result<()> {
+        // Each query has ended those before it, so only one can be running.
+        let Some(feed) = self.feeds.iter_mut().find(|feed| feed.rest.is_some()) else { return Ok(()) };
+        let mut memory = self.host.statement().memory.reservation();
+        while feed.rest.is_some() {
+            match feed.read().await.and_then(|bytes| memory.grow(bytes)) {
+                Ok(()) => {}
+                Err(error) if crate::is_retry(&error) => return Err(error),
+                Err(error) => (feed.rest, feed.error) = (None, Some(error)),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,145 @@
+//! RETURN, RETURN NEXT and RETURN QUERY.
+
+use meridian_catalog::Returns;
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_plan::routine::syntax::Sql;
+
+use super::assign::Assigned;
+use super::is_void;
+use super::sql::Rows;
+use super::steps::{Flow, Run};
+use super::variables::Place;
+
+impl Run<'_, '_> {
+    /// The parameters that go out, as they are now.
+    pub(super) fn outputs(&self) -> Vec<Datum> {
+        self.output_slots.iter().map(|&slot| self.frame.value_at(Place { slot, field: None })).collect()
+    }
+
+    /// Charges rows of the result to the statement's memory.
+    fn hold(&mut self, rows: &[Vec<Datum>]) -> Result<()> {
+        let memory = self.memory.get_or_insert_with(|| self.host.statement().memory.reservation());
+        memory.grow(rows.iter().flatten().map(|d| d.heap_size() + size_of::<Datum>()).sum())
+    }
+
+    pub(super) async fn return_next(&mut self, value: Option<&Sql>) -> Result<()> {
+        let row = self.row_to_return(value).await?;
+        self.hold(std::slice::from_ref(&row))?;
+        self.rows.push(row);
+        Ok(())
+    }
+
+    pub(super) async fn returned(&mut self, value: Option<&Sql>) -> Result<Flow> {
+        if self.routine.as_ref().is_some_and(|r| r.desc.returns == Returns::Trigger) {
+            return self.row_of_trigger(value).await.map(Flow::Return);
+        }
+        let Some(routine) = self.routine else {
+            return match value {
+                None => Ok(Flow::Return(Vec::new())),
+                Some(_) => Err(cannot_return("RETURN cannot have a parameter in function returning void")),
+            };
+        };
+        if routine.desc.returns_set {
+            return match value {
+                None => Ok(Flow::Return(Vec::new())),
+                Some(_) => Err(cannot_return("RETURN cannot have a parameter in function returning set")
+                    .with_hint("Use RETURN NEXT or RETURN QUERY.")),
+            };
+        }
+        if is_void(routine) {
+            return match value {
+                None => Ok(Flow::Return(vec![Datum::Null])),
+                Some(sql) if sql.text.eq_ignore_ascii_case("null") => Ok(Flow::Return(vec![Datum::Null])),
+                Some(_) => Err(cannot_return("RETURN cannot have a parameter in function returning void")),
+            };
+        }
+        self.row_to_return(value).await.map(Flow::Return)
+    }
+
+    /// The row that RETURN or RETURN NEXT gives.
+    async fn row_to_return(&mut self, value: Option<&Sql>) -> Result<Vec<Datum>> {
+        let routine = self.routine.expect("only functions return rows");
+        let Some(sql) = value else {
+            if routine.has_outputs() {
+                return Ok(self.outputs());
+            }
+            return Err(cannot_return("missing expression of RETURN"));
+        };
+        if routine.has_outputs() {
+            return Err(cannot_return("RETURN cannot have a parameter in function with OUT parameters"));
+        }
+        let assigned = self.assigned(sql).await?;
+        if !routine.gives_rows() {
+            let (value, from) = assigned.value();
+            return Ok(vec![self.convert(value, &from, &routine.result).await?]);
+        }
+        let wanted = routine.output_types();
+        let (values, types): (Vec<Datum>, Vec<DataType>) = match assigned {
+            Assigned::Row(row) => (row.values, row.fields.iter().map(|(_, ty)| ty.clone()).collect()),
+            Assigned::Value(Datum::Record(values), ty) => {
+                let known = if ty.is_composite() { ty.fields() } else { &[] };
+                let types = values.iter().enumerate();
+                let types = types.map(|(at, v)| {
+                    known.get(at).map_or_else(|| meridian_datum::natural_type(v), |f| f.ty.clone())
+                });
+                (values.to_vec(), types.collect())
+            }
+            Assigned::Value(Datum::Null, _) => return Ok(vec![Datum::Null; wanted.len()]),
+            Assigned::Value(..) => {
+                let message = "cannot return non-composite value from function returning composite type";
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+            }
+        };
+        if routine.columns.is_empty() {
+            return Ok(values);
+        }
+        if values.len() != wanted.len() {
+            return Err(SqlError::new(
+                SqlState::DATATYPE_MISMATCH,
+                "returned record type does not match expected record type",
+            )
+            .with_detail(format!(
+                "Number of returned columns ({}) does not match expected column count ({}).",
+                values.len(),
+                wanted.len()
+            )));
+        }
+        let mut row = Vec::with_capacity(wanted.len());
+        for ((value, from), to) in values.into_iter().zip(&types).zip(&wanted) {
+            row.push(self.convert(value, from, to).await?);
+        }
+        Ok(row)
+    }
+
+    pub(super) fn return_rows(&mut self, rows: Rows) -> Result<()> {
+        let Some(routine) = self.routine.filter(|r| r.desc.returns_set) else {
+            return Err(cannot_return("cannot use RETURN QUERY in a non-SETOF function"));
+        };
+        let wanted = routine.output_types();
+        if rows.fields.len() != wanted.len() {
+            let message = "structure of query does not match function result type";
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(format!(
+                "Number of returned columns ({}) does not match expected column count ({}).",
+                rows.fields.len(),
+                wanted.len()
+            )));
+        }
+        for (at, ((name, from), to)) in rows.fields.iter().zip(&wanted).enumerate() {
+            if !from.same_type(to) && *from != DataType::Unknown {
+                let message = "structure of query does not match function result type";
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(format!(
+                    "Returned type {from} does not match expected type {to} in column {}{}.",
+                    at + 1,
+                    if name.is_empty() { String::new() } else { format!(" (position {})", at + 1) }
+                )));
+            }
+        }
+        self.hold(&rows.rows)?;
+        self.rows.extend(rows.rows);
+        Ok(())
+    }
+}
+
+fn cannot_return(message: &'static str) -> SqlError {
+    SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+}
