@@ -9,10 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use meridian_datum::Result;
-use meridian_kv_api::{KvWrite, Locking, ScanRequest};
-use meridian_types::{Key, Span, limits};
+use meridian_kv_api::{KvWrite, Locking};
+use meridian_types::{Key, Span};
 use parking_lot::Mutex;
 
+use super::SpanPages;
 use crate::context::Statement;
 
 /// The writes that are kept back: the last of each key.
@@ -74,20 +75,25 @@ impl Statement {
         Ok(self.written(vec![key], locking).await?.pop().flatten())
     }
 
-    /// All entries of a span, with the statement's own writes.
-    pub(crate) async fn written_in(&self, span: Span, locking: Locking) -> Result<Vec<(Key, Bytes)>> {
-        let mut found = Vec::new();
-        let mut rest = Some(span.clone());
-        while let Some(span) = rest {
-            let request = ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking };
-            let page = self.wait(self.txn.scan(request)).await?;
-            found.extend(page.rows);
-            rest = page.resume;
-        }
-        if !self.writes_apart() {
-            return Ok(found);
-        }
-        let mut all: BTreeMap<Key, Bytes> = found.into_iter().collect();
+    /// All entries of each span, with the statement's own writes.
+pub(crate) async fn written_in_each(&self, spans: &[Span], locking: Locking) -> Result<Vec<Vec<(Key, Bytes)>>> {
+let mut found: Vec<Vec<(Key, Bytes)>> = vec![Vec::new(); spans.len()];
+let mut scans = SpanPages::new(spans.iter().cloned().enumerate().collect(), usize::MAX, locking);
+while let Some(pages) = scans.next(self).await? {
+pages.into_iter().for_each(|(at, rows)| found[at].extend(rows));
+}
+Ok(spans.iter().zip(found).map(|(span, found)| self.with_kept(span, found)).collect())
+}
+
+/// All entries of a span, with the statement's own writes.
+pub(crate) async fn written_in(&self, span: Span, locking: Locking) -> Result<Vec<(Key, Bytes)>> {
+Ok(self.written_in_each(&[span], locking).await?.pop().unwrap_or_default())
+}
+
+/// Lays the writes that are kept back over the entries of a span.
+fn with_kept(&self, span: &Span, found: Vec<(Key, Bytes)>) -> Vec<(Key, Bytes)> {
+if !self.writes_apart() { return found; }
+let mut all: BTreeMap<Key, Bytes> = found.into_iter().collect();
         for (key, value) in self
             .apart
             .kept
@@ -100,7 +106,7 @@ impl Statement {
                 None => all.remove(key),
             };
         }
-        Ok(all.into_iter().collect())
+        all.into_iter().collect()
     }
 
     /// Writes what was kept back: the statement has read everything.

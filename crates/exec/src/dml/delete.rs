@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use bytes::Bytes;
 use meridian_catalog::{TableRef, TriggerEvent};
 use meridian_datum::{Batch, Result, SqlError, SqlState};
 use meridian_kv_api::{KvWrite, Locking};
@@ -16,7 +17,7 @@ use crate::context::Statement;
 use crate::foreign_keys::Watch;
 use crate::ops;
 use crate::spill::RowStore;
-use crate::table::{Decoded, IndexReader, TableWriter};
+use crate::table::{ IndexReader, TableWriter};
 
 /// Runs a DELETE; returns how many rows were removed.
 pub(super) async fn run(target: &Target<'_>, input: &Plan, out: &mut Vec<Batch>) -> Result<u64> {
@@ -87,12 +88,8 @@ pub(crate) async fn remove(target: &Target<'_>, rows: &[TableRow]) -> Result<()>
     target.check_unchanged("deleted", rows)?;
     for chunk in rows.chunks(WRITE_ROWS) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
-        for row in chunk {
-            let key = target.writer.primary.key(row)?;
-            if !target.plan.children.is_empty() {
-                remove_children(target, &key, row, &mut writes).await?;
-            }
-            target.writer.delete(key, row, &mut writes)?;
+        if !target.plan.children.is_empty() { Box::pin(remove_children(target, chunk, &mut writes)).await?; }
+for row in chunk { target.writer.delete(target.writer.primary.key(row)?, row, &mut writes)?;
         }
         stmt.write(writes).await?;
         target.note_rows(Written::Deleted(chunk)).await?;
@@ -138,29 +135,22 @@ fn descendants(stmt: &Statement, children: &[TableRef]) -> Vec<TableRef> {
     all
 }
 
-/// Removes the rows interleaved in a row, or refuses where the table says so.
-async fn remove_children(
-    target: &Target<'_>,
-    key: &Key,
-    row: &TableRow,
-    writes: &mut Vec<KvWrite>,
-) -> Result<()> {
-    let stmt = target.ctx.stmt;
-    for child in descendants(stmt, &target.plan.children) {
-        let cascade = child.interleave.is_some_and(|i| i.cascade);
-        let rows = rows_below(stmt, key, &child).await?;
-        if rows.is_empty() {
-            continue;
-        }
-        if !cascade {
-            return Err(still_referenced(target, row, &child));
-        }
-        if stmt.catalog.has_publications() {
+/// Removes the rows interleaved in some rows, or refuses where the table says so.
+async fn remove_children(target: &Target<'_>, parents: &[TableRow], writes: &mut Vec<KvWrite>) -> Result<()> {
+let stmt = target.ctx.stmt;
+let families = families(target, parents).await?;
+for child in descendants(stmt, &target.plan.children) {
+let rows = rows_below(stmt, &families, &child)?;
+let Some((parent, ..)) = rows.first() else { continue };
+if !child.interleave.is_some_and(|i| i.cascade) {
+return Err(still_referenced(target, &parents[*parent], &child));
+}
+if stmt.catalog.has_publications() {
             stmt.catalog.check_replica_identity(&child, true)?;
         }
         let writer = TableWriter::new(&stmt.catalog, &child)?;
         let mut removed = Vec::with_capacity(rows.len());
-        for (child_key, child_row) in rows {
+        for (_, child_key, child_row) in rows {
             writer.delete(child_key, &child_row, writes)?;
             removed.push(child_row);
         }
@@ -173,18 +163,21 @@ async fn remove_children(
     Ok(())
 }
 
-/// The rows of a table whose keys lie below a row's key.
-async fn rows_below(stmt: &Statement, key: &Key, table: &TableRef) -> Result<Vec<(Key, TableRow)>> {
-    let all: Vec<usize> = (0..table.columns.len()).collect();
+/// For each row, everything that lies below its key, locked.
+async fn families(target: &Target<'_>, rows: &[TableRow]) -> Result<Vec<Vec<(Key, Bytes)>>> {
+let spans: Vec<Span> = rows.iter().map(|row| Ok(Span::prefix(&target.writer.primary.key(row)?))).collect::<Result<_>>()?;
+target.ctx.stmt.written_in_each(&spans, Locking::EXCLUSIVE).await
+}
+
+/// The rows of one table among [`families`], each with the position of its family.
+fn rows_below(stmt: &Statement, families: &[Vec<(Key, Bytes)>], table: &TableRef) -> Result<Vec<(usize, Key, TableRow)>> {
+let all: Vec<usize> = (0..table.columns.len()).collect();
     let reader = IndexReader::new(&stmt.catalog, table, &table.primary, &all)?;
     let mut out = Vec::new();
-    for (k, value) in stmt.written_in(Span::prefix(key), Locking::EXCLUSIVE).await? {
-        let mut batch = reader.batch(1);
-        if reader.read(k.as_bytes(), &value, &mut batch)? == Decoded::Row {
-            out.push((k, batch.row(0)));
-        }
-    }
-    Ok(out)
+    for (at, family) in families.iter().enumerate() { for (key, value) in family {
+if reader.is_row(key.as_bytes())? { out.push((at, key.clone(), reader.read_row(key.as_bytes(), value)?)); }
+} }
+Ok(out)
 }
 
 /// A row that moves to another key must not leave children behind.
@@ -193,18 +186,19 @@ pub(super) async fn refuse_children(target: &Target<'_>, old: &[TableRow], new: 
     if target.plan.children.is_empty() {
         return Ok(());
     }
-    for (old, new) in old.iter().zip(new) {
-        let key = target.writer.primary.key(old)?;
-        if key == target.writer.primary.key(new)? {
-            continue;
-        }
-        for child in descendants(stmt, &target.plan.children) {
-            if !rows_below(stmt, &key, &child).await?.is_empty() {
-                return Err(still_referenced(target, old, &child));
-            }
-        }
-    }
-    Ok(())
+    let mut moved = Vec::new();
+for (old, new) in old.iter().zip(new) {
+if target.writer.primary.key(old)? != target.writer.primary.key(new)? { moved.push(old.clone()); }
+}
+for rows in moved.chunks(WRITE_ROWS) {
+let families = families(target, rows).await?;
+for child in descendants(stmt, &target.plan.children) {
+if let Some((parent, ..)) = rows_below(stmt, &families, &child)?.first() {
+return Err(still_referenced(target, &rows[*parent], &child));
+}
+}
+}
+Ok(())
 }
 
 #[cold]

@@ -1,15 +1,17 @@
 //! INSERT ... ON CONFLICT.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+use std::mem::take;
 
 use bytes::Bytes;
-use meridian_catalog::{IndexId, TriggerEvent};
+use meridian_catalog::{IndexId, Object, TriggerEvent};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
-use meridian_plan::Expr;
+use meridian_plan::{Expr, same_value};
 use meridian_plan::modify::{Check, ConflictAction, OnConflict, POLICY_CHECK};
 use meridian_types::Key;
 
+use super::along::keys_stay;
 use super::insert::insert_new;
 use super::{Constraints, TableRow, Target, update};
 use crate::eval::Row;
@@ -28,6 +30,48 @@ struct Conflict<'t> {
     value: Option<Bytes>,
 }
 
+/// The rows of a batch that are decided and not written yet.
+#[derive(Default)]
+struct Unwritten {
+fresh: Vec<TableRow>,
+/// Changed rows that keep their unique keys, so that their order among the fresh ones does not matter.
+old: Vec<TableRow>,
+new: Vec<TableRow>,
+changed: Vec<usize>,
+/// Changed rows may wait here, because nothing can tell when they are written.
+keeps_changes: bool,
+}
+
+impl Unwritten {
+async fn flush(&mut self, target: &Target<'_>) -> Result<()> {
+let (fresh, old, new) = (take(&mut self.fresh), take(&mut self.old), take(&mut self.new));
+if !old.is_empty() { update::write(target, &old, &new, &self.changed).await?; }
+if !fresh.is_empty() { insert_new(target, &fresh).await?; }
+Ok(())
+}
+
+async fn change(&mut self, target: &Target<'_>, old: TableRow, new: TableRow, changed: Vec<usize>) -> Result<()> {
+let differing = || changed.iter().copied().filter(|at| !same_value(&old[*at], &new[*at])).collect::<Vec<_>>();
+if self.keeps_changes && (keys_stay(target, &changed) || keys_stay(target, &differing())) {
+self.old.push(old);
+self.new.push(new);
+self.changed = changed;
+return Ok(());
+}
+self.flush(target).await?;
+update::write(target, &[old], &[new], &changed).await
+}
+}
+
+/// True if no trigger, function, constraint or subscriber looks at the table between two rows of the statement.
+fn is_unobserved(target: &Target<'_>) -> bool {
+let stmt = target.ctx.stmt;
+let is_routine = |id| matches!(stmt.catalog.object(id), Some(Object::Routine(_)));
+target.triggers.is_none() && target.writer.exclusions.is_empty() && target.writer.log.is_none()
+&& !stmt.planned.uses.iter().copied().any(is_routine)
+&& stmt.is_enabled("enable_batched_writes")
+}
+
 /// Adds rows or resolves their conflicts; returns the rows that were added or changed.
 pub(super) async fn run(
     target: &Target<'_>,
@@ -35,16 +79,28 @@ pub(super) async fn run(
     rows: Vec<TableRow>,
     touched: &mut Touched,
 ) -> Result<Vec<TableRow>> {
-    let found = existing(target, on_conflict, &rows).await?;
+    let mut unwritten = Unwritten { keeps_changes: rows.len() > 1 && is_unobserved(target), ..Unwritten::default() };
+let written = resolve(target, on_conflict, rows, touched, &mut unwritten).await;
+// An error of an earlier row comes first.
+let is_of_a_row = |error: &SqlError| !error.is_conflict && error.state != SqlState::QUERY_CANCELED;
+if written.as_ref().err().is_none_or(is_of_a_row) { unwritten.flush(target).await?; }
+written
+}
+
+async fn resolve(target: &Target<'_>, on_conflict: &OnConflict, rows: Vec<TableRow>, touched: &mut Touched, unwritten: &mut Unwritten) -> Result<Vec<TableRow>> {
+let found = existing(target, on_conflict, &rows).await?;
+let mut stored = StoredRows::default();
+if unwritten.keeps_changes && matches!(on_conflict.action, ConflictAction::Update { .. }) {
+stored.read_ahead(target, &found).await?;
+}
     let tells_met = on_conflict.tells_met();
     let mut written = Vec::new();
-    let mut fresh: Vec<TableRow> = Vec::new();
     for (row, conflicts) in rows.into_iter().zip(found) {
         let mut own_conflict = false;
         for c in &conflicts {
             own_conflict |= touched.keys.contains(&c.key);
         }
-        if !is_admitted(target, on_conflict, &mut fresh, &row).await? {
+        if !is_admitted(target, on_conflict, unwritten, &row).await? {
             continue;
         }
         let conflict = conflicts.iter().find(|c| c.value.is_some());
@@ -54,12 +110,15 @@ pub(super) async fn run(
                 ConflictAction::Update { .. } if own_conflict => return Err(second_time()),
                 ConflictAction::Update { assignments, filter, .. } => {
                     let conflict = conflict.expect("a row of the table conflicts");
-                    // Rows added so far must be seen by the checks of the one that changes.
-                    flush(target, &mut fresh).await?;
-                    let changed =
-                        change(target, on_conflict, conflict, &row, assignments, filter.as_ref()).await?;
-                    if let Some(mut new) = changed {
-                        remember(target, &new, touched)?;
+                    if !unwritten.keeps_changes {
+// Rows added so far must be seen by the triggers and checks of the one that changes.
+unwritten.flush(target).await?;
+}
+let old = stored.row(target, conflict).await?;
+let changed = change(target, on_conflict, &old, &row, assignments, filter.as_ref()).await?;
+if let Some((mut new, changed)) = changed {
+unwritten.change(target, old, new.clone(), changed).await?;
+remember(target, &new, touched)?;
                         new.extend(tells_met.then_some(Datum::Int(1)));
                         written.push(new);
                     }
@@ -72,29 +131,20 @@ pub(super) async fn run(
         let mut new = row.clone();
         new.extend(tells_met.then_some(Datum::Int(0)));
         written.push(new);
-        fresh.push(row);
-    }
-    flush(target, &mut fresh).await?;
-    Ok(written)
+        unwritten.fresh.push(row);
 }
-
-async fn flush(target: &Target<'_>, fresh: &mut Vec<TableRow>) -> Result<()> {
-    if !fresh.is_empty() {
-        insert_new(target, fresh).await?;
-        fresh.clear();
-    }
-    Ok(())
+Ok(written)
 }
 
 /// Whether no exclusion constraint is in the way of a row. The rows before it are written for that.
 async fn is_admitted(
     target: &Target<'_>,
     on_conflict: &OnConflict,
-    fresh: &mut Vec<TableRow>,
+    unwritten: &mut Unwritten,
     row: &TableRow,
 ) -> Result<bool> {
     for exclusion in target.writer.exclusions.iter().filter(|e| is_arbiter(on_conflict, e.index())) {
-        flush(target, fresh).await?;
+        unwritten.flush(target).await?;
         if !Box::pin(exclusion.admits(target.ctx.stmt, row)).await? {
             return Ok(false);
         }
@@ -146,40 +196,66 @@ async fn existing<'t>(
     Ok(out)
 }
 
-/// The row behind a conflicting key.
-async fn existing_row(target: &Target<'_>, conflict: &Conflict<'_>) -> Result<TableRow> {
-    let stmt = target.ctx.stmt;
-    let table = &target.plan.table;
-    let all: Vec<usize> = (0..table.columns.len()).collect();
-    let primary = IndexReader::new(&stmt.catalog, table, &table.primary, &all)?;
-    let value = conflict.value.as_ref().expect("the key is taken");
-    if conflict.index.id == IndexId::PRIMARY {
-        return primary.read_row(conflict.key.as_bytes(), value);
-    }
-    let index = table.index(conflict.index.id).expect("the index is the table's");
-    let entry = IndexReader::new(&stmt.catalog, table, index, &table.key_ordinals())?;
-    let key = target.writer.primary.key_of_values(&entry.read_row(conflict.key.as_bytes(), value)?)?;
-    let row = stmt.written_at(key.clone(), Locking::UPDATE).await?;
-    let Some(row) = row else {
-        return Err(SqlError::new(
-            SqlState::INDEX_CORRUPTED,
-            format!("index \"{}\" has an entry without row", index.name),
-        ));
-    };
-    primary.read_row(key.as_bytes(), &row)
+/// Reads the rows behind conflicting keys.
+#[derive(Default)]
+struct StoredRows {
+/// All columns for the primary index, the primary key for the others.
+readers: Vec<(IndexId, IndexReader)>,
+/// Rows that were locked together. Each is used once, since it may be changed then.
+ahead: HashMap<Key, Bytes>,
 }
 
-/// DO UPDATE of one row; `None` when its WHERE left the row alone.
-async fn change(
-    target: &Target<'_>,
-    on_conflict: &OnConflict,
-    conflict: &Conflict<'_>,
-    proposed: &TableRow,
-    assignments: &[(usize, Expr)],
-    filter: Option<&Expr>,
-) -> Result<Option<TableRow>> {
-    let old = existing_row(target, conflict).await?;
-    let both: Vec<Datum> = old.iter().chain(proposed).cloned().collect();
+impl StoredRows {
+fn decode(&mut self, target: &Target<'_>, id: IndexId, key: &Key, value: &[u8]) -> Result<TableRow> {
+let at = self.readers.iter().position(|(of, _)| *of == id).unwrap_or(self.readers.len());
+if at == self.readers.len() {
+let table = &target.plan.table;
+let columns = if id == IndexId::PRIMARY { (0..table.columns.len()).collect() } else { table.key_ordinals() };
+let index = table.index(id).expect("the index is the table's");
+self.readers.push((id, IndexReader::new(&target.ctx.stmt.catalog, table, index, &columns)?));
+}
+self.readers[at].1.read_row(key.as_bytes(), value)
+}
+
+/// The primary key in a taken entry of a secondary index.
+fn key_in(&mut self, target: &Target<'_>, conflict: &Conflict<'_>) -> Result<Key> {
+let value = conflict.value.as_ref().expect("the key is taken");
+target.writer.primary.key_of_values(&self.decode(target, conflict.index.id, &conflict.key, value)?)
+}
+
+async fn read_ahead(&mut self, target: &Target<'_>, found: &[Vec<Conflict<'_>>]) -> Result<()> {
+let mut keys = Vec::new();
+for conflicts in found {
+if let Some(conflict) = conflicts.iter().find(|c| c.value.is_some()) && conflict.index.id != IndexId::PRIMARY {
+keys.push(self.key_in(target, conflict)?);
+}
+}
+if !keys.is_empty() {
+let values = target.ctx.stmt.written(keys.clone(), Locking::UPDATE).await?;
+self.ahead = keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect();
+}
+Ok(())
+}
+
+async fn row(&mut self, target: &Target<'_>, conflict: &Conflict<'_>) -> Result<TableRow> {
+let is_primary = conflict.index.id == IndexId::PRIMARY;
+let key = if is_primary { conflict.key.clone() } else { self.key_in(target, conflict)? };
+let value = match self.ahead.remove(&key) {
+_ if is_primary => conflict.value.clone(),
+None => target.ctx.stmt.written_at(key.clone(), Locking::UPDATE).await?,
+ahead => ahead,
+};
+let Some(value) = value else {
+let message = format!("index \"{}\" has an entry without row", conflict.index.name);
+return Err(SqlError::new(SqlState::INDEX_CORRUPTED, message));
+};
+self.decode(target, IndexId::PRIMARY, &key, &value)
+}
+}
+
+/// The row after DO UPDATE, and the columns that may have changed; `None` if WHERE or a trigger leaves the row alone.
+async fn change(target: &Target<'_>, on_conflict: &OnConflict, old: &TableRow, proposed: &TableRow, assignments: &[(usize, Expr)], filter: Option<&Expr>) -> Result<Option<(TableRow, Vec<usize>)>> {
+let both: Vec<Datum> = old.iter().chain(proposed).cloned().collect();
     let row = Row::Values(&both);
     if let Some(filter) = filter
         && !is_true(target, filter, row).await?
@@ -197,13 +273,13 @@ async fn change(
     }
     let resolved = target.ctx.resolve_row(assignments.iter().map(|(_, e)| e), row).await?;
     let scope = target.ctx.scope_with(&resolved);
-    let mut new = update::assign(scope, &old, assignments, row)?;
+    let mut new = update::assign(scope, old, assignments, row)?;
     target.writer.complete(&mut new)?;
     let assigned: Vec<usize> = assignments.iter().map(|(o, _)| *o).collect();
     let mut changed = target.writer.changed(assigned.clone());
     if target.has_before_triggers(TriggerEvent::Update) {
         let run_before_triggers =
-            target.run_before_triggers(TriggerEvent::Update, Some(&old), Some(new), &assigned).await?;
+            target.run_before_triggers(TriggerEvent::Update, Some(old), Some(new), &assigned).await?;
         let Some(row) = run_before_triggers else { return Ok(None) };
         new = row;
         changed = (0..target.plan.table.columns.len()).collect();
@@ -214,8 +290,7 @@ async fn change(
     let constraints = Constraints::new(&target.plan.table, &target.plan.checks[..own]);
     constraints.check(target.ctx, std::slice::from_ref(&new)).await.map_err(|(_, e)| e)?;
     check(target, &on_conflict.view_checks, &new).await?;
-    update::write(target, std::slice::from_ref(&old), std::slice::from_ref(&new), &changed).await?;
-    Ok(Some(new))
+    Ok(Some((new, changed)))
 }
 
 async fn is_true(target: &Target<'_>, condition: &Expr, row: Row<'_>) -> Result<bool> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::stream::{self, StreamExt, TryStreamExt};
+
 use meridian_catalog::{KeyAction, Reader, TableRef, TriggerEvent};
 use meridian_datum::{CastContext, Datum, Result, SqlError, SqlState, cast};
 use meridian_kv_api::Locking;
@@ -14,9 +14,6 @@ use super::link::{Finder, Link, Side};
 use super::moving;
 use crate::context::Statement;
 use crate::dml::{self, TableRow, Target, Triggers};
-
-/// Keys that are looked for at a time.
-pub(super) const LOOKS_AT_A_TIME: usize = 16;
 
 /// Keys of a foreign key that a write has touched.
 #[derive(Debug)]
@@ -49,6 +46,10 @@ impl Cause {
 pub(crate) struct KeyChange {
     pub(crate) key: Vec<Datum>,
     pub(crate) next: Option<Vec<Datum>>,
+}
+
+impl KeyChange {
+pub(super) fn old_keys(changes: &[KeyChange]) -> Vec<&[Datum]> { changes.iter().map(|change| &change.key[..]).collect() }
 }
 
 impl KeyEvent {
@@ -107,12 +108,8 @@ impl KeyEvent {
         }
         stmt.nested_writes.hold_rows();
         let mut memory = stmt.memory.reservation();
-        let looks: Vec<_> = keys.iter().map(|k| finder.rows(stmt, &k.key)).collect();
-        let found: Vec<Vec<TableRow>> = stream::iter(looks).buffered(LOOKS_AT_A_TIME).try_collect().await?;
-        for row in found.iter().flatten() {
-            memory.grow(2 * row.iter().map(|d| size_of::<Datum>() + d.heap_size()).sum::<usize>())?;
-        }
-        let has_rows = found.iter().any(|rows| !rows.is_empty());
+        let found = finder.rows(stmt, &keys, &mut memory).await?;
+let has_rows = found.iter().any(|rows| !rows.is_empty());
         if has_rows && stmt.catalog.has_publications() {
             stmt.catalog.check_replica_identity(link.child(), event == TriggerEvent::Delete)?;
         }
@@ -274,10 +271,8 @@ pub(super) async fn referred_to(
     locking: Locking,
     keys: Vec<KeyChange>,
 ) -> Result<Vec<KeyChange>> {
-    let looks: Vec<_> =
-        keys.iter().map(|k| finder.is_referred_to(stmt, Side::Parent, &k.key, locking)).collect();
-    let found: Vec<bool> = stream::iter(looks).buffered(LOOKS_AT_A_TIME).try_collect().await?;
-    Ok(keys.into_iter().zip(found).filter(|(_, is)| *is).map(|(key, _)| key).collect())
+    let found = finder.are_referred_to(stmt, Side::Parent, &KeyChange::old_keys(&keys), locking).await?;
+Ok(keys.into_iter().zip(found).filter(|(_, is)| *is).map(|(key, _)| key).collect())
 }
 
 /// Those of the keys that break the constraint: some row refers to them, and no parent has them.
@@ -297,10 +292,9 @@ pub(super) async fn broken_by(
         return Ok(keys);
     }
     let finder = link.finder(stmt)?;
-    let looks: Vec<_> =
-        keys.iter().map(|key| finder.is_referred_to(stmt, side, key, Locking::SHARED)).collect();
-    let found: Vec<bool> = stream::iter(looks).buffered(LOOKS_AT_A_TIME).try_collect().await?;
-    let keys: Vec<Vec<Datum>> = keys.into_iter().zip(found).filter(|(_, is)| *is).map(|(k, _)| k).collect();
+    let values: Vec<&[Datum]> = keys.iter().map(Vec::as_slice).collect();
+let found = finder.are_referred_to(stmt, side, &values, Locking::SHARED).await?;
+let keys: Vec<Vec<Datum>> = keys.into_iter().zip(found).filter(|(_, is)| *is).map(|(k, _)| k).collect();
     match side {
         Side::Parent if !keys.is_empty() => link.without_parent(stmt, side, keys).await,
         _ => Ok(keys),

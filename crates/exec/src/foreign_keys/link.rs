@@ -1,16 +1,18 @@
 //! A foreign key as a way between two tables: from a row to its parent, and back to the rows that refer to it.
 
+use bytes::Bytes;
 use meridian_catalog::{
     CatalogSnapshot, Direction, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, TableDesc, TableRef,
 };
 use meridian_datum::{CastContext, DataType, Datum, EvalContext, Result, SqlError, SqlState, cast, to_text};
 use meridian_kv_api::{Locking, Reads, ScanRequest};
-use meridian_types::{Key, Span, limits};
+use meridian_types::{Key, Span};
 
-use super::follow::Cause;
+use super::follow::{Cause, KeyChange};
 use super::parents::{Parents, same_columns};
 use crate::context::Statement;
-use crate::dml::{TableRow, WRITE_ROWS};
+use crate::dml::{SpanPages, TableRow, WRITE_ROWS};
+use crate::memory::Reservation;
 use crate::table::{Decoded, IndexReader, IndexWriter, Prefix};
 
 /// Whose values a list is of; always in the order of the constraint's columns.
@@ -162,6 +164,8 @@ impl Link {
             return Err(crate::table::outdated_plan());
         }
         self.child.check_collators()?;
+// A schema change may replace the index, and writers then no longer maintain it.
+stmt.deferred.note_used(&[self.child.id.into()]);
         Finder::new(stmt, self, index)
     }
 }
@@ -223,35 +227,45 @@ impl<'a> Finder<'a> {
         Ok(Some(Span::prefix(&key.finish())))
     }
 
-    /// Whether any row refers to a key. Where none does, none will before the transaction ends.
-    pub(super) async fn is_referred_to(
-        &self,
-        stmt: &Statement,
-        side: Side,
-        values: &[Datum],
-        locking: Locking,
-    ) -> Result<bool> {
-        let mut rest = self.span(stmt, side, values)?;
-        if locking == Locking::SHARED && !self.is_primary && stmt.txn.reads() == Reads::Statement {
-            self.await_deletions(stmt, rest.clone()).await?;
-        }
-        while let Some(span) = rest {
-            // Rows of interleaved tables may lie between.
-            let limit = if self.is_primary { 64 } else { 1 };
-            let request = ScanRequest { span, reverse: false, limit, locking };
-            let page = stmt.wait(stmt.txn.scan(request)).await?;
-            for (key, value) in page.rows.iter() {
-                let mut batch = self.entry.batch(1);
-                if self.entry.read(key, value, &mut batch)? == Decoded::Row {
-                    return Ok(true);
-                }
-            }
-            rest = page.resume;
-        }
-        Ok(false)
-    }
+    /// The spans of those keys that rows can refer to, each with its position.
+fn spans(&self, stmt: &Statement, side: Side, keys: &[&[Datum]]) -> Result<Vec<(usize, Span)>> {
+let mut spans = Vec::with_capacity(keys.len());
+for (at, values) in keys.iter().enumerate() {
+spans.extend(self.span(stmt, side, values)?.map(|span| (at, span)));
+}
+Ok(spans)
+}
 
-    /// Waits for open transactions that delete the rows of these entries, until one row stays. They lock the entries only
+/// For each key, whether any row refers to it. Where none does, none will before the transaction ends.
+pub(super) async fn are_referred_to(&self, stmt: &Statement, side: Side, keys: &[&[Datum]], locking: Locking) -> Result<Vec<bool>> {
+let mut answers = Vec::with_capacity(keys.len());
+for keys in keys.chunks(WRITE_ROWS) {
+let spans = self.spans(stmt, side, keys)?;
+if locking == Locking::SHARED && !self.is_primary && stmt.txn.reads() == Reads::Statement {
+let has_rows = self.have_rows(stmt, spans.clone(), keys.len(), Locking::PLAIN).await?;
+for (at, span) in &spans {
+if has_rows[*at] { self.await_deletions(stmt, Some(span.clone())).await?; }
+}
+}
+answers.extend(self.have_rows(stmt, spans, keys.len(), locking).await?);
+}
+Ok(answers)
+}
+
+async fn have_rows(&self, stmt: &Statement, spans: Vec<(usize, Span)>, keys: usize, locking: Locking) -> Result<Vec<bool>> {
+let mut found = vec![false; keys];
+// The first entries may be of interleaved tables, or deleted by this transaction.
+let mut scans = SpanPages::new(spans, 8, locking);
+while let Some(pages) = scans.next(stmt).await? {
+for (at, rows) in pages {
+for (key, _) in rows.iter() { found[at] |= self.entry.is_row(key)?; }
+}
+scans.skip(&found);
+}
+Ok(found)
+}
+
+/// Waits for open transactions that delete the rows of these entries, until one row stays. They lock the entries only
     /// at their commit, so a lock on the entries would not wait for them, and would block them.
     async fn await_deletions(&self, stmt: &Statement, mut rest: Option<Span>) -> Result<()> {
         while let Some(span) = rest {
@@ -272,33 +286,46 @@ impl<'a> Finder<'a> {
         Ok(())
     }
 
-    /// The rows that refer to a key, locked.
-    pub(super) async fn rows(&self, stmt: &Statement, values: &[Datum]) -> Result<Vec<TableRow>> {
-        let mut rows = Vec::new();
-        let mut rest = self.span(stmt, Side::Parent, values)?;
-        while let Some(span) = rest {
-            stmt.checkpoint().await?;
-            let (limit, locking) = (limits::SCAN_PAGE_ROWS, Locking::EXCLUSIVE);
-            let page = stmt.wait(stmt.txn.scan(ScanRequest { span, reverse: false, limit, locking })).await?;
-            rest = page.resume;
-            let mut batch = self.entry.batch(page.rows.len());
-            for (key, value) in page.rows.iter() {
-                let _: Decoded = self.entry.read(key, value, &mut batch)?;
-            }
-            let found = (0..batch.len()).map(|r| batch.row(r));
-            if self.is_primary {
-                rows.extend(found);
-                continue;
-            }
-            let keys = found.map(|key| self.row_key.key_of_values(&key)).collect::<Result<Vec<Key>>>()?;
-            let values = stmt.written(keys.clone(), Locking::EXCLUSIVE).await?;
-            for (key, value) in keys.iter().zip(values) {
-                let value = value.ok_or_else(|| broken(&self.link.key, "the row of an index entry"))?;
-                rows.push(self.rows.read_row(key.as_bytes(), &value)?);
-            }
-        }
-        Ok(rows)
-    }
+    /// The rows that refer to each key, locked. `memory` gets room for them and for a changed copy.
+pub(super) async fn rows(&self, stmt: &Statement, keys: &[KeyChange], memory: &mut Reservation) -> Result<Vec<Vec<TableRow>>> {
+let mut found: Vec<Vec<TableRow>> = vec![Vec::new(); keys.len()];
+for (keys, found) in keys.chunks(WRITE_ROWS).zip(found.chunks_mut(WRITE_ROWS)) {
+let spans = self.spans(stmt, Side::Parent, &KeyChange::old_keys(keys))?;
+let mut scans = SpanPages::new(spans, usize::MAX, Locking::EXCLUSIVE);
+while let Some(pages) = scans.next(stmt).await? {
+let (mut parents, mut entries) = (Vec::new(), Vec::new());
+for (at, rows) in pages {
+for (key, value) in rows {
+if self.entry.is_row(key.as_bytes())? {
+parents.push(at);
+entries.push((key, value));
+}
+}
+}
+for (parents, entries) in parents.chunks(WRITE_ROWS).zip(entries.chunks(WRITE_ROWS)) {
+let rows = self.rows_of(stmt, entries).await?;
+memory.grow(2 * rows.iter().flatten().map(|d| size_of::<Datum>() + d.heap_size()).sum::<usize>())?;
+parents.iter().zip(rows).for_each(|(at, row)| found[*at].push(row));
+}
+}
+}
+Ok(found)
+}
+
+/// The rows of entries, locked.
+async fn rows_of(&self, stmt: &Statement, entries: &[(Key, Bytes)]) -> Result<Vec<TableRow>> {
+stmt.checkpoint().await?;
+let read: Vec<TableRow> = entries.iter().map(|(key, value)| self.entry.read_row(key.as_bytes(), value)).collect::<Result<_>>()?;
+if self.is_primary { return Ok(read); }
+let keys = read.iter().map(|key| self.row_key.key_of_values(key)).collect::<Result<Vec<Key>>>()?;
+let values = stmt.written(keys.clone(), Locking::EXCLUSIVE).await?;
+let mut rows = Vec::with_capacity(keys.len());
+for (key, value) in keys.iter().zip(values) {
+let value = value.ok_or_else(|| broken(&self.link.key, "the row of an index entry"))?;
+rows.push(self.rows.read_row(key.as_bytes(), &value)?);
+}
+Ok(rows)
+}
 }
 
 /// Whether values of both types are the same in keys.

@@ -8,8 +8,8 @@
 //! row refers to it and no parent has it, whoever brought that about. So it is enough to remember keys: a row whose parent is
 //! there when it is written is never looked at again, since whoever takes the parent away looks for rows.
 //!
-//! Keys that break nothing when they are touched are not remembered. What is missing is looked for again when the statement has made all its writes, or, where the constraint is deferred, before
-//! the transaction commits ([`Deferred`]).
+//! Parents that are missing, and keys that parents have lost, are looked at in batches when the statement has made all its
+//! writes. Where the constraint is deferred, those that break it are looked at again before the commit ([`Deferred`]).
 
 mod deferred;
 mod follow;
@@ -150,11 +150,12 @@ fn pick(row: &[Datum], ordinals: &[usize]) -> Vec<Datum> {
     ordinals.iter().map(|&o| row[o].clone()).collect()
 }
 
-/// Parents have lost keys. Those to which no row refers are done with: whoever refers to one later looks for its parent.
+/// Parents have lost keys, which are looked at together at the statement's end. Once memory is scarce, only those are kept
+/// to which a row refers: whoever refers to another one later looks for its parent.
 async fn gone(stmt: &Statement, link: &Arc<Link>, cause: Cause, mut changes: Vec<KeyChange>) -> Result<()> {
     changes.retain(|change| !change.key.iter().any(Datum::is_null));
     // What the statement keeps back is not to be found yet.
-    if !changes.is_empty() && !stmt.writes_apart() {
+    if !changes.is_empty() && !stmt.writes_apart() && stmt.memory.used() > stmt.memory.least_share() {
         changes = follow::referred_to(stmt, &link.finder(stmt)?, link.locking(cause), changes).await?;
     }
     push(stmt, link, cause, changes)

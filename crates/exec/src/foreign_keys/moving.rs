@@ -3,17 +3,17 @@
 //! Each partition has its own copy of the constraint, and its own event. Their rows are all found before one moves:
 //! otherwise a moved row would meet the event of its new partition, and follow a second parent.
 
-use futures::stream::{self, StreamExt, TryStreamExt};
+
 use meridian_catalog::{CatalogSnapshot, ForeignKeyDesc, KeyAction, PartitionKey, TableRef};
 use meridian_datum::{Datum, Result};
 use meridian_plan::modify::{Modify, ModifyAction};
 use meridian_plan::{Expr, Operator, Plan, plan_routing};
 
-use super::follow::{Cause, KeyEvent, LOOKS_AT_A_TIME, Setter, broken_by, nested, violation, with_context};
+use super::follow::{Cause, KeyEvent,  Setter, broken_by, nested, violation, with_context};
 use super::link::Link;
 use super::parents::same_columns;
 use crate::context::Statement;
-use crate::dml::{self, TableRow, Target};
+use crate::dml::{self, Target};
 
 /// A constraint as it was declared on a partitioned table.
 type Declared<'c> = (&'c TableRef, &'c ForeignKeyDesc);
@@ -63,11 +63,9 @@ pub(super) async fn follow(
     let (mut old, mut new, mut memory) = (Vec::new(), Vec::new(), stmt.memory.reservation());
     for KeyEvent { link, keys, .. } in &events {
         let finder = link.finder(stmt)?;
-        let looks: Vec<_> = keys.iter().map(|k| finder.rows(stmt, &k.key)).collect();
-        let found: Vec<Vec<TableRow>> = stream::iter(looks).buffered(LOOKS_AT_A_TIME).try_collect().await?;
-        for (change, rows) in keys.iter().zip(found) {
+        let found = finder.rows(stmt, keys, &mut memory).await?;
+for (change, rows) in keys.iter().zip(found) {
             for row in rows {
-                memory.grow(2 * row.iter().map(|d| size_of::<Datum>() + d.heap_size()).sum::<usize>())?;
                 let row = target.row_of_partition(link.child(), &row)?;
                 new.push(setter.apply(stmt, link, change, &row).await?);
                 old.push(row);
