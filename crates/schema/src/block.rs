@@ -173,15 +173,11 @@ impl DdlServices {
                 Ddl::CreateIndex { table, index, more, .. } => {
                     check_writable(table)?;
                     let indexes: Vec<&NewIndex> = std::iter::once(index).chain(more).collect();
-                    let (desc, ids) = index::add_public(self, table, &indexes).await?;
-                    self.apply(
-                        statement,
-                        committed,
-                        vec![CatalogChange::ReplaceTable(Box::new(desc.clone()))],
-                        &mut outcome,
-                    )
-                    .await?;
-                    let snapshot = outcome.catalog();
+                    let (mut desc, ids) = index::add_public(self, table, &indexes).await?;
+let mut changes = crate::foreign_key::drop_replaced_finders(self, &mut desc).await?;
+changes.push(CatalogChange::ReplaceTable(Box::new(desc.clone())));
+self.apply(statement, committed, changes, &mut outcome).await?;
+let snapshot = outcome.catalog();
                     let filled = index::backfill_in_transaction(statement, &snapshot, &desc, &ids).await;
                     filled.map_err(hint_at_limit)?;
                 }
