@@ -272,9 +272,11 @@ impl Statement {
     }
 
     /// `true` unless the session has turned this `enable_` setting off.
-pub(crate) fn is_enabled(&self, setting: &str) -> bool { self.session.setting(setting).is_none_or(|value| value != "off") }
+    pub(crate) fn is_enabled(&self, setting: &str) -> bool {
+        self.session.setting(setting).is_none_or(|value| value != "off")
+    }
 
-/// Waits for the store, unless the statement is cancelled first.
+    /// Waits for the store, unless the statement is cancelled first.
     pub async fn wait<T>(&self, call: impl Future<Output = Result<T, KvError>>) -> Result<T> {
         self.cancel.guard(call).await?.map_err(sql_error)
     }

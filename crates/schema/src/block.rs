@@ -174,10 +174,10 @@ impl DdlServices {
                     check_writable(table)?;
                     let indexes: Vec<&NewIndex> = std::iter::once(index).chain(more).collect();
                     let (mut desc, ids) = index::add_public(self, table, &indexes).await?;
-let mut changes = crate::foreign_key::drop_replaced_finders(self, &mut desc).await?;
-changes.push(CatalogChange::ReplaceTable(Box::new(desc.clone())));
-self.apply(statement, committed, changes, &mut outcome).await?;
-let snapshot = outcome.catalog();
+                    let mut changes = crate::foreign_key::drop_replaced_finders(self, &mut desc).await?;
+                    changes.push(CatalogChange::ReplaceTable(Box::new(desc.clone())));
+                    self.apply(statement, committed, changes, &mut outcome).await?;
+                    let snapshot = outcome.catalog();
                     let filled = index::backfill_in_transaction(statement, &snapshot, &desc, &ids).await;
                     filled.map_err(hint_at_limit)?;
                 }

@@ -123,31 +123,51 @@ pub(crate) fn name_finder(table: &mut TableDesc, new: &NewIndex) -> bool {
 
 /// Removes the hidden indexes from `next` whose foreign keys can use a declared index instead. Returns the jobs that
 /// delete their entries.
-pub(crate) async fn drop_replaced_finders(services: &DdlServices, next: &mut TableDesc) -> Result<Vec<CatalogChange>> {
-let mut changes = Vec::new();
-for id in replaced_finders(next) {
-changes.push(services.clean_table_later(next, Some(id)).await?);
-next.indexes.retain(|index| index.id != id);
-}
-Ok(changes)
+pub(crate) async fn drop_replaced_finders(
+    services: &DdlServices,
+    next: &mut TableDesc,
+) -> Result<Vec<CatalogChange>> {
+    let mut changes = Vec::new();
+    for id in replaced_finders(next) {
+        changes.push(services.clean_table_later(next, Some(id)).await?);
+        next.indexes.retain(|index| index.id != id);
+    }
+    Ok(changes)
 }
 
 fn replaced_finders(table: &TableDesc) -> Vec<IndexId> {
-if !table.indexes.iter().any(|index| index.is_internal) { return Vec::new(); }
-// DROP ... CASCADE of a type, function or collation takes dependent indexes along, and builds no replacement.
-let is_plain = |id: ColumnId| table.columns.iter().any(|c| c.id == id && !c.generated && !c.ty.is_array() && c.ty.user_type().is_none());
-let lasts = |index: &IndexDesc| {
-!index.is_internal && index.state == IndexState::Public && index.method == AccessMethod::Btree
-&& index.excluded.is_none() && index.storing.iter().all(|id| is_plain(*id))
-&& index.columns.iter().all(|c| c.collation.is_none() && is_plain(c.column))
-};
-let mut declared = table.clone();
-declared.indexes.retain(lasts);
-let is_replaced = |index: &&IndexDesc| {
-let mut keys = table.foreign_keys.iter().filter(|key| table.finder(key).is_some_and(|own| own.id == index.id)).peekable();
-index.is_internal && index.state == IndexState::Public && keys.peek().is_some() && keys.all(|key| declared.finder(key).is_some())
-};
-table.indexes.iter().filter(is_replaced).map(|index| index.id).collect()
+    if !table.indexes.iter().any(|index| index.is_internal) {
+        return Vec::new();
+    }
+    // DROP ... CASCADE of a type, function or collation takes dependent indexes along, and builds no replacement.
+    let is_plain = |id: ColumnId| {
+        table
+            .columns
+            .iter()
+            .any(|c| c.id == id && !c.generated && !c.ty.is_array() && c.ty.user_type().is_none())
+    };
+    let lasts = |index: &IndexDesc| {
+        !index.is_internal
+            && index.state == IndexState::Public
+            && index.method == AccessMethod::Btree
+            && index.excluded.is_none()
+            && index.storing.iter().all(|id| is_plain(*id))
+            && index.columns.iter().all(|c| c.collation.is_none() && is_plain(c.column))
+    };
+    let mut declared = table.clone();
+    declared.indexes.retain(lasts);
+    let is_replaced = |index: &&IndexDesc| {
+        let mut keys = table
+            .foreign_keys
+            .iter()
+            .filter(|key| table.finder(key).is_some_and(|own| own.id == index.id))
+            .peekable();
+        index.is_internal
+            && index.state == IndexState::Public
+            && keys.peek().is_some()
+            && keys.all(|key| declared.finder(key).is_some())
+    };
+    table.indexes.iter().filter(is_replaced).map(|index| index.id).collect()
 }
 
 /// Removes an index that the user drops. One that a foreign key needs stays, and is in no listing any more.

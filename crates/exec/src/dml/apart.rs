@@ -76,24 +76,30 @@ impl Statement {
     }
 
     /// All entries of each span, with the statement's own writes.
-pub(crate) async fn written_in_each(&self, spans: &[Span], locking: Locking) -> Result<Vec<Vec<(Key, Bytes)>>> {
-let mut found: Vec<Vec<(Key, Bytes)>> = vec![Vec::new(); spans.len()];
-let mut scans = SpanPages::new(spans.iter().cloned().enumerate().collect(), usize::MAX, locking);
-while let Some(pages) = scans.next(self).await? {
-pages.into_iter().for_each(|(at, rows)| found[at].extend(rows));
-}
-Ok(spans.iter().zip(found).map(|(span, found)| self.with_kept(span, found)).collect())
-}
+    pub(crate) async fn written_in_each(
+        &self,
+        spans: &[Span],
+        locking: Locking,
+    ) -> Result<Vec<Vec<(Key, Bytes)>>> {
+        let mut found: Vec<Vec<(Key, Bytes)>> = vec![Vec::new(); spans.len()];
+        let mut scans = SpanPages::new(spans.iter().cloned().enumerate().collect(), usize::MAX, locking);
+        while let Some(pages) = scans.next(self).await? {
+            pages.into_iter().for_each(|(at, rows)| found[at].extend(rows));
+        }
+        Ok(spans.iter().zip(found).map(|(span, found)| self.with_kept(span, found)).collect())
+    }
 
-/// All entries of a span, with the statement's own writes.
-pub(crate) async fn written_in(&self, span: Span, locking: Locking) -> Result<Vec<(Key, Bytes)>> {
-Ok(self.written_in_each(&[span], locking).await?.pop().unwrap_or_default())
-}
+    /// All entries of a span, with the statement's own writes.
+    pub(crate) async fn written_in(&self, span: Span, locking: Locking) -> Result<Vec<(Key, Bytes)>> {
+        Ok(self.written_in_each(&[span], locking).await?.pop().unwrap_or_default())
+    }
 
-/// Lays the writes that are kept back over the entries of a span.
-fn with_kept(&self, span: &Span, found: Vec<(Key, Bytes)>) -> Vec<(Key, Bytes)> {
-if !self.writes_apart() { return found; }
-let mut all: BTreeMap<Key, Bytes> = found.into_iter().collect();
+    /// Lays the writes that are kept back over the entries of a span.
+    fn with_kept(&self, span: &Span, found: Vec<(Key, Bytes)>) -> Vec<(Key, Bytes)> {
+        if !self.writes_apart() {
+            return found;
+        }
+        let mut all: BTreeMap<Key, Bytes> = found.into_iter().collect();
         for (key, value) in self
             .apart
             .kept

@@ -17,7 +17,7 @@ use crate::context::Statement;
 use crate::foreign_keys::Watch;
 use crate::ops;
 use crate::spill::RowStore;
-use crate::table::{ IndexReader, TableWriter};
+use crate::table::{IndexReader, TableWriter};
 
 /// Runs a DELETE; returns how many rows were removed.
 pub(super) async fn run(target: &Target<'_>, input: &Plan, out: &mut Vec<Batch>) -> Result<u64> {
@@ -88,8 +88,11 @@ pub(crate) async fn remove(target: &Target<'_>, rows: &[TableRow]) -> Result<()>
     target.check_unchanged("deleted", rows)?;
     for chunk in rows.chunks(WRITE_ROWS) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
-        if !target.plan.children.is_empty() { Box::pin(remove_children(target, chunk, &mut writes)).await?; }
-for row in chunk { target.writer.delete(target.writer.primary.key(row)?, row, &mut writes)?;
+        if !target.plan.children.is_empty() {
+            Box::pin(remove_children(target, chunk, &mut writes)).await?;
+        }
+        for row in chunk {
+            target.writer.delete(target.writer.primary.key(row)?, row, &mut writes)?;
         }
         stmt.write(writes).await?;
         target.note_rows(Written::Deleted(chunk)).await?;
@@ -137,15 +140,15 @@ fn descendants(stmt: &Statement, children: &[TableRef]) -> Vec<TableRef> {
 
 /// Removes the rows interleaved in some rows, or refuses where the table says so.
 async fn remove_children(target: &Target<'_>, parents: &[TableRow], writes: &mut Vec<KvWrite>) -> Result<()> {
-let stmt = target.ctx.stmt;
-let families = families(target, parents).await?;
-for child in descendants(stmt, &target.plan.children) {
-let rows = rows_below(stmt, &families, &child)?;
-let Some((parent, ..)) = rows.first() else { continue };
-if !child.interleave.is_some_and(|i| i.cascade) {
-return Err(still_referenced(target, &parents[*parent], &child));
-}
-if stmt.catalog.has_publications() {
+    let stmt = target.ctx.stmt;
+    let families = families(target, parents).await?;
+    for child in descendants(stmt, &target.plan.children) {
+        let rows = rows_below(stmt, &families, &child)?;
+        let Some((parent, ..)) = rows.first() else { continue };
+        if !child.interleave.is_some_and(|i| i.cascade) {
+            return Err(still_referenced(target, &parents[*parent], &child));
+        }
+        if stmt.catalog.has_publications() {
             stmt.catalog.check_replica_identity(&child, true)?;
         }
         let writer = TableWriter::new(&stmt.catalog, &child)?;
@@ -165,19 +168,28 @@ if stmt.catalog.has_publications() {
 
 /// For each row, everything that lies below its key, locked.
 async fn families(target: &Target<'_>, rows: &[TableRow]) -> Result<Vec<Vec<(Key, Bytes)>>> {
-let spans: Vec<Span> = rows.iter().map(|row| Ok(Span::prefix(&target.writer.primary.key(row)?))).collect::<Result<_>>()?;
-target.ctx.stmt.written_in_each(&spans, Locking::EXCLUSIVE).await
+    let spans: Vec<Span> =
+        rows.iter().map(|row| Ok(Span::prefix(&target.writer.primary.key(row)?))).collect::<Result<_>>()?;
+    target.ctx.stmt.written_in_each(&spans, Locking::EXCLUSIVE).await
 }
 
 /// The rows of one table among [`families`], each with the position of its family.
-fn rows_below(stmt: &Statement, families: &[Vec<(Key, Bytes)>], table: &TableRef) -> Result<Vec<(usize, Key, TableRow)>> {
-let all: Vec<usize> = (0..table.columns.len()).collect();
+fn rows_below(
+    stmt: &Statement,
+    families: &[Vec<(Key, Bytes)>],
+    table: &TableRef,
+) -> Result<Vec<(usize, Key, TableRow)>> {
+    let all: Vec<usize> = (0..table.columns.len()).collect();
     let reader = IndexReader::new(&stmt.catalog, table, &table.primary, &all)?;
     let mut out = Vec::new();
-    for (at, family) in families.iter().enumerate() { for (key, value) in family {
-if reader.is_row(key.as_bytes())? { out.push((at, key.clone(), reader.read_row(key.as_bytes(), value)?)); }
-} }
-Ok(out)
+    for (at, family) in families.iter().enumerate() {
+        for (key, value) in family {
+            if reader.is_row(key.as_bytes())? {
+                out.push((at, key.clone(), reader.read_row(key.as_bytes(), value)?));
+            }
+        }
+    }
+    Ok(out)
 }
 
 /// A row that moves to another key must not leave children behind.
@@ -187,18 +199,20 @@ pub(super) async fn refuse_children(target: &Target<'_>, old: &[TableRow], new: 
         return Ok(());
     }
     let mut moved = Vec::new();
-for (old, new) in old.iter().zip(new) {
-if target.writer.primary.key(old)? != target.writer.primary.key(new)? { moved.push(old.clone()); }
-}
-for rows in moved.chunks(WRITE_ROWS) {
-let families = families(target, rows).await?;
-for child in descendants(stmt, &target.plan.children) {
-if let Some((parent, ..)) = rows_below(stmt, &families, &child)?.first() {
-return Err(still_referenced(target, &rows[*parent], &child));
-}
-}
-}
-Ok(())
+    for (old, new) in old.iter().zip(new) {
+        if target.writer.primary.key(old)? != target.writer.primary.key(new)? {
+            moved.push(old.clone());
+        }
+    }
+    for rows in moved.chunks(WRITE_ROWS) {
+        let families = families(target, rows).await?;
+        for child in descendants(stmt, &target.plan.children) {
+            if let Some((parent, ..)) = rows_below(stmt, &families, &child)?.first() {
+                return Err(still_referenced(target, &rows[*parent], &child));
+            }
+        }
+    }
+    Ok(())
 }
 
 #[cold]

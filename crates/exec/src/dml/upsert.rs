@@ -7,8 +7,8 @@ use bytes::Bytes;
 use meridian_catalog::{IndexId, Object, TriggerEvent};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
-use meridian_plan::{Expr, same_value};
 use meridian_plan::modify::{Check, ConflictAction, OnConflict, POLICY_CHECK};
+use meridian_plan::{Expr, same_value};
 use meridian_types::Key;
 
 use super::along::keys_stay;
@@ -33,43 +33,56 @@ struct Conflict<'t> {
 /// The rows of a batch that are decided and not written yet.
 #[derive(Default)]
 struct Unwritten {
-fresh: Vec<TableRow>,
-/// Changed rows that keep their unique keys, so that their order among the fresh ones does not matter.
-old: Vec<TableRow>,
-new: Vec<TableRow>,
-changed: Vec<usize>,
-/// Changed rows may wait here, because nothing can tell when they are written.
-keeps_changes: bool,
+    fresh: Vec<TableRow>,
+    /// Changed rows that keep their unique keys, so that their order among the fresh ones does not matter.
+    old: Vec<TableRow>,
+    new: Vec<TableRow>,
+    changed: Vec<usize>,
+    /// Changed rows may wait here, because nothing can tell when they are written.
+    keeps_changes: bool,
 }
 
 impl Unwritten {
-async fn flush(&mut self, target: &Target<'_>) -> Result<()> {
-let (fresh, old, new) = (take(&mut self.fresh), take(&mut self.old), take(&mut self.new));
-if !old.is_empty() { update::write(target, &old, &new, &self.changed).await?; }
-if !fresh.is_empty() { insert_new(target, &fresh).await?; }
-Ok(())
-}
+    async fn flush(&mut self, target: &Target<'_>) -> Result<()> {
+        let (fresh, old, new) = (take(&mut self.fresh), take(&mut self.old), take(&mut self.new));
+        if !old.is_empty() {
+            update::write(target, &old, &new, &self.changed).await?;
+        }
+        if !fresh.is_empty() {
+            insert_new(target, &fresh).await?;
+        }
+        Ok(())
+    }
 
-async fn change(&mut self, target: &Target<'_>, old: TableRow, new: TableRow, changed: Vec<usize>) -> Result<()> {
-let differing = || changed.iter().copied().filter(|at| !same_value(&old[*at], &new[*at])).collect::<Vec<_>>();
-if self.keeps_changes && (keys_stay(target, &changed) || keys_stay(target, &differing())) {
-self.old.push(old);
-self.new.push(new);
-self.changed = changed;
-return Ok(());
-}
-self.flush(target).await?;
-update::write(target, &[old], &[new], &changed).await
-}
+    async fn change(
+        &mut self,
+        target: &Target<'_>,
+        old: TableRow,
+        new: TableRow,
+        changed: Vec<usize>,
+    ) -> Result<()> {
+        let differing =
+            || changed.iter().copied().filter(|at| !same_value(&old[*at], &new[*at])).collect::<Vec<_>>();
+        if self.keeps_changes && (keys_stay(target, &changed) || keys_stay(target, &differing())) {
+            self.old.push(old);
+            self.new.push(new);
+            self.changed = changed;
+            return Ok(());
+        }
+        self.flush(target).await?;
+        update::write(target, &[old], &[new], &changed).await
+    }
 }
 
 /// True if no trigger, function, constraint or subscriber looks at the table between two rows of the statement.
 fn is_unobserved(target: &Target<'_>) -> bool {
-let stmt = target.ctx.stmt;
-let is_routine = |id| matches!(stmt.catalog.object(id), Some(Object::Routine(_)));
-target.triggers.is_none() && target.writer.exclusions.is_empty() && target.writer.log.is_none()
-&& !stmt.planned.uses.iter().copied().any(is_routine)
-&& stmt.is_enabled("enable_batched_writes")
+    let stmt = target.ctx.stmt;
+    let is_routine = |id| matches!(stmt.catalog.object(id), Some(Object::Routine(_)));
+    target.triggers.is_none()
+        && target.writer.exclusions.is_empty()
+        && target.writer.log.is_none()
+        && !stmt.planned.uses.iter().copied().any(is_routine)
+        && stmt.is_enabled("enable_batched_writes")
 }
 
 /// Adds rows or resolves their conflicts; returns the rows that were added or changed.
@@ -79,20 +92,29 @@ pub(super) async fn run(
     rows: Vec<TableRow>,
     touched: &mut Touched,
 ) -> Result<Vec<TableRow>> {
-    let mut unwritten = Unwritten { keeps_changes: rows.len() > 1 && is_unobserved(target), ..Unwritten::default() };
-let written = resolve(target, on_conflict, rows, touched, &mut unwritten).await;
-// An error of an earlier row comes first.
-let is_of_a_row = |error: &SqlError| !error.is_conflict && error.state != SqlState::QUERY_CANCELED;
-if written.as_ref().err().is_none_or(is_of_a_row) { unwritten.flush(target).await?; }
-written
+    let mut unwritten =
+        Unwritten { keeps_changes: rows.len() > 1 && is_unobserved(target), ..Unwritten::default() };
+    let written = resolve(target, on_conflict, rows, touched, &mut unwritten).await;
+    // An error of an earlier row comes first.
+    let is_of_a_row = |error: &SqlError| !error.is_conflict && error.state != SqlState::QUERY_CANCELED;
+    if written.as_ref().err().is_none_or(is_of_a_row) {
+        unwritten.flush(target).await?;
+    }
+    written
 }
 
-async fn resolve(target: &Target<'_>, on_conflict: &OnConflict, rows: Vec<TableRow>, touched: &mut Touched, unwritten: &mut Unwritten) -> Result<Vec<TableRow>> {
-let found = existing(target, on_conflict, &rows).await?;
-let mut stored = StoredRows::default();
-if unwritten.keeps_changes && matches!(on_conflict.action, ConflictAction::Update { .. }) {
-stored.read_ahead(target, &found).await?;
-}
+async fn resolve(
+    target: &Target<'_>,
+    on_conflict: &OnConflict,
+    rows: Vec<TableRow>,
+    touched: &mut Touched,
+    unwritten: &mut Unwritten,
+) -> Result<Vec<TableRow>> {
+    let found = existing(target, on_conflict, &rows).await?;
+    let mut stored = StoredRows::default();
+    if unwritten.keeps_changes && matches!(on_conflict.action, ConflictAction::Update { .. }) {
+        stored.read_ahead(target, &found).await?;
+    }
     let tells_met = on_conflict.tells_met();
     let mut written = Vec::new();
     for (row, conflicts) in rows.into_iter().zip(found) {
@@ -111,14 +133,15 @@ stored.read_ahead(target, &found).await?;
                 ConflictAction::Update { assignments, filter, .. } => {
                     let conflict = conflict.expect("a row of the table conflicts");
                     if !unwritten.keeps_changes {
-// Rows added so far must be seen by the triggers and checks of the one that changes.
-unwritten.flush(target).await?;
-}
-let old = stored.row(target, conflict).await?;
-let changed = change(target, on_conflict, &old, &row, assignments, filter.as_ref()).await?;
-if let Some((mut new, changed)) = changed {
-unwritten.change(target, old, new.clone(), changed).await?;
-remember(target, &new, touched)?;
+                        // Rows added so far must be seen by the triggers and checks of the one that changes.
+                        unwritten.flush(target).await?;
+                    }
+                    let old = stored.row(target, conflict).await?;
+                    let changed =
+                        change(target, on_conflict, &old, &row, assignments, filter.as_ref()).await?;
+                    if let Some((mut new, changed)) = changed {
+                        unwritten.change(target, old, new.clone(), changed).await?;
+                        remember(target, &new, touched)?;
                         new.extend(tells_met.then_some(Datum::Int(1)));
                         written.push(new);
                     }
@@ -132,8 +155,8 @@ remember(target, &new, touched)?;
         new.extend(tells_met.then_some(Datum::Int(0)));
         written.push(new);
         unwritten.fresh.push(row);
-}
-Ok(written)
+    }
+    Ok(written)
 }
 
 /// Whether no exclusion constraint is in the way of a row. The rows before it are written for that.
@@ -199,63 +222,77 @@ async fn existing<'t>(
 /// Reads the rows behind conflicting keys.
 #[derive(Default)]
 struct StoredRows {
-/// All columns for the primary index, the primary key for the others.
-readers: Vec<(IndexId, IndexReader)>,
-/// Rows that were locked together. Each is used once, since it may be changed then.
-ahead: HashMap<Key, Bytes>,
+    /// All columns for the primary index, the primary key for the others.
+    readers: Vec<(IndexId, IndexReader)>,
+    /// Rows that were locked together. Each is used once, since it may be changed then.
+    ahead: HashMap<Key, Bytes>,
 }
 
 impl StoredRows {
-fn decode(&mut self, target: &Target<'_>, id: IndexId, key: &Key, value: &[u8]) -> Result<TableRow> {
-let at = self.readers.iter().position(|(of, _)| *of == id).unwrap_or(self.readers.len());
-if at == self.readers.len() {
-let table = &target.plan.table;
-let columns = if id == IndexId::PRIMARY { (0..table.columns.len()).collect() } else { table.key_ordinals() };
-let index = table.index(id).expect("the index is the table's");
-self.readers.push((id, IndexReader::new(&target.ctx.stmt.catalog, table, index, &columns)?));
-}
-self.readers[at].1.read_row(key.as_bytes(), value)
-}
+    fn decode(&mut self, target: &Target<'_>, id: IndexId, key: &Key, value: &[u8]) -> Result<TableRow> {
+        let at = self.readers.iter().position(|(of, _)| *of == id).unwrap_or(self.readers.len());
+        if at == self.readers.len() {
+            let table = &target.plan.table;
+            let columns = if id == IndexId::PRIMARY {
+                (0..table.columns.len()).collect()
+            } else {
+                table.key_ordinals()
+            };
+            let index = table.index(id).expect("the index is the table's");
+            self.readers.push((id, IndexReader::new(&target.ctx.stmt.catalog, table, index, &columns)?));
+        }
+        self.readers[at].1.read_row(key.as_bytes(), value)
+    }
 
-/// The primary key in a taken entry of a secondary index.
-fn key_in(&mut self, target: &Target<'_>, conflict: &Conflict<'_>) -> Result<Key> {
-let value = conflict.value.as_ref().expect("the key is taken");
-target.writer.primary.key_of_values(&self.decode(target, conflict.index.id, &conflict.key, value)?)
-}
+    /// The primary key in a taken entry of a secondary index.
+    fn key_in(&mut self, target: &Target<'_>, conflict: &Conflict<'_>) -> Result<Key> {
+        let value = conflict.value.as_ref().expect("the key is taken");
+        target.writer.primary.key_of_values(&self.decode(target, conflict.index.id, &conflict.key, value)?)
+    }
 
-async fn read_ahead(&mut self, target: &Target<'_>, found: &[Vec<Conflict<'_>>]) -> Result<()> {
-let mut keys = Vec::new();
-for conflicts in found {
-if let Some(conflict) = conflicts.iter().find(|c| c.value.is_some()) && conflict.index.id != IndexId::PRIMARY {
-keys.push(self.key_in(target, conflict)?);
-}
-}
-if !keys.is_empty() {
-let values = target.ctx.stmt.written(keys.clone(), Locking::UPDATE).await?;
-self.ahead = keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect();
-}
-Ok(())
-}
+    async fn read_ahead(&mut self, target: &Target<'_>, found: &[Vec<Conflict<'_>>]) -> Result<()> {
+        let mut keys = Vec::new();
+        for conflicts in found {
+            if let Some(conflict) = conflicts.iter().find(|c| c.value.is_some())
+                && conflict.index.id != IndexId::PRIMARY
+            {
+                keys.push(self.key_in(target, conflict)?);
+            }
+        }
+        if !keys.is_empty() {
+            let values = target.ctx.stmt.written(keys.clone(), Locking::UPDATE).await?;
+            self.ahead =
+                keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect();
+        }
+        Ok(())
+    }
 
-async fn row(&mut self, target: &Target<'_>, conflict: &Conflict<'_>) -> Result<TableRow> {
-let is_primary = conflict.index.id == IndexId::PRIMARY;
-let key = if is_primary { conflict.key.clone() } else { self.key_in(target, conflict)? };
-let value = match self.ahead.remove(&key) {
-_ if is_primary => conflict.value.clone(),
-None => target.ctx.stmt.written_at(key.clone(), Locking::UPDATE).await?,
-ahead => ahead,
-};
-let Some(value) = value else {
-let message = format!("index \"{}\" has an entry without row", conflict.index.name);
-return Err(SqlError::new(SqlState::INDEX_CORRUPTED, message));
-};
-self.decode(target, IndexId::PRIMARY, &key, &value)
-}
+    async fn row(&mut self, target: &Target<'_>, conflict: &Conflict<'_>) -> Result<TableRow> {
+        let is_primary = conflict.index.id == IndexId::PRIMARY;
+        let key = if is_primary { conflict.key.clone() } else { self.key_in(target, conflict)? };
+        let value = match self.ahead.remove(&key) {
+            _ if is_primary => conflict.value.clone(),
+            None => target.ctx.stmt.written_at(key.clone(), Locking::UPDATE).await?,
+            ahead => ahead,
+        };
+        let Some(value) = value else {
+            let message = format!("index \"{}\" has an entry without row", conflict.index.name);
+            return Err(SqlError::new(SqlState::INDEX_CORRUPTED, message));
+        };
+        self.decode(target, IndexId::PRIMARY, &key, &value)
+    }
 }
 
 /// The row after DO UPDATE, and the columns that may have changed; `None` if WHERE or a trigger leaves the row alone.
-async fn change(target: &Target<'_>, on_conflict: &OnConflict, old: &TableRow, proposed: &TableRow, assignments: &[(usize, Expr)], filter: Option<&Expr>) -> Result<Option<(TableRow, Vec<usize>)>> {
-let both: Vec<Datum> = old.iter().chain(proposed).cloned().collect();
+async fn change(
+    target: &Target<'_>,
+    on_conflict: &OnConflict,
+    old: &TableRow,
+    proposed: &TableRow,
+    assignments: &[(usize, Expr)],
+    filter: Option<&Expr>,
+) -> Result<Option<(TableRow, Vec<usize>)>> {
+    let both: Vec<Datum> = old.iter().chain(proposed).cloned().collect();
     let row = Row::Values(&both);
     if let Some(filter) = filter
         && !is_true(target, filter, row).await?

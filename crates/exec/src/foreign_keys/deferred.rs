@@ -73,8 +73,8 @@ struct State {
     keys: BTreeMap<(TableId, u32, Cause), BTreeSet<Vec<Datum>>>,
     /// Constraint triggers that are to be called, with the bytes that their rows take.
     calls: VecDeque<(Arc<Fired>, usize)>,
-/// The sum of those bytes.
-call_bytes: usize,
+    /// The sum of those bytes.
+    call_bytes: usize,
     /// Entries that may break deferrable unique and exclusion constraints, and the bytes that they take.
     suspects: Vec<(Exclusive, Suspects, usize)>,
     /// What it has to tell, and to what its session listens then.
@@ -116,12 +116,12 @@ impl Deferred {
     pub(crate) fn call(&self, fired: Fired, bytes: usize, memory: &MemoryAccount) -> Result<()> {
         let mut state = self.0.state.lock();
         let state = Arc::make_mut(&mut state);
-state.calls.push_back((Arc::new(fired), bytes));
-state.call_bytes += bytes;
-memory.check(state.call_bytes)
-}
+        state.calls.push_back((Arc::new(fired), bytes));
+        state.call_bytes += bytes;
+        memory.check(state.call_bytes)
+    }
 
-/// `true` if functions have cursors open. Unlike [`Self::cursors`], it copies nothing.
+    /// `true` if functions have cursors open. Unlike [`Self::cursors`], it copies nothing.
     pub fn has_cursors(&self) -> bool {
         !self.0.state.lock().cursors.open.is_empty()
     }
@@ -188,9 +188,9 @@ memory.check(state.call_bytes)
         let mut state = self.0.state.lock();
         let at = state.calls.iter().position(|(fired, _)| is_end || !state.waits(fired.constraint()))?;
         let state = Arc::make_mut(&mut state);
-let (fired, bytes) = state.calls.remove(at)?;
-state.call_bytes -= bytes;
-Some(fired)
+        let (fired, bytes) = state.calls.remove(at)?;
+        state.call_bytes -= bytes;
+        Some(fired)
     }
 
     pub(super) fn add(&self, link: &Link, cause: Cause, keys: Vec<Vec<Datum>>) {

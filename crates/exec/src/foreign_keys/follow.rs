@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-
 use meridian_catalog::{KeyAction, Reader, TableRef, TriggerEvent};
 use meridian_datum::{CastContext, Datum, Result, SqlError, SqlState, cast};
 use meridian_kv_api::Locking;
@@ -49,7 +48,9 @@ pub(crate) struct KeyChange {
 }
 
 impl KeyChange {
-pub(super) fn old_keys(changes: &[KeyChange]) -> Vec<&[Datum]> { changes.iter().map(|change| &change.key[..]).collect() }
+    pub(super) fn old_keys(changes: &[KeyChange]) -> Vec<&[Datum]> {
+        changes.iter().map(|change| &change.key[..]).collect()
+    }
 }
 
 impl KeyEvent {
@@ -109,7 +110,7 @@ impl KeyEvent {
         stmt.nested_writes.hold_rows();
         let mut memory = stmt.memory.reservation();
         let found = finder.rows(stmt, &keys, &mut memory).await?;
-let has_rows = found.iter().any(|rows| !rows.is_empty());
+        let has_rows = found.iter().any(|rows| !rows.is_empty());
         if has_rows && stmt.catalog.has_publications() {
             stmt.catalog.check_replica_identity(link.child(), event == TriggerEvent::Delete)?;
         }
@@ -272,7 +273,7 @@ pub(super) async fn referred_to(
     keys: Vec<KeyChange>,
 ) -> Result<Vec<KeyChange>> {
     let found = finder.are_referred_to(stmt, Side::Parent, &KeyChange::old_keys(&keys), locking).await?;
-Ok(keys.into_iter().zip(found).filter(|(_, is)| *is).map(|(key, _)| key).collect())
+    Ok(keys.into_iter().zip(found).filter(|(_, is)| *is).map(|(key, _)| key).collect())
 }
 
 /// Those of the keys that break the constraint: some row refers to them, and no parent has them.
@@ -293,8 +294,8 @@ pub(super) async fn broken_by(
     }
     let finder = link.finder(stmt)?;
     let values: Vec<&[Datum]> = keys.iter().map(Vec::as_slice).collect();
-let found = finder.are_referred_to(stmt, side, &values, Locking::SHARED).await?;
-let keys: Vec<Vec<Datum>> = keys.into_iter().zip(found).filter(|(_, is)| *is).map(|(k, _)| k).collect();
+    let found = finder.are_referred_to(stmt, side, &values, Locking::SHARED).await?;
+    let keys: Vec<Vec<Datum>> = keys.into_iter().zip(found).filter(|(_, is)| *is).map(|(k, _)| k).collect();
     match side {
         Side::Parent if !keys.is_empty() => link.without_parent(stmt, side, keys).await,
         _ => Ok(keys),

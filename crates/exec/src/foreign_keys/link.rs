@@ -164,8 +164,8 @@ impl Link {
             return Err(crate::table::outdated_plan());
         }
         self.child.check_collators()?;
-// A schema change may replace the index, and writers then no longer maintain it.
-stmt.deferred.note_used(&[self.child.id.into()]);
+        // A schema change may replace the index, and writers then no longer maintain it.
+        stmt.deferred.note_used(&[self.child.id.into()]);
         Finder::new(stmt, self, index)
     }
 }
@@ -228,44 +228,60 @@ impl<'a> Finder<'a> {
     }
 
     /// The spans of those keys that rows can refer to, each with its position.
-fn spans(&self, stmt: &Statement, side: Side, keys: &[&[Datum]]) -> Result<Vec<(usize, Span)>> {
-let mut spans = Vec::with_capacity(keys.len());
-for (at, values) in keys.iter().enumerate() {
-spans.extend(self.span(stmt, side, values)?.map(|span| (at, span)));
-}
-Ok(spans)
-}
+    fn spans(&self, stmt: &Statement, side: Side, keys: &[&[Datum]]) -> Result<Vec<(usize, Span)>> {
+        let mut spans = Vec::with_capacity(keys.len());
+        for (at, values) in keys.iter().enumerate() {
+            spans.extend(self.span(stmt, side, values)?.map(|span| (at, span)));
+        }
+        Ok(spans)
+    }
 
-/// For each key, whether any row refers to it. Where none does, none will before the transaction ends.
-pub(super) async fn are_referred_to(&self, stmt: &Statement, side: Side, keys: &[&[Datum]], locking: Locking) -> Result<Vec<bool>> {
-let mut answers = Vec::with_capacity(keys.len());
-for keys in keys.chunks(WRITE_ROWS) {
-let spans = self.spans(stmt, side, keys)?;
-if locking == Locking::SHARED && !self.is_primary && stmt.txn.reads() == Reads::Statement {
-let has_rows = self.have_rows(stmt, spans.clone(), keys.len(), Locking::PLAIN).await?;
-for (at, span) in &spans {
-if has_rows[*at] { self.await_deletions(stmt, Some(span.clone())).await?; }
-}
-}
-answers.extend(self.have_rows(stmt, spans, keys.len(), locking).await?);
-}
-Ok(answers)
-}
+    /// For each key, whether any row refers to it. Where none does, none will before the transaction ends.
+    pub(super) async fn are_referred_to(
+        &self,
+        stmt: &Statement,
+        side: Side,
+        keys: &[&[Datum]],
+        locking: Locking,
+    ) -> Result<Vec<bool>> {
+        let mut answers = Vec::with_capacity(keys.len());
+        for keys in keys.chunks(WRITE_ROWS) {
+            let spans = self.spans(stmt, side, keys)?;
+            if locking == Locking::SHARED && !self.is_primary && stmt.txn.reads() == Reads::Statement {
+                let has_rows = self.have_rows(stmt, spans.clone(), keys.len(), Locking::PLAIN).await?;
+                for (at, span) in &spans {
+                    if has_rows[*at] {
+                        self.await_deletions(stmt, Some(span.clone())).await?;
+                    }
+                }
+            }
+            answers.extend(self.have_rows(stmt, spans, keys.len(), locking).await?);
+        }
+        Ok(answers)
+    }
 
-async fn have_rows(&self, stmt: &Statement, spans: Vec<(usize, Span)>, keys: usize, locking: Locking) -> Result<Vec<bool>> {
-let mut found = vec![false; keys];
-// The first entries may be of interleaved tables, or deleted by this transaction.
-let mut scans = SpanPages::new(spans, 8, locking);
-while let Some(pages) = scans.next(stmt).await? {
-for (at, rows) in pages {
-for (key, _) in rows.iter() { found[at] |= self.entry.is_row(key)?; }
-}
-scans.skip(&found);
-}
-Ok(found)
-}
+    async fn have_rows(
+        &self,
+        stmt: &Statement,
+        spans: Vec<(usize, Span)>,
+        keys: usize,
+        locking: Locking,
+    ) -> Result<Vec<bool>> {
+        let mut found = vec![false; keys];
+        // The first entries may be of interleaved tables, or deleted by this transaction.
+        let mut scans = SpanPages::new(spans, 8, locking);
+        while let Some(pages) = scans.next(stmt).await? {
+            for (at, rows) in pages {
+                for (key, _) in rows.iter() {
+                    found[at] |= self.entry.is_row(key)?;
+                }
+            }
+            scans.skip(&found);
+        }
+        Ok(found)
+    }
 
-/// Waits for open transactions that delete the rows of these entries, until one row stays. They lock the entries only
+    /// Waits for open transactions that delete the rows of these entries, until one row stays. They lock the entries only
     /// at their commit, so a lock on the entries would not wait for them, and would block them.
     async fn await_deletions(&self, stmt: &Statement, mut rest: Option<Span>) -> Result<()> {
         while let Some(span) = rest {
@@ -287,45 +303,57 @@ Ok(found)
     }
 
     /// The rows that refer to each key, locked. `memory` gets room for them and for a changed copy.
-pub(super) async fn rows(&self, stmt: &Statement, keys: &[KeyChange], memory: &mut Reservation) -> Result<Vec<Vec<TableRow>>> {
-let mut found: Vec<Vec<TableRow>> = vec![Vec::new(); keys.len()];
-for (keys, found) in keys.chunks(WRITE_ROWS).zip(found.chunks_mut(WRITE_ROWS)) {
-let spans = self.spans(stmt, Side::Parent, &KeyChange::old_keys(keys))?;
-let mut scans = SpanPages::new(spans, usize::MAX, Locking::EXCLUSIVE);
-while let Some(pages) = scans.next(stmt).await? {
-let (mut parents, mut entries) = (Vec::new(), Vec::new());
-for (at, rows) in pages {
-for (key, value) in rows {
-if self.entry.is_row(key.as_bytes())? {
-parents.push(at);
-entries.push((key, value));
-}
-}
-}
-for (parents, entries) in parents.chunks(WRITE_ROWS).zip(entries.chunks(WRITE_ROWS)) {
-let rows = self.rows_of(stmt, entries).await?;
-memory.grow(2 * rows.iter().flatten().map(|d| size_of::<Datum>() + d.heap_size()).sum::<usize>())?;
-parents.iter().zip(rows).for_each(|(at, row)| found[*at].push(row));
-}
-}
-}
-Ok(found)
-}
+    pub(super) async fn rows(
+        &self,
+        stmt: &Statement,
+        keys: &[KeyChange],
+        memory: &mut Reservation,
+    ) -> Result<Vec<Vec<TableRow>>> {
+        let mut found: Vec<Vec<TableRow>> = vec![Vec::new(); keys.len()];
+        for (keys, found) in keys.chunks(WRITE_ROWS).zip(found.chunks_mut(WRITE_ROWS)) {
+            let spans = self.spans(stmt, Side::Parent, &KeyChange::old_keys(keys))?;
+            let mut scans = SpanPages::new(spans, usize::MAX, Locking::EXCLUSIVE);
+            while let Some(pages) = scans.next(stmt).await? {
+                let (mut parents, mut entries) = (Vec::new(), Vec::new());
+                for (at, rows) in pages {
+                    for (key, value) in rows {
+                        if self.entry.is_row(key.as_bytes())? {
+                            parents.push(at);
+                            entries.push((key, value));
+                        }
+                    }
+                }
+                for (parents, entries) in parents.chunks(WRITE_ROWS).zip(entries.chunks(WRITE_ROWS)) {
+                    let rows = self.rows_of(stmt, entries).await?;
+                    memory.grow(
+                        2 * rows.iter().flatten().map(|d| size_of::<Datum>() + d.heap_size()).sum::<usize>(),
+                    )?;
+                    parents.iter().zip(rows).for_each(|(at, row)| found[*at].push(row));
+                }
+            }
+        }
+        Ok(found)
+    }
 
-/// The rows of entries, locked.
-async fn rows_of(&self, stmt: &Statement, entries: &[(Key, Bytes)]) -> Result<Vec<TableRow>> {
-stmt.checkpoint().await?;
-let read: Vec<TableRow> = entries.iter().map(|(key, value)| self.entry.read_row(key.as_bytes(), value)).collect::<Result<_>>()?;
-if self.is_primary { return Ok(read); }
-let keys = read.iter().map(|key| self.row_key.key_of_values(key)).collect::<Result<Vec<Key>>>()?;
-let values = stmt.written(keys.clone(), Locking::EXCLUSIVE).await?;
-let mut rows = Vec::with_capacity(keys.len());
-for (key, value) in keys.iter().zip(values) {
-let value = value.ok_or_else(|| broken(&self.link.key, "the row of an index entry"))?;
-rows.push(self.rows.read_row(key.as_bytes(), &value)?);
-}
-Ok(rows)
-}
+    /// The rows of entries, locked.
+    async fn rows_of(&self, stmt: &Statement, entries: &[(Key, Bytes)]) -> Result<Vec<TableRow>> {
+        stmt.checkpoint().await?;
+        let read: Vec<TableRow> = entries
+            .iter()
+            .map(|(key, value)| self.entry.read_row(key.as_bytes(), value))
+            .collect::<Result<_>>()?;
+        if self.is_primary {
+            return Ok(read);
+        }
+        let keys = read.iter().map(|key| self.row_key.key_of_values(key)).collect::<Result<Vec<Key>>>()?;
+        let values = stmt.written(keys.clone(), Locking::EXCLUSIVE).await?;
+        let mut rows = Vec::with_capacity(keys.len());
+        for (key, value) in keys.iter().zip(values) {
+            let value = value.ok_or_else(|| broken(&self.link.key, "the row of an index entry"))?;
+            rows.push(self.rows.read_row(key.as_bytes(), &value)?);
+        }
+        Ok(rows)
+    }
 }
 
 /// Whether values of both types are the same in keys.

@@ -3,13 +3,12 @@
 //! Each partition has its own copy of the constraint, and its own event. Their rows are all found before one moves:
 //! otherwise a moved row would meet the event of its new partition, and follow a second parent.
 
-
 use meridian_catalog::{CatalogSnapshot, ForeignKeyDesc, KeyAction, PartitionKey, TableRef};
 use meridian_datum::{Datum, Result};
 use meridian_plan::modify::{Modify, ModifyAction};
 use meridian_plan::{Expr, Operator, Plan, plan_routing};
 
-use super::follow::{Cause, KeyEvent,  Setter, broken_by, nested, violation, with_context};
+use super::follow::{Cause, KeyEvent, Setter, broken_by, nested, violation, with_context};
 use super::link::Link;
 use super::parents::same_columns;
 use crate::context::Statement;
@@ -64,7 +63,7 @@ pub(super) async fn follow(
     for KeyEvent { link, keys, .. } in &events {
         let finder = link.finder(stmt)?;
         let found = finder.rows(stmt, keys, &mut memory).await?;
-for (change, rows) in keys.iter().zip(found) {
+        for (change, rows) in keys.iter().zip(found) {
             for row in rows {
                 let row = target.row_of_partition(link.child(), &row)?;
                 new.push(setter.apply(stmt, link, change, &row).await?);

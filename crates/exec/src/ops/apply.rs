@@ -1,9 +1,13 @@
-//! LATERAL: the right side is run for every left row.
+//! LATERAL: the right side is run for every left row, for [many of them at once](batched) where it can.
+
+pub(crate) mod batched;
 
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_plan::physical::{Apply, JoinKind};
 
-use super::{BoxOperator, Next, Operator, build, keep};
+use self::batched::{Batcher, is_repeatable};
+use super::pairs::{Joined, Pairs, filter_pairs};
+use super::{BoxOperator, Next, Operator, build, keep, project};
 use crate::context::Ctx;
 use crate::eval::Row;
 use crate::run::{Producer, Slot, hand_out};
@@ -20,13 +24,61 @@ impl<'a> ApplyOp<'a> {
 }
 
 async fn run(ctx: Ctx<'_>, apply: &Apply, mut left: BoxOperator<'_>, slot: Slot) -> Result<()> {
+    let mut batcher = Batcher::new(ctx, &apply.right);
+    let may_batch = apply.args.iter().chain(&apply.on).all(|e| is_repeatable(e) && !e.expands());
     while let Some(batch) = left.next().await? {
-        for row in 0..batch.len() {
+        let mut row = 0;
+        while row < batch.len() {
             ctx.stmt.checkpoint().await?;
-            run_row(ctx, apply, &batch, row, &slot).await?;
+            if may_batch
+                && let Some(size) = batcher.size(batch.len() - row)
+                && Box::pin(run_rows(ctx, apply, &mut batcher, &batch.slice(row..row + size), &slot)).await?
+            {
+                row += size;
+            } else {
+                run_row(ctx, apply, &batch, row, &slot).await?;
+                row += 1;
+            }
         }
     }
     Ok(())
+}
+
+/// How many rows of the right side decide the output for a left row.
+fn rows_needed(apply: &Apply) -> usize {
+    if apply.kind.emits_right() || apply.on.is_some() { usize::MAX } else { 1 }
+}
+
+/// Hands out the output for all rows of `left`. Returns `false`, without any output, if they must run one by one.
+async fn run_rows(
+    ctx: Ctx<'_>,
+    apply: &Apply,
+    batcher: &mut Batcher<'_>,
+    left: &Batch,
+    slot: &Slot,
+) -> Result<bool> {
+    let values = project(ctx, &apply.args, left).await;
+    let Some(values) = batcher.unless_failed(values)? else { return Ok(false) };
+    let args: Vec<Vec<Datum>> = (0..left.len()).map(|row| values.row(row)).collect();
+    let Some(right) = batcher.run(&args, rows_needed(apply)).await? else { return Ok(false) };
+    let pairs = Pairs { right: (0..right.rows.len() as u32).collect(), left: right.owners };
+    let pairs = filter_pairs(ctx, apply.on.as_ref(), left, &right.rows, pairs).await;
+    let Some(pairs) = batcher.unless_failed(pairs)? else { return Ok(false) };
+    let mut from = 0;
+    while from < left.len() {
+        let cut = (from..left.len()).find(|row| right.is_cut[*row]).unwrap_or(left.len());
+        let [first, end] = [from, cut].map(|row| pairs.left.partition_point(|of| (*of as usize) < row));
+        let own = Pairs { left: pairs.left[first..end].to_vec(), right: pairs.right[first..end].to_vec() };
+        let mut joined = Joined::of(apply.kind, from..cut, own);
+        while let Some(piece) = joined.next(left, &right.rows) {
+            hand_out(slot, piece).await;
+        }
+        if cut < left.len() {
+            run_row(ctx, apply, left, cut, slot).await?;
+        }
+        from = cut + 1;
+    }
+    Ok(true)
 }
 
 /// Hands out the output for one left row.

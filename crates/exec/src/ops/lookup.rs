@@ -142,9 +142,9 @@ impl Operator for IndexJoinOp<'_> {
 }
 
 /// The inner side of a lookup join.
-struct Inner {
-    keys: IndexWriter,
-    points: PointReader,
+pub(super) struct Inner {
+    pub(super) keys: IndexWriter,
+    pub(super) points: PointReader,
     /// Reads the output columns from the index, where it has them all.
     reader: IndexReader,
     /// Otherwise: reads the primary key from the entry, and the columns from the primary row.
@@ -152,7 +152,13 @@ struct Inner {
 }
 
 impl Inner {
-    fn new(
+    /// How many keys the next fetch should have.
+    pub(super) fn keys_at_once(&self) -> usize {
+        let reader = self.primary.as_ref().map_or(&self.reader, |(_, reader)| reader);
+        self.points.at_once().min(reader.page_rows())
+    }
+
+    pub(super) fn new(
         catalog: &CatalogSnapshot,
         table: &TableDesc,
         id: IndexId,
@@ -178,7 +184,7 @@ impl Inner {
     }
 
     /// The rows of whole keys or of key prefixes: a batch, and for every key the rows in it.
-    async fn fetch(
+    pub(super) async fn fetch(
         &mut self,
         stmt: &Statement,
         keys: Vec<Key>,

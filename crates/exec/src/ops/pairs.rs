@@ -116,6 +116,11 @@ impl Joined {
         Joined { pairs: Pairs { right: vec![0; left.len()], left }, has_right: false, next: 0 }
     }
 
+    /// The left row of each output row.
+    pub(super) fn left_rows(&self) -> &[u32] {
+        &self.pairs.left
+    }
+
     /// The next rows, from the batches that the pairs refer to.
     pub(super) fn next(&mut self, left: &Batch, right: &Batch) -> Option<Batch> {
         if self.next == self.pairs.left.len() {

@@ -237,31 +237,38 @@ impl<'a> TableFunctionOp<'a> {
             }
         }
     }
+
+    /// Appends up to `most` rows. Returns their size, and whether the function has ended.
+    pub(super) async fn append_to(&mut self, out: &mut Batch, most: usize) -> Result<(usize, bool)> {
+        if self.rows.is_none() {
+            self.rows = Some(self.start().await?);
+        }
+        let (end, mut bytes) = (out.len() + most, 0);
+        while out.len() < end && bytes < super::BATCH_BYTES {
+            let Some(mut row) = self.take()? else { return Ok((bytes, true)) };
+            bytes += row.iter().map(Datum::heap_size).sum::<usize>();
+            if self.plan.ordinality {
+                self.ordinal += 1;
+                row.push(Datum::Int(self.ordinal));
+            }
+            out.push_with(|columns: &mut [Column]| {
+                for (c, d) in columns.iter_mut().zip(row) {
+                    c.push(d);
+                }
+                Ok::<(), SqlError>(())
+            })?;
+        }
+        Ok((bytes, false))
+    }
 }
 
 impl Operator for TableFunctionOp<'_> {
     fn next(&mut self) -> Next<'_> {
         Box::pin(async move {
-            if self.rows.is_none() {
-                self.rows = Some(self.start().await?);
-            }
             self.ctx.stmt.checkpoint().await?;
-            let mut out = Batch::with_capacity(self.types, BATCH_ROWS);
-            let mut bytes = 0;
-            while out.len() < BATCH_ROWS && bytes < super::BATCH_BYTES {
-                let Some(mut row) = self.take()? else { break };
-                bytes += row.iter().map(Datum::heap_size).sum::<usize>();
-                if self.plan.ordinality {
-                    self.ordinal += 1;
-                    row.push(Datum::Int(self.ordinal));
-                }
-                out.push_with(|columns: &mut [Column]| {
-                    for (c, d) in columns.iter_mut().zip(row) {
-                        c.push(d);
-                    }
-                    Ok::<(), SqlError>(())
-                })?;
-            }
+            // Most calls give few rows.
+            let mut out = Batch::with_capacity(self.types, 16);
+            self.append_to(&mut out, BATCH_ROWS).await?;
             Ok((!out.is_empty()).then_some(out))
         })
     }

@@ -367,13 +367,22 @@ impl IndexWriter {
     }
 
     /// True for a secondary index whose columns were assigned the values that they had. ORMs and BEFORE triggers assign
-/// all columns.
-fn keeps_entries(&self, old: &[Datum], new: &[Datum], changed: &[usize]) -> bool {
-let stays = |at: &usize| self.is_untouched_by(&[*at]) || old.get(*at).zip(new.get(*at)).is_some_and(|(old, new)| meridian_plan::same_value(old, new));
-!self.is_primary && self.converter.is_none() && self.state == IndexState::Public && changed.iter().all(stays)
-}
+    /// all columns.
+    fn keeps_entries(&self, old: &[Datum], new: &[Datum], changed: &[usize]) -> bool {
+        let stays = |at: &usize| {
+            self.is_untouched_by(&[*at])
+                || old
+                    .get(*at)
+                    .zip(new.get(*at))
+                    .is_some_and(|(old, new)| meridian_plan::same_value(old, new))
+        };
+        !self.is_primary
+            && self.converter.is_none()
+            && self.state == IndexState::Public
+            && changed.iter().all(stays)
+    }
 
-/// Whether an update of these ordinals leaves the entries as they are.
+    /// Whether an update of these ordinals leaves the entries as they are.
     pub fn is_untouched_by(&self, changed: &[usize]) -> bool {
         let changed = self.changed(changed);
         let mut key = self.key.iter().map(|(o, _)| o).chain(self.classes.iter().map(|(o, _)| o));
@@ -485,8 +494,14 @@ impl TableWriter {
         out: &mut Vec<KvWrite>,
     ) -> Result<()> {
         for index in std::iter::once(&self.primary).chain(&self.secondary) {
-            if index.is_untouched_by(changed) || index.keeps_entries(old, new, changed) { continue; }
-if index.is_table_primary() && !index.is_constrained_by(changed) { index.entries(new, out)?; } else { index.change(old, new, out)?; }
+            if index.is_untouched_by(changed) || index.keeps_entries(old, new, changed) {
+                continue;
+            }
+            if index.is_table_primary() && !index.is_constrained_by(changed) {
+                index.entries(new, out)?;
+            } else {
+                index.change(old, new, out)?;
+            }
         }
         Ok(())
     }
