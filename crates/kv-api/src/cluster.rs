@@ -300,6 +300,10 @@ pub trait Cluster: Send + Sync {
     /// A number that was never returned before under this name, cluster-wide (descriptor ids).
     async fn allocate_id(&self, counter: &str) -> Result<u64, KvError>;
 
+    /// Tells every node that the next catalog version takes effect at `at`, and returns when none can commit a plan of
+    /// an older one at or above it. Fails if a node cannot be reached. The gate `Catalog3` must be open.
+    async fn tell_fence(&self, at: Timestamp) -> Result<(), KvError>;
+
     /// Tells every node that the catalog has reached `version`, and returns when each of them has either switched to
     /// it and finished what it had planned on older versions, or lost its schema lease.
     async fn publish_catalog(&self, version: u64) -> Result<(), KvError>;

@@ -519,6 +519,11 @@ pub trait KvTxn: Send + Sync {
         self.written_bytes()
     }
 
+    /// Sends the buffered writes to the shards, as [`KvTxn::write`] does with a full buffer. Reads and writes may follow.
+    async fn send_buffer(&self) -> Result<(), KvError> {
+        Ok(())
+    }
+
     /// Stages writes that are too big for the commit message at the shards. Call it before bounding the commit
     /// timestamp, so that the bound cannot expire while the writes replicate. No reads or writes may follow.
     async fn send_ahead(&self) -> Result<(), KvError> {

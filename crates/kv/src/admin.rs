@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
+use meridian_rpc::admin::CatalogNews;
 use meridian_keys::{Counter, SystemKey, meta_span};
 use meridian_kv_api::{
     ClockInfo, Cluster, FragmentPage, FragmentRequest, HotRange, Kv, KvError, KvWrite, LeaseInfo, LoadShape,
@@ -106,8 +107,8 @@ pub trait NodeAdmin: Send + Sync {
     /// Whether the node may be given leadership: it can bound its clock, its disk works, and it is not being drained.
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError>;
 
-    /// Returns when the node plans on no catalog older than `version`.
-    async fn publish_catalog(&self, node: NodeId, version: u64) -> Result<(), KvError>;
+    /// Returns when the node's plans and commits heed the news.
+    async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError>;
 }
 
 /// The [`Cluster`] of a running node.
@@ -302,7 +303,7 @@ impl ClusterAdmin {
     async fn publish_to(&self, node: NodeId, version: u64) -> Result<(), KvError> {
         let over = self.gateway.core.now()?.latest() + self.schema_lease.into();
         let told = async {
-            while self.nodes.publish_catalog(node, version).await.is_err() {
+            while self.nodes.publish_catalog(node, CatalogNews::Version(version)).await.is_err() {
                 tokio::time::sleep(self.gateway.core.jitter(PAUSE_MAX * 4)).await;
             }
         };
@@ -479,6 +480,12 @@ impl Cluster for ClusterAdmin {
 
     async fn allocate_id(&self, counter: &str) -> Result<u64, KvError> {
         self.allocate(counter_named(counter)?).await
+    }
+
+    async fn tell_fence(&self, at: meridian_types::Timestamp) -> Result<(), KvError> {
+        let planners = nodes::planners(&self.gateway).await?;
+        let told = planners.into_iter().map(|node| self.nodes.publish_catalog(node, CatalogNews::Fence(at)));
+        join_all(told).await.into_iter().collect()
     }
 
     async fn publish_catalog(&self, version: u64) -> Result<(), KvError> {

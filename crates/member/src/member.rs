@@ -12,7 +12,7 @@ use meridian_kv::nodes;
 use meridian_kv::{Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, Urgency};
 use meridian_kv_api::KvError;
 use meridian_node::{DiskModel, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
-use meridian_rpc::admin::{BootstrapRequest, NodeAddress};
+use meridian_rpc::admin::{CatalogNews, BootstrapRequest, NodeAddress};
 use meridian_rpc::peer::Transport;
 use meridian_session::{ClusterSettings, ServerSettings, SessionFactory, TemporaryFiles};
 use meridian_shard::Recovery;
@@ -183,6 +183,17 @@ impl Member {
         })
     }
 
+    /// Returns when this node's plans and commits heed what a schema change has told it.
+    ///
+    /// # Errors
+    /// The catalog or the clock cannot be read.
+    pub async fn hear(&self, news: CatalogNews) -> Result<(), meridian_catalog::CatalogError> {
+        match news {
+            CatalogNews::Version(version) => self.catalog.publish(version).await,
+            CatalogNews::Fence(at) => self.catalog.heed_fence(at).await,
+        }
+    }
+
     /// Creates the replicas that a new cluster begins with, where they are not here yet.
     ///
     /// # Errors
@@ -208,7 +219,7 @@ impl Member {
         records::ensure(&self.gateway, first, &self.me, &versions).await?;
         let (gateway, cluster, catalog) = (self.gateway.clone(), self.cluster.clone(), self.catalog.clone());
         tokio::spawn(catalog.clone().run(shutdown.clone().cancelled_owned()));
-        records::retry("load the catalog", || async { catalog.acquire().await.map(drop) }).await;
+        records::retry("load the catalog", || async { catalog.start().await }).await;
         let settings = Arc::new(ClusterSettings::new(self.jobs.clone(), self.version.clone()));
         // No session may begin under defaults: it would miss the audit log, and get another isolation level.
         records::retry("read the cluster's settings", || settings.load(&gateway)).await;

@@ -12,6 +12,15 @@ use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus, ShardDescriptor};
 use meridian_types::{ClusterId, FolderId, GroupId, Key, NodeId, Span, Spoken, Timestamp, TxnId, Version};
 
+/// What a schema change tells the nodes that plan.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CatalogNews {
+    /// This version is stored.
+    Version(u64),
+    /// The next version takes effect at this timestamp, or never.
+    Fence(Timestamp),
+}
+
 /// Where a node is and what it runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeAddress {
@@ -258,8 +267,8 @@ pub trait AdminHandler: Send + Sync + 'static {
     /// Open read-write transactions of this gateway.
     async fn transactions(&self, limit: usize) -> Result<Vec<TransactionStatus>, AdminError>;
 
-    /// Returns when this node plans on no catalog older than `version`.
-    async fn publish_catalog(&self, version: u64) -> Result<(), AdminError>;
+    /// Returns when this node's plans and commits heed the news.
+    async fn publish_catalog(&self, news: CatalogNews) -> Result<(), AdminError>;
 
     /// Gives leaderships away; answers how many are left.
     async fn drain(&self) -> Result<u64, AdminError>;

@@ -8,7 +8,7 @@ use meridian_types::{NodeId, Span, TxnId};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::admin::{
+use crate::admin::{CatalogNews, 
     AdminError, BootstrapRequest, Departure, InitReply, JoinReply, JoinRequest, NodeAddress, NodeStatus,
     SessionStatus, Signal, TransactionStatus,
 };
@@ -144,9 +144,12 @@ impl AdminClient {
         reply.transactions.into_iter().map(TryInto::try_into).collect::<Result<_, _>>().map_err(malformed)
     }
 
-    /// Returns when the node plans on no catalog older than `version`.
-    pub async fn publish_catalog(&self, version: u64) -> Result<(), AdminError> {
-        let request = proto::PublishCatalogRequest { version };
+    /// Returns when the node's plans and commits heed the news.
+    pub async fn publish_catalog(&self, news: CatalogNews) -> Result<(), AdminError> {
+        let request = match news {
+            CatalogNews::Version(version) => proto::PublishCatalogRequest { version, fence: 0 },
+            CatalogNews::Fence(at) => proto::PublishCatalogRequest { version: 0, fence: at.as_nanos() },
+        };
         self.ask(self.client.clone().publish_catalog(request)).await.map(drop)
     }
 

@@ -11,7 +11,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status};
 
-use crate::admin::{AdminError, AdminHandler, Departure, Signal};
+use crate::admin::{CatalogNews, AdminError, AdminHandler, Departure, Signal};
 use crate::admin_client::{ERROR_FIELD, name_of};
 use crate::grpc::{
     KEEP_ALIVE, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PeerEndpoint, PeerService, WINDOW_BYTES,
@@ -213,7 +213,11 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::PublishCatalogRequest>,
     ) -> Answer<proto::PublishCatalogReply> {
-        self.0.publish_catalog(request.into_inner().version).await.map_err(status_of)?;
+        let news = match request.into_inner() {
+            proto::PublishCatalogRequest { version, fence: 0 } => CatalogNews::Version(version),
+            request => CatalogNews::Fence(meridian_types::Timestamp::from_nanos(request.fence)),
+        };
+        self.0.publish_catalog(news).await.map_err(status_of)?;
         Ok(Response::new(proto::PublishCatalogReply {}))
     }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use meridian_rpc::admin::CatalogNews;
 use meridian_rpc::admin::*;
 use meridian_rpc::peer::{PeerHandler, PeerMessage, SendError, Transport};
 use meridian_rpc::*;
@@ -60,8 +61,8 @@ impl AdminHandler for NoAdmin {
     async fn transactions(&self, _: usize) -> Result<Vec<TransactionStatus>, AdminError> {
         Ok(Vec::new())
     }
-    async fn publish_catalog(&self, version: u64) -> Result<(), AdminError> {
-        Err(AdminError::Failed { detail: version.to_string() })
+    async fn publish_catalog(&self, news: CatalogNews) -> Result<(), AdminError> {
+        Err(AdminError::Failed { detail: format!("{news:?}") })
     }
     async fn drain(&self) -> Result<u64, AdminError> {
         Ok(7)
@@ -199,7 +200,8 @@ async fn administration_and_time_are_answered() {
     let client = AdminClient::new(&node.address.address, &Security::none(), Duration::from_secs(10)).unwrap();
     assert_eq!(client.init().await, Err(AdminError::AlreadyInitialised));
     assert_eq!(client.locks(1).await, Err(AdminError::NotInitialised));
-    assert_eq!(client.publish_catalog(9).await, Err(AdminError::Failed { detail: "9".into() }));
+    for news in [CatalogNews::Version(9), CatalogNews::Fence(meridian_types::Timestamp::from_nanos(7))] {
+assert_eq!(client.publish_catalog(news).await, Err(AdminError::Failed { detail: format!("{news:?}") })); }
     assert_eq!(client.drain().await, Ok(7));
     let departure = Departure { node: NodeId::new(4), replicas_left: 3, is_out: false };
     assert_eq!(client.decommission(Some(NodeId::new(4))).await, Ok(departure));

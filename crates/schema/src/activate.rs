@@ -5,25 +5,31 @@
 //!   otherwise:   announce T -> every node bounds its commits by T -> commit below T -> published -> T has passed
 //! ```
 //!
+//! A near `T` is told to the nodes, and any other is stored for them to read (docs/decisions/0081).
+//!
 //! `T` is far enough ahead for all these steps, so no statement has to wait at `T`. If the commit is too late, the
 //! store refuses it, the announcement lapses, and the next attempt doubles the lead time. If the outcome of the commit
 //! is unknown, a read of the catalog at `T - 1` settles it.
 
 use meridian_catalog::{
-    CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, CatalogVersion, Claims, JobState,
+    CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, CatalogVersion, Claims, JobState,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::{is_ambiguous, is_retry, sql_error};
 use meridian_kv_api::{KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions};
-use meridian_types::{Duration, Timestamp};
+use meridian_types::{Duration, Gate, Timestamp};
 
 use crate::pace::Activation;
 use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
 
-/// Least lead time for a transaction block, whose whole commit must fit in before the activation.
+/// Least lead time for a long transaction block, whose whole commit must fit in before the activation.
 const AHEAD_OF_BLOCK: Duration = Duration::from_millis(150);
-/// The same for a block that loses little by a miss.
-const AHEAD_OF_SHORT_BLOCK: Duration = Duration::from_millis(15);
+/// The same for blocks that lose little by a miss, for each level of caution.
+const AHEAD_OF_SHORT_BLOCK: [Duration; 3] = [Duration::from_millis(3), Duration::from_millis(10), Duration::from_millis(45)];
+/// Lead time for writing one descriptor.
+const MICROS_PER_CHANGE: u64 = 50;
+/// So many written bytes delay a commit hardly at all.
+const BLOCK_BYTES_FREE: usize = 64 << 10;
 /// Greatest lead time for a block's commit. Schema leases and leader leases always have this much time left.
 const AHEAD_OF_BLOCK_MAX: Duration = Duration::from_millis(1_200);
 /// A cautious estimate of how fast a block's writes replicate: a fifth of what three nodes reach on two cores. A slower
@@ -123,7 +129,8 @@ impl DdlServices {
         if let Some(at) = self.activate_at.filter(|_| !is_announced) {
             self.cancel.guard(self.wait_until(at)).await??;
         }
-        let (mut ahead, mut retry_of) = (self.pace.ahead(), None);
+        let writing = Duration::from_micros(MICROS_PER_CHANGE * changes.len() as u64);
+        let (mut ahead, mut retry_of) = ((self.pace.usually_ahead() + writing).min(AHEAD_MAX), None);
         for _ in 0..ATTEMPTS_MAX {
             self.cancel.check()?;
             let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
@@ -139,6 +146,9 @@ impl DdlServices {
                 Ok(Err(CatalogError::Kv(KvError::Retry { .. }) | CatalogError::Fenced { .. })) => {}
                 Ok(verdict) => {
                     let (stored, at) = self.unless_refused(verdict).await?;
+                    if !changes.iter().any(|c| matches!(c, CatalogChange::SetJob(job) if job.changes_table())) {
+                        self.pace.note_no_new_job(stored.version);
+                    }
                     // If the previous version is still pending, an unannounced one takes effect together with it.
                     self.in_force(stored.version, stored.valid_from).await.map_err(not_retryable)?;
                     return Ok(at.max(stored.valid_from));
@@ -155,11 +165,11 @@ impl DdlServices {
         txn: &dyn KvTxn,
         changes: &[CatalogChange],
         before: &CatalogSnapshot,
-        ahead: Option<&mut Duration>,
+        mut ahead: Option<&mut Duration>,
     ) -> Result<Result<(CatalogVersion, Timestamp), CatalogError>> {
         let claims = Claims::of(changes, before);
         self.lock_claims(txn, &claims).await?;
-        let found = self.lock_version(txn).await?.version;
+        let CatalogVersion { version: found, valid_from: previous, .. } = self.lock_version(txn).await?;
         // A job is not planned again: the version of its table is its only precondition.
         if self.planned_on.is_some()
             && let Err(refusal) = claims.check(before, &*self.stored_catalog(found).await?)
@@ -168,8 +178,8 @@ impl DdlServices {
         }
         let mut activation = None;
         let mut changes = changes.to_vec();
-        if let Some(ahead) = ahead {
-            let announced = self.fence(ahead).await?;
+        if let Some(ahead) = ahead.as_deref_mut() {
+            let announced = self.fence(previous, ahead).await?;
             *ahead = (*ahead + *ahead).min(AHEAD_MAX);
             changes = changes.into_iter().map(|change| valid_from(change, announced.at)).collect();
             activation = Some(announced);
@@ -177,7 +187,7 @@ impl DdlServices {
         let write = async {
             let mut stored = CatalogStore::apply_planned(txn, self.planned_on, changes).await?;
             if let Some(activation) = activation {
-                self.stamp(txn, activation.at).await?;
+                self.stamp(txn, activation).await?;
                 stored.valid_from = activation.at;
             }
             Ok::<_, CatalogError>(stored)
@@ -186,6 +196,10 @@ impl DdlServices {
             Ok(stored) => stored,
             Err(refusal) => return Ok(Err(refusal)),
         };
+        if let (Some(ahead), Some(activation)) = (ahead, activation) {
+            let late = self.timestamp()?.since(activation.at);
+            *ahead = (*ahead + late + late).min(AHEAD_MAX);
+        }
         let committed = self.cancel.commit(txn).await;
         let Some(activation) = activation else {
             return Ok(Ok((stored, committed?.unwrap_or(Timestamp::ZERO))));
@@ -200,30 +214,30 @@ impl DdlServices {
     }
 
     /// How long before its activation a block's commit begins. It is short, because leases must reach the activation
-    /// and prepared writes block readers. It doubles with each level of `caution`.
+    /// and prepared writes block readers. It grows with each level of `caution`.
     pub(crate) fn block_lead_time(&self, caution: u32) -> Duration {
-        let Some(attempts) = caution.checked_sub(1) else {
-            return (self.pace.ahead() + self.pace.ahead())
-                .max(AHEAD_OF_SHORT_BLOCK)
-                .min(self.block_lead_time(1));
-        };
         let at_first = self.pace.ahead().max(AHEAD_OF_BLOCK);
+        if let Some(least) = AHEAD_OF_SHORT_BLOCK.get(caution as usize) {
+            let measured = if caution < 2 { self.pace.usually_ahead() } else { self.pace.ahead() };
+            return (measured + measured).max(*least).min(at_first).min(AHEAD_OF_BLOCK_MAX);
+        }
+        let attempts = caution - AHEAD_OF_SHORT_BLOCK.len() as u32;
         Duration::from_nanos(at_first.as_nanos() << attempts.min(8)).min(AHEAD_OF_BLOCK_MAX)
     }
 
     /// Announces the activation of a block's change. The lead time is `needs`, plus the time to send `bytes` to the
     /// shards.
-    pub(crate) async fn fence_block(&self, needs: Duration, bytes: usize) -> Result<Timestamp> {
-        let sending = Duration::from_millis(bytes as u64 / BLOCK_BYTES_PER_MILLISECOND);
+    pub(crate) async fn fence_block(&self, previous: Timestamp, needs: Duration, bytes: usize) -> Result<Activation> {
+        let sending = Duration::from_millis(bytes.saturating_sub(BLOCK_BYTES_FREE) as u64 / BLOCK_BYTES_PER_MILLISECOND);
         let (mut ahead, enough) =
             (needs + sending, Duration::from_nanos(needs.as_nanos() / 2).min(AHEAD_OF_BLOCK));
         for _ in 0..ATTEMPTS_MAX {
-            let activation = self.fence(&mut ahead).await?;
+            let activation = self.fence(previous, &mut ahead).await?;
             let now = self.timestamp()?;
             self.pace.note_announced(activation, now);
             // Another announcement is much cheaper than a commit that comes too late.
             if now + enough <= activation.at {
-                return Ok(activation.at);
+                return Ok(activation);
             }
             ahead = (ahead + ahead).min(AHEAD_MAX);
         }
@@ -232,7 +246,41 @@ impl DdlServices {
 
     /// Announces an activation `ahead` of now, and doubles `ahead` until the announcement is in time. On return the
     /// activation is still in the future, and every node either limits its commits by it or loses its lease before it.
-    pub(crate) async fn fence(&self, ahead: &mut Duration) -> Result<Activation> {
+    /// The caller holds the lock on the version record, whose activation is `previous`.
+    async fn fence(&self, previous: Timestamp, ahead: &mut Duration) -> Result<Activation> {
+        match self.tell_fence(previous, ahead).await? {
+            Some(activation) => Ok(activation),
+            None => self.store_fence(ahead).await,
+        }
+    }
+
+    /// Waits for the `previous` activation, and announces the next by one round of messages. Returns `None` if it
+    /// lies too far ahead for that, or if a node does not answer.
+    pub(crate) async fn tell_fence(&self, previous: Timestamp, ahead: &mut Duration) -> Result<Option<Activation>> {
+        self.cancel.guard(self.wait_until(previous)).await??;
+        let most = CatalogCache::TOLD_AHEAD_MAX;
+        let mut may_tell = self.activate_at.is_none() && self.catalog.latest().has(Gate::Catalog3);
+        loop {
+            // The fence of a failed attempt would limit this commit too.
+            self.cancel.guard(self.catalog.pass_fence(most + most)).await?.map_err(catalog_error)?;
+            let begun = self.kv.now().map_err(sql_error)?;
+            let at = begun.latest() + *ahead;
+            if !may_tell || at > begun.earliest() + most {
+                return Ok(None);
+            }
+            let told = futures::future::join(self.cluster.tell_fence(at), self.catalog.heed_fence(at));
+            let told = self.cancel.guard(tokio::time::timeout(most.into(), told)).await?;
+            may_tell = matches!(told, Ok((Ok(()), Ok(()))));
+            let now = self.timestamp()?;
+            if may_tell && now < at {
+                return Ok(Some(Activation { at, ahead: *ahead, tells_need: true, is_stored: false }));
+            }
+            *ahead = *ahead + now.since(begun.latest());
+        }
+    }
+
+    /// Announces an activation through the store, after [`Self::tell_fence`] has declined.
+    pub(crate) async fn store_fence(&self, ahead: &mut Duration) -> Result<Activation> {
         let nodes = self.cluster.nodes().await.map_err(sql_error)?;
         let silent: Vec<String> =
             nodes.iter().filter(|n| !n.is_live).map(|n| n.node.get().to_string()).collect();
@@ -265,7 +313,7 @@ impl DdlServices {
             self.publish(u64::MAX).await?;
             if self.kv.now().map_err(sql_error)?.latest() < at {
                 let tells_need = at == soonest && silent.is_empty();
-                return Ok(Activation { at, ahead: *ahead, tells_need });
+                return Ok(Activation { at, ahead: *ahead, tells_need, is_stored: true });
             }
             *ahead = (*ahead + *ahead).min(AHEAD_MAX);
         }
@@ -290,10 +338,10 @@ impl DdlServices {
     pub(crate) async fn stamp(
         &self,
         txn: &dyn KvTxn,
-        at: Timestamp,
+        Activation { at, is_stored, .. }: Activation,
     ) -> std::result::Result<(), CatalogError> {
         let before = self.kv.now()?.earliest();
-        CatalogStore::activate_at(txn, at, before).await?;
+        if is_stored { CatalogStore::activate_at(txn, at, before).await?; } else { CatalogStore::set_activation(txn, at, before).await?; }
         txn.limit_commit_timestamp(at.prev());
         Ok(())
     }
@@ -326,7 +374,7 @@ impl DdlServices {
             if now > at {
                 return Ok(());
             }
-            tokio::time::sleep((at.since(now) + Duration::from_nanos(1_000)).into()).await;
+            self.pace.sleep((at.since(now) + Duration::from_nanos(1_000)).into()).await;
         }
     }
 }

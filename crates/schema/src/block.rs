@@ -17,6 +17,11 @@ use crate::{
     rows,
 };
 
+/// A block with more buffered writes sends them before it announces its activation, which then need not allow for them.
+const BUFFERED_BYTES_MAX: usize = 512 << 10;
+/// The least caution of such a block.
+const CAUTION_OF_LARGE: u32 = 3;
+
 impl DdlServices {
     /// Commits a transaction block that has changed the catalog, and returns once the change is in force. The block was
     /// planned on `guard` and has used the objects `used`.
@@ -31,17 +36,20 @@ impl DdlServices {
         draft: &'a Draft,
         guard: &'a CatalogGuard,
         used: &'a [ObjectId],
-        caution: u32,
+        mut caution: u32,
     ) -> BoxFuture<'a, Result<Option<Timestamp>>> {
         Box::pin(async move {
+            if draft.concerns_plans && txn.written_bytes() > BUFFERED_BYTES_MAX {
+                self.cancel.guard(txn.send_buffer()).await?.map_err(sql_error)?;
+                caution = caution.max(CAUTION_OF_LARGE);
+            }
             let needs = self.block_lead_time(caution);
             let stored = self.store_draft(txn, draft, guard).await?;
             let mut at = None;
             if draft.concerns_plans {
-                at = Some(self.fence_block(needs, txn.written_bytes()).await?);
-            }
-            if let Some(at) = at {
-                self.stamp(txn, at).await.map_err(catalog_error)?;
+                let activation = self.fence_block(stored.valid_from, needs, txn.written_bytes()).await?;
+                self.stamp(txn, activation).await.map_err(catalog_error)?;
+                at = Some(activation.at);
             }
             // What takes long comes before the permit, which lasts no longer than the schema lease.
             self.cancel.guard(txn.send_ahead()).await?.map_err(sql_error)?;
@@ -60,6 +68,7 @@ impl DdlServices {
                 permit.end();
             }
             let committed = committed?;
+            self.pace.note_no_new_job(stored.version);
             self.in_force(stored.version, at.unwrap_or(stored.valid_from))
                 .await
                 .map_err(activate::not_retryable)?;

@@ -5,11 +5,13 @@
 //! statement, and one that came behind it on its thread would wait for that. These threads give way by themselves. In a
 //! node without them a job rests now and then, and longer where the node turns out to be busy.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use meridian_types::Timestamp;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -27,9 +29,13 @@ const PAGES_PER_REST: usize = 8;
 
 /// What an activation is expected to need until one has been seen: two commits and two rounds of messages.
 const NEEDED_AT_FIRST: Duration = Duration::from_millis(20);
-/// An activation is announced half as far again as the slowest of the last ones needed, and at least this far: what comes too
-/// late has to be announced again.
-const AHEAD_MIN: meridian_types::Duration = meridian_types::Duration::from_millis(3);
+/// An activation is announced half as far again as the last ones needed, and at least this far: what comes too late has to be
+/// announced again.
+const AHEAD_MIN: meridian_types::Duration = meridian_types::Duration::from_micros(1_500);
+/// The usual need is the median of so many activations.
+const RECENT: usize = 5;
+/// Shorter waits for an activation use a thread, because a timer's lateness would be much of the statement's time.
+const SHORT_WAIT: Duration = Duration::from_millis(5);
 
 /// The default of `schema_changes.small_table_rows`: so many rows are read and written in about a millisecond.
 const SMALL_TABLE_ROWS: usize = 100;
@@ -50,6 +56,10 @@ struct Shared {
     /// Nanoseconds that the slowest of the last activations needed from its announcement to its commit. Fades, so that
     /// one bad moment is not paid for forever.
     needed: AtomicU64,
+    /// Nanoseconds that each of the last activations needed.
+    recent: Mutex<VecDeque<u64>>,
+    /// A catalog version at which no job was changing a table. Such a job begins with a new version.
+    jobless_version: AtomicU64,
     /// A table with fewer rows is changed in one step.
     small_table_rows: AtomicUsize,
     /// Where jobs run; `None` beside the statements.
@@ -66,6 +76,8 @@ pub(crate) struct Activation {
     /// It lies no further ahead than such changes were expected to need. Otherwise it waits for a time of the user's choice, or
     /// for a silent node's lease.
     pub(crate) tells_need: bool,
+    /// The nodes have read its fence from the store. Otherwise they were told.
+    pub(crate) is_stored: bool,
 }
 
 /// Keeps a backup at its rate.
@@ -102,7 +114,7 @@ impl Pace {
         Pace(Arc::new(Shared {
             rest: AtomicU64::new(0),
             backup_rate: AtomicU64::new(BACKUP_RATE),
-            needed,
+            needed, recent: Mutex::default(), jobless_version: AtomicU64::new(u64::MAX),
             small_table_rows: AtomicUsize::new(SMALL_TABLE_ROWS),
             threads,
         }))
@@ -140,7 +152,44 @@ impl Pace {
         self.0.small_table_rows.load(Ordering::Relaxed)
     }
 
-    /// How far ahead the next activation is announced.
+    /// `true` if no job is changing a table at this catalog version, as far as that is known.
+    pub(crate) fn is_jobless(&self, version: u64) -> bool {
+        self.0.jobless_version.load(Ordering::Relaxed) == version
+    }
+
+    pub(crate) fn note_jobless(&self, version: u64) {
+        self.0.jobless_version.store(version, Ordering::Relaxed);
+    }
+
+    /// This node has committed a version that begins no job on a table.
+    pub(crate) fn note_no_new_job(&self, version: u64) {
+        if self.is_jobless(version - 1) {
+            self.note_jobless(version);
+        }
+    }
+
+    /// `true` if an operator has slowed jobs down.
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.0.rest.load(Ordering::Relaxed) > 0
+    }
+
+    /// Sleeps until an activation. A node without threads of its own is simulated, and so is its time.
+    pub(crate) async fn sleep(&self, pause: Duration) {
+        let is_short = self.0.threads.is_some() && pause < SHORT_WAIT;
+        if !is_short || tokio::task::spawn_blocking(move || std::thread::sleep(pause)).await.is_err() {
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// How far ahead an activation is announced if a miss costs only another attempt.
+    pub(crate) fn usually_ahead(&self) -> meridian_types::Duration {
+        let mut recent: Vec<u64> = self.0.recent.lock().iter().copied().collect();
+        recent.sort_unstable();
+        let Some(needed) = recent.get(recent.len().saturating_sub(1) / 2) else { return self.ahead() };
+        meridian_types::Duration::from_nanos(needed + needed / 2).max(AHEAD_MIN)
+    }
+
+    /// How far ahead an activation is announced that should not be missed.
     pub(crate) fn ahead(&self) -> meridian_types::Duration {
         let needed = self.0.needed.load(Ordering::Relaxed);
         meridian_types::Duration::from_nanos(needed.saturating_add(needed / 2)).max(AHEAD_MIN)
@@ -149,19 +198,23 @@ impl Pace {
     /// The commit of a change has happened, which has to come before its activation.
     pub(crate) fn note(&self, activation: Activation, committed: Timestamp) {
         if activation.tells_need {
-            self.note_needed(activation.ahead.saturating_sub(activation.at.since(committed)));
+            self.note_needed(committed.since(activation.at.saturating_sub(activation.ahead)));
         }
     }
 
     /// Like [`Pace::note`], for a commit that always ends at its activation and so says nothing about the lead time
-    /// needed. It is taken to need half as long as the announcement, which has ended `now`.
+    /// needed. It is estimated from the announcement, which has ended `now`, and has included a commit if it is stored.
     pub(crate) fn note_announced(&self, activation: Activation, now: Timestamp) {
         let taken = activation.ahead.saturating_sub(activation.at.since(now));
-        self.note(activation, now + meridian_types::Duration::from_nanos(taken.as_nanos() / 2));
+        let commit = if activation.is_stored { taken.as_nanos() / 2 } else { taken.as_nanos() * 2 };
+        self.note(activation, now + meridian_types::Duration::from_nanos(commit));
     }
 
     /// An activation was committed so long after its announcement was begun.
     fn note_needed(&self, needed: meridian_types::Duration) {
+        let mut recent = self.0.recent.lock();
+        recent.truncate(RECENT - 1);
+        recent.push_front(needed.as_nanos());
         let faded = |before: u64| Some(needed.as_nanos().max(before / 4 * 3));
         // Always stores: the closure always answers.
         self.0.needed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, faded).ok();
@@ -170,7 +223,7 @@ impl Pace {
     /// Rests before the page after so many: each time where an operator wants it, else now and then, which tells how busy the
     /// node is.
     pub(crate) async fn before_page(&self, pages: usize) {
-        if self.0.rest.load(Ordering::Relaxed) > 0 || pages.is_multiple_of(PAGES_PER_REST) {
+        if self.is_throttled() || pages.is_multiple_of(PAGES_PER_REST) {
             self.rest().await;
         }
     }
@@ -218,6 +271,13 @@ mod tests {
         assert_eq!(pace.ahead(), AHEAD_MIN, "quick ones bring it down, to the least");
     }
 
+    #[test]
+    fn one_slow_activation_leaves_the_usual_lead_time_alone() {
+        let pace = Pace::default();
+        [2, 2, 300].into_iter().for_each(|needed| pace.note_needed(ms(needed)));
+        assert_eq!((pace.usually_ahead(), pace.ahead()), (ms(3), ms(450)));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_backup_keeps_its_rate_and_does_not_make_up_for_a_pause() {
         let pace = Pace::default();
@@ -242,12 +302,12 @@ mod tests {
             let ahead = pace.ahead();
             let at = Timestamp::ZERO + ms(60_000);
             let committed = Timestamp::ZERO + (ms(60_005).saturating_sub(ahead));
-            pace.note(Activation { at, ahead, tells_need: true }, committed);
+            pace.note(Activation { at, ahead, tells_need: true, is_stored: true }, committed);
             changes += 1;
             assert!(changes < 20);
         }
         pace.note(
-            Activation { at: Timestamp::ZERO + ms(9_000), ahead: ms(9_000), tells_need: false },
+            Activation { at: Timestamp::ZERO + ms(9_000), ahead: ms(9_000), tells_need: false, is_stored: true },
             Timestamp::ZERO + ms(5_000),
         );
         assert!(pace.ahead() <= ms(100), "what waited for a lease says nothing");

@@ -2,7 +2,8 @@
 //!
 //! A job takes two to four activations, so that writers need not wait while it reads the rows. But reading a few rows
 //! is quicker than one activation. So a small table is changed as in a transaction block: under shared locks, with one
-//! commit just below one activation. If the attempt fails for any reason, it is rolled back and a job does the change.
+//! commit just below one activation. An attempt that misses it is repeated once. After any other failure a job
+//! does the change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,16 @@ impl DdlServices {
         if self.statement_job.is_some() || self.activate_at.is_some() || !self.is_small(table).await? {
             return Ok(false);
         }
+        for ahead in [self.pace.usually_ahead(), self.block_lead_time(2)] {
+            if let Some(is_made) = self.try_small(ddl, planned, ahead).await? {
+                return Ok(is_made);
+            }
+        }
+        Ok(false)
+    }
+
+    /// One attempt, which announces its activation `ahead`. Returns `None` if more time might help.
+    async fn try_small(&self, ddl: &Ddl, planned: &Arc<PlannedStatement>, ahead: meridian_types::Duration) -> Result<Option<bool>> {
         let guard = self.catalog.acquire().await.map_err(sql_error)?;
         let txn: Arc<dyn KvTxn> = Arc::from(self.kv.begin(ReadWriteOptions::default()));
         let statement = self.statement(txn.clone(), guard.snapshot().clone(), planned);
@@ -56,13 +67,13 @@ impl DdlServices {
         };
         let made = tokio::time::timeout(ATTEMPT_TIMEOUT, made).await.ok().and_then(Result::ok);
         let at = match &made {
-            Some(_) => self.announce_small(&*txn, &guard, planned).await.ok(),
+            Some(stored) => self.announce_small(&*txn, &guard, planned, stored.valid_from, ahead).await.ok(),
             None => None,
         };
         let (Some(change), Some((at, permit))) = (made, at) else {
             txn.rollback().await;
             self.cancel.check()?;
-            return Ok(false);
+            return Ok(made.is_none().then_some(false));
         };
         let committed = self.cancel.commit(&*txn).await;
         let is_committed = if is_ambiguous(&committed) {
@@ -73,12 +84,13 @@ impl DdlServices {
             committed.is_ok()
         };
         if is_committed {
+            self.pace.note_no_new_job(change.version);
             self.in_force(change.version, at).await.map_err(not_retryable)?;
         } else {
             txn.rollback().await;
             self.cancel.check()?;
         }
-        Ok(is_committed)
+        Ok(is_committed.then_some(true))
     }
 
     /// `true` if the table has fewer rows than the setting allows. Counts them in a snapshot, without locks.
@@ -111,16 +123,23 @@ impl DdlServices {
         txn: &dyn KvTxn,
         guard: &CatalogGuard,
         planned: &PlannedStatement,
+        previous: Timestamp,
+        mut ahead: meridian_types::Duration,
     ) -> Result<(Timestamp, meridian_catalog::CommitPermit)> {
-        // With an unreachable node, the locks would be held until its schema lease expires. Leave that case to a job.
-        let nodes = self.cluster.nodes().await.map_err(sql_error)?;
-        if nodes.iter().any(|node| !node.is_live) {
-            return Err(outdated_plan());
-        }
-        let activation = self.fence(&mut self.pace.ahead()).await?;
+        let activation = match self.tell_fence(previous, &mut ahead).await? {
+            Some(activation) => activation,
+            None => {
+                // With an unreachable node, the locks would be held until its schema lease expires. A job holds none.
+                let nodes = self.cluster.nodes().await.map_err(sql_error)?;
+                if nodes.iter().any(|node| !node.is_live) {
+                    return Err(outdated_plan());
+                }
+                self.store_fence(&mut ahead).await?
+            }
+        };
         let at = activation.at;
         self.pace.note_announced(activation, self.timestamp()?);
-        self.stamp(txn, at).await.map_err(catalog_error)?;
+        self.stamp(txn, activation).await.map_err(catalog_error)?;
         let permit = self.catalog.commit_permit(guard, &planned.uses).await.map_err(sql_error)?;
         let permit = permit.ok_or_else(outdated_plan)?;
         txn.limit_commit_timestamp(permit.limit());

@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use meridian_kv_api::{FragmentPage, FragmentRequest};
-use meridian_rpc::admin::{
+use meridian_rpc::admin::{CatalogNews, 
     AdminError, AdminHandler, BootstrapRequest, Departure, InitReply, JoinReply, JoinRequest, NodeAddress,
     NodeStatus, SessionStatus, Signal, TransactionStatus, Usage,
 };
@@ -35,7 +35,7 @@ pub(crate) trait Running: Send + Sync {
     fn status(&self, status: &mut NodeStatus, within: &Span);
     fn locks(&self, limit: usize) -> Vec<LockStatus>;
     fn transactions(&self, limit: usize) -> Vec<TransactionStatus>;
-    async fn publish_catalog(&self, version: u64) -> Result<(), AdminError>;
+    async fn publish_catalog(&self, news: CatalogNews) -> Result<(), AdminError>;
     /// The id of the node that has this folder: the one that it has been given, or a new one.
     async fn admit(&self, node: &NodeAddress) -> Result<NodeId, AdminError>;
     async fn drain(&self) -> Result<u64, AdminError>;
@@ -290,8 +290,8 @@ impl AdminHandler for Admin {
         Ok(self.running()?.transactions(limit))
     }
 
-    async fn publish_catalog(&self, version: u64) -> Result<(), AdminError> {
-        self.running()?.publish_catalog(version).await
+    async fn publish_catalog(&self, news: CatalogNews) -> Result<(), AdminError> {
+        self.running()?.publish_catalog(news).await
     }
 
     async fn drain(&self) -> Result<u64, AdminError> {

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use meridian_member::{Decommissioned, Member as Store, MemberConfig};
 use meridian_node::{NodeClock, NodeOptions};
 use meridian_pgwire_server::{CancelElsewhere, CancelRegistry, PgServer, may_be_at};
-use meridian_rpc::admin::{
+use meridian_rpc::admin::{CatalogNews, 
     AdminError, BootstrapRequest, Departure, DiskStatus, NodeAddress, NodeStatus, SessionStatus, Signal,
     TransactionStatus, Usage,
 };
@@ -284,8 +284,8 @@ impl Running for RunningMember {
         open.into_iter().map(|(txn, buffered_bytes)| TransactionStatus { txn, buffered_bytes }).collect()
     }
 
-    async fn publish_catalog(&self, version: u64) -> Result<(), AdminError> {
-        self.store.catalog.publish(version).await.map_err(|e| AdminError::Failed { detail: e.to_string() })
+    async fn publish_catalog(&self, news: CatalogNews) -> Result<(), AdminError> {
+        self.store.hear(news).await.map_err(|e| AdminError::Failed { detail: e.to_string() })
     }
 
     async fn admit(&self, node: &NodeAddress) -> Result<NodeId, AdminError> {

@@ -8,7 +8,7 @@ use meridian_kv_api::{
     ClockInfo, ClockSourceInfo, EpsilonInfo, FragmentPage, FragmentRequest, KvError, NodeInfo, SessionStatus,
     Signal, Usage,
 };
-use meridian_rpc::admin::{AdminError, NO_REPLICAS, NodeStatus};
+use meridian_rpc::admin::{CatalogNews, AdminError, NO_REPLICAS, NodeStatus};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus};
 use meridian_types::{NodeId, Span, TxnId};
@@ -140,7 +140,7 @@ impl NodeAdmin for PeerNodes {
         Ok(!status.draining && is_well && status.clock.interval.is_some())
     }
 
-    async fn publish_catalog(&self, node: NodeId, version: u64) -> Result<(), KvError> {
-        self.peer(node)?.publish_catalog(version).await.map_err(unavailable)
+    async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {
+        self.peer(node)?.publish_catalog(news).await.map_err(unavailable)
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use meridian_rpc::admin::{AdminError, AdminHandler, NodeAddress, NodeStatus, SessionStatus, Signal, Usage};
+use meridian_rpc::admin::{CatalogNews, AdminError, AdminHandler, NodeAddress, NodeStatus, SessionStatus, Signal, Usage};
 use meridian_rpc::{AdminClient, Security};
 use meridian_types::{NodeId, Span, TxnId};
 use parking_lot::RwLock;
@@ -207,10 +207,10 @@ impl Peer {
         }
     }
 
-    pub(crate) async fn publish_catalog(&self, version: u64) -> Result<(), AdminError> {
+    pub(crate) async fn publish_catalog(&self, news: CatalogNews) -> Result<(), AdminError> {
         match self {
-            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.publish_catalog(version).await,
-            Peer::Remote(client) => client.publish_catalog(version).await,
+            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.publish_catalog(news).await,
+            Peer::Remote(client) => client.publish_catalog(news).await,
         }
     }
 }

@@ -137,21 +137,28 @@ impl Lease {
     }
 }
 
-/// A transaction that is younger than this, in microseconds, is cheap to retry.
-const SHORT_MICROS: i64 = 1_000_000;
+/// At each of these ages, in microseconds, a retry of a transaction becomes a level more costly.
+const AGES_MICROS: [i64; 3] = [50_000, 250_000, 1_000_000];
 
 impl Txn {
     /// How much it would cost if the commit of the draft missed its activation: 0 for a retry that nobody notices, and
     /// more up to a 40001.
     fn caution(&self, now: i64, may_retry: bool) -> u32 {
         if !may_retry || self.follows_commit || (self.is_explicit && self.journal.lost().is_some()) {
-            return self.retries() + 3;
+            return self.retries() + 5;
         }
-        // New objects get other oids in a retry, so a query after the first change might answer differently.
         let only_reads = |step: &Step| matches!(&step.action, Action::Run(call) if call.plan.planned.is_read_only && !is_routine(&call.plan.planned));
-        let is_query = |step: &Step| !matches!(&step.action, Action::Run(call) if call.plan.planned.tag != CommandTag::Select);
-        let is_repeatable = !self.journal.steps().iter().skip_while(|step| only_reads(step)).any(is_query);
-        self.retries() + u32::from(!is_repeatable || now - self.started > SHORT_MICROS)
+        let has_rows = |step: &Step| !matches!(&step.action, Action::Run(call) if matches!(call.plan.planned.tag, CommandTag::Plain(_)) && call.plan.planned.columns.is_none());
+        let shows_oids = |step: &Step| match &step.action {
+            Action::Run(call) => call.plan.planned.columns.as_ref().is_some_and(|all| all.iter().any(|c| c.ty.is_oid_like())),
+            _ => true,
+        };
+        let steps = self.journal.steps();
+        // A retry must repeat its answers. Rows may have changed by then, and new objects certainly get other oids.
+        let would_fail = self.has_lasting_effects || steps.iter().skip_while(|step| only_reads(step)).any(shows_oids);
+        let of_answers = if would_fail { 2 } else { u32::from(steps.iter().any(has_rows)) };
+        let of_age = AGES_MICROS.iter().filter(|age| now - self.started > **age).count();
+        self.retries() + of_answers.max(of_age as u32)
     }
 
     /// `true` if the transaction has changed stored descriptors.

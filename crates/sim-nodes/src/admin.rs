@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
+use meridian_rpc::admin::CatalogNews;
 use meridian_kv::{NodeAdmin, NodeLoad, NodeReport};
 use meridian_kv_api::{ClockInfo, KvError, NodeInfo, SessionStatus, Signal};
 use meridian_member::Member;
@@ -139,9 +140,9 @@ impl NodeAdmin for WorldAdmin {
         self.ask(node, |member| Box::pin(async move { member.may_lead() })).await
     }
 
-    async fn publish_catalog(&self, node: NodeId, version: u64) -> Result<(), KvError> {
+    async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {
         let published = self
-            .ask(node, move |member| Box::pin(async move { member.catalog.publish(version).await }))
+            .ask(node, move |member| Box::pin(async move { member.hear(news).await }))
             .await?;
         published.map_err(|error| KvError::Unavailable { detail: error.to_string() })
     }

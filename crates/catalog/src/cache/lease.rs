@@ -26,6 +26,7 @@
 //! # Special cases
 //! - A transaction whose objects are unchanged can cross `T` ([`SchemaLease::advance`], [`SchemaLease::permit`]).
 //! - A change that cannot conflict with any plan, such as a new table, takes effect with its commit and needs no fence.
+//! - A near fence is not stored, but told to every node ([`SchemaLease::heed_fence`], docs/decisions/0081).
 //! - A refresh reads the node's [`Licence`](super::Licence) in the same snapshot as the version. Once the licence is
 //!   withdrawn, the lease is no longer extended, but fences still apply.
 //! - A node that has no valid lease and finds a pending version may have missed an earlier activation. It does not know
@@ -95,6 +96,8 @@ pub struct SchemaLease {
     pub(super) confirmed: Option<Confirmed>,
     /// The licence was withdrawn.
     has_left: bool,
+    /// Fences that the store does not know, until a refresh has read above them.
+    told: Vec<Timestamp>,
 }
 
 /// A version that refreshes found in force at `from` and at `through`, and therefore at all times in between.
@@ -114,7 +117,7 @@ impl Default for SchemaLease {
             pending: None,
             retired: Vec::new(),
             confirmed: None,
-            has_left: false,
+            has_left: false, told: Vec::new(),
         }
     }
 }
@@ -267,12 +270,23 @@ impl SchemaLease {
     /// Sets the fence that was read at `read_at`, and lifts earlier fences that have passed without a new version.
     fn apply_fence(&mut self, found: CatalogState, read_at: Timestamp) {
         let newest = found.stored.valid_from;
-        let announced = found.fence.filter(|fence| *fence > newest && *fence > read_at);
+        let is_open = |fence: &Timestamp| *fence > newest && *fence > read_at;
+        self.told.retain(is_open);
+        let announced = self.told.iter().copied().chain(found.fence.filter(is_open)).min();
         for version in self.in_use().chain(&self.pending) {
-            version.lift_fence(newest, read_at);
+            version.lift_fence(newest, read_at, announced);
             if let Some(fence) = announced {
                 version.set_fence(fence);
             }
+        }
+    }
+
+    /// Sets a fence that is not stored. It also applies to versions that are loaded before it has passed.
+    pub fn heed_fence(&mut self, at: Timestamp) {
+        // Otherwise the message was overtaken by a later change, and no refresh would lift its fence.
+        if self.newest().valid_from < at {
+            self.told.push(at);
+            self.in_use().chain(&self.pending).for_each(|version| version.set_fence(at));
         }
     }
 

@@ -67,6 +67,9 @@ impl std::fmt::Debug for CatalogCache {
 }
 
 impl CatalogCache {
+    /// The furthest ahead of the true time that a fence may be told without being stored. All nodes must agree on it.
+    pub const TOLD_AHEAD_MAX: Duration = Duration::from_millis(50);
+
     /// An empty cache. The first [`CatalogCache::acquire`] loads the catalog.
     pub fn new(kv: Arc<dyn Kv>, lease: Duration) -> Self {
         CatalogCache {
@@ -84,6 +87,17 @@ impl CatalogCache {
     #[must_use]
     pub fn under(self, licence: Licence) -> Self {
         CatalogCache { licence: Some(licence), ..self }
+    }
+
+    /// Loads the catalog of a starting node, which must plan nothing before. The node may have missed a told fence, so
+    /// it reads again once all such fences have passed.
+    ///
+    /// # Errors
+    /// As for [`CatalogCache::acquire`].
+    pub async fn start(&self) -> Result<(), KvError> {
+        self.acquire().await?;
+        self.wait_past(self.kv.now()?.latest() + Self::TOLD_AHEAD_MAX).await?;
+        self.refresh().await.map_err(kv_error)
     }
 
     /// The current version number; 0 before the first refresh.
@@ -278,19 +292,34 @@ impl CatalogCache {
     /// fence. A schema change calls this on every node after it announces `version`, and again after it commits.
     pub async fn publish(&self, version: u64) -> Result<(), CatalogError> {
         self.refresh_unless(|_, state| state.newest_version() >= version).await?;
+        self.await_fenced_commits().await
+    }
+
+    /// Like [`CatalogCache::publish`], for a fence that is told instead of stored. Reads nothing.
+    pub async fn heed_fence(&self, at: Timestamp) -> Result<(), CatalogError> {
+        self.state.lock().heed_fence(at);
+        self.await_fenced_commits().await
+    }
+
+    async fn await_fenced_commits(&self) -> Result<(), CatalogError> {
         let fences = self.state.lock().fences();
         for fence in fences {
             fence.commits_before().await;
-            let Some(abandoned) = fence.abandoned() else { continue };
-            loop {
-                let now = self.kv.now()?;
-                if now.earliest() > abandoned {
-                    break;
-                }
-                tokio::time::sleep((abandoned.since(now.earliest()) + Duration::from_millis(1)).into()).await;
+            if let Some(abandoned) = fence.abandoned() {
+                self.wait_past(abandoned).await?;
             }
         }
         Ok(())
+    }
+
+    async fn wait_past(&self, at: Timestamp) -> Result<(), KvError> {
+        loop {
+            let now = self.kv.now()?.earliest();
+            if now > at {
+                return Ok(());
+            }
+            tokio::time::sleep((at.since(now) + Duration::from_millis(1)).into()).await;
+        }
     }
 
     /// The catalog that transactions at a timestamp use.

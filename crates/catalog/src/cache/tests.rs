@@ -316,6 +316,35 @@ async fn write_licence(kv: &MemoryKv, value: &'static [u8]) {
 }
 
 #[tokio::test]
+async fn told_fences_bound_later_versions_and_lapse_one_by_one() {
+    let (kv, cache) = booted().await;
+    let old = cache.acquire().await.unwrap();
+    let (version, _) = commit(&kv, create(log())).await;
+    let first = kv.now().unwrap().latest() + Duration::from_millis(1);
+    let second = first + Duration::from_millis(2);
+    cache.heed_fence(first).await.unwrap();
+    cache.heed_fence(second).await.unwrap();
+    assert_eq!(old.limit(), first.prev());
+    cache.publish(version).await.unwrap();
+    assert_eq!(cache.acquire().await.unwrap().limit(), first.prev());
+    kv.advance(Duration::from_millis(2));
+    assert_eq!(cache.acquire().await.unwrap().limit(), second.prev());
+    kv.advance(Duration::from_millis(2));
+    assert!(cache.acquire().await.unwrap().limit() > second);
+}
+
+#[tokio::test]
+async fn a_told_fence_that_comes_after_a_later_version_is_ignored() {
+    let (kv, cache) = booted().await;
+    let at = announce(&kv, Duration::from_millis(1)).await;
+    commit_at(&kv, create(log()), at).await;
+    kv.advance(Duration::from_millis(2));
+    let guard = cache.acquire().await.unwrap();
+    cache.heed_fence(at.prev()).await.unwrap();
+    assert!(guard.limit() > at);
+}
+
+#[tokio::test]
 async fn a_node_without_licence_has_no_lease_and_heeds_fences() {
     let (kv, _) = booted().await;
     let (first, _) = commit(&kv, create(log())).await;

@@ -27,8 +27,7 @@ use tokio::sync::Notify;
 
 use crate::snapshot::CatalogSnapshot;
 
-/// How long a fence waits for commits before it asks them to abort. Most commits end sooner, and a transaction block
-/// announces its activation further ahead than this.
+/// How long a fence waits for commits before it asks them to abort. Most commits end sooner.
 const GRACE_PERIOD: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// No fence.
@@ -89,12 +88,14 @@ impl Version {
     }
 
     /// Removes a fence whose change has failed. `newest` is the activation time of the newest version as read at
-    /// `seen`, so no version took effect at a fence in `(newest, seen]`.
-    pub(super) fn lift_fence(&self, newest: Timestamp, seen: Timestamp) {
+    /// `seen`, so no version took effect at a fence in `(newest, seen]`. `next` replaces it in one step, because a
+    /// change may be waiting for the commits before that one.
+    pub(super) fn lift_fence(&self, newest: Timestamp, seen: Timestamp, next: Option<Timestamp>) {
+        let next = next.map_or(NONE, |at| at.as_nanos());
         let fence = self.fence.load(Ordering::SeqCst);
         if fence > newest.as_nanos() && fence <= seen.as_nanos() {
             // If the value has changed, a later refresh has set another fence, which must stay.
-            let _ = self.fence.compare_exchange(fence, NONE, Ordering::SeqCst, Ordering::SeqCst);
+            let _ = self.fence.compare_exchange(fence, next, Ordering::SeqCst, Ordering::SeqCst);
         }
     }
 

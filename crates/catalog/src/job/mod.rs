@@ -326,6 +326,11 @@ impl Job {
         }
     }
 
+    /// It is unfinished, and other changes of its table must wait for it.
+    pub fn changes_table(&self) -> bool {
+        self.table.is_some() && !self.state.is_over() && !matches!(self.work, JobWork::Clean { .. })
+    }
+
     /// One job.
     pub async fn get(txn: &dyn KvTxn, id: JobId, locking: Locking) -> Result<Option<Job>, CatalogError> {
         let key = SystemKey::Job(id).encode();

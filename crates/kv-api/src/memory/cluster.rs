@@ -162,6 +162,10 @@ impl Cluster for MemoryKv {
         Ok(*next)
     }
 
+    async fn tell_fence(&self, _at: meridian_types::Timestamp) -> Result<(), KvError> {
+        Ok(())
+    }
+
     async fn publish_catalog(&self, _version: u64) -> Result<(), KvError> {
         drop(self.inner.publications.lock().await);
         Ok(())

@@ -6,7 +6,7 @@ use meridian_keys::SystemKey;
 use meridian_kv_api::{
     ClockInfo, Cluster, KvError, KvWrite, Locking, NodeInfo, ReplicaChange, SessionStatus, Signal,
 };
-use meridian_rpc::admin::NodeAddress;
+use meridian_rpc::admin::{CatalogNews, NodeAddress};
 use meridian_shard::{LockStatus, Outcome, Recovery, ReplicaStatus, Response, Vote};
 use meridian_types::{Ballot, FolderId, NodeId, Slot, Timestamp, TxnId};
 use parking_lot::Mutex;
@@ -103,9 +103,9 @@ impl NodeAdmin for Nodes {
         self.check(node).map(|()| true)
     }
 
-    async fn publish_catalog(&self, node: NodeId, version: u64) -> Result<(), KvError> {
+    async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {
         self.check(node)?;
-        self.published.lock().push((node, version));
+        if let CatalogNews::Version(version) = news { self.published.lock().push((node, version)); }
         let hangs = *self.hanging.lock() == Some(node);
         if hangs { std::future::pending().await } else { Ok(()) }
     }

@@ -173,7 +173,7 @@ impl NodeAdmin for Node {
         Ok(true)
     }
 
-    async fn publish_catalog(&self, _node: NodeId, _version: u64) -> Result<(), KvError> {
+    async fn publish_catalog(&self, _node: NodeId, _news: meridian_rpc::admin::CatalogNews) -> Result<(), KvError> {
         Ok(())
     }
 }

@@ -256,6 +256,11 @@ impl KvTxn for Txn {
         Box::pin(self.hide_buffer()).await
     }
 
+    async fn send_buffer(&self) -> Result<(), KvError> {
+        self.open()?.load.check_whole()?;
+        Box::pin(self.hide_buffer()).await
+    }
+
     async fn begin_load(self: Arc<Self>, rows: NewRows) -> Result<Loading, KvError> {
         self.load_rows(rows).await
     }

@@ -50,7 +50,7 @@ impl AdminHandler for NoAdmin {
     async fn transactions(&self, _: usize) -> Result<Vec<TransactionStatus>, AdminError> {
         nobody()
     }
-    async fn publish_catalog(&self, _: u64) -> Result<(), AdminError> {
+    async fn publish_catalog(&self, _: meridian_rpc::admin::CatalogNews) -> Result<(), AdminError> {
         nobody()
     }
     async fn drain(&self) -> Result<u64, AdminError> {

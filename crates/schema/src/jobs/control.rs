@@ -322,15 +322,18 @@ impl DdlServices {
     }
 
     /// An unfinished job that changes one of the tables. Clean-up jobs do not count.
-    async fn job_on(&self, tables: &[TableId]) -> Result<Option<Job>> {
-        if tables.is_empty() {
+    pub(crate) async fn job_on(&self, tables: &[TableId]) -> Result<Option<Job>> {
+        // A job of a later version has changed its table's descriptor, so the commit finds that conflict.
+        let version = self.catalog.version();
+        if tables.iter().all(|table| table.is_temporary()) || self.pace.is_jobless(version) {
             return Ok(None);
         }
-        let concerns = |job: &Job| {
-            let is_open = !job.state.is_over() && !matches!(job.work, JobWork::Clean { .. });
-            is_open && job.table.is_some_and(|table| tables.contains(&table))
-        };
-        Ok(self.cancel.guard(self.jobs()).await??.into_iter().find(concerns))
+        let mut open = self.cancel.guard(self.jobs()).await??;
+        open.retain(Job::changes_table);
+        if open.is_empty() {
+            self.pace.note_jobless(version);
+        }
+        Ok(open.into_iter().find(|job| job.table.is_some_and(|table| tables.contains(&table))))
     }
 
     /// Claims jobs that have no runner, with at most `room` clean-up jobs among them, and deletes old records. Every

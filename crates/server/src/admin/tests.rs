@@ -27,7 +27,7 @@ impl Running for Created {
         Vec::new()
     }
 
-    async fn publish_catalog(&self, _: u64) -> Result<(), AdminError> {
+    async fn publish_catalog(&self, _: meridian_rpc::admin::CatalogNews) -> Result<(), AdminError> {
         Ok(())
     }
 

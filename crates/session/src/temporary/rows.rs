@@ -341,6 +341,10 @@ impl KvTxn for Beside {
         self.kv.written_bytes()
     }
 
+    async fn send_buffer(&self) -> Result<(), KvError> {
+        self.kv.send_buffer().await
+    }
+
     async fn send_ahead(&self) -> Result<(), KvError> {
         self.kv.send_ahead().await
     }
