@@ -2,10 +2,10 @@
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogChange, CatalogGuard, CatalogSnapshot, Claims, Draft, ObjectId, TableId, TriggerEvent,
+    CatalogChange, CatalogGuard, CatalogSnapshot, Claims, Draft, ObjectId, TableId,
 };
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_exec::for_schema::{Triggers, fill_table};
+use meridian_exec::for_schema::fill_table;
 use meridian_exec::table::check_writable;
 use meridian_exec::{Statement, is_ambiguous, outdated_plan, sql_error};
 use meridian_kv_api::KvTxn;
@@ -117,22 +117,8 @@ impl DdlServices {
                         .await?;
                 }
                 Ddl::Truncate { tables, restart } => {
-                    let triggers: Vec<Triggers> =
-                        tables.iter().filter_map(|table| Triggers::of(statement, table)).collect();
-                    for triggers in &triggers {
-                        triggers.before_statement(statement, TriggerEvent::Truncate, &[]).await?;
-                    }
-                    rows::publish_truncate(statement, tables, !restart.is_empty()).await?;
-                    for table in tables {
-                        check_writable(table)?;
-                        rows::truncate(statement, table).await?;
-                    }
-                    for triggers in &triggers {
-                        triggers.after_statement(statement, TriggerEvent::Truncate, &[]).await?;
-                    }
-                    statement.settle().await?;
-                    if !restart.is_empty() {
-                        let changes = self.restart(restart).await?;
+                    let changes = self.truncate(statement, tables, restart).await?;
+                    if !changes.is_empty() {
                         self.apply(statement, committed, changes, &mut outcome).await?;
                     }
                     return Ok(outcome);

@@ -55,6 +55,7 @@ mod roles;
 mod rows;
 mod sequence;
 mod small;
+mod truncate;
 
 pub use backup::Names;
 pub use jobs::{Directive, Running, is_outage};
@@ -129,6 +130,8 @@ pub struct DdlServices {
     pub planned_on: Option<u64>,
     /// Takes the changes of a statement that is a part of a transaction.
     pub block: Option<BlockChange>,
+    /// The transaction commits right after this statement.
+    pub is_last: bool,
     /// The session's `lock_timeout`.
     pub lock_timeout: Option<std::time::Duration>,
 }

@@ -60,14 +60,18 @@ impl<'a> RowPages<'a> {
     }
 }
 
-/// Removes all rows of a table within the statement's transaction.
-pub(crate) async fn truncate(statement: &Statement, table: &TableDesc) -> Result<()> {
+/// `true` if a table is emptied by removing the keys that a scan of its storage finds.
+pub(crate) fn is_self_contained(statement: &Statement, table: &TableDesc) -> bool {
     let is_shared = table.interleave.is_some() || statement.catalog.children(table.id).next().is_some();
     // The entries of an index that is being filled may come after a look at them, so that they are removed unseen.
     let is_filled =
         table.successor.is_some() || table.indexes.iter().any(|index| index.state != IndexState::Public);
-    if is_shared || is_filled {
-        // Or rows of other tables lie between.
+    !is_shared && !is_filled
+}
+
+/// Removes all rows of a table within the statement's transaction.
+pub(crate) async fn truncate(statement: &Statement, table: &TableDesc) -> Result<()> {
+    if !is_self_contained(statement, table) {
         let writer = TableWriter::new(&statement.catalog, table)?;
         let mut pages = RowPages::new(statement, table, Locking::EXCLUSIVE)?;
         while let Some((keys, batch)) = pages.next().await? {
@@ -126,7 +130,7 @@ async fn mark_truncated(statement: &Statement, tables: &[TableRef]) -> Result<()
     statement.wait(statement.txn.write(lasting.map(mark).collect())).await
 }
 
-fn removals(rows: KeyValues) -> Vec<KvWrite> {
+pub(crate) fn removals(rows: KeyValues) -> Vec<KvWrite> {
     rows.into_iter().map(|(key, _)| KvWrite { key, value: None }).collect()
 }
 

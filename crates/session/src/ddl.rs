@@ -79,6 +79,7 @@ impl Session {
             activate_at,
             planned_on: None,
             block: None,
+            is_last: false,
             lock_timeout: effective.lock_timeout,
             temporary: self.temporary.as_ref().map(|temporary| temporary.objects.clone()),
         }
@@ -319,7 +320,8 @@ impl Session {
         let begin = || BlockChange::new(Draft::new(lease.base().clone()).into());
         let block = Some(t.changed_catalog.get_or_insert_with(begin).clone());
         let (statement_text, planned_on) = (plan.text(), Some(committed.version()));
-        let services = DdlServices { statement_text, planned_on, block, ..self.ddl_services() };
+        let is_last = !t.is_explicit && !t.has_more && !t.calls.is_nested();
+ let services = DdlServices { statement_text, planned_on, block, is_last, ..self.ddl_services() };
         let change = std::pin::pin!(services.run_in_transaction(ddl, &statement, &committed));
         let begun = tokio::time::Instant::now();
         let outcome = self.serve(change).await?;

@@ -233,6 +233,7 @@ impl SessionFactory {
             activate_at: None,
             planned_on: None,
             block: None,
+            is_last: false,
             lock_timeout: None,
             temporary: None,
         })

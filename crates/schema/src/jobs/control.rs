@@ -24,6 +24,8 @@ const NOTICE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
 const KEEP: Duration = Duration::from_secs(24 * 3600);
 /// Most finished jobs kept of each kind. Every search for a job reads all records.
 const KEEP_MAX: usize = 256;
+/// So many replaced storages and dropped indexes count as one dropped table, whose clean-up also changes the catalog.
+const STORAGES_PER_DROP: usize = 8;
 
 impl DdlServices {
     /// A new job without a runner. It is not stored yet.
@@ -336,17 +338,18 @@ impl DdlServices {
         Ok(open.into_iter().find(|job| job.table.is_some_and(|table| tables.contains(&table))))
     }
 
-    /// Claims jobs that have no runner, with at most `room` clean-up jobs among them, and deletes old records. Every
+    /// Claims jobs that have no runner, with the clean-up of at most `room` dropped tables, and deletes old records. Every
     /// node calls this periodically and runs the returned jobs.
     pub async fn adopt_jobs(&self, room: usize) -> Result<Vec<Job>> {
         let now = self.kv.now().map_err(sql_error)?;
         let jobs = self.jobs().await?;
         let mut over: Vec<&Job> = jobs.iter().filter(|j| j.state.is_over()).collect();
         over.sort_by_key(|job| std::cmp::Reverse(job.finished));
-        // The limit is per kind, so that frequent backups do not push out the records that UNDROP TABLE needs.
-        let mut kept: BTreeMap<&str, usize> = BTreeMap::new();
+        // The limit is per kind, so that backups and TRUNCATE do not push out the records that UNDROP TABLE needs.
+        let mut kept: BTreeMap<(&str, bool), usize> = BTreeMap::new();
         for job in over {
-            let of_kind = kept.entry(job.work.name()).or_default();
+            let is_drop = matches!(job.work, JobWork::Clean { forget: true, .. });
+ let of_kind = kept.entry((job.work.name(), is_drop)).or_default();
             *of_kind += 1;
             if *of_kind > KEEP_MAX || job.finished.is_some_and(|end| end + KEEP < now.earliest()) {
                 self.forget_job(job.id).await?;
@@ -355,11 +358,15 @@ impl DdlServices {
         let mut adopted = Vec::new();
         let mut cleans = 0;
         for job in jobs.iter().filter(|j| j.is_adoptable(now.earliest())) {
-            let is_clean = matches!(job.work, JobWork::Clean { .. });
-            if is_clean && cleans == room {
+            let weight = match job.work {
+                JobWork::Clean { forget: true, .. } => STORAGES_PER_DROP,
+                JobWork::Clean { .. } => 1,
+                _ => 0,
+            };
+            if cleans + weight > room.saturating_mul(STORAGES_PER_DROP) {
                 continue;
             }
-            cleans += usize::from(is_clean);
+            cleans += weight;
             let (runner, lease_end) = (self.cluster.local_node(), now.latest() + LEASE);
             let claim = |stored: &Job| {
                 stored.is_adoptable(now.earliest()).then(|| Job {
