@@ -8,13 +8,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
-use meridian_rpc::admin::CatalogNews;
 use meridian_keys::{Counter, SystemKey, meta_span};
 use meridian_kv_api::{
     ClockInfo, Cluster, FragmentPage, FragmentRequest, HotRange, Kv, KvError, KvWrite, LeaseInfo, LoadShape,
     LockInfo, Locking, MoveInfo, NodeInfo, ReadBound, ReadOnlyOptions, ReplicaChange, ScanRequest, ScrubInfo,
     SessionStatus, ShardInfo, Signal, TransactionInfo, txn_name,
 };
+use meridian_rpc::admin::CatalogNews;
 use meridian_shard::{LockMode, LockStatus, ReplicaStatus, Request, ShardDescriptor};
 use meridian_types::{GroupId, Key, NodeId, Span, TxnId};
 

@@ -12,7 +12,7 @@ use meridian_kv::nodes;
 use meridian_kv::{Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, Urgency};
 use meridian_kv_api::KvError;
 use meridian_node::{DiskModel, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
-use meridian_rpc::admin::{CatalogNews, BootstrapRequest, NodeAddress};
+use meridian_rpc::admin::{BootstrapRequest, CatalogNews, NodeAddress};
 use meridian_rpc::peer::Transport;
 use meridian_session::{ClusterSettings, ServerSettings, SessionFactory, TemporaryFiles};
 use meridian_shard::Recovery;

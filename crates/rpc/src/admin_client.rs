@@ -8,9 +8,9 @@ use meridian_types::{NodeId, Span, TxnId};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::admin::{CatalogNews, 
-    AdminError, BootstrapRequest, Departure, InitReply, JoinReply, JoinRequest, NodeAddress, NodeStatus,
-    SessionStatus, Signal, TransactionStatus,
+use crate::admin::{
+    AdminError, BootstrapRequest, CatalogNews, Departure, InitReply, JoinReply, JoinRequest, NodeAddress,
+    NodeStatus, SessionStatus, Signal, TransactionStatus,
 };
 use crate::grpc::{MESSAGE_BYTES_MAX, endpoint};
 use crate::security::Security;

@@ -11,7 +11,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status};
 
-use crate::admin::{CatalogNews, AdminError, AdminHandler, Departure, Signal};
+use crate::admin::{AdminError, AdminHandler, CatalogNews, Departure, Signal};
 use crate::admin_client::{ERROR_FIELD, name_of};
 use crate::grpc::{
     KEEP_ALIVE, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PeerEndpoint, PeerService, WINDOW_BYTES,

@@ -201,7 +201,11 @@ async fn administration_and_time_are_answered() {
     assert_eq!(client.init().await, Err(AdminError::AlreadyInitialised));
     assert_eq!(client.locks(1).await, Err(AdminError::NotInitialised));
     for news in [CatalogNews::Version(9), CatalogNews::Fence(meridian_types::Timestamp::from_nanos(7))] {
-assert_eq!(client.publish_catalog(news).await, Err(AdminError::Failed { detail: format!("{news:?}") })); }
+        assert_eq!(
+            client.publish_catalog(news).await,
+            Err(AdminError::Failed { detail: format!("{news:?}") })
+        );
+    }
     assert_eq!(client.drain().await, Ok(7));
     let departure = Departure { node: NodeId::new(4), replicas_left: 3, is_out: false };
     assert_eq!(client.decommission(Some(NodeId::new(4))).await, Ok(departure));

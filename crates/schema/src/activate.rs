@@ -12,7 +12,8 @@
 //! is unknown, a read of the catalog at `T - 1` settles it.
 
 use meridian_catalog::{
-    CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, CatalogVersion, Claims, JobState,
+    CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, CatalogVersion, Claims,
+    JobState,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::{is_ambiguous, is_retry, sql_error};
@@ -25,7 +26,8 @@ use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
 /// Least lead time for a long transaction block, whose whole commit must fit in before the activation.
 const AHEAD_OF_BLOCK: Duration = Duration::from_millis(150);
 /// The same for blocks that lose little by a miss, for each level of caution.
-const AHEAD_OF_SHORT_BLOCK: [Duration; 3] = [Duration::from_millis(3), Duration::from_millis(10), Duration::from_millis(45)];
+const AHEAD_OF_SHORT_BLOCK: [Duration; 3] =
+    [Duration::from_millis(3), Duration::from_millis(10), Duration::from_millis(45)];
 /// Lead time for writing one descriptor.
 const MICROS_PER_CHANGE: u64 = 50;
 /// So many written bytes delay a commit hardly at all.
@@ -146,7 +148,8 @@ impl DdlServices {
                 Ok(Err(CatalogError::Kv(KvError::Retry { .. }) | CatalogError::Fenced { .. })) => {}
                 Ok(verdict) => {
                     let (stored, at) = self.unless_refused(verdict).await?;
-                    if !changes.iter().any(|c| matches!(c, CatalogChange::SetJob(job) if job.changes_table())) {
+                    if !changes.iter().any(|c| matches!(c, CatalogChange::SetJob(job) if job.changes_table()))
+                    {
                         self.pace.note_no_new_job(stored.version);
                     }
                     // If the previous version is still pending, an unannounced one takes effect together with it.
@@ -227,8 +230,15 @@ impl DdlServices {
 
     /// Announces the activation of a block's change. The lead time is `needs`, plus the time to send `bytes` to the
     /// shards.
-    pub(crate) async fn fence_block(&self, previous: Timestamp, needs: Duration, bytes: usize) -> Result<Activation> {
-        let sending = Duration::from_millis(bytes.saturating_sub(BLOCK_BYTES_FREE) as u64 / BLOCK_BYTES_PER_MILLISECOND);
+    pub(crate) async fn fence_block(
+        &self,
+        previous: Timestamp,
+        needs: Duration,
+        bytes: usize,
+    ) -> Result<Activation> {
+        let sending = Duration::from_millis(
+            bytes.saturating_sub(BLOCK_BYTES_FREE) as u64 / BLOCK_BYTES_PER_MILLISECOND,
+        );
         let (mut ahead, enough) =
             (needs + sending, Duration::from_nanos(needs.as_nanos() / 2).min(AHEAD_OF_BLOCK));
         for _ in 0..ATTEMPTS_MAX {
@@ -256,7 +266,11 @@ impl DdlServices {
 
     /// Waits for the `previous` activation, and announces the next by one round of messages. Returns `None` if it
     /// lies too far ahead for that, or if a node does not answer.
-    pub(crate) async fn tell_fence(&self, previous: Timestamp, ahead: &mut Duration) -> Result<Option<Activation>> {
+    pub(crate) async fn tell_fence(
+        &self,
+        previous: Timestamp,
+        ahead: &mut Duration,
+    ) -> Result<Option<Activation>> {
         self.cancel.guard(self.wait_until(previous)).await??;
         let most = CatalogCache::TOLD_AHEAD_MAX;
         let mut may_tell = self.activate_at.is_none() && self.catalog.latest().has(Gate::Catalog3);
@@ -341,7 +355,11 @@ impl DdlServices {
         Activation { at, is_stored, .. }: Activation,
     ) -> std::result::Result<(), CatalogError> {
         let before = self.kv.now()?.earliest();
-        if is_stored { CatalogStore::activate_at(txn, at, before).await?; } else { CatalogStore::set_activation(txn, at, before).await?; }
+        if is_stored {
+            CatalogStore::activate_at(txn, at, before).await?;
+        } else {
+            CatalogStore::set_activation(txn, at, before).await?;
+        }
         txn.limit_commit_timestamp(at.prev());
         Ok(())
     }

@@ -1,9 +1,7 @@
 //! Schema changes as a part of a transaction, and its commit (docs/decisions/0022).
 
 use futures::future::BoxFuture;
-use meridian_catalog::{
-    CatalogChange, CatalogGuard, CatalogSnapshot, Claims, Draft, ObjectId, TableId,
-};
+use meridian_catalog::{CatalogChange, CatalogGuard, CatalogSnapshot, Claims, Draft, ObjectId, TableId};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::for_schema::fill_table;
 use meridian_exec::table::check_writable;

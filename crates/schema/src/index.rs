@@ -232,7 +232,7 @@ pub(crate) async fn fill(services: &DdlServices, running: &Running, ids: &[Index
         if running.job().phase == JobPhase::Waiting {
             let spans = backfill::spans(services, &statement.catalog, &table).await?;
             let total = backfill::count(services, &statement, &table, &spans).await?;
-            running.begin_phase(JobPhase::Backfill, Some(total), spans);
+            running.begin_phase(JobPhase::Backfill, total, spans);
         }
         let left = running.job().rest;
         let indexes = backfill::entries(&statement.catalog, &table, ids)?;

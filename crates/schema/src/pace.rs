@@ -114,7 +114,9 @@ impl Pace {
         Pace(Arc::new(Shared {
             rest: AtomicU64::new(0),
             backup_rate: AtomicU64::new(BACKUP_RATE),
-            needed, recent: Mutex::default(), jobless_version: AtomicU64::new(u64::MAX),
+            needed,
+            recent: Mutex::default(),
+            jobless_version: AtomicU64::new(u64::MAX),
             small_table_rows: AtomicUsize::new(SMALL_TABLE_ROWS),
             threads,
         }))
@@ -307,7 +309,12 @@ mod tests {
             assert!(changes < 20);
         }
         pace.note(
-            Activation { at: Timestamp::ZERO + ms(9_000), ahead: ms(9_000), tells_need: false, is_stored: true },
+            Activation {
+                at: Timestamp::ZERO + ms(9_000),
+                ahead: ms(9_000),
+                tells_need: false,
+                is_stored: true,
+            },
             Timestamp::ZERO + ms(5_000),
         );
         assert!(pace.ahead() <= ms(100), "what waited for a lease says nothing");

@@ -73,7 +73,7 @@ pub(crate) async fn validate(services: &DdlServices, running: &Running) -> Resul
         if running.job().phase == JobPhase::Waiting {
             let spans = backfill::spans(services, &statement.catalog, &table).await?;
             let total = backfill::count(services, &statement, &table, &spans).await?;
-            running.begin_phase(JobPhase::Rewrite, Some(total), spans);
+            running.begin_phase(JobPhase::Rewrite, total, spans);
         }
         let (left, indexes) = (running.job().rest, all_entries(&statement.catalog, &table, Occasion::Found)?);
         let filled = backfill::fill(services, &statement.catalog, running, &table, &indexes, left).await?;

@@ -47,7 +47,12 @@ impl DdlServices {
     }
 
     /// One attempt, which announces its activation `ahead`. Returns `None` if more time might help.
-    async fn try_small(&self, ddl: &Ddl, planned: &Arc<PlannedStatement>, ahead: meridian_types::Duration) -> Result<Option<bool>> {
+    async fn try_small(
+        &self,
+        ddl: &Ddl,
+        planned: &Arc<PlannedStatement>,
+        ahead: meridian_types::Duration,
+    ) -> Result<Option<bool>> {
         let guard = self.catalog.acquire().await.map_err(sql_error)?;
         let txn: Arc<dyn KvTxn> = Arc::from(self.kv.begin(ReadWriteOptions::default()));
         let statement = self.statement(txn.clone(), guard.snapshot().clone(), planned);

@@ -35,7 +35,8 @@ impl DdlServices {
         tables: &[TableRef],
         restart: &[Arc<SequenceDesc>],
     ) -> Result<Vec<CatalogChange>> {
-        let triggers: Vec<Triggers> = tables.iter().filter_map(|table| Triggers::of(statement, table)).collect();
+        let triggers: Vec<Triggers> =
+            tables.iter().filter_map(|table| Triggers::of(statement, table)).collect();
         for triggers in &triggers {
             triggers.before_statement(statement, TriggerEvent::Truncate, &[]).await?;
         }
@@ -78,7 +79,8 @@ impl DdlServices {
                 None => {
                     lock_rows(statement, table).await?;
                     let storage = TableId(self.allocate().await?);
-                    changes.push(CatalogChange::ReplaceTable(Box::new(TableDesc { storage, ..table.next() })));
+                    changes
+                        .push(CatalogChange::ReplaceTable(Box::new(TableDesc { storage, ..table.next() })));
                     changes.push(self.clean_storage_later(table).await?);
                 }
             }
@@ -88,15 +90,25 @@ impl DdlServices {
 
     /// The sequences that need a new counter. One that has given no value needs none, unless a later statement could
     /// draw from it and be rolled back.
-    async fn to_restart(&self, statement: &Statement, sequences: &[Arc<SequenceDesc>]) -> Result<Vec<Arc<SequenceDesc>>> {
+    async fn to_restart(
+        &self,
+        statement: &Statement,
+        sequences: &[Arc<SequenceDesc>],
+    ) -> Result<Vec<Arc<SequenceDesc>>> {
         if !self.is_last || sequences.is_empty() {
             return Ok(sequences.to_vec());
         }
-        let key = |s: &Arc<SequenceDesc>| SystemKey::Sequence(DescriptorId::new(u64::from(s.counter_id().0))).encode();
+        let key = |s: &Arc<SequenceDesc>| {
+            SystemKey::Sequence(DescriptorId::new(u64::from(s.counter_id().0))).encode()
+        };
         let keys = sequences.iter().map(key).collect();
-        let txn = self.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true });
+        let txn =
+            self.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true });
         let counters = statement.wait(txn.multi_get(keys, Locking::SHARED)).await?;
-        let used = sequences.iter().zip(counters).filter(|(s, counter)| counter.is_some() || s.first != s.start || s.head.id.is_temporary());
+        let used = sequences
+            .iter()
+            .zip(counters)
+            .filter(|(s, counter)| counter.is_some() || s.first != s.start || s.head.id.is_temporary());
         Ok(used.map(|(sequence, _)| sequence.clone()).collect())
     }
 }
@@ -105,12 +117,17 @@ impl DdlServices {
 /// so would streams before the change log exists.
 fn may_move(statement: &Statement, tables: &[TableRef]) -> bool {
     let catalog = &statement.catalog;
-    let has_trigger = |table: &TableRef| table.notes.triggers.iter().any(|t| t.events & TriggerEvent::Truncate as u32 != 0);
+    let has_trigger =
+        |table: &TableRef| table.notes.triggers.iter().any(|t| t.events & TriggerEvent::Truncate as u32 != 0);
     catalog.has(Gate::ChangeLog) && statement.deferred.is_empty() && !tables.iter().any(has_trigger)
 }
 
 /// The deletes of all keys from `page` on, or `None` if there are more than `most`.
-async fn few_removals(statement: &Statement, mut page: ScanPage, most: usize) -> Result<Option<Vec<KvWrite>>> {
+async fn few_removals(
+    statement: &Statement,
+    mut page: ScanPage,
+    most: usize,
+) -> Result<Option<Vec<KvWrite>>> {
     let (mut writes, mut bytes) = (Vec::new(), 0);
     loop {
         statement.checkpoint().await?;
@@ -120,7 +137,8 @@ async fn few_removals(statement: &Statement, mut page: ScanPage, most: usize) ->
         }
         writes.extend(rows::removals(page.rows));
         let Some(span) = page.resume else { return Ok(Some(writes)) };
-        let request = ScanRequest { span, reverse: false, limit: most + 1 - writes.len(), locking: Locking::EXCLUSIVE };
+        let request =
+            ScanRequest { span, reverse: false, limit: most + 1 - writes.len(), locking: Locking::EXCLUSIVE };
         page = statement.wait(statement.txn.scan(request)).await?;
     }
 }
@@ -129,7 +147,8 @@ async fn few_removals(statement: &Statement, mut page: ScanPage, most: usize) ->
 /// reads. A writer on a shard that this node does not know yet is ordered before the TRUNCATE.
 async fn lock_rows(statement: &Statement, table: &TableDesc) -> Result<()> {
     for stretch in statement.txn.stretches(rows::row_span(&statement.catalog, table)?) {
-        let request = ScanRequest { span: stretch.span, reverse: false, limit: 1, locking: Locking::EXCLUSIVE };
+        let request =
+            ScanRequest { span: stretch.span, reverse: false, limit: 1, locking: Locking::EXCLUSIVE };
         statement.wait(statement.txn.scan(request)).await?;
     }
     Ok(())

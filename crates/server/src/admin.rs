@@ -14,9 +14,9 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use meridian_kv_api::{FragmentPage, FragmentRequest};
-use meridian_rpc::admin::{CatalogNews, 
-    AdminError, AdminHandler, BootstrapRequest, Departure, InitReply, JoinReply, JoinRequest, NodeAddress,
-    NodeStatus, SessionStatus, Signal, TransactionStatus, Usage,
+use meridian_rpc::admin::{
+    AdminError, AdminHandler, BootstrapRequest, CatalogNews, Departure, InitReply, JoinReply, JoinRequest,
+    NodeAddress, NodeStatus, SessionStatus, Signal, TransactionStatus, Usage,
 };
 use meridian_shard::LockStatus;
 use meridian_types::{ClusterId, FolderId, NodeId, Span, TxnId};

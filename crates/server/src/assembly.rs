@@ -9,9 +9,9 @@ use async_trait::async_trait;
 use meridian_member::{Decommissioned, Member as Store, MemberConfig};
 use meridian_node::{NodeClock, NodeOptions};
 use meridian_pgwire_server::{CancelElsewhere, CancelRegistry, PgServer, may_be_at};
-use meridian_rpc::admin::{CatalogNews, 
-    AdminError, BootstrapRequest, Departure, DiskStatus, NodeAddress, NodeStatus, SessionStatus, Signal,
-    TransactionStatus, Usage,
+use meridian_rpc::admin::{
+    AdminError, BootstrapRequest, CatalogNews, Departure, DiskStatus, NodeAddress, NodeStatus, SessionStatus,
+    Signal, TransactionStatus, Usage,
 };
 use meridian_rpc::peer::Transport;
 use meridian_session::SessionFactory;

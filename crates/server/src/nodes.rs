@@ -8,7 +8,7 @@ use meridian_kv_api::{
     ClockInfo, ClockSourceInfo, EpsilonInfo, FragmentPage, FragmentRequest, KvError, NodeInfo, SessionStatus,
     Signal, Usage,
 };
-use meridian_rpc::admin::{CatalogNews, AdminError, NO_REPLICAS, NodeStatus};
+use meridian_rpc::admin::{AdminError, CatalogNews, NO_REPLICAS, NodeStatus};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus};
 use meridian_types::{NodeId, Span, TxnId};

@@ -6,7 +6,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use meridian_rpc::admin::{CatalogNews, AdminError, AdminHandler, NodeAddress, NodeStatus, SessionStatus, Signal, Usage};
+use meridian_rpc::admin::{
+    AdminError, AdminHandler, CatalogNews, NodeAddress, NodeStatus, SessionStatus, Signal, Usage,
+};
 use meridian_rpc::{AdminClient, Security};
 use meridian_types::{NodeId, Span, TxnId};
 use parking_lot::RwLock;

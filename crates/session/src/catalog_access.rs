@@ -150,12 +150,15 @@ impl Txn {
         let only_reads = |step: &Step| matches!(&step.action, Action::Run(call) if call.plan.planned.is_read_only && !is_routine(&call.plan.planned));
         let has_rows = |step: &Step| !matches!(&step.action, Action::Run(call) if matches!(call.plan.planned.tag, CommandTag::Plain(_)) && call.plan.planned.columns.is_none());
         let shows_oids = |step: &Step| match &step.action {
-            Action::Run(call) => call.plan.planned.columns.as_ref().is_some_and(|all| all.iter().any(|c| c.ty.is_oid_like())),
+            Action::Run(call) => {
+                call.plan.planned.columns.as_ref().is_some_and(|all| all.iter().any(|c| c.ty.is_oid_like()))
+            }
             _ => true,
         };
         let steps = self.journal.steps();
         // A retry must repeat its answers. Rows may have changed by then, and new objects certainly get other oids.
-        let would_fail = self.has_lasting_effects || steps.iter().skip_while(|step| only_reads(step)).any(shows_oids);
+        let would_fail =
+            self.has_lasting_effects || steps.iter().skip_while(|step| only_reads(step)).any(shows_oids);
         let of_answers = if would_fail { 2 } else { u32::from(steps.iter().any(has_rows)) };
         let of_age = AGES_MICROS.iter().filter(|age| now - self.started > **age).count();
         self.retries() + of_answers.max(of_age as u32)

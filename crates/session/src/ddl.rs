@@ -321,7 +321,7 @@ impl Session {
         let block = Some(t.changed_catalog.get_or_insert_with(begin).clone());
         let (statement_text, planned_on) = (plan.text(), Some(committed.version()));
         let is_last = !t.is_explicit && !t.has_more && !t.calls.is_nested();
- let services = DdlServices { statement_text, planned_on, block, is_last, ..self.ddl_services() };
+        let services = DdlServices { statement_text, planned_on, block, is_last, ..self.ddl_services() };
         let change = std::pin::pin!(services.run_in_transaction(ddl, &statement, &committed));
         let begun = tokio::time::Instant::now();
         let outcome = self.serve(change).await?;

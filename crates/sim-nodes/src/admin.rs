@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use meridian_rpc::admin::CatalogNews;
 use meridian_kv::{NodeAdmin, NodeLoad, NodeReport};
 use meridian_kv_api::{ClockInfo, KvError, NodeInfo, SessionStatus, Signal};
 use meridian_member::Member;
+use meridian_rpc::admin::CatalogNews;
 use meridian_shard::{LockStatus, ReplicaStatus};
 use meridian_types::{NodeId, TxnId};
 
@@ -141,9 +141,8 @@ impl NodeAdmin for WorldAdmin {
     }
 
     async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {
-        let published = self
-            .ask(node, move |member| Box::pin(async move { member.hear(news).await }))
-            .await?;
+        let published =
+            self.ask(node, move |member| Box::pin(async move { member.hear(news).await })).await?;
         published.map_err(|error| KvError::Unavailable { detail: error.to_string() })
     }
 }

@@ -117,7 +117,8 @@ impl Default for SchemaLease {
             pending: None,
             retired: Vec::new(),
             confirmed: None,
-            has_left: false, told: Vec::new(),
+            has_left: false,
+            told: Vec::new(),
         }
     }
 }

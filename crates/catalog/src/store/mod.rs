@@ -247,7 +247,11 @@ impl CatalogStore {
     }
 
     /// Like [`CatalogStore::activate_at`], for a fence that all nodes have been told while `txn` held the version's lock.
-    pub async fn set_activation(txn: &dyn KvTxn, at: Timestamp, before: Timestamp) -> Result<(), CatalogError> {
+    pub async fn set_activation(
+        txn: &dyn KvTxn,
+        at: Timestamp,
+        before: Timestamp,
+    ) -> Result<(), CatalogError> {
         let (written, changes) = Self::read_version(txn, Locking::EXCLUSIVE).await?;
         assert!(written.valid_from <= before, "a version is replaced before it took effect");
         let stored = CatalogVersion { valid_from: at, before, ..written };

@@ -105,7 +105,9 @@ impl NodeAdmin for Nodes {
 
     async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {
         self.check(node)?;
-        if let CatalogNews::Version(version) = news { self.published.lock().push((node, version)); }
+        if let CatalogNews::Version(version) = news {
+            self.published.lock().push((node, version));
+        }
         let hangs = *self.hanging.lock() == Some(node);
         if hangs { std::future::pending().await } else { Ok(()) }
     }

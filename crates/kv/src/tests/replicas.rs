@@ -173,7 +173,11 @@ impl NodeAdmin for Node {
         Ok(true)
     }
 
-    async fn publish_catalog(&self, _node: NodeId, _news: meridian_rpc::admin::CatalogNews) -> Result<(), KvError> {
+    async fn publish_catalog(
+        &self,
+        _node: NodeId,
+        _news: meridian_rpc::admin::CatalogNews,
+    ) -> Result<(), KvError> {
         Ok(())
     }
 }

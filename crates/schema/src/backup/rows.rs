@@ -14,7 +14,6 @@ use meridian_datum::{Result, SqlError};
 use meridian_exec::sql_error;
 use meridian_exec::table::corrupted;
 use meridian_keys::{self as keys, KeyBuilder};
-use meridian_kv_api::ScanPage;
 use meridian_types::{KeyValues, Timestamp};
 
 use super::file_error;
@@ -156,8 +155,7 @@ impl Loading {
             let moved = moved(page, &storages)?;
             let mut entries = Vec::with_capacity(1 + encoders.len());
             for encoder in &*encoders {
-                let rows = ScanPage { rows: moved.clone(), resume: None };
-                entries.extend(encoder.encode(Timestamp::ZERO, rows)?.entries);
+                entries.push(encoder.encode(&moved)?.1);
             }
             let rows = moved.len() as u64;
             entries.push(moved);

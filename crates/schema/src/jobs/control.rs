@@ -349,7 +349,7 @@ impl DdlServices {
         let mut kept: BTreeMap<(&str, bool), usize> = BTreeMap::new();
         for job in over {
             let is_drop = matches!(job.work, JobWork::Clean { forget: true, .. });
- let of_kind = kept.entry((job.work.name(), is_drop)).or_default();
+            let of_kind = kept.entry((job.work.name(), is_drop)).or_default();
             *of_kind += 1;
             if *of_kind > KEEP_MAX || job.finished.is_some_and(|end| end + KEEP < now.earliest()) {
                 self.forget_job(job.id).await?;

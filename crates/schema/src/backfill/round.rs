@@ -1,0 +1,168 @@
+//! One round of a backfill: reads rows at one snapshot, writes their entries in key order, and moves the checkpoint.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use meridian_datum::{Result, SqlError};
+use meridian_exec::sql_error;
+use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_types::{KeyValues, Span, Timestamp};
+use tokio::sync::Mutex;
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::Instant;
+
+use super::Encoder;
+use super::runs::{Merge, Run};
+use crate::jobs::{Directive, Running};
+use crate::{DdlServices, Pace};
+
+/// Tasks that read, encode and sort. Some of them wait for remote shards.
+const WORKERS: usize = 4;
+/// Rows per read. Other statements queue behind a page, and a full one would delay commits by milliseconds.
+const PAGE_ROWS: usize = 2_048;
+/// Keys and values that are sorted at once, and so stay near the processor.
+const RUN_BYTES: usize = 2 << 20;
+/// Memory for the runs of a round: about ten million short entries.
+const ROUND_BYTES: usize = 128 << 20;
+/// The least and the greatest age at which a snapshot ends its round. A runner that dies loses that much work.
+const AGE_MIN: Duration = Duration::from_secs(1);
+const AGE_MAX: Duration = Duration::from_secs(10);
+/// A round reads for at most this part of the time that old versions are kept.
+const RETENTION_PART: u32 = 16;
+/// How often a reading round checks its age and the user's request.
+const LOOK: Duration = Duration::from_millis(50);
+/// Keys and values of one write, and the writes under way. Each builds its files on a thread of its own.
+const WRITE_BYTES: usize = 4 << 20;
+const WRITES_MAX: usize = 2;
+
+/// What the workers of a round share.
+struct Reading {
+    snapshot: Box<dyn KvTxn>,
+    encoder: Arc<Encoder>,
+    pace: Pace,
+    /// The unread rest of each span. A worker holds one only while it reads a page, so several can share a span.
+    spans: Vec<Mutex<Option<Span>>>,
+    rows: AtomicU64,
+    bytes: AtomicUsize,
+    is_over: AtomicBool,
+}
+
+impl Reading {
+    /// Reads pages until the round is over, from span number `first` on.
+    async fn work(self: Arc<Self>, first: usize) -> Result<Vec<Run>> {
+        let (mut runs, mut gathered, mut bytes, mut pages) = (Vec::new(), Vec::new(), 0, 0);
+        for place in first..first + self.spans.len() {
+            while let Some(page) = self.page(place % self.spans.len(), pages).await? {
+                let (rows, entries) = self.encoder.encode(&page)?;
+                self.rows.fetch_add(rows, Ordering::Relaxed);
+                pages += 1;
+                bytes += entries.bytes();
+                gathered.push(entries);
+                if bytes >= RUN_BYTES {
+                    runs.push(self.sort(std::mem::take(&mut gathered)));
+                    bytes = 0;
+                }
+            }
+        }
+        runs.push(self.sort(gathered));
+        Ok(runs)
+    }
+
+    async fn page(&self, place: usize, pages: usize) -> Result<Option<KeyValues>> {
+        let mut rest = self.spans[place].lock().await;
+        let Some(span) = rest.take_if(|_| !self.is_over.load(Ordering::Relaxed)) else { return Ok(None) };
+        self.pace.before_page(pages).await;
+        let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS, locking: Locking::SHARED };
+        let page = self.snapshot.scan(request).await.map_err(sql_error)?;
+        *rest = page.resume;
+        drop(rest);
+        // The next reader of the span was woken on this thread. Yielding lets another thread take one of the two.
+        tokio::task::yield_now().await;
+        Ok(Some(page.rows))
+    }
+
+    fn sort(&self, entries: Vec<KeyValues>) -> Run {
+        let run = Run::of(entries);
+        if self.bytes.fetch_add(run.bytes(), Ordering::Relaxed) + run.bytes() >= ROUND_BYTES {
+            self.is_over.store(true, Ordering::Relaxed);
+        }
+        run
+    }
+}
+
+/// Runs a round, and leaves the unfilled rest in `spans`. Returns the size of its runs.
+pub(super) async fn run(
+    services: &DdlServices,
+    running: &Running,
+    encoder: &Arc<Encoder>,
+    spans: &mut Vec<Span>,
+) -> Result<usize> {
+    let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
+    let reading = Arc::new(Reading {
+        snapshot: services.kv.begin_read_only(options),
+        encoder: Arc::clone(encoder),
+        pace: services.pace.clone(),
+        spans: spans.iter().map(|span| Mutex::new(Some(span.clone()))).collect(),
+        rows: AtomicU64::new(0),
+        bytes: AtomicUsize::new(0),
+        is_over: AtomicBool::new(false),
+    });
+    let runs = read(services, running, &reading).await?;
+    // The entries are written even on a pause, so their rows need not be read again.
+    if let Some(at) = reading.snapshot.read_timestamp()
+        && write(services, running, at, Merge::new(runs)).await?
+    {
+        spans.clear();
+        for rest in &reading.spans {
+            spans.extend(rest.lock().await.take());
+        }
+        running.advance(reading.rows.load(Ordering::Relaxed), spans.clone());
+    }
+    Ok(reading.bytes.load(Ordering::Relaxed))
+}
+
+async fn read(services: &DdlServices, running: &Running, reading: &Arc<Reading>) -> Result<Vec<Run>> {
+    let mut workers = JoinSet::new();
+    for worker in 0..WORKERS {
+        workers.spawn(Arc::clone(reading).work(worker * reading.spans.len() / WORKERS));
+    }
+    let unthrottled = (Duration::from(services.session.retention()) / RETENTION_PART).clamp(AGE_MIN, AGE_MAX);
+    let (mut runs, begun) = (Vec::new(), Instant::now());
+    while !workers.is_empty() {
+        if let Ok(Some(ended)) = tokio::time::timeout(LOOK, workers.join_next()).await {
+            runs.extend(outcome(ended)?);
+        }
+        let age = if services.pace.is_throttled() { AGE_MIN } else { unthrottled };
+        if begun.elapsed() >= age || running.directive() != Directive::Go {
+            reading.is_over.store(true, Ordering::Relaxed);
+        }
+    }
+    Ok(runs)
+}
+
+/// Writes entries at `at`. Returns `false` if the job was cancelled before the last one.
+async fn write(services: &DdlServices, running: &Running, at: Timestamp, mut entries: Merge) -> Result<bool> {
+    services.wait_until(at).await?;
+    let (mut writes, mut written) = (JoinSet::new(), Ok(()));
+    while !entries.is_empty() && written.is_ok() && running.directive() != Directive::Cancel {
+        let next = entries.take(WRITE_BYTES);
+        if writes.len() == WRITES_MAX
+            && let Some(ended) = writes.join_next().await
+        {
+            written = outcome(ended);
+        }
+        let (kv, until) = (services.kv.clone(), running.lease_end());
+        writes.spawn(async move { kv.fill(at, until, vec![next]).await.map_err(sql_error) });
+        services.pace.rest().await;
+    }
+    // All writes are awaited even after an error, so that nothing is written after the job has ended.
+    while let Some(ended) = writes.join_next().await {
+        written = written.and(outcome(ended));
+    }
+    written.map(|()| entries.is_empty())
+}
+
+fn outcome<T>(ended: Result<Result<T>, JoinError>) -> Result<T> {
+    ended.map_err(|e| SqlError::internal(format!("a part of a backfill has failed: {e}")))?
+}
