@@ -50,7 +50,7 @@ pub(crate) fn prefixes(keys: &[SortKey], batch: &Batch, rows: Range<usize>) -> V
     prefixes
 }
 
-/// A row, with the prefix of its first key.
+/// A row, with a number that sorts as its leading keys do.
 #[derive(Clone, Copy)]
 struct Rank {
     prefix: u64,
@@ -58,34 +58,42 @@ struct Rank {
 }
 
 struct Order<'b> {
+    /// The keys in which rows with equal prefixes may differ.
     keys: &'b [SortKey],
     batch: &'b Batch,
-    /// Equal prefixes mean equal rows.
-    is_exact: bool,
 }
 
 impl<'b> Order<'b> {
-    fn new(keys: &'b [SortKey], batch: &'b Batch) -> Self {
-        let is_exact = match keys {
-            [] => true,
-            [key] => batch.column(key.column).has_exact_prefixes(),
-            _ => false,
-        };
-        Order { keys, batch, is_exact }
+    /// Ranks the rows of a batch. Each key takes only the bits that its range in this batch needs, so that a prefix
+    /// often holds several keys.
+    fn rank(keys: &'b [SortKey], batch: &'b Batch) -> (Self, Vec<Rank>) {
+        let mut ranks: Vec<Rank> = (0..batch.len() as u32).map(|row| Rank { prefix: 0, row }).collect();
+        let (mut free_bits, mut exact) = (u64::BITS, 0);
+        while exact < keys.len() && free_bits > 0 && !ranks.is_empty() {
+            let prefixes = prefixes(&keys[exact..], batch, 0..batch.len());
+            let least = prefixes.iter().copied().min().unwrap_or(0);
+            let needed = u64::BITS - prefixes.iter().fold(0_u64, |bits, prefix| bits | (prefix - least)).leading_zeros();
+            let taken = needed.min(free_bits);
+            for (rank, prefix) in ranks.iter_mut().zip(prefixes) {
+                rank.prefix = rank.prefix.unbounded_shl(taken) | ((prefix - least) >> (needed - taken));
+            }
+            free_bits -= taken;
+            if taken < needed || !batch.column(keys[exact].column).has_exact_prefixes() {
+                break;
+            }
+            exact += 1;
+        }
+        (Order { keys: &keys[exact..], batch }, ranks)
     }
 
-    /// Appends the rows of a range in order.
-    fn sort(&self, rows: Range<usize>, out: &mut Vec<Rank>) {
-        let prefixes = prefixes(self.keys, self.batch, rows.clone());
-        let from = out.len();
-        out.extend(rows.zip(prefixes).map(|(row, prefix)| Rank { prefix, row: row as u32 }));
-        out[from..].sort_unstable_by(|a, b| self.cmp(*a, *b));
+    fn sort(&self, ranks: &mut [Rank]) {
+        ranks.sort_unstable_by(|a, b| self.cmp(*a, *b));
     }
 
     /// Ties keep their order.
     fn cmp(&self, a: Rank, b: Rank) -> Ordering {
         let order = a.prefix.cmp(&b.prefix);
-        if order.is_ne() || self.is_exact {
+        if order.is_ne() || self.keys.is_empty() {
             return order.then(a.row.cmp(&b.row));
         }
         let (row_a, row_b) = (a.row as usize, b.row as usize);
@@ -112,18 +120,16 @@ impl<'b> Order<'b> {
 
 /// The rows of a batch in order. Ties keep theirs.
 pub(crate) fn sorted_rows(keys: &[SortKey], batch: &Batch) -> Vec<u32> {
-    let order = Order::new(keys, batch);
-    let mut ranks = Vec::with_capacity(batch.len());
-    order.sort(0..batch.len(), &mut ranks);
+    let (order, mut ranks) = Order::rank(keys, batch);
+    order.sort(&mut ranks);
     ranks.into_iter().map(|r| r.row).collect()
 }
 
 /// The same for a batch of any size: a merge sort that stops when the statement is cancelled.
 pub(super) async fn sort_rows(stmt: &Statement, keys: &[SortKey], batch: &Batch) -> Result<Vec<u32>> {
-    let order = Order::new(keys, batch);
-    let mut ranks = Vec::with_capacity(batch.len());
-    for from in (0..batch.len()).step_by(STEP_ROWS) {
-        order.sort(from..batch.len().min(from + STEP_ROWS), &mut ranks);
+    let (order, mut ranks) = Order::rank(keys, batch);
+    for run in ranks.chunks_mut(STEP_ROWS) {
+order.sort(run);
         stmt.checkpoint().await?;
     }
     let mut merged = Vec::new();
@@ -146,4 +152,32 @@ pub(super) async fn sort_rows(stmt: &Statement, keys: &[SortKey], batch: &Batch)
         sorted *= 2;
     }
     Ok(ranks.into_iter().map(|r| r.row).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_datum::{Column, DataType, Datum};
+
+    use super::*;
+
+    #[test]
+    fn packed_prefixes_sort_as_the_keys_do() {
+        let int = Datum::Int;
+        let values = [[int(7), int(7), int(7)], [int(2), int(-1), int(0)], [int(1 << 62), int(1), int(0)], [int(i64::MAX), int(i64::MIN), int(0)], [int(1), Datum::Null, int(i64::MAX)]];
+        for choice in 0..1_000_usize {
+            let column = |at: u32| {
+                let values = &values[choice / 10_usize.pow(at) % 5];
+                let rows: Vec<Datum> = (0..54).map(|row| values[row / 3_usize.pow(at) % 3].clone()).collect();
+                Column::from_datums(&DataType::Int8, rows)
+            };
+            let key = |at: u32| {
+                let descending = choice / 10_usize.pow(at) % 10 >= 5;
+                SortKey { column: at as usize, descending, nulls_first: choice % 3 == 1 }
+            };
+            let (batch, keys) = (Batch::new((0..3).map(column).collect(), 54), [0, 1, 2].map(key));
+            let mut wanted: Vec<u32> = (0..54).collect();
+            wanted.sort_by(|a, b| compare(&keys, &batch, *a as usize, &batch, *b as usize));
+            assert_eq!(sorted_rows(&keys, &batch), wanted, "{choice}");
+        }
+    }
 }
