@@ -1,5 +1,7 @@
 //! Arithmetic of dates, times and intervals, and the functions that make and take them apart.
 
+use std::cell::RefCell;
+
 use crate::calendar::{
     Civil, US_PER_DAY, US_PER_HOUR, US_PER_MINUTE, US_PER_SECOND, check_date, check_timestamp, civil, days,
     days_in_month, is_infinite, split,
@@ -13,7 +15,7 @@ use crate::func::registry::Ty::{Bool, Date, Float8, Int4, Interval, Text, Time, 
 use crate::func::registry::{FunctionDef, def};
 use crate::interval::{DAYS_PER_MONTH, Interval as Span};
 use crate::state::SqlState;
-use crate::timezone::TimeZone;
+use crate::timezone::{Abbreviations, TimeZone};
 use crate::types::DataType;
 
 fn interval_overflow() -> SqlError {
@@ -345,8 +347,20 @@ fn to_timestamp(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
 
 /// The zone of an abbreviation or a name, as AT TIME ZONE has it.
 pub(crate) fn zone_named(ctx: &EvalContext, name: &str) -> Result<TimeZone> {
-    let found = ctx.formats.abbreviations.find(name).or_else(|| TimeZone::named(name));
-    found.ok_or_else(|| SqlError::invalid_parameter(format!("time zone \"{name}\" not recognized")))
+    thread_local! {
+        /// A query names the same zone for each of its rows.
+        static LAST: RefCell<Option<(Abbreviations, String, TimeZone)>> = const { RefCell::new(None) };
+    }
+    let list = ctx.formats.abbreviations;
+    LAST.with_borrow_mut(|last| match last {
+        Some((last_list, last_name, zone)) if *last_list == list && last_name.as_str() == name => Ok(zone.clone()),
+        _ => {
+            let unknown = || SqlError::invalid_parameter(format!("time zone \"{name}\" not recognized"));
+            let zone = list.find(name).or_else(|| TimeZone::named(name)).ok_or_else(unknown)?;
+            *last = Some((list, name.to_owned(), zone.clone()));
+            Ok(zone)
+        }
+    })
 }
 
 /// The same where a number is an offset as ISO 8601 has it, eastwards.

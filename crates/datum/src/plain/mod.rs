@@ -356,7 +356,7 @@ impl Plain {
 fn listed(from: &DataType, to: &DataType) -> Option<&'static Cast> {
     // Every cast of every row asks, and the list is long.
     let may_be_one =
-        |ty: &DataType| matches!(ty, DataType::Plain(_) | DataType::User(_) | DataType::Rounded(..));
+        |ty: &DataType| matches!(ty, DataType::Plain(_) | DataType::User(_) | DataType::Rounded(..)) && !ty.is_composite() && !ty.is_enum();
     if !may_be_one(from) && !may_be_one(to) {
         return None;
     }
