@@ -31,6 +31,7 @@ mod garbage;
 mod history;
 mod kept;
 mod marks;
+mod rows;
 mod scan;
 mod vacuum;
 
@@ -42,6 +43,7 @@ pub use marks::{
     Hidden, Marks, erase_versions, hidden_in, hide_version, hide_versions, marks_of, push_hidden,
     shown_versions,
 };
+pub use rows::Rows;
 pub use scan::{Page, ScanOptions, Scanner, scan};
 pub use vacuum::{Expired, expired_in};
 
@@ -155,35 +157,6 @@ fn newest_shown(
         if !cursor.next()? || !in_row(cursor.key()) {
             return Ok(None);
         }
-    }
-}
-
-/// Point reads that share one cursor. Cheaper than [`get`] for many rows.
-pub struct Rows<'a> {
-    cursor: Box<dyn Cursor + 'a>,
-    marks: Option<&'a Marks>,
-    sought: Vec<u8>,
-}
-
-impl<'a> Rows<'a> {
-    pub fn new<R: Reader + ?Sized>(reader: &'a R, marks: Option<&'a Marks>) -> Self {
-        Rows { cursor: reader.rows(), marks, sought: Vec::new() }
-    }
-
-    /// As [`get`].
-    pub fn get(&mut self, key: &[u8], at: Timestamp) -> Result<Option<(Timestamp, Bytes)>, StorageError> {
-        Ok(self.look(key, at)?.and_then(|seen| Some((seen.commit, seen.value?))))
-    }
-
-    /// As [`look`].
-    pub fn look(&mut self, key: &[u8], at: Timestamp) -> Result<Option<Seen>, StorageError> {
-        self.sought.clear();
-        version::push(&mut self.sought, key, at);
-        let row = &self.sought[..self.sought.len() - version::SUFFIX_LEN];
-        if !self.cursor.seek(&self.sought)? || !self.cursor.key().starts_with(row) {
-            return Ok(None);
-        }
-        newest_shown(&mut *self.cursor, at, self.marks, |key| key.starts_with(row))
     }
 }
 

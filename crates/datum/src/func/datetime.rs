@@ -353,7 +353,9 @@ pub(crate) fn zone_named(ctx: &EvalContext, name: &str) -> Result<TimeZone> {
     }
     let list = ctx.formats.abbreviations;
     LAST.with_borrow_mut(|last| match last {
-        Some((last_list, last_name, zone)) if *last_list == list && last_name.as_str() == name => Ok(zone.clone()),
+        Some((last_list, last_name, zone)) if *last_list == list && last_name.as_str() == name => {
+            Ok(zone.clone())
+        }
         _ => {
             let unknown = || SqlError::invalid_parameter(format!("time zone \"{name}\" not recognized"));
             let zone = list.find(name).or_else(|| TimeZone::named(name)).ok_or_else(unknown)?;

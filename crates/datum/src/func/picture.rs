@@ -162,7 +162,7 @@ fn match_pattern(rest: &str) -> Option<(usize, Field)> {
     let first = rest.bytes().next().filter(u8::is_ascii_alphabetic)?;
     if !first.is_ascii_lowercase() {
         let mut alike = PATTERNS.iter().filter(|(p, _)| p.as_bytes()[0] == first);
-return alike.find(|(p, _)| rest.starts_with(p)).map(|(p, f)| (p.len(), *f));
+        return alike.find(|(p, _)| rest.starts_with(p)).map(|(p, f)| (p.len(), *f));
     }
     let is_lower = |p: &str| {
         let same = rest.as_bytes().iter().zip(p.as_bytes()).all(|(r, p)| *r == p.to_ascii_lowercase());

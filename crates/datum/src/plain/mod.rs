@@ -355,8 +355,11 @@ impl Plain {
 /// The cast between two types of which one is of this kind.
 fn listed(from: &DataType, to: &DataType) -> Option<&'static Cast> {
     // Every cast of every row asks, and the list is long.
-    let may_be_one =
-        |ty: &DataType| matches!(ty, DataType::Plain(_) | DataType::User(_) | DataType::Rounded(..)) && !ty.is_composite() && !ty.is_enum();
+    let may_be_one = |ty: &DataType| {
+        matches!(ty, DataType::Plain(_) | DataType::User(_) | DataType::Rounded(..))
+            && !ty.is_composite()
+            && !ty.is_enum()
+    };
     if !may_be_one(from) && !may_be_one(to) {
         return None;
     }

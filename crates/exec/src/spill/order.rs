@@ -72,7 +72,8 @@ impl<'b> Order<'b> {
         while exact < keys.len() && free_bits > 0 && !ranks.is_empty() {
             let prefixes = prefixes(&keys[exact..], batch, 0..batch.len());
             let least = prefixes.iter().copied().min().unwrap_or(0);
-            let needed = u64::BITS - prefixes.iter().fold(0_u64, |bits, prefix| bits | (prefix - least)).leading_zeros();
+            let needed = u64::BITS
+                - prefixes.iter().fold(0_u64, |bits, prefix| bits | (prefix - least)).leading_zeros();
             let taken = needed.min(free_bits);
             for (rank, prefix) in ranks.iter_mut().zip(prefixes) {
                 rank.prefix = rank.prefix.unbounded_shl(taken) | ((prefix - least) >> (needed - taken));
@@ -129,7 +130,7 @@ pub(crate) fn sorted_rows(keys: &[SortKey], batch: &Batch) -> Vec<u32> {
 pub(super) async fn sort_rows(stmt: &Statement, keys: &[SortKey], batch: &Batch) -> Result<Vec<u32>> {
     let (order, mut ranks) = Order::rank(keys, batch);
     for run in ranks.chunks_mut(STEP_ROWS) {
-order.sort(run);
+        order.sort(run);
         stmt.checkpoint().await?;
     }
     let mut merged = Vec::new();
@@ -163,7 +164,13 @@ mod tests {
     #[test]
     fn packed_prefixes_sort_as_the_keys_do() {
         let int = Datum::Int;
-        let values = [[int(7), int(7), int(7)], [int(2), int(-1), int(0)], [int(1 << 62), int(1), int(0)], [int(i64::MAX), int(i64::MIN), int(0)], [int(1), Datum::Null, int(i64::MAX)]];
+        let values = [
+            [int(7), int(7), int(7)],
+            [int(2), int(-1), int(0)],
+            [int(1 << 62), int(1), int(0)],
+            [int(i64::MAX), int(i64::MIN), int(0)],
+            [int(1), Datum::Null, int(i64::MAX)],
+        ];
         for choice in 0..1_000_usize {
             let column = |at: u32| {
                 let values = &values[choice / 10_usize.pow(at) % 5];
