@@ -96,12 +96,7 @@ pub(crate) async fn count(
     Ok((rows <= COUNTED_MAX).then_some(rows))
 }
 
-/// Counts the keys of the spans in the statement's snapshot.
-pub(crate) async fn count_rows(services: &DdlServices, statement: &Statement, spans: &[Span]) -> Result<u64> {
-    count_beyond(services, statement, spans, u64::MAX).await
-}
-
-/// Like [`count_rows`], but stops once it has found more than `most`.
+/// Counts the keys of the spans in the statement's snapshot, until it has found more than `most`.
 async fn count_beyond(
     services: &DdlServices,
     statement: &Statement,
