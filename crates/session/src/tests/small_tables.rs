@@ -71,3 +71,18 @@ async fn an_open_writer_does_not_hold_the_change_up() {
     run(&mut session, "SELECT meridian.check_table('t')").await;
     assert_eq!(run(&mut session, "SELECT id FROM t WHERE a = 7").await, "[id]\n1\nSELECT 1\n");
 }
+
+#[tokio::test]
+async fn truncate_changes_the_catalog_only_for_many_rows_or_a_used_sequence() {
+    let world = World::new().await;
+    let mut session = with_table(&world, 500).await;
+    run(&mut session, "CREATE TABLE u (id serial)").await;
+    let files = "SELECT relname, relfilenode FROM pg_class WHERE oid > 16384 ORDER BY 1";
+    let before = run(&mut session, files).await;
+    run(&mut session, "TRUNCATE t, u RESTART IDENTITY").await;
+    assert_eq!(run(&mut session, files).await, before);
+    run(&mut session, "INSERT INTO t SELECT generate_series(1, 2000)").await;
+    run(&mut session, "TRUNCATE t").await;
+    assert_ne!(run(&mut session, files).await, before);
+    assert_eq!(jobs::all(&world).await.len(), 1, "a job abandons the old storage");
+}
