@@ -35,6 +35,7 @@ mod information_schema;
 mod inheritance;
 mod job;
 mod memo;
+pub mod memo;
 mod notes;
 pub mod notify;
 mod object;

@@ -93,6 +93,8 @@ pub struct CatalogSnapshot {
     roles: Arc<Roles>,
     /// Who needs whom, once that was asked.
     users: OnceLock<Users>,
+    /// What the planner has derived from the descriptors.
+    pub memo: crate::memo::Memo,
 }
 
 /// The schemas that every database has and nobody can change.

@@ -91,7 +91,8 @@ impl Binder<'_> {
             return None;
         }
         put_arguments(&mut body, args);
-        if !desc.is_strict || args.is_empty() {
+        self.fold_constants(&mut body);
+        if !desc.is_strict || args.iter().all(|arg| arg.as_const().is_some_and(|value| !value.is_null())) {
             return Some(body);
         }
         let is_null = |a: &Expr| Expr::IsNull { input: Box::new(a.clone()), negated: false };
@@ -100,12 +101,38 @@ impl Binder<'_> {
         Some(Expr::Case { branches, otherwise: Box::new(body), ty })
     }
 
+    /// Folds the calls and casts that have become constant with the arguments in place.
+    fn fold_constants(&mut self, e: &mut Expr) {
+        e.for_each_child_mut(&mut |child| self.fold_constants(child));
+        if crate::collated::as_label(e).is_some() {
+ return;
+}
+        match e {
+            Expr::Call { function, args } if args.iter().all(|arg| arg.as_const().is_some()) => {
+                *e = self.folded((**function).clone(), std::mem::take(args));
+            }
+            Expr::Cast { input, from, to, context } if super::types::is_immutable_cast(from, to) => {
+                let Some(value) = input.as_const().cloned() else { return };
+                let cast = || meridian_datum::cast(self.ctx.eval, value, from, to, *context);
+                if let Ok(value) = meridian_datum::fold(cast) {
+                    *e = Expr::Const(value, to.of_values());
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// The body over its parameters. One that is wrong gives `None`, and its error when it is called.
     fn body_of(&mut self, routine: &Routine) -> Option<Expr> {
         let Routine { desc, result, .. } = routine;
         let snapshot = self.ctx.snapshot;
         let text = query_of(desc)?;
-        let statements = crate::parse::parse(&text).ok()?;
+        let parse = || crate::parse::parse(&text);
+        let mut statements = snapshot.memo.get_or_make((desc.head.id.0, 0), parse).ok()?;
+        // CREATE OR REPLACE may bind a body that is not the snapshot's.
+        if *statements.first()?.source != *text {
+            statements = parse().ok()?.into();
+        }
         let [statement] = statements.as_slice() else { return None };
         let schema = snapshot.schema_by_id(desc.head.schema)?;
         // Stored SQL has no search path.

@@ -93,8 +93,23 @@ pub fn index_predicate(
     index: &IndexDesc,
 ) -> Result<Option<Expr>> {
     let Some(text) = &index.predicate else { return Ok(None) };
-    let d = definition_of(snapshot, table);
-    bind_text(snapshot, &d, text, Clause::IndexPredicate).map(Some)
+    remembered(snapshot, table, index, || {
+        bind_text(snapshot, &definition_of(snapshot, table), text, Clause::IndexPredicate).map(Some)
+    })
+}
+
+/// Binds something of an index once for each snapshot. Schema changes also pass descriptors that are in no snapshot.
+fn remembered<T: Clone + Send + Sync + 'static>(
+    snapshot: &CatalogSnapshot,
+    table: &TableDesc,
+    index: &IndexDesc,
+    bind: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    let known = snapshot.table(table.id).and_then(|known| known.index(index.id));
+    if !known.is_some_and(|known| std::ptr::eq(known, index)) {
+        return bind();
+    }
+    snapshot.memo.get_or_make((table.id.0, index.id.0), bind).map(|bound| T::clone(&bound))
 }
 
 /// The expressions of an index's key over the row, in order: columns are ordinals.
@@ -109,9 +124,10 @@ pub fn index_expressions(
     if index.expressions.is_empty() {
         return Ok(Vec::new());
     }
-    let d = definition_of(snapshot, table);
-    let bind = |text: &str| bind_text(snapshot, &d, text, Clause::IndexExpression);
-    index.expressions.iter().map(|e| bind(&e.text)).collect()
+    remembered(snapshot, table, index, || {
+        let d = definition_of(snapshot, table);
+        index.expressions.iter().map(|e| bind_text(snapshot, &d, &e.text, Clause::IndexExpression)).collect()
+    })
 }
 
 /// The generated columns of a table: their ordinals, and their values over the row.
