@@ -297,6 +297,11 @@ impl Explainer<'_> {
                 self.sorted(&title, p, input, keys, depth)
             }
             Operator::LockRows(lock) => self.simple("LockRows", p, &lock.input, depth),
+            Operator::Head { input, count, counts_groups, .. } => {
+                let unit = if *counts_groups { "groups" } else { "rows with ties" };
+                let title = format!("Head ({} {unit})", show(self, count, &[]));
+                self.simple(&title, p, input, depth)
+            }
             Operator::Limit { input, .. } => self.simple("Limit", p, input, depth),
             Operator::SetOp { appends: true, left, right, .. } => {
                 self.line(depth, "Append", p);
@@ -501,7 +506,8 @@ impl Explainer<'_> {
 
     fn spans(&mut self, depth: usize, table: &meridian_catalog::TableDesc, index: IndexId, spans: &Spans) {
         let index = table.index(index).expect("a plan's index exists");
-        let names: Vec<String> = table.index_ordinals(index).iter().map(|o| table.part_name(*o)).collect();
+        let names: Vec<String> =
+            crate::lower::index_key(table, index).iter().map(|o| table.part_name(*o)).collect();
         let key = |e: &mut Self, i: usize, k: &SpanKey| match k {
             SpanKey::Value(v) => format!("({} = {})", names[i], show(e, v, &[])),
             SpanKey::AnyOf(v) => format!("({} = ANY ({}))", names[i], show(e, v, &[])),
@@ -525,6 +531,7 @@ impl Explainer<'_> {
                         let name = names.get(r.equal.len()).map_or("", String::as_str);
                         match b {
                             SpanBound::Unbounded => {}
+                            SpanBound::Prefix(v) => one.push(format!("({name} ^@ {})", show(self, v, &[]))),
                             SpanBound::NotNull => one.push(format!("({name} IS NOT NULL)")),
                             SpanBound::Included(v) => {
                                 one.push(format!("({name} {op}= {})", show(self, v, &[])))

@@ -17,6 +17,7 @@
 
 pub mod backup;
 mod bind;
+mod bounds;
 mod collated;
 pub mod ddl;
 mod explain;
@@ -52,6 +53,7 @@ pub use bind::{
     SuccessorExprs, generated_columns, index_expressions, index_predicate, plan_successor, published_rows,
 };
 pub use bind::{VariableType, plan_type, trigger_rows};
+pub use bounds::text_after;
 pub use explain::{Form, OperatorStats, Outcome, PlanStats, explain_with_stats};
 pub use expr::{DomainRules, Expr};
 pub use logical::Unplanned;

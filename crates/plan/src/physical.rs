@@ -9,7 +9,7 @@
 //!   InvertedScan ─ IndexJoin  one table, by tokens of its rows
 //!   LookupJoin                inner side read by keys made from outer rows, in batches
 //!   HashJoin, MergeJoin, NestedLoopJoin, Apply
-//!   Filter, Project, Aggregate, Distinct, Sort, TopN, LockRows, Limit, SetOp, Window
+//!   Filter, Project, Aggregate, Distinct, Sort, TopN, LockRows, Limit, Head, SetOp, Window
 //!   Values, TableFunction, VirtualScan, CteScan, WorkScan
 //!   Modify                    INSERT, UPDATE, DELETE, with or without RETURNING
 //! ```
@@ -121,6 +121,17 @@ pub enum Operator {
         limit: Option<Expr>,
         /// How many to drop first.
         offset: Option<Expr>,
+    },
+    /// The first rows of an input in which equal keys are adjacent. It never ends between equal keys.
+    Head {
+        /// Where from.
+        input: Box<Plan>,
+        /// Positions of the keys.
+        keys: Vec<usize>,
+        /// How many rows at least; NULL is all.
+        count: Expr,
+        /// Rows with equal keys count as one.
+        counts_groups: bool,
     },
     /// Locks the rows that it passes on.
     LockRows(Box<LockRows>),

@@ -233,7 +233,7 @@ fn query_statement(
     binder.name_objects(&mut bound)?;
     failing_constants::check(ctx.eval, &bound.rel)?;
     let wire_types = WireTypes::of_result(&bound);
-    let guide = Guide::new(ctx.steering, hints);
+    let guide = Guide::new(ctx.steering, hints, ctx.eval);
     binder
         .effects
         .notices
@@ -631,6 +631,7 @@ fn all(p: &Plan, holds: &dyn Fn(&Operator) -> bool) -> bool {
         | Operator::DistinctOn { input, .. }
         | Operator::Sort { input, .. }
         | Operator::TopN { input, .. }
+        | Operator::Head { input, .. }
         | Operator::Limit { input, .. } => all(input, holds),
         Operator::Aggregate(a) => all(&a.input, holds),
         Operator::LockRows(lock) => all(&lock.input, holds),

@@ -34,11 +34,29 @@ pub enum PlanMethod {
     PartialAggregate,
     /// Equal aggregates computed once.
     SharedAggregate,
+    /// The arms of an OR read by an index each.
+    IndexUnion,
+    /// Sorting only the first rows of an index that has a part of the order.
+    IncrementalSort,
+    /// Bounds of scans from subqueries, patterns, row comparisons and times of another type.
+    DerivedBounds,
+    /// Partitions that constants rule out are not even bound.
+    EarlyPruning,
+    /// `min` and `max` from the ends of indexes.
+    IndexEnds,
+    /// Joins ordered across subqueries in FROM and across left joins.
+    JoinFlattening,
+    /// LIMIT and OFFSET below fetches, joins, groups, windows and slow expressions.
+    LimitPushdown,
+    /// Conditions without columns decide once whether and how a table is read.
+    OneTimeFilter,
+    /// The inner side of a join run for each outer row, with the join's conditions in it.
+    ParameterizedJoin,
 }
 
 impl PlanMethod {
     /// Every method with the name of its setting.
-    pub const SETTINGS: [(PlanMethod, &'static str); 13] = [
+    pub const SETTINGS: [(PlanMethod, &'static str); 22] = [
         (PlanMethod::SeqScan, "enable_seqscan"),
         (PlanMethod::IndexScan, "enable_indexscan"),
         (PlanMethod::HashJoin, "enable_hashjoin"),
@@ -52,6 +70,15 @@ impl PlanMethod {
         (PlanMethod::Fragments, "enable_fragments"),
         (PlanMethod::PartialAggregate, "enable_partial_aggregate"),
         (PlanMethod::SharedAggregate, "enable_shared_aggregate"),
+        (PlanMethod::IndexUnion, "enable_bitmapscan"),
+        (PlanMethod::IncrementalSort, "enable_incremental_sort"),
+        (PlanMethod::DerivedBounds, "enable_derived_bounds"),
+        (PlanMethod::EarlyPruning, "enable_early_pruning"),
+        (PlanMethod::IndexEnds, "enable_index_ends"),
+        (PlanMethod::JoinFlattening, "enable_join_flattening"),
+        (PlanMethod::LimitPushdown, "enable_limit_pushdown"),
+        (PlanMethod::OneTimeFilter, "enable_one_time_filter"),
+        (PlanMethod::ParameterizedJoin, "enable_parameterized_join"),
     ];
 }
 
@@ -59,18 +86,18 @@ impl PlanMethod {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct EnabledMethods {
     /// One bit for each [`PlanMethod`].
-    disabled: u16,
+    disabled: u32,
 }
 
 impl EnabledMethods {
     /// Enables every method but the given ones.
     pub fn all_except(disabled: impl IntoIterator<Item = PlanMethod>) -> Self {
-        EnabledMethods { disabled: disabled.into_iter().fold(0, |bits, method| bits | 1 << method as u16) }
+        EnabledMethods { disabled: disabled.into_iter().fold(0, |bits, method| bits | 1 << method as u32) }
     }
 
     /// `true` unless a setting or a hint has disabled the method.
     pub fn has(self, method: PlanMethod) -> bool {
-        self.disabled & 1 << method as u16 == 0
+        self.disabled & 1 << method as u32 == 0
     }
 }
 

@@ -49,15 +49,11 @@ pub(super) struct FilterOp<'a> {
     input: Paced<'a>,
     ctx: Ctx<'a>,
     condition: &'a Expr,
-    /// The condition mentions no column, and was not looked at yet.
-    is_once: bool,
 }
 
 impl<'a> FilterOp<'a> {
     pub(super) fn new(input: BoxOperator<'a>, ctx: Ctx<'a>, condition: &'a Expr) -> Self {
-        let depends = |e: &Expr| matches!(e, Expr::Column { .. } | Expr::Subquery(_));
-        let is_once = !condition.is_volatile() && !condition.any(&mut |e| depends(e));
-        FilterOp { input: Paced::new(input, condition.is_volatile()), ctx, condition, is_once }
+        FilterOp { input: Paced::new(input, condition.is_volatile()), ctx, condition }
     }
 }
 
@@ -65,11 +61,47 @@ impl<'a> FilterOp<'a> {
 pub(super) async fn passing(ctx: Ctx<'_>, condition: Option<&Expr>, batch: &Batch) -> Result<Vec<u32>> {
     match condition.filter(|_| !batch.is_empty()) {
         None => Ok((0..batch.len() as u32).collect()),
+        Some(whole @ (Expr::And(parts) | Expr::Or(parts)))
+            if parts.iter().skip(1).any(runs_by_row) && !whole.is_volatile() =>
+        {
+            in_stages(ctx, parts, matches!(whole, Expr::Or(_)), batch).await
+        }
         Some(condition) => {
             let resolved = ctx.resolve([condition], batch).await?;
             ctx.scope_with(&resolved).filter(condition, batch)
         }
     }
+}
+
+fn runs_by_row(e: &Expr) -> bool {
+    e.any(&mut |e| matches!(e, Expr::Subquery(_)) && !e.is_row_independent())
+}
+
+/// [`passing`] for the parts of AND or OR. Each part sees only the rows that are still undecided, because its subqueries
+/// run for all that it sees.
+fn in_stages<'a>(
+    ctx: Ctx<'a>,
+    parts: &'a [Expr],
+    is_or: bool,
+    batch: &'a Batch,
+) -> futures::future::BoxFuture<'a, Result<Vec<u32>>> {
+    Box::pin(async move {
+        let mut undecided: Vec<u32> = (0..batch.len() as u32).collect();
+        let mut passed = Vec::new();
+        for part in parts {
+            let some = (undecided.len() < batch.len()).then(|| batch.gather(&undecided));
+            let holds = passing(ctx, Some(part), some.as_ref().unwrap_or(batch)).await?;
+            let holds: Vec<u32> = holds.into_iter().map(|at| undecided[at as usize]).collect();
+            if is_or {
+                undecided.retain(|row| holds.binary_search(row).is_err());
+                passed.extend(holds);
+            } else {
+                undecided = holds;
+            }
+        }
+        passed.sort_unstable();
+        Ok(if is_or { passed } else { undecided })
+    })
 }
 
 /// The rows of a batch for which a condition is true.
@@ -81,13 +113,6 @@ pub(crate) async fn keep(ctx: Ctx<'_>, condition: &Expr, batch: Batch) -> Result
 impl Operator for FilterOp<'_> {
     fn next(&mut self) -> Next<'_> {
         Box::pin(async move {
-            // What is an error counts once there is a row.
-            if std::mem::take(&mut self.is_once)
-                && let Ok(value) = self.ctx.constant(self.condition).await
-                && value.as_bool() != Some(true)
-            {
-                return Ok(None);
-            }
             while let Some(batch) = self.input.next(usize::MAX).await? {
                 self.ctx.stmt.checkpoint().await?;
                 let kept = keep(self.ctx, self.condition, batch).await?;

@@ -14,6 +14,7 @@ mod filter;
 mod fold;
 mod groups;
 mod hash_join;
+mod head;
 mod hot;
 mod inverted;
 mod jobs;
@@ -24,6 +25,7 @@ mod locks;
 mod lookup;
 mod measured;
 mod merge_join;
+mod once;
 mod pairs;
 pub(crate) mod partial;
 mod points;
@@ -135,6 +137,9 @@ fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
         Op::MergeJoin(join) => Box::new(merge_join::MergeJoinOp::new(ctx, join)?),
         Op::NestedLoopJoin(join) => Box::new(join::NestedLoopOp::new(ctx, join)?),
         Op::Apply(apply) => Box::new(apply::ApplyOp::new(ctx, apply)?),
+        Op::Filter { input, condition } if condition.is_row_independent() && !condition.is_volatile() => {
+            Box::new(once::OnceOp::new(ctx, input, condition))
+        }
         Op::Filter { input, condition } => {
             Box::new(filter::FilterOp::new(read_before_calls(ctx, input, [condition])?, ctx, condition))
         }
@@ -150,6 +155,9 @@ fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
         Op::Sort { input, keys } => Box::new(sort::SortOp::new(ctx, build(ctx, input)?, keys)),
         Op::TopN { input, keys, limit, offset } => {
             Box::new(sort::TopNOp::new(ctx, build(ctx, input)?, keys, limit, offset.as_ref()))
+        }
+        Op::Head { input, keys, count, counts_groups } => {
+            Box::new(head::HeadOp::new(ctx, build(ctx, input)?, keys, count, *counts_groups))
         }
         Op::LockRows(lock) => Box::new(lock_rows::LockRowsOp::new(ctx, lock)?),
         Op::Limit { input, limit, offset } => {

@@ -194,13 +194,17 @@ impl<'a> ScanOp<'a> {
             }
             State::Ranges(spans, pages) => {
                 *pages += 1;
-                let Some(span) = spans.pop() else { return Ok(None) };
-                let skips = self.locking.wait == LockWait::SkipLocked;
-                let limit =
-                    page_limit(self.wanted, skips || self.scan.filter.is_some()).min(self.reader.page_rows());
                 let locking = if self.locks_matches { self.locking.to_find() } else { self.locking };
-                let likely = |rows: usize| rows.saturating_mul(1 << (3 * (*pages - 1)).min(12)).max(16);
-                let limit = self.scan.likely.map_or(limit, likely).min(limit);
+                // Each page that was not enough is followed by a longer one.
+                let grown = |rows: usize| rows.saturating_mul(1 << (2 * (*pages - 1)).min(12));
+                let drops = self.locking.wait == LockWait::SkipLocked || self.scan.filter.is_some();
+                let limit = match self.scan.likely {
+                    Some(rows) => grown(rows.max(16)),
+                    None if drops => grown(page_limit(self.wanted, true)),
+                    None => page_limit(self.wanted, false),
+                };
+                let limit = limit.min(limits::SCAN_PAGE_ROWS).min(self.reader.page_rows());
+                let Some(span) = spans.pop() else { return Ok(None) };
                 let request = ScanRequest { span, reverse: self.scan.reverse, limit, locking };
                 let page = stmt.wait(stmt.txn.scan(request)).await?;
                 spans.extend(page.resume);

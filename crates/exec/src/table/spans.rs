@@ -3,7 +3,6 @@
 use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, TableDesc};
 use meridian_datum::{Datum, Result};
 use meridian_keys::KeyBuilder;
-use meridian_plan::Expr;
 use meridian_plan::physical::{SpanBound, SpanKey, SpanRange, Spans};
 use meridian_types::{Key, Span};
 
@@ -212,15 +211,19 @@ impl Builder<'_> {
     }
 
     async fn bound(&self, b: &SpanBound) -> Result<Option<Bound>> {
-        let value = |e: &Expr| {
-            let e = e.clone();
-            async move { self.ctx.constant(&e).await }
-        };
         Ok(match b {
             SpanBound::Unbounded => Some(Bound::Open { nulls: true }),
             SpanBound::NotNull => Some(Bound::Open { nulls: false }),
-            SpanBound::Included(e) => Some(value(e).await?).filter(|d| !d.is_null()).map(Bound::Included),
-            SpanBound::Excluded(e) => Some(value(e).await?).filter(|d| !d.is_null()).map(Bound::Excluded),
+            SpanBound::Prefix(e) => self.ctx.constant(e).await?.as_str().map(|prefix| {
+                let after = meridian_plan::text_after(prefix);
+                after.map_or(Bound::Open { nulls: false }, |after| Bound::Excluded(Datum::text(after)))
+            }),
+            SpanBound::Included(e) => {
+                Some(self.ctx.constant(e).await?).filter(|d| !d.is_null()).map(Bound::Included)
+            }
+            SpanBound::Excluded(e) => {
+                Some(self.ctx.constant(e).await?).filter(|d| !d.is_null()).map(Bound::Excluded)
+            }
         })
     }
 

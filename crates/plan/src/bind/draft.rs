@@ -14,6 +14,7 @@ pub(crate) struct PlanDraft {
     /// Materialized common table expressions. The plan refers to them by index.
     pub(crate) ctes: Vec<Rel>,
     pub(super) size: Size,
+    pub(super) postponed: super::pruning::Postponed,
     /// The fields of the columns that `ROW(...)` fills. Their type `record` does not tell them.
     records: std::collections::BTreeMap<ColId, Vec<Field>>,
     pub(super) collations: super::collation::Collations,

@@ -291,7 +291,7 @@ impl Binder<'_> {
                         .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
                 }
                 if self.has_tables_below(&t) && !self.is_only(at) {
-                    return self.partitioned_item(&t, alias);
+                    return self.partitioned_item(&t, name, alias);
                 }
                 let mut rel = self.get(&t, Locking::PLAIN);
                 rel.alias = alias.map_or(rel.alias, |alias| alias.name.value.as_str().into());

@@ -105,8 +105,8 @@ impl Binder<'_> {
     fn fold_constants(&mut self, e: &mut Expr) {
         e.for_each_child_mut(&mut |child| self.fold_constants(child));
         if crate::collated::as_label(e).is_some() {
- return;
-}
+            return;
+        }
         match e {
             Expr::Call { function, args } if args.iter().all(|arg| arg.as_const().is_some()) => {
                 *e = self.folded((**function).clone(), std::mem::take(args));

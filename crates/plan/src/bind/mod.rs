@@ -70,6 +70,7 @@ mod pinned;
 mod policy;
 mod polymorphic;
 mod program;
+mod pruning;
 mod query;
 mod range_type;
 mod rebuild;

@@ -14,7 +14,7 @@ use super::scope::{FromScope, Scope, ScopeTable};
 use super::stored::bind_text;
 use super::{Binder, Resolver};
 use crate::expr::Expr;
-use crate::logical::{ColId, LogicalSetOp, Rel};
+use crate::logical::{ColId, Get, LogicalSetOp, Rel};
 use crate::modify::{Check, InsertSource, Modify, ModifyAction};
 use crate::optimize::Place;
 use crate::partition::{Below, EXTRA_COLUMNS, Leaf, Level, PARTITION_CHECK, PARTITION_KEPT, Routing};
@@ -46,9 +46,14 @@ impl Binder<'_> {
     pub(super) fn partitioned_item(
         &mut self,
         table: &TableRef,
+        name: &ast::ObjectName,
         alias: Option<&ast::TableAlias>,
     ) -> Result<FromItem> {
-        let (rel, cols) = self.all_partition_rows(table, Locking::PLAIN, false)?;
+        let (rel, cols) = if self.draft.postponed.has(name) {
+            self.postponed_rows(table, Locking::PLAIN, false)?
+        } else {
+            self.all_partition_rows(table, Locking::PLAIN, false)?
+        };
         self.reach_table(table, &cols);
         self.note_collations(table, &cols);
         self.partitioned.push((table.clone(), cols.clone()));
@@ -75,7 +80,7 @@ impl Binder<'_> {
         self.effects.note_table(table);
         let mut inputs = Vec::new();
         if table.partitioning.is_some() {
-            self.partition_rows(table, table, &[], (locking, for_update), &mut inputs)?;
+            self.partition_rows((table, None), table, &[], (locking, for_update), &mut inputs)?;
         } else {
             inputs = self.family_rows(table, locking, for_update);
         }
@@ -85,7 +90,7 @@ impl Binder<'_> {
         })
     }
 
-    fn no_rows(&mut self, table: &TableRef) -> Rows {
+    pub(super) fn no_rows(&mut self, table: &TableRef) -> Rows {
         let cols = self.draft.new_cols(table.columns.len() + EXTRA_COLUMNS);
         let types = table.columns.iter().map(|c| c.ty.of_values());
         let types = types.chain([DataType::Oid, DataType::Int8]);
@@ -93,15 +98,24 @@ impl Binder<'_> {
         (Rel::Project { input: Box::new(Rel::Values { cols: Vec::new(), rows: Vec::new() }), exprs }, cols)
     }
 
-    fn partition_rows(
+    /// The map of a table, which is made once for each snapshot.
+    fn partition_map(&self, table: &TableRef) -> Result<Arc<PartitionMap>> {
+        let snapshot = self.ctx.snapshot;
+        let make = || PartitionMap::of(snapshot, table);
+        let is_known = snapshot.table(table.id).is_some_and(|known| Arc::ptr_eq(known, table));
+        if is_known { snapshot.memo.get_or_make((table.id.0, 0), make) } else { make().map(Arc::new) }
+    }
+
+    /// `selected`: the columns of `root`, and conditions on them by which partitions are left out.
+    pub(super) fn partition_rows(
         &mut self,
-        root: &TableRef,
+        (root, selected): (&TableRef, Option<(&Get, &[Expr])>),
         table: &TableRef,
         above: &[(Arc<PartitionMap>, usize, Vec<Option<String>>)],
         lock: (Locking, bool),
         out: &mut Vec<Rows>,
     ) -> Result<()> {
-        let map = Arc::new(PartitionMap::of(self.ctx.snapshot, table)?);
+        let map = self.partition_map(table)?;
         let partitioning = table.partitioning.as_ref();
         let part = |part: &meridian_catalog::PartitionKey| match part {
             meridian_catalog::PartitionKey::Column(id) => {
@@ -110,12 +124,20 @@ impl Binder<'_> {
             meridian_catalog::PartitionKey::Expression { .. } => None,
         };
         let keys: Vec<Option<String>> = partitioning.iter().flat_map(|p| p.keys.iter().map(part)).collect();
-        for (at, (partition, _)) in map.partitions().iter().enumerate() {
+        let in_root = |name: &Option<String>| root.column_by_name(name.as_ref()?).map(|(ordinal, _)| ordinal);
+        let wanted = match selected {
+            Some((get, conds)) => {
+                crate::optimize::candidates(get, &map, keys.iter().map(in_root).collect(), conds)
+            }
+            None => (0..map.partitions().len()).collect(),
+        };
+        for at in wanted {
+            let (partition, _) = &map.partitions()[at];
             let mut levels = above.to_vec();
             levels.push((map.clone(), at, keys.clone()));
             self.effects.note_table(partition);
             if partition.partitioning.is_some() {
-                self.partition_rows(root, partition, &levels, lock, out)?;
+                self.partition_rows((root, selected), partition, &levels, lock, out)?;
                 continue;
             }
             let ordinal = |name: &Option<String>| {
@@ -155,7 +177,7 @@ impl Binder<'_> {
     }
 
     /// Inputs one after the other. They hang in a balanced tree, however many there are.
-    fn append(&mut self, mut inputs: Vec<Rows>) -> Rows {
+    pub(super) fn append(&mut self, mut inputs: Vec<Rows>) -> Rows {
         if inputs.len() == 1 {
             return inputs.remove(0);
         }
@@ -225,7 +247,7 @@ impl Binder<'_> {
         let texts = table.partitioning.as_ref().map(|p| p.texts(table)).unwrap_or_default();
         let keys = texts.iter().map(|text| bind_text(snapshot, &d, text, Clause::IndexExpression));
         let keys = keys.collect::<Result<_>>()?;
-        let map = PartitionMap::of(snapshot, table)?;
+        let map = PartitionMap::clone(&*self.partition_map(table)?);
         let mut below = Vec::with_capacity(map.partitions().len());
         for (partition, _) in map.partitions() {
             self.effects.note_table(partition);

@@ -186,17 +186,22 @@ fn add_to_guard(rel: &mut Rel, col: ColId, conds: &mut Vec<Expr>) {
 }
 
 /// Whether a condition tells nothing of a row by itself: it has neither errors nor effects, and takes no time to speak of.
-pub(crate) fn is_leakproof(e: &Expr) -> bool {
-    match e {
+/// `own` are the row's columns. What they are compared with may be any value that is the same for all rows.
+pub(crate) fn is_leakproof(e: &Expr, own: &crate::logical::ColSet) -> bool {
+    let is_safe = |e: &Expr| is_leakproof(e, own);
+    let is_operand = |e: &Expr| is_safe(e) || !(e.cols().intersects(own) || e.calls_volatile());
+    let compares =
+        |name: &str| matches!(name, "=" | "<>" | "<" | "<=" | ">" | ">=" | "sort_key" | "^@" | "starts_with");
+    match crate::optimize::strip_relabel(e) {
         Expr::Const(..) | Expr::Column { .. } | Expr::Param { .. } | Expr::Outer { .. } => true,
-        Expr::Call { function, args } => {
-            matches!(function.def.name, "=" | "<>" | "<" | "<=" | ">" | ">=" | "sort_key")
-                && args.iter().all(is_leakproof)
+        Expr::Call { function, args } => compares(function.def.name) && args.iter().all(is_operand),
+        Expr::AnyAll { function, left, array, .. } => {
+            compares(function.def.name) && is_operand(left) && is_operand(array)
         }
-        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(is_leakproof),
-        Expr::Not(input) | Expr::IsNull { input, .. } | Expr::IsBool { input, .. } => is_leakproof(input),
-        Expr::InSet { input, .. } => is_leakproof(input),
-        Expr::IsDistinct { left, right, .. } => is_leakproof(left) && is_leakproof(right),
+        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(is_safe),
+        Expr::Not(input) | Expr::IsNull { input, .. } | Expr::IsBool { input, .. } => is_safe(input),
+        Expr::InSet { input, .. } => is_safe(input),
+        Expr::IsDistinct { left, right, .. } => is_safe(left) && is_safe(right),
         _ => false,
     }
 }

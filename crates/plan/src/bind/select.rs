@@ -87,6 +87,7 @@ impl Binder<'_> {
         consumer: Consumer<'_>,
     ) -> Result<BoundQuery> {
         unsupported_clauses(s)?;
+        let postponed = self.draft.postponed.begin(if s.selection.is_some() { &s.from[..] } else { &[] });
         let FromItem { mut rel, scope: from } = self.bind_from_clause(&s.from, parent)?;
         if let Some(findings) = &mut self.findings {
             findings.note_from(s, &from);
@@ -114,6 +115,7 @@ impl Binder<'_> {
         let mut items = self.select_list(&s.projection, targets, &scope, &mut parts)?;
         if let Some(w) = &s.selection {
             let condition = self.condition(w, &mut Cx::new(&scope, Clause::Where))?;
+            self.bind_postponed(&mut rel, postponed, condition.conjuncts())?;
             rel = rel.filter(conjuncts(condition));
         }
         let having = match &s.having {

@@ -28,7 +28,8 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error: UPDATE of a join"));
         }
         let (table, alias, routed) = self.write_target(&u.table.relation, Write::Update)?;
-        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table, routed, Locking::UPDATE))?;
+        let postponed = self.draft.postponed.begin(&[]);
+        let (mut rel, old_cols) = self.postponed_target(&table, routed, Locking::UPDATE)?;
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);
         let (target, shown) = self.written_scope(&table, alias.clone(), &old_cols)?;
@@ -42,6 +43,7 @@ impl Binder<'_> {
         let assignments = self.assignments(&table, &u.assignments, &scope, &old_cols)?;
         self.effects.accesses.target_updates(reached, assignments.iter().map(|(o, _)| *o));
         let selected = self.selection(u.selection.as_ref(), &table, &old_cols, &scope)?;
+        self.bind_postponed(&mut rel, postponed, &selected)?;
         let new_cols = self.row_cols(&table, routed);
         self.effects.accesses.target_known_as(reached, &new_cols);
         let mut checks = self.checks(&table, &new_cols, routed)?;
@@ -71,7 +73,8 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error: DELETE from a join"));
         }
         let (table, alias, routed) = self.write_target(&only.relation, Write::Delete)?;
-        let (rel, old_cols) = self.behind_view(|b| b.locked_target(&table, routed, Locking::ROW))?;
+        let postponed = self.draft.postponed.begin(&[]);
+        let (mut rel, old_cols) = self.postponed_target(&table, routed, Locking::ROW)?;
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);
         self.effects.accesses.target_deletes(reached);
@@ -81,6 +84,7 @@ impl Binder<'_> {
         let mut scope = Scope::child(parent);
         scope.from = target.join(others)?;
         let selected = self.selection(d.selection.as_ref(), &table, &old_cols, &scope)?;
+        self.bind_postponed(&mut rel, postponed, &selected)?;
         let visible = std::mem::take(&mut scope.from);
         let (returning, out) = self.returning(d.returning.as_deref(), visible, parent)?;
         let reads = self.effects.accesses.reads_target(reached);
@@ -102,6 +106,22 @@ impl Binder<'_> {
         let table = self.target(name, write)?;
         let routed = self.is_routed(&table, name)?;
         Ok((table, alias.as_ref().map(|a| name_of(&a.name)), routed))
+    }
+
+    /// [`Binder::locked_target`] of a write whose WHERE clause may rule out partitions.
+    fn postponed_target(
+        &mut self,
+        table: &TableRef,
+        routed: bool,
+        locking: Locking,
+    ) -> Result<(Rel, Vec<ColId>)> {
+        self.behind_view(|b| {
+            if routed {
+                b.postponed_rows(table, locking, true)
+            } else {
+                b.locked_target(table, false, locking)
+            }
+        })
     }
 
     /// Plans a locking read of the target's rows. The caller applies the policies.

@@ -99,7 +99,7 @@ fn costs(plan: &Plan) -> (f64, f64) {
             gathered(input, SORT * plan.rows.max(2.0).log2())
         }
         Operator::Window(w) => gathered(&w.input, SORT * plan.rows.max(2.0).log2()),
-        Operator::Limit { input, .. } => {
+        Operator::Limit { input, .. } | Operator::Head { input, .. } => {
             let (startup, total) = costs(input);
             (startup, startup + (total - startup) * (plan.rows / input.rows.max(1.0)).min(1.0))
         }

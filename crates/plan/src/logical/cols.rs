@@ -60,10 +60,10 @@ impl ColSet {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = ColId> + '_ {
-        self.0
-            .iter()
-            .enumerate()
-            .flat_map(|(i, w)| (0..64).filter(move |b| w & (1 << b) != 0).map(move |b| i * 64 + b))
+        self.0.iter().enumerate().flat_map(|(at, word)| {
+            let rests = std::iter::successors(Some(*word), |rest| Some(rest & rest.wrapping_sub(1)));
+            rests.take_while(|rest| *rest != 0).map(move |rest| at * 64 + rest.trailing_zeros() as usize)
+        })
     }
 }
 
@@ -94,6 +94,38 @@ impl Expr {
         let mut s = ColSet::new();
         self.collect_cols(&mut s);
         s
+    }
+
+    /// `true` if the expression or a subquery in it calls a volatile function.
+    pub(crate) fn calls_volatile(&self) -> bool {
+        self.is_volatile() || self.any(&mut |e| matches!(e, Expr::Unplanned(u) if u.rel.calls_volatile()))
+    }
+
+    /// The parts of a conjunction, or the expression itself.
+    pub(crate) fn conjuncts(&self) -> &[Expr] {
+        match self {
+            Expr::And(parts) => parts,
+            single => std::slice::from_ref(single),
+        }
+    }
+
+    /// The column, if the expression is just that.
+    pub(crate) fn as_column(&self) -> Option<ColId> {
+        if let Expr::Column { index, .. } = self { Some(*index) } else { None }
+    }
+
+    /// `true` if the expression takes far longer for a row than reading the row does.
+    pub(crate) fn is_slow(&self) -> bool {
+        const SLOW: [&str; 7] =
+            ["to_tsvector", "ts_", "regexp_", "similarity", "word_similarity", "levenshtein", "sha"];
+        self.any(&mut |e| match e {
+            Expr::Routine { .. } => true,
+            Expr::Unplanned(u) => !u.rel.free_cols().is_empty(),
+            Expr::Call { function, .. } => {
+                function.def.is_costly() || SLOW.iter().any(|start| function.def.name.starts_with(start))
+            }
+            _ => false,
+        })
     }
 
     /// Replaces columns, in subqueries too.

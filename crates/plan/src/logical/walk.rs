@@ -316,6 +316,46 @@ impl Rel {
         found
     }
 
+    /// Whether the tree, or a subquery in it, calls a volatile function.
+    pub(crate) fn calls_volatile(&self) -> bool {
+        let is_volatile = |function: &SetFunction| {
+            matches!(function, SetFunction::Routine(routine)
+                if routine.desc.volatility == meridian_catalog::RoutineVolatility::Volatile)
+        };
+        let mut found =
+            self.any(&|rel| matches!(rel, Rel::Function { function, .. } if function.any(&is_volatile)));
+        self.for_each_expr(&mut |e| found = found || e.calls_volatile());
+        found
+    }
+
+    /// Whether the tree reads a stored table.
+    pub(crate) fn reads_table(&self) -> bool {
+        self.any(&|rel| matches!(rel, Rel::Get(_)))
+    }
+
+    /// The table and its conditions, if the tree is no more than that.
+    pub(crate) fn as_table(&self) -> Option<(&super::Get, &[Expr])> {
+        let (input, conds) = match self {
+            Rel::Filter { input, conds } => (&**input, conds.as_slice()),
+            other => (other, &[][..]),
+        };
+        if let Rel::Get(get) = input { Some((&**get, conds)) } else { None }
+    }
+
+    /// The output columns as the expressions of a projection.
+    pub(crate) fn identity(&self) -> Vec<(ColId, Expr)> {
+        self.typed_cols().into_iter().map(|(col, ty)| (col, Expr::column(col, ty.of_values()))).collect()
+    }
+
+    /// The output columns and further computed ones.
+    pub(crate) fn extended(self, more: Vec<(ColId, Expr)>) -> Rel {
+        if more.is_empty() {
+            return self;
+        }
+        let exprs = self.identity().into_iter().chain(more).collect();
+        Rel::Project { input: Box::new(self), exprs }
+    }
+
     /// Whether the tree locks rows.
     pub(crate) fn locks(&self) -> bool {
         self.any(&|rel| matches!(rel, Rel::Get(get) if get.for_update))

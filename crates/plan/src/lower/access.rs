@@ -7,7 +7,7 @@ use meridian_datum::{DataType, Result};
 use super::collated;
 use super::inverted::{self, Search};
 use super::partial::{self, Row, all_implied, implied};
-use super::spans::{self, IndexSpans, index_key};
+use super::spans::{self, IndexSpans};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Order};
@@ -15,44 +15,111 @@ use crate::optimize::{Estimator, cost};
 use crate::physical::{IndexJoin, Operator, Plan, Scan, SpanBound, SpanKey, Spans};
 
 /// A candidate access path with its estimates.
-struct Path<'t> {
-    index: &'t IndexDesc,
+pub(super) struct Path<'t> {
+    pub(super) index: &'t IndexDesc,
     /// The spans to scan. Conditions that a partial index's predicate implies count as consumed.
     spans: IndexSpans,
     /// The search terms, for an inverted index.
     search: Option<Search>,
-    /// The conditions, with the index's expressions as columns.
-    conds: Vec<Expr>,
+    /// The conditions, with the index's expressions as columns; `None` if it has no expressions.
+    conds: Option<Vec<Expr>>,
     covering: bool,
     /// `Some(reverse)` if the scan produces the demanded order.
     order: Option<bool>,
-    rows: f64,
+    pub(super) rows: f64,
     /// The estimated rows read before the limit is reached.
     read: f64,
-    cost: f64,
+    pub(super) cost: f64,
 }
+
+impl Path<'_> {
+    /// The positions of the conditions that narrow the search.
+    pub(super) fn used(&self) -> &[usize] {
+        self.search.as_ref().map_or(&self.spans.used, |search| &search.used)
+    }
+}
+
+/// For a path with fewer rows, no plan of several scans is considered.
+pub(super) const FEW_ROWS: f64 = 100.0;
+
+/// The part of a table that a bound is taken to leave whose value is unknown. A needless index scan costs some times
+/// more than reading the table, but a needless table scan may cost thousands of times more than the index.
+const BEYOND_UNKNOWN_BOUND: f64 = 0.04;
+
+/// Rows that pass a filter are seldom spread evenly, so a scan under a LIMIT is taken to read this much more.
+const UNEVEN: f64 = 2.0;
 
 /// The cost of reading all columns of the rows that satisfy `conds`.
 pub(crate) fn access_cost(est: Estimator<'_>, get: &Get, conds: &[Expr]) -> Result<f64> {
     let demand = Demand::columns(ColSet::from_cols(get.cols.iter().copied()));
-    Ok(Lowerer::guided(est).cheapest(get, conds, &demand)?.cost)
+    let mut lowerer = Lowerer::guided(est);
+    let hoisted = lowerer.hoist(get, conds, &demand, &|_| true);
+    Ok(lowerer.best_search(get, hoisted.as_ref().map_or(conds, |hoisted| &hoisted.conds), &demand)?.0)
 }
 
 impl Lowerer<'_> {
     pub(super) fn table(&mut self, get: &Get, conds: &[Expr], demand: Demand) -> Result<Lowered> {
-        let best = self.cheapest(get, conds, &demand)?;
-        // A vector index may beat computing the distance of every row on the best ordinary path.
-        if let Some(nearest) = self.nearest(get, conds, &demand, best.cost)? {
-            return Ok(nearest);
+        // Slow conditions come last, where they see the fewest rows.
+        let mut conds = std::borrow::Cow::Borrowed(conds);
+        if conds.iter().rev().skip(1).any(Expr::is_slow) {
+            conds.to_mut().sort_by_cached_key(Expr::is_slow);
         }
-        self.read(get, conds, &demand, best)
+        match self.after_subqueries(get, &conds, &demand)? {
+            Some(lowered) => Ok(lowered),
+            None => self.access(get, &conds, &demand, super::once::CHOICES_MAX),
+        }
     }
 
-    /// Costs a path through each usable index and returns the cheapest.
+    /// Reads a table in the cheapest way. The plan may make so many `choices` between indexes when it runs.
+    pub(super) fn access(
+        &mut self,
+        get: &Get,
+        conds: &[Expr],
+        demand: &Demand,
+        choices: usize,
+    ) -> Result<Lowered> {
+        let best = self.cheapest(get, conds, demand)?;
+        // A vector index may beat computing the distance of every row on the best ordinary path.
+        if let Some(nearest) = self.nearest(get, conds, demand, best.cost)? {
+            return Ok(nearest);
+        }
+        if best.rows > FEW_ROWS
+            && let Some(lowered) = self.decided_once(get, conds, demand, choices)?
+        {
+            return Ok(lowered);
+        }
+        if let Some(union) = self.index_union(get, conds, demand, &best)?
+            && let Some(lowered) = self.read_union(get, conds, demand, union)?
+        {
+            return Ok(lowered);
+        }
+        self.read(get, conds, demand, best)
+    }
+
+    /// The cost of the cheapest path or union of paths, and the conditions that narrow it.
+    pub(super) fn best_search(
+        &self,
+        get: &Get,
+        conds: &[Expr],
+        demand: &Demand,
+    ) -> Result<(f64, Vec<usize>)> {
+        let best = self.cheapest(get, conds, demand)?;
+        Ok(match self.index_union(get, conds, demand, &best)? {
+            Some(union) => (union.cost, union.used),
+            None => (best.cost, best.used().to_vec()),
+        })
+    }
+
     fn cheapest<'t>(&self, get: &'t Get, conds: &[Expr], demand: &Demand) -> Result<Path<'t>> {
+        let best = self.paths(get, conds, demand)?.into_iter().min_by(|a, b| a.cost.total_cmp(&b.cost));
+        Ok(best.expect("a table has a primary index"))
+    }
+
+    /// Costs a path through each usable index.
+    pub(super) fn paths<'t>(&self, get: &'t Get, conds: &[Expr], demand: &Demand) -> Result<Vec<Path<'t>>> {
         let total = self.est.table_rows(&get.table);
         let virtuals = partial::virtuals(self.snapshot, get)?;
-        let mut best: Option<Path<'_>> = None;
+        let mut paths = Vec::new();
         for index in get.table.all_indexes().filter(|i| i.state == IndexState::Public) {
             if index.id != get.table.primary.id && !collated::is_searchable(get, index) {
                 continue;
@@ -61,7 +128,7 @@ impl Lowerer<'_> {
             if !all_implied(Row::of(get), conds, &predicate) {
                 continue;
             }
-            let own = index_key(&get.table, index);
+            let own = get.table.index_ordinals(index);
             let is_own = |(col, _): &&(ColId, Expr)| get.ordinal(*col).is_some_and(|o| own.contains(&o));
             let own: Vec<(ColId, Expr)> = virtuals.iter().filter(is_own).cloned().collect();
             let path = if index.is_inverted() {
@@ -79,12 +146,9 @@ impl Lowerer<'_> {
                     if self.est.guide.shuns(get, index, is_full_scan) { cost::SHUNNED } else { 0.0 };
                 Path { cost: path.cost + penalty, ..path }
             });
-            best = match (best, path) {
-                (Some(best), Some(path)) if path.cost < best.cost => Some(path),
-                (best, path) => best.or(path),
-            };
+            paths.extend(path);
         }
-        Ok(best.expect("a table has a primary index"))
+        Ok(paths)
     }
 
     fn path<'t>(
@@ -95,11 +159,13 @@ impl Lowerer<'_> {
         (demand, order): (&Demand, &[Order]),
         total: f64,
     ) -> Path<'t> {
-        let mut conds = written.to_vec();
-        if !virtuals.is_empty() {
+        let substituted = (!virtuals.is_empty()).then(|| {
+            let mut conds = written.to_vec();
             conds.iter_mut().for_each(|c| partial::substitute(c, virtuals));
-        }
-        let mut spans = spans::spans(get, index, &collated::for_spans(get, index, &conds));
+            conds
+        });
+        let conds = substituted.as_deref().unwrap_or(written);
+        let mut spans = spans::spans(get, index, &collated::for_spans(get, index, conds), self.est.guide);
         let total = if predicate.is_empty() { total } else { total * self.est.keeps_of(predicate, get) };
         let is_implied = |i: &usize| !predicate.is_empty() && implied(Row::of(get), predicate, &written[*i]);
         let by_predicate: Vec<usize> = (0..conds.len()).filter(is_implied).collect();
@@ -107,8 +173,8 @@ impl Lowerer<'_> {
         let mut read = demand.needed.clone();
         let rechecked = conds.iter().enumerate().filter(|(i, _)| !by_predicate.contains(i));
         rechecked.for_each(|(_, c)| c.collect_cols(&mut read));
-        spans.consumed.extend(by_predicate);
-        if spans::never(&conds) {
+        spans.consumed.extend(&by_predicate);
+        if spans::never(conds) {
             spans.spans = Spans::Empty;
         }
         let primary = index.id == get.table.primary.id;
@@ -117,19 +183,29 @@ impl Lowerer<'_> {
         // FOR UPDATE locks the row itself.
         let covering = covering && (primary || !get.for_update);
         let order = ordering(get, index, &spans, order);
-        let mut rows = if spans.points {
-            match &spans.spans {
-                Spans::Points(p) => p.len() as f64,
-                _ => 1.0,
-            }
-        } else {
-            (total * self.est.keeps_of(spans.used.iter().map(|at| &conds[*at]), get)).max(1.0)
+        let is_array = |key: &SpanKey| matches!(key, SpanKey::AnyOf(_));
+        let rows = match &spans.spans {
+            Spans::Empty => 0.0,
+            Spans::Points(points) if !points.iter().flatten().any(is_array) => points.len() as f64,
+            _ => (total * self.part_within(get, written, &spans)).max(1.0),
         };
-        if matches!(spans.spans, Spans::Empty) {
-            rows = 0.0;
+        let settled = [spans.used.as_slice(), &by_predicate].concat();
+        let read_rows = self.read_rows(get, (written, &settled), demand, order.is_some(), rows);
+        let mut cost = read_rows;
+        if !covering {
+            // Entries that a filter or an OFFSET drops are not fetched.
+            let is_on_entry = |at: &usize| {
+                conds[*at].cols().iter().filter_map(|col| get.ordinal(col)).all(|o| stored.contains(&o))
+                    && !conds[*at].has_subquery()
+            };
+            let rest = (0..conds.len()).filter(|at| !settled.contains(at));
+            let mut fetched =
+                read_rows * self.est.keeps_of(rest.clone().filter(is_on_entry).map(|at| &written[at]), get);
+            if order.is_some() && rest.clone().all(|at| is_on_entry(&at)) {
+                fetched = (fetched - demand.skipped).max(fetched.min(1.0));
+            }
+            cost += fetched * cost::FETCH;
         }
-        let read_rows = self.read_rows(get, (&conds, &spans.used), demand, order.is_some(), rows);
-        let mut cost = read_rows * if covering { 1.0 } else { 1.0 + cost::FETCH };
         if demand.must_sort && order.is_none() {
             cost += sort_cost(rows);
         }
@@ -141,7 +217,29 @@ impl Lowerer<'_> {
         if index.buckets > 0 && spans.fixed < index.columns.len() {
             cost += f64::from(index.buckets);
         }
-        Path { index, spans, search: None, conds, covering, order, rows, read: read_rows, cost }
+        Path { index, spans, search: None, conds: substituted, covering, order, rows, read: read_rows, cost }
+    }
+
+    /// The part of an index's entries that lie within its spans.
+    fn part_within(&self, get: &Get, conds: &[Expr], spans: &IndexSpans) -> f64 {
+        let exact = &spans.used[..spans.used.len() - usize::from(spans.wider.is_some())];
+        let part = self.est.keeps_of(exact.iter().map(|at| &conds[*at]).chain(&spans.wider), get);
+        let is_unknown = |bound: &SpanBound| match bound {
+            SpanBound::Included(e) | SpanBound::Excluded(e) => {
+                e.cols().is_subset(&self.hoisted) && self.est.guide.value(e).is_none()
+            }
+            _ => false,
+        };
+        match &spans.spans {
+            Spans::Ranges(ranges)
+                if part > BEYOND_UNKNOWN_BOUND
+                    && ranges.iter().any(|r| is_unknown(&r.lower) || is_unknown(&r.upper)) =>
+            {
+                // The term in `part` keeps the order among such paths.
+                BEYOND_UNKNOWN_BOUND + part / 100.0
+            }
+            _ => part,
+        }
     }
 
     /// Estimates how many rows the scan reads before the limit is reached.
@@ -158,7 +256,8 @@ impl Lowerer<'_> {
         };
         // The more selective the residual filter, the more rows are read.
         let rest = conds.iter().enumerate().filter(|(i, _)| !used.contains(i)).map(|(_, c)| c);
-        rows.min(wanted / self.est.keeps_of(rest, get).max(0.001))
+        let dropped = wanted / self.est.keeps_of(rest, get) - wanted;
+        rows.min(wanted + dropped * UNEVEN)
     }
 
     /// The path through an inverted index, if it supports one of the conditions.
@@ -181,19 +280,28 @@ impl Lowerer<'_> {
         if demand.must_sort && order.is_none() {
             cost += sort_cost(rows);
         }
-        let spans =
-            IndexSpans { spans: Spans::All, consumed: Vec::new(), fixed: 0, used: Vec::new(), points: false };
+        let spans = IndexSpans::all();
         Some(Path {
             index,
             spans,
             search: Some(search),
-            conds,
+            conds: Some(conds),
             covering: false,
             order,
             rows,
             read: read_rows,
             cost,
         })
+    }
+
+    /// The primary keys within the spans of a path, unfiltered.
+    pub(super) fn keys_of(&mut self, get: &Get, mut path: Path<'_>) -> Result<Plan> {
+        if let Some(search) = path.search.take() {
+            return self.inverted_scan(get, path.index, search, false, path.rows);
+        }
+        let key: Vec<ColId> = get.table.key_ordinals().into_iter().map(|ordinal| get.col(ordinal)).collect();
+        let demand = Demand::columns(ColSet::from_cols(key.iter().copied()));
+        super::arrange(self.read(get, &[], &demand, Path { covering: true, ..path })?, &key)
     }
 
     fn read(&mut self, get: &Get, conds: &[Expr], demand: &Demand, path: Path<'_>) -> Result<Lowered> {
@@ -207,16 +315,19 @@ impl Lowerer<'_> {
         // The residual conditions, each in two forms: over the index's expressions, and as written.
         let is_residual =
             |i: &usize| !path.spans.consumed.contains(i) || matches!(path.spans.spans, Spans::Empty);
-        let left: Vec<(Expr, Expr)> =
-            (0..conds.len()).filter(is_residual).map(|i| (path.conds[i].clone(), conds[i].clone())).collect();
+        let left: Vec<(Expr, Expr)> = (0..conds.len())
+            .filter(is_residual)
+            .map(|i| (path.conds.as_deref().unwrap_or(conds)[i].clone(), conds[i].clone()))
+            .collect();
         let residual: Vec<Expr> = left.iter().map(|(c, _)| c.clone()).collect();
         let ordered = path.order.is_some();
         let limit = match &demand.limit {
             Some(l) if demand.order.is_empty() || ordered => Some(self.expr(l, &[])?),
             _ => None,
         };
-        let likely =
-            demand.likely.filter(|_| demand.order.is_empty() || ordered).map(|_| path.read.ceil() as usize);
+        // A limit is the size of the page only where no filter drops rows.
+        let is_soft = demand.wanted().is_some() && (limit.is_none() || !residual.is_empty());
+        let likely = (is_soft && (demand.order.is_empty() || ordered)).then(|| path.read.ceil() as usize);
         let spans = self.spans(path.spans.spans)?;
         let reverse = path.order == Some(true);
         let rows = match (path.rows == 0.0, path.spans.points || conds.is_empty()) {
@@ -350,12 +461,13 @@ impl Lowerer<'_> {
         Ok(match b {
             SpanBound::Included(e) => SpanBound::Included(self.expr(&e, &[])?),
             SpanBound::Excluded(e) => SpanBound::Excluded(self.expr(&e, &[])?),
+            SpanBound::Prefix(e) => SpanBound::Prefix(self.expr(&e, &[])?),
             other => other,
         })
     }
 }
 
-fn sort_cost(rows: f64) -> f64 {
+pub(super) fn sort_cost(rows: f64) -> f64 {
     rows * cost::SORT * rows.max(2.0).log2()
 }
 
@@ -422,7 +534,8 @@ fn ordering(get: &Get, index: &IndexDesc, spans: &IndexSpans, wanted: &[Order]) 
         // A complete unique key without NULLs determines the order, so later sort keys do not matter.
         let whole = seen >= unique_at
             && index.columns.iter().all(|c| !get.table.is_nullable(get.table.ordinal(c.column)));
-        if whole {
+        let is_seen = |ordinal: &usize| columns[..seen].iter().any(|(own, _)| own == ordinal);
+        if whole || (key.iter().all(is_seen) && index.columns.iter().all(|c| c.equality().is_none())) {
             break;
         }
         let (_, (o, descending)) = next.next()?;

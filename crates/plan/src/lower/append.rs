@@ -1,12 +1,15 @@
-//! The rows of partitions, one after the other.
+//! The rows of partitions, or of the arms of UNION ALL, one after the other.
 
-use meridian_datum::Result;
+use meridian_datum::{Result, Volatility};
 
-use super::{Demand, Lowered, Lowerer, arrange, plan};
+use super::{Demand, Lowered, Lowerer, arrange, filtered, plan};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, LogicalAggregate, LogicalSetOp, Order, Rel};
-use crate::optimize::foremost;
+use crate::logical::{ColId, ColSet, LogicalSetOp, Order, Rel};
 use crate::physical::{Operator, Plan, SetOpKind};
+use crate::same::same_expr;
+
+/// So many partitions share a check of their common range.
+const FAN_OUT: usize = 12;
 
 impl Lowerer<'_> {
     /// What is asked of the rows is asked of each partition: only the columns that are needed, and as many rows as are wanted.
@@ -16,30 +19,14 @@ impl Lowerer<'_> {
         let right = self.appended(&s.right, &s.right_cols, (s, &kept), demand)?;
         let (types, rows) = (left.types.to_vec(), left.rows + right.rows);
         let (left, right) = (Box::new(left), Box::new(right));
-        let op = Operator::SetOp { kind: SetOpKind::Union, all: true, appends: true, left, right };
+        let op = Operator::SetOp { kind: SetOpKind::Union, all: true, appends: s.appends, left, right };
         let cols = kept.iter().map(|at| s.cols[*at]).collect();
-        Ok(Lowered { plan: plan(op, types, rows), cols, ordered: false })
-    }
-
-    /// `min(x)` and `max(x)` of partitions are those of their first rows.
-    pub(super) fn extremum_of_partitions(&self, a: &LogicalAggregate) -> Option<LogicalAggregate> {
-        let [(_, call)] = a.aggs.as_slice() else { return None };
-        let descending = match &*call.name {
-            "max" => true,
-            "min" => false,
-            _ => return None,
-        };
-        if !a.keys.is_empty()
-            || a.sets.is_some()
-            || call.filter.is_some()
-            || matches!(call.function, crate::physical::Aggregation::Defined(_))
-        {
-            return None;
+        let mut plan = plan(op, types, rows);
+        let (checks, inputs) = common_checks(&plan);
+        if inputs >= FAN_OUT && !checks.is_empty() && self.is_enabled(crate::PlanMethod::OneTimeFilter) {
+            plan = filtered(plan, crate::bind::conjunction(checks));
         }
-        let [Expr::Column { index, ty }] = call.args.as_slice() else { return None };
-        let order = Order { col: *index, descending, nulls_first: descending };
-        let input = foremost(&a.input, order, ty, &self.est)?;
-        Some(LogicalAggregate { input, ..a.clone() })
+        Ok(Lowered { plan, cols, ordered: false })
     }
 
     fn appended(
@@ -56,16 +43,49 @@ impl Lowerer<'_> {
         };
         let order: Option<Vec<Order>> = demand.order.iter().map(order).collect();
         let limit = demand.limit.clone().filter(|_| order.is_some());
+        // The rows are sorted above, so an order helps only to stop early.
+        let order = order.filter(|_| limit.is_some()).unwrap_or_default();
         let mut needed = ColSet::from_cols(own.iter().copied());
-        needed.extend(order.iter().flatten().map(|o| o.col));
-        let below = Demand {
-            needed,
-            order: order.unwrap_or_default(),
-            must_sort: demand.must_sort,
-            limit,
-            ..Demand::default()
-        };
-        let lowered = self.rel(input, below)?;
-        arrange(lowered, &own)
+        needed.extend(order.iter().map(|o| o.col));
+        let likely = demand.likely.filter(|_| demand.order.is_empty());
+        let below = Demand { must_sort: !order.is_empty(), order, limit, likely, ..Demand::columns(needed) };
+        let lowered = self.rel(input, below.clone())?;
+        arrange(self.cut_if_ordered(lowered, &below)?, &own)
     }
+}
+
+/// Checks of parameters without which no partition of a plan has rows, and the number of filters that they stand for.
+/// With them, finding one partition among many takes a logarithmic number of comparisons.
+fn common_checks(plan: &Plan) -> (Vec<Expr>, usize) {
+    match &plan.op {
+        Operator::Project { input, .. } | Operator::Limit { input, .. } => common_checks(input),
+        Operator::Filter { condition, .. } if condition.is_row_independent() => {
+            (condition.conjuncts().to_vec(), 1)
+        }
+        Operator::SetOp { appends: true, left, right, .. } => {
+            let (left, before) = common_checks(left);
+            let (right, behind) = if left.is_empty() { (Vec::new(), 0) } else { common_checks(right) };
+            (left.iter().filter_map(|a| right.iter().find_map(|b| looser(a, b))).collect(), before + behind)
+        }
+        _ => (Vec::new(), 1),
+    }
+}
+
+/// Of two comparisons of one value with constants, that which follows from the other.
+fn looser(a: &Expr, b: &Expr) -> Option<Expr> {
+    let (Expr::Call { function: f, args: x }, Expr::Call { function: g, args: y }) = (a, b) else {
+        return None;
+    };
+    let ([value, Expr::Const(x, _)], [other, Expr::Const(y, _)]) = (x.as_slice(), y.as_slice()) else {
+        return None;
+    };
+    let is_alike =
+        std::ptr::eq(f.def, g.def) && f.def.volatility == Volatility::Immutable && same_expr(value, other);
+    let is_first = match f.def.name {
+        _ if !is_alike || x.is_null() || y.is_null() => return None,
+        ">" | ">=" => x < y,
+        "<" | "<=" => x > y,
+        _ => return None,
+    };
+    Some(if is_first { a.clone() } else { b.clone() })
 }

@@ -8,16 +8,6 @@ use super::{Demand, Lowerer, arrange, lost_column, position};
 use crate::expr::{DomainRules, Expr, Subquery, SubqueryComparison, SubqueryKind};
 use crate::logical::{ColId, ColSet, Unplanned, UnplannedKind};
 
-fn calls_volatile(subquery: &Unplanned) -> bool {
-    let mut found = false;
-    subquery.rel.for_each_expr(&mut |e| {
-        found = found
-            || e.is_volatile()
-            || e.any(&mut |e| matches!(e, Expr::Unplanned(inner) if calls_volatile(inner)));
-    });
-    found
-}
-
 /// `true` if this node of an expression may read from the store when it is evaluated.
 fn may_read(e: &Expr) -> bool {
     fn checks_read(rules: &DomainRules) -> bool {
@@ -116,7 +106,7 @@ impl Lowerer<'_> {
             UnplannedKind::Any => SubqueryKind::Any(self.comparison(u, cols)?),
             UnplannedKind::All => SubqueryKind::All(self.comparison(u, cols)?),
         };
-        let is_volatile = calls_volatile(u);
+        let is_volatile = u.rel.calls_volatile();
         Ok(Expr::Subquery(Box::new(Subquery { kind, plan, args, is_volatile, ty: u.ty.clone() })))
     }
 

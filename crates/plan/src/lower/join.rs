@@ -21,11 +21,12 @@ pub(super) type Pair = (Expr, Expr);
 const TURNED_ROWS: f64 = 10_000.0;
 
 /// What is asked of a join by key.
-struct Lookups<'n> {
-    needed: &'n ColSet,
-    rows: f64,
+#[derive(Clone)]
+pub(super) struct Lookups<'n> {
+    pub(super) needed: &'n ColSet,
+    pub(super) rows: f64,
     /// What the left side is asked for besides its columns.
-    of_left: Demand,
+    pub(super) of_left: Demand,
     /// Whatever it costs.
     is_forced: bool,
 }
@@ -42,9 +43,32 @@ impl Lowerer<'_> {
     ) -> Result<Lowered> {
         let mut needed = demand.needed.clone();
         on.iter().for_each(|c| c.collect_cols(&mut needed));
-        if lateral {
-            return self.apply(kind, left, right, on, needed);
+        // Rows that are looked up come in the order of those that look for them.
+        let order_of = |outer: &Rel, inner: &Rel| {
+            let cols = outer.col_set();
+            let is_own = |col| cols.contains(col) || super::rel::has_expression(outer, col);
+            let keeps = !outer.locks() && !inner.locks() && demand.order.iter().all(|o| is_own(o.col));
+            keeps.then(|| demand.order.clone())
+        };
+        if kind == JoinKind::Left
+            && let Some(lowered) = self.left_join_of_first((left, right), on, lateral, (demand, &needed))?
+        {
+            return Ok(lowered);
         }
+        if lateral {
+            let wanted = demand.wanted().filter(|_| self.is_enabled(PlanMethod::EarlyRows));
+            let of_left = match order_of(left, right) {
+                Some(order) => Demand {
+                    must_sort: wanted.is_some() && !order.is_empty(),
+                    order,
+                    likely: wanted,
+                    ..Demand::default()
+                },
+                None => Demand::default(),
+            };
+            return self.apply_to(kind, (left, of_left), right, on, needed);
+        }
+        let right = without_projection(right, &needed);
         let (lcols, rcols) = (left.all_cols(), right.all_cols());
         let (pairs, rest) = equalities(on, &lcols, &rcols);
         let (l_rows, r_rows) = (self.est.rows(left), self.est.rows(right));
@@ -62,13 +86,6 @@ impl Lowerer<'_> {
         {
             return Ok(found);
         }
-        // Rows that are looked up come in the order of those that look for them.
-        let order_of = |outer: &Rel, inner: &Rel| {
-            let cols = outer.col_set();
-            let keeps =
-                is_plain(outer) && is_plain(inner) && demand.order.iter().all(|o| cols.contains(o.col));
-            keeps.then(|| demand.order.clone())
-        };
         if let Some(wanted) = demand.wanted().filter(|_| {
             enabled.has(PlanMethod::NestLoop) && self.est.guide.enabled.has(PlanMethod::EarlyRows)
         }) {
@@ -78,11 +95,15 @@ impl Lowerer<'_> {
                 let likely = Some(2.0 * wanted * self.est.rows(outer) / rows).filter(|_| 4.0 * wanted < rows);
                 let of_left = Demand { must_sort: !order.is_empty(), order, likely, ..Demand::default() };
                 let asked = Lookups { needed: &needed, rows, of_left, is_forced: false };
-                if likely.is_some()
-                    && let Some(l) = self.lookup(kind, outer, inner, pairs, &rest, asked)?
-                    && (l.ordered || demand.order.is_empty())
-                {
-                    return Ok(l);
+                if likely.is_none() {
+                    break;
+                }
+                let early = match self.lookup(kind, outer, inner, pairs, &rest, asked.clone())? {
+                    None => self.parameterized(kind, (*outer, *inner), on, asked)?,
+                    found => found,
+                };
+                if let Some(early) = early.filter(|early| early.ordered || demand.order.is_empty()) {
+                    return Ok(early);
                 }
             }
         }
@@ -120,6 +141,15 @@ impl Lowerer<'_> {
                 return self.apply(kind, right, &left, &rest, needed);
             }
         }
+        for (outer, inner, _) in ways.iter().filter(|_| enabled.has(PlanMethod::NestLoop)) {
+            let of_left = Demand { order: order_of(outer, inner).unwrap_or_default(), ..Demand::default() };
+            let asked = Lookups { needed: &needed, rows, of_left, is_forced: false };
+            if !self.is_claim_of(inner, outer)
+                && let Some(lowered) = self.parameterized(kind, (*outer, *inner), on, asked)?
+            {
+                return Ok(lowered);
+            }
+        }
         // No index leads from the claimed rows to the target, so only its rows that match are locked.
         if self.is_claim_of(left, right) || self.is_claim_of(right, left) {
             let (left, right) = (Box::new(left.clone()), Box::new(right.clone()));
@@ -150,6 +180,47 @@ impl Lowerer<'_> {
         }
     }
 
+    /// A left join keeps each left row, so its first rows come from the first left rows. `None` if that saves little.
+    fn left_join_of_first(
+        &mut self,
+        (left, right): (&Rel, &Rel),
+        on: &[Expr],
+        lateral: bool,
+        (demand, needed): (&Demand, &ColSet),
+    ) -> Result<Option<Lowered>> {
+        let (Some(limit), Some(wanted)) = (&demand.limit, demand.wanted()) else { return Ok(None) };
+        let (cols, shown) = (left.col_set(), wanted - demand.skipped);
+        if !self.is_enabled(PlanMethod::LimitPushdown)
+            || !demand.order.iter().all(|key| cols.contains(key.col))
+            || left.locks()
+            || right.locks()
+            || 4.0 * shown >= self.est.rows(left)
+        {
+            return Ok(None);
+        }
+        let mut input = Box::new(left.clone());
+        if !demand.order.is_empty() {
+            input = Box::new(Rel::Sort { input, keys: demand.order.clone() });
+        }
+        let first = Rel::Limit { input, limit: Some(limit.clone()), offset: None };
+        let rest = Demand { order: demand.order.clone(), ..Demand::columns(demand.needed.clone()) };
+        // OFFSET goes below a lookup by a unique key.
+        if let Some((get, conds)) = right.as_table().filter(|_| demand.skipped > 0.0 && !lateral) {
+            let (pairs, others) = equalities(on, &cols, &right.col_set());
+            let of_left = Demand { skipped: demand.skipped, likely: Some(shown), ..rest.clone() };
+            let asked = Lookups { needed, rows: wanted, of_left, is_forced: false };
+            if self.est.guide.enabled_for(left, right).has(PlanMethod::NestLoop)
+                && self
+                    .best_index(get, &pairs, conds)?
+                    .is_some_and(|(index, key)| index.unique && key.len() == index.columns.len())
+                && let Some(lowered) = self.lookup(JoinKind::Left, &first, right, &pairs, &others, asked)?
+            {
+                return Ok(Some(lowered));
+            }
+        }
+        self.join(JoinKind::Left, &first, right, on, lateral, &rest).map(Some)
+    }
+
     fn hash(
         &mut self,
         kind: JoinKind,
@@ -175,7 +246,7 @@ impl Lowerer<'_> {
         Ok(Lowered { plan: plan(Operator::HashJoin(Box::new(node)), types, rows), cols, ordered: false })
     }
 
-    fn nested_loop(
+    pub(super) fn nested_loop(
         &mut self,
         kind: JoinKind,
         l: Lowered,
@@ -206,11 +277,26 @@ impl Lowerer<'_> {
         on: &[Expr],
         needed: ColSet,
     ) -> Result<Lowered> {
+        self.apply_to(kind, (left, Demand::default()), right, on, needed)
+    }
+
+    /// The same where the left side is asked for more than its columns. Its order is kept.
+    pub(super) fn apply_to(
+        &mut self,
+        kind: JoinKind,
+        (left, of_left): (&Rel, Demand),
+        right: &Rel,
+        on: &[Expr],
+        needed: ColSet,
+    ) -> Result<Lowered> {
         let mut left_needed = needed.clone();
         left_needed.union(&right.free_cols());
-        let l = self.rel(left, Demand::columns(left_needed))?;
+        let has_order = !of_left.order.is_empty();
+        let l = self.rel(left, Demand { needed: left_needed, ..of_left })?;
+        let ordered = has_order && l.ordered;
         self.frames.push(Vec::new());
-        let r = self.rel(right, Demand::columns(needed));
+        let limit = (!kind.emits_right() && on.is_empty()).then(|| super::count(1));
+        let r = self.rel(right, Demand { limit, ..Demand::columns(needed) });
         let frame = self.frames.pop().expect("pushed above");
         let r = r?;
         let args = self.frame_args(frame, &l.cols)?;
@@ -219,7 +305,7 @@ impl Lowerer<'_> {
         let rows = (l.plan.rows * r.plan.rows).max(1.0);
         let (types, cols) = output(kind, &l, &r);
         let node = Apply { kind, left: l.plan, right: r.plan, args, on };
-        Ok(Lowered { plan: plan(Operator::Apply(Box::new(node)), types, rows), cols, ordered: false })
+        Ok(Lowered { plan: plan(Operator::Apply(Box::new(node)), types, rows), cols, ordered })
     }
 
     /// A semi join from the other side: the right side's distinct keys look up the rows of the left, a table with an
@@ -266,19 +352,13 @@ impl Lowerer<'_> {
         if !matches!(kind, JoinKind::Inner | JoinKind::Left | JoinKind::Semi | JoinKind::Anti) {
             return Ok(None);
         }
-        let (get, conds) = match right {
-            Rel::Get(g) => (g, &[][..]),
-            Rel::Filter { input, conds } => match &**input {
-                Rel::Get(g) => (g, conds.as_slice()),
-                _ => return Ok(None),
-            },
-            _ => return Ok(None),
-        };
-        if conds.iter().any(Expr::has_subquery) || !self.frames.is_empty() && reads_outer(conds, get) {
+        let Some((get, conds)) = right.as_table() else { return Ok(None) };
+        let own = right.col_set();
+        // A lookup locks all that it finds, and a scan only what meets its conditions.
+        if get.for_update && conds.iter().any(|cond| cond.has_subquery() || !cond.cols().is_subset(&own)) {
             return Ok(None);
         }
         // The join's condition may imply the predicate of a partial index.
-        let own = right.col_set();
         let mut known = conds.to_vec();
         known.extend(rest.iter().filter_map(|c| said_by_all_arms(c, &own)));
         let Some((index, key)) = self.best_index(get, pairs, &known)? else { return Ok(None) };
@@ -293,6 +373,15 @@ impl Lowerer<'_> {
             // A hash join also compares the pairs of the rows that a LIMIT does not need.
             hashed += self.est.pairs_compared(get, &ordinals[..key.len()], (left_rows - likely).max(0.0));
         }
+        // A lookup reads all matches, where a run for each row stops at the first.
+        let is_probe = !kind.emits_right() && conds.is_empty() && rest.is_empty() && pairs.len() == 1;
+        if is_probe
+            && index.predicate.is_none()
+            && index.expressions.is_empty()
+            && self.is_enabled(PlanMethod::ParameterizedJoin)
+        {
+            hashed = hashed.min(2.0 * cost::RUN * of_left.likely.unwrap_or(left_rows).max(1.0));
+        }
         if looked_up >= hashed && !is_forced && !get.for_update {
             return Ok(None);
         }
@@ -303,14 +392,13 @@ impl Lowerer<'_> {
         }
         let has_order = !of_left.order.is_empty();
         let l = self.rel(left, Demand { needed: left_needed, ..of_left })?;
-        // What the key does not say is checked afterwards.
-        let mut on: Vec<Expr> = rest.to_vec();
+        // What the key does not say is checked afterwards. The table's own conditions may be policies, and come first.
+        let mut on: Vec<Expr> = [conds, rest].concat();
         for (i, (a, b)) in pairs.iter().enumerate() {
             if !key.iter().any(|(_, p)| *p == Some(i)) {
                 on.push(equal(a, b)?);
             }
         }
-        on.extend(conds.iter().cloned());
         let mut read = needed.clone();
         on.iter().for_each(|c| c.collect_cols(&mut read));
         let ordinals: Vec<usize> = (0..get.cols.len()).filter(|i| read.contains(get.cols[*i])).collect();
@@ -376,8 +464,10 @@ impl Lowerer<'_> {
                     continue;
                 }
                 let constant = conds.iter().find_map(|c| match c {
-                    Expr::Call { function, args } if function.def.name == "=" && args.len() == 2 => {
-                        let fixed = |e: &Expr| matches!(e, Expr::Const(..) | Expr::Param { .. });
+                    Expr::Call { function, args }
+                        if function.def.name == "=" && hashable(&function.arg_types) =>
+                    {
+                        let fixed = |e: &Expr| !e.calls_volatile();
                         if is(&args[0]) && fixed(&args[1]) && !char_typed {
                             Some(args[1].clone())
                         } else {
@@ -428,9 +518,14 @@ pub(super) fn is_plain(rel: &Rel) -> bool {
     }
 }
 
-fn reads_outer(conds: &[Expr], get: &Get) -> bool {
-    let own = ColSet::from_cols(get.cols.iter().copied());
-    conds.iter().any(|c| !c.cols().is_subset(&own))
+/// The table below a projection that only passes on the needed columns, so that it can be looked up.
+fn without_projection<'r>(rel: &'r Rel, needed: &ColSet) -> &'r Rel {
+    let is_idle =
+        |(col, e): &(ColId, Expr)| e.as_column() == Some(*col) || !(needed.contains(*col) || e.is_volatile());
+    match rel {
+        Rel::Project { input, exprs } if input.as_table().is_some() && exprs.iter().all(is_idle) => input,
+        other => other,
+    }
 }
 
 /// Equalities between the sides whose values hash alike, and the other conditions.

@@ -13,6 +13,7 @@ use meridian_kv_api::{LockWait, ReadLock};
 use super::{Demand, Lowered, Lowerer, arrange, plan, spans};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, LogicalSetOp, Rel};
+use crate::optimize::UNGUIDED;
 use crate::physical::{LockRows, Operator, RowMark, SetOpKind};
 
 /// The rows that SKIP LOCKED is expected to pass over.
@@ -39,6 +40,7 @@ impl Lowerer<'_> {
             return Ok(None);
         }
         let mut below = demand.clone();
+        below.skipped = 0.0;
         below.needed.union(&cols_of(&marks));
         if marks.iter().any(|mark| mark.locking.wait == LockWait::SkipLocked) {
             below.likely = below.wanted().map(|rows| rows + SKIPPED_ROWS);
@@ -91,7 +93,7 @@ fn returns_all_it_locks(rel: &Rel) -> bool {
 /// Whether a unique secondary index finds rows that other conditions may drop. Its scan would lock them all the same.
 fn filters_unique_row(get: &Get, conds: &[Expr]) -> bool {
     let unique = get.table.indexes.iter().filter(|index| index.unique && index.predicate.is_none());
-    let lookups = unique.map(|index| spans::spans(get, index, conds)).filter(|spans| spans.points);
+    let lookups = unique.map(|index| spans::spans(get, index, conds, &UNGUIDED)).filter(|spans| spans.points);
     lookups.map(|spans| spans.used.len()).max().is_some_and(|used| used < conds.len())
 }
 
@@ -101,7 +103,7 @@ fn locks_values(get: &Get) -> bool {
 }
 
 /// An id above all that the tree and its consumer know.
-fn unused_col(rel: &Rel, needed: &ColSet) -> ColId {
+pub(super) fn unused_col(rel: &Rel, needed: &ColSet) -> ColId {
     fn add_virtuals(rel: &Rel, known: &mut ColSet) {
         if let Rel::Get(get) = rel {
             known.extend(get.virtuals.iter().copied());
@@ -162,7 +164,7 @@ impl Marker {
 
     fn of_table(&mut self, get: &mut Get, conds: &[Expr]) -> Option<RowMark> {
         let is_one_row = get.table.all_indexes().filter(|i| i.unique && i.predicate.is_none()).any(|index| {
-            let spans = spans::spans(get, index, conds);
+            let spans = spans::spans(get, index, conds, &UNGUIDED);
             spans.points && spans.fixed == index.columns.len()
         });
         if locks_values(get) && is_one_row && !filters_unique_row(get, conds) {

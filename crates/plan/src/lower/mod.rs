@@ -8,18 +8,25 @@ mod access;
 mod aggregate;
 mod append;
 mod collated;
+mod ends;
 mod expr;
+mod facts;
+mod hoist;
 mod inverted;
 mod join;
+mod limit;
 mod lock_rows;
 mod merge;
 mod modify;
 mod near;
+mod once;
+mod parameterized;
 pub(crate) mod partial;
 mod point;
 mod rel;
 mod spans;
 mod system;
+mod union;
 
 use std::sync::Arc;
 
@@ -33,6 +40,7 @@ use crate::physical::{Aggregate, Operator, Plan};
 
 pub(crate) use access::access_cost;
 pub(crate) use point::{is_single_operation, shorten};
+pub(crate) use spans::index_key;
 
 /// The properties that an operator requires or prefers in its input.
 #[derive(Clone, Debug, Default)]
@@ -47,6 +55,8 @@ struct Demand {
     limit: Option<Expr>,
     /// A soft limit: the number of rows that will probably be consumed.
     likely: Option<f64>,
+    /// The rows within the limit that an OFFSET drops, and that need not be fetched.
+    skipped: f64,
     /// Set if only the nearest neighbours of a vector are needed.
     near: Option<Box<near::Near>>,
 }
@@ -77,8 +87,8 @@ pub(crate) struct Lowerer<'a> {
     est: Estimator<'a>,
     /// Per enclosing subquery: the columns of outer rows that its plan reads.
     frames: Vec<Vec<(ColId, DataType)>>,
-    /// Expected rows of common table expressions.
-    cte_rows: Vec<f64>,
+    /// The columns that stand for subqueries in the conditions of the table that is being lowered.
+    hoisted: ColSet,
     /// The distinct expensive aggregates lowered so far.
     aggregates: Vec<Aggregate>,
     /// `true` once an expression was lowered that may read from the store, such as a subquery.
@@ -97,11 +107,15 @@ impl<'a> Lowerer<'a> {
             snapshot: est.snapshot,
             est,
             frames: Vec::new(),
-            cte_rows: Vec::new(),
+            hoisted: ColSet::new(),
             aggregates: Vec::new(),
             expressions_read: false,
             has_locks: false,
         }
+    }
+
+    fn is_enabled(&self, method: crate::PlanMethod) -> bool {
+        self.est.guide.enabled.has(method)
     }
 
     /// Optimizes and lowers a query. The plan outputs exactly `cols`, in order.
@@ -116,7 +130,7 @@ impl<'a> Lowerer<'a> {
     pub(crate) fn cte(&mut self, rel: Rel) -> Result<Plan> {
         let cols = rel.cols();
         let plan = self.query(rel, &cols)?;
-        self.cte_rows.push(plan.rows);
+        self.est.guide.note_cte(plan.rows);
         Ok(plan)
     }
 }
@@ -160,6 +174,25 @@ fn project(input: Plan, exprs: Vec<Expr>, rows: f64) -> Plan {
 
 fn plan(op: Operator, types: Vec<DataType>, rows: f64) -> Plan {
     Plan { op, types: Arc::from(types), rows }
+}
+
+/// UNION or UNION ALL of plans with the same columns.
+fn union(left: Plan, right: Plan, all: bool) -> Plan {
+    let (types, rows) = (left.types.clone(), left.rows + right.rows);
+    let (kind, left, right) = (crate::physical::SetOpKind::Union, Box::new(left), Box::new(right));
+    Plan { op: Operator::SetOp { kind, all, appends: false, left, right }, types, rows }
+}
+
+fn filtered(input: Plan, condition: Expr) -> Plan {
+    Plan {
+        types: input.types.clone(),
+        rows: input.rows,
+        op: Operator::Filter { input: Box::new(input), condition },
+    }
+}
+
+fn count(rows: i64) -> Expr {
+    Expr::Const(Datum::Int(rows), DataType::Int8)
 }
 
 fn position(cols: &[ColId], c: ColId) -> Option<usize> {

@@ -21,7 +21,7 @@ use crate::physical::{InvertedScan, Operator, Scan, Sought, Spans};
 pub(super) struct Near {
     column: ColId,
     distance: Distance,
-    query: Expr,
+    pub(super) query: Expr,
     limit: Expr,
 }
 

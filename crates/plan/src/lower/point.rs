@@ -160,6 +160,7 @@ fn is_single_read(p: &Plan) -> bool {
         | Operator::DistinctOn { input, .. }
         | Operator::Sort { input, .. }
         | Operator::TopN { input, .. }
+        | Operator::Head { input, .. }
         | Operator::Limit { input, .. } => is_single_read(input),
         Operator::Window(w) => is_single_read(&w.input),
         _ => false,

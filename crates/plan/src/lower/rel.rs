@@ -1,9 +1,10 @@
 //! Lowers all operators except joins and writes.
 
-use meridian_datum::{DataType, Datum, Result};
+use meridian_datum::{DataType, Result};
 
 use super::near::Near;
 use super::{Demand, Lowered, Lowerer, plan, position, project};
+use crate::PlanMethod;
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, LogicalAggregate, LogicalRecursive, LogicalSetOp, Order, Rel};
 use crate::optimize::Input;
@@ -31,11 +32,11 @@ impl Lowerer<'_> {
                 };
                 let args = self.exprs(args, &[])?;
                 let f = TableFunction { function, args, ordinality: *ordinality };
-                let plan = plan(Operator::TableFunction(Box::new(f)), types, 100.0);
+                let plan = plan(Operator::TableFunction(Box::new(f)), types, self.est.rows(rel));
                 Ok(Lowered { plan, cols: cols.clone(), ordered: false })
             }
             Rel::Cte { index, cols, types } => {
-                let rows = self.cte_rows.get(*index).copied().unwrap_or(1_000.0);
+                let rows = self.est.rows(rel);
                 let plan = plan(Operator::CteScan { index: *index }, types.clone(), rows);
                 Ok(Lowered { plan, cols: cols.clone(), ordered: false })
             }
@@ -54,7 +55,17 @@ impl Lowerer<'_> {
             }
             Rel::Distinct { input } => {
                 // DISTINCT compares all columns, including those that are not demanded.
-                let lowered = self.rel(input, Demand::columns(input.col_set()))?;
+                let needed = input.col_set();
+                let lowered =
+                    match self.head((&**input, &needed), &demand.order, demand.limit.as_ref(), true)? {
+                        Some(head) => head,
+                        None => {
+                            let wanted = demand.wanted().filter(|_| demand.order.is_empty());
+                            let likely =
+                                wanted.map(|wanted| wanted * self.est.rows(input) / self.est.rows(rel));
+                            self.rel(input, Demand { likely, ..Demand::columns(needed) })?
+                        }
+                    };
                 let rows = self.est.rows(rel);
                 let types = lowered.plan.types.to_vec();
                 let plan = plan(Operator::Distinct { input: Box::new(lowered.plan) }, types, rows);
@@ -65,8 +76,8 @@ impl Lowerer<'_> {
             Rel::DistinctOn { input, keys, order } => self.distinct_on(input, keys, order, demand),
             Rel::Sort { input, keys } => self.sort(input, keys, demand),
             Rel::Limit { input, limit, offset } => self.limit(input, limit.as_ref(), offset.as_ref(), demand),
-            Rel::SetOp(s) if s.appends => self.append(s, &demand),
-            Rel::SetOp(s) => self.set_op(s, rel),
+            Rel::SetOp(s) if s.kind == SetOpKind::Union && s.all => self.append(s, &demand),
+            Rel::SetOp(s) => self.set_op(s),
             Rel::Modify(m) => self.modify(m),
         }
     }
@@ -97,8 +108,18 @@ impl Lowerer<'_> {
         }
         let mut needed = demand.needed.clone();
         conds.iter().for_each(|c| c.collect_cols(&mut needed));
-        let lowered = self.rel(input, Demand { needed, limit: None, near: None, ..demand })?;
+        let own = input.col_set();
+        let is_once = !conds.iter().any(|cond| cond.is_volatile() || cond.cols().intersects(&own));
         let part = self.est.keeps(conds, Input::Rels(&[input]));
+        let below = if is_once {
+            Demand { needed, skipped: 0.0, ..demand }
+        } else if let Some(last) = super::limit::last_rank(input, conds) {
+            Demand { limit: Some(last), ..Demand::columns(needed) }
+        } else {
+            let likely = demand.wanted().map(|wanted| wanted / part);
+            Demand { order: demand.order, must_sort: demand.must_sort, likely, ..Demand::columns(needed) }
+        };
+        let lowered = self.rel(input, below)?;
         let rows = (lowered.plan.rows * part).max(1.0);
         let condition = self.conjunction(conds, &lowered.cols)?.expect("a filter has conditions");
         let types = lowered.plan.types.to_vec();
@@ -165,6 +186,7 @@ impl Lowerer<'_> {
             limit: demand.limit.clone().filter(|_| order.is_some()),
             likely: demand.likely.filter(|_| order.is_some()),
             near: near.map(Box::new),
+            must_sort: demand.must_sort && (order.is_some() || input.as_table().is_some()),
             ..demand
         };
         let lowered = self.rel(input, below)?;
@@ -184,13 +206,17 @@ impl Lowerer<'_> {
     }
 
     /// The column id of an expression, if the input reads a table that has an index on it.
-    fn indexed_expression(&self, input: &Rel, e: &Expr) -> Result<Option<ColId>> {
+    pub(super) fn indexed_expression(&self, input: &Rel, e: &Expr) -> Result<Option<ColId>> {
         let get = match input {
             Rel::Get(get) => get,
-            Rel::Filter { input, .. } => match &**input {
-                Rel::Get(get) => get,
-                _ => return Ok(None),
-            },
+            Rel::Filter { input, .. } | Rel::Guard { input } => return self.indexed_expression(input, e),
+            Rel::Join { left, right, .. } => {
+                // Copies of a common table expression have the same ids for their indexes' expressions.
+                let of_left = self.indexed_expression(left, e)?.filter(|col| !has_expression(right, *col));
+                return Ok(
+                    of_left.or(self.indexed_expression(right, e)?.filter(|col| !has_expression(left, *col)))
+                );
+            }
             _ => return Ok(None),
         };
         let known = super::partial::virtuals(self.snapshot, get)?;
@@ -199,14 +225,11 @@ impl Lowerer<'_> {
     }
 
     fn aggregate(&mut self, a: &LogicalAggregate, demand: &Demand) -> Result<Lowered> {
-        if let Some(l) = self.extremum_by_index(a)? {
-            return Ok(l);
-        }
-        if let Some(first) = self.extremum_of_partitions(a) {
-            return self.aggregate(&first, demand);
-        }
         let aggs: Vec<&(ColId, AggregateCall)> =
             a.aggs.iter().filter(|(c, _)| demand.needed.contains(*c)).collect();
+        if let Some(ends) = self.index_ends(a, &aggs)? {
+            return Ok(ends);
+        }
         let mut needed = ColSet::new();
         a.keys.iter().for_each(|(_, e)| e.collect_cols(&mut needed));
         for (_, c) in &aggs {
@@ -228,7 +251,19 @@ impl Lowerer<'_> {
             _ => Vec::new(),
         };
         let wants_order = !order.is_empty();
-        let input = self.rel(&a.input, Demand { needed, order, ..Demand::default() })?;
+        let below = |key: &Order| {
+            Some(Order { col: a.keys.iter().find(|(col, _)| *col == key.col)?.1.as_column()?, ..*key })
+        };
+        let first: Vec<Order> = if demand.order.is_empty() {
+            order.clone()
+        } else {
+            demand.order.iter().map_while(below).collect()
+        };
+        let limit = demand.limit.as_ref().filter(|_| a.sets.is_none());
+        let input = match self.head((&a.input, &needed), &first, limit, true)? {
+            Some(head) => head,
+            None => self.rel(&a.input, Demand { needed, order, ..Demand::default() })?,
+        };
         let mut group_by = Vec::with_capacity(a.keys.len());
         for (_, e) in &a.keys {
             group_by.push(self.expr(e, &input.cols)?);
@@ -263,69 +298,6 @@ impl Lowerer<'_> {
         Ok(Lowered { plan: plan(Operator::Aggregate(Box::new(node)), types, rows), cols, ordered: false })
     }
 
-    /// `min(x)` and `max(x)` of a whole table read one end of an index.
-    fn extremum_by_index(&mut self, a: &LogicalAggregate) -> Result<Option<Lowered>> {
-        let [(col, call)] = a.aggs.as_slice() else { return Ok(None) };
-        let descending = match &*call.name {
-            "max" => true,
-            "min" => false,
-            _ => return Ok(None),
-        };
-        if !a.keys.is_empty() || a.sets.is_some() || call.filter.is_some() {
-            return Ok(None);
-        }
-        let [value] = call.args.as_slice() else { return Ok(None) };
-        let text = crate::collated::as_key(value).map(|(text, _)| text);
-        let Expr::Column { index: arg, ty } = text.unwrap_or(value) else { return Ok(None) };
-        let (get, conds) = match &a.input {
-            Rel::Get(g) => (g, &[][..]),
-            Rel::Filter { input, conds } => match &**input {
-                Rel::Get(g) => (g, conds.as_slice()),
-                _ => return Ok(None),
-            },
-            _ => return Ok(None),
-        };
-        let Some(ordinal) = position(&get.cols, *arg) else { return Ok(None) };
-        let mut conds = conds.to_vec();
-        if get.table.columns[ordinal].nullable {
-            conds.push(Expr::IsNull { input: Box::new(Expr::column(*arg, ty.clone())), negated: true });
-        }
-        let by = if text.is_some() { self.indexed_expression(&a.input, value)? } else { Some(*arg) };
-        let Some(by) = by else { return Ok(None) };
-        let order = vec![Order { col: by, descending, nulls_first: descending }];
-        let one = Expr::Const(Datum::Int(1), DataType::Int8);
-        let demand = Demand {
-            needed: ColSet::from_cols([*arg]),
-            order,
-            must_sort: true,
-            limit: Some(one.clone()),
-            ..Demand::default()
-        };
-        let scan = self.table(get, &conds, demand)?;
-        if !scan.ordered {
-            return Ok(None);
-        }
-        // The aggregate stays above the scan, so that an empty table yields NULL.
-        let types = scan.plan.types.to_vec();
-        let cols = scan.cols.clone();
-        let limited =
-            plan(Operator::Limit { input: Box::new(scan.plan), limit: Some(one), offset: None }, types, 1.0);
-        let mut lowered_call = call.clone();
-        lowered_call.args = self.exprs(&call.args, &cols)?;
-        let types = vec![call.function.result_type()];
-        let node = Aggregate {
-            input: limited,
-            group_by: Vec::new(),
-            grouping_sets: None,
-            aggregates: vec![lowered_call],
-            input_sorted: false,
-            partial: false,
-            twins: std::sync::Arc::default(),
-        };
-        let plan = plan(Operator::Aggregate(Box::new(node)), types, 1.0);
-        Ok(Some(Lowered { plan, cols: vec![*col], ordered: false }))
-    }
-
     fn window(
         &mut self,
         input: &Rel,
@@ -339,7 +311,10 @@ impl Lowerer<'_> {
         for (_, f) in functions {
             f.args.iter().chain(&f.filter).for_each(|e| e.collect_cols(&mut needed));
         }
-        let input = self.rel(input, Demand::columns(needed))?;
+        let input = match self.window_head((input, &needed), partition, functions, demand)? {
+            Some(head) => head,
+            None => self.rel(input, Demand::columns(needed))?,
+        };
         let at = |c: ColId| position(&input.cols, c).expect("asked for above");
         let partition_by = partition.iter().map(|c| at(*c)).collect();
         let order_by = order
@@ -376,8 +351,14 @@ impl Lowerer<'_> {
     ) -> Result<Lowered> {
         let mut needed = demand.needed;
         needed.extend(keys.iter().copied().chain(order.iter().map(|o| o.col)));
-        let lowered =
-            self.rel(input, Demand { needed, order: order.to_vec(), must_sort: true, ..Demand::default() })?;
+        let groups = &order[..order.iter().take_while(|key| keys.contains(&key.col)).count()];
+        let limit = demand.limit.as_ref().filter(|_| order.starts_with(&demand.order));
+        let lowered = match self.head((input, &needed), groups, limit, true)? {
+            Some(head) => head,
+            None => {
+                self.rel(input, Demand { order: order.to_vec(), must_sort: true, ..Demand::columns(needed) })?
+            }
+        };
         let lowered = sorted(lowered, order);
         let keys = keys.iter().map(|c| position(&lowered.cols, *c).expect("asked for above")).collect();
         let types = lowered.plan.types.to_vec();
@@ -389,50 +370,28 @@ impl Lowerer<'_> {
     fn sort(&mut self, input: &Rel, keys: &[Order], demand: Demand) -> Result<Lowered> {
         let mut needed = demand.needed;
         needed.extend(keys.iter().map(|k| k.col));
+        // A limit counts rows in the demanded order, and says nothing about the first ones in another.
+        let ordered = keys.starts_with(&demand.order);
+        let limit = demand.limit.filter(|_| ordered);
         let below = Demand {
-            needed,
+            needed: needed.clone(),
             order: keys.to_vec(),
             must_sort: true,
-            limit: demand.limit,
-            likely: demand.likely,
-            ..Demand::default()
+            limit: limit.clone(),
+            likely: demand.likely.filter(|_| ordered),
+            skipped: if ordered { demand.skipped } else { 0.0 },
+            near: None,
         };
-        let lowered = self.rel(input, below)?;
-        let ordered = demand.order.is_empty() || demand.order == keys;
+        let mut lowered = self.rel(input, below)?;
+        if !lowered.ordered
+            && lowered.plan.rows > super::access::FEW_ROWS
+            && self.is_enabled(PlanMethod::IncrementalSort)
+            && let Some((_, first)) = keys.split_last()
+            && let Some(head) = self.head((input, &needed), first, limit.as_ref(), false)?
+        {
+            lowered = head;
+        }
         Ok(Lowered { ordered, ..sorted(lowered, keys) })
-    }
-
-    fn limit(
-        &mut self,
-        input: &Rel,
-        limit: Option<&Expr>,
-        offset: Option<&Expr>,
-        demand: Demand,
-    ) -> Result<Lowered> {
-        let wanted = match (limit, offset) {
-            (Some(l), None) => Some(l.clone()),
-            (Some(Expr::Const(Datum::Int(l), t)), Some(Expr::Const(Datum::Int(o), _))) => {
-                Some(Expr::Const(Datum::Int(l.saturating_add(*o)), t.clone()))
-            }
-            _ => None,
-        };
-        let below = Demand { limit: wanted, ..demand };
-        let lowered = self.rel(input, below)?;
-        let limit = limit.map(|e| self.expr(e, &[])).transpose()?;
-        let offset = offset.map(|e| self.expr(e, &[])).transpose()?;
-        let rows = match &limit {
-            Some(Expr::Const(Datum::Int(n), _)) => lowered.plan.rows.min(*n as f64),
-            _ => lowered.plan.rows,
-        };
-        let types = lowered.plan.types.to_vec();
-        let op = match (lowered.plan.op, limit) {
-            (Operator::Sort { input, keys }, Some(limit)) => Operator::TopN { input, keys, limit, offset },
-            (op, limit) => {
-                let input = super::Plan { op, types: lowered.plan.types, rows: lowered.plan.rows };
-                Operator::Limit { input: Box::new(input), limit, offset }
-            }
-        };
-        Ok(Lowered { plan: plan(op, types, rows), cols: lowered.cols, ordered: lowered.ordered })
     }
 
     /// Lowers an operand so that it outputs exactly `cols`, in order.
@@ -450,7 +409,7 @@ impl Lowerer<'_> {
         Ok(Lowered { plan, cols: r.cols.clone(), ordered: false })
     }
 
-    fn set_op(&mut self, s: &LogicalSetOp, rel: &Rel) -> Result<Lowered> {
+    fn set_op(&mut self, s: &LogicalSetOp) -> Result<Lowered> {
         let left = self.side(&s.left, &s.left_cols)?;
         let right = self.side(&s.right, &s.right_cols)?;
         let types = left.types.to_vec();
@@ -461,9 +420,13 @@ impl Lowerer<'_> {
         };
         let (kind, all, appends) = (s.kind, s.all, false);
         let op = Operator::SetOp { kind, all, appends, left: Box::new(left), right: Box::new(right) };
-        let _ = rel;
         Ok(Lowered { plan: plan(op, types, rows), cols: s.cols.clone(), ordered: false })
     }
+}
+
+/// `true` if `col` is the id of an index's expression or sort key in the tree.
+pub(super) fn has_expression(rel: &Rel, col: ColId) -> bool {
+    rel.any(&|rel| matches!(rel, Rel::Get(get) if get.virtuals.contains(&col)))
 }
 
 /// The plan, sorted if it is not already.

@@ -4,12 +4,13 @@
 //! and lets the next column narrow it further; a column that conditions bound ends the walk. Conditions that the span
 //! expresses exactly are dropped from the filter.
 
-use meridian_catalog::{IndexDesc, TableDesc};
-use meridian_datum::{DataType, Datum};
+use meridian_catalog::{Direction, IndexDesc, TableDesc};
+use meridian_datum::Datum;
 
+use super::facts::{Fact, Facts, Known};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get};
-use crate::optimize::strip_relabel;
+use crate::logical::{ColId, Get};
+use crate::optimize::Guide;
 use crate::physical::{SpanBound, SpanKey, SpanRange, Spans};
 
 /// The most spans that lists and disjunctions expand to. Further conditions stay in the filter.
@@ -17,28 +18,6 @@ const SPANS_MAX: usize = 4_096;
 
 /// The limit after an array, whose length is unknown at planning time and multiplies the spans.
 const SPANS_BY_ARRAY_MAX: usize = 16;
-
-/// A constraint that a condition puts on one column.
-#[derive(Clone, Debug)]
-enum Fact {
-    Equal(Expr),
-    In(Vec<Expr>),
-    AnyOf(Expr),
-    Null,
-    NotNull,
-    Lower(Expr, bool),
-    Upper(Expr, bool),
-}
-
-/// A fact together with the condition that it came from.
-struct Known<'a> {
-    col: ColId,
-    fact: Fact,
-    /// Position among the conditions.
-    cond: usize,
-    exact: bool,
-    _expr: &'a Expr,
-}
 
 /// The spans of an index.
 pub(super) struct IndexSpans {
@@ -51,132 +30,61 @@ pub(super) struct IndexSpans {
     pub(super) used: Vec<usize>,
     /// A whole unique key is fixed: one row per span.
     pub(super) points: bool,
+    /// If the last of `used` is an OR of which the spans express only some parts: the OR of these parts.
+    pub(super) wider: Option<Expr>,
+}
+
+impl IndexSpans {
+    /// All of an index.
+    pub(super) fn all() -> Self {
+        IndexSpans {
+            spans: Spans::All,
+            consumed: Vec::new(),
+            fixed: 0,
+            used: Vec::new(),
+            points: false,
+            wider: None,
+        }
+    }
 }
 
 /// The spans of `index` under the conditions.
 ///
 /// In the conditions, the index's expressions are columns.
-pub(super) fn spans(get: &Get, index: &IndexDesc, conds: &[Expr]) -> IndexSpans {
-    let table = &get.table;
-    let cols: Vec<ColId> = get.cols.iter().chain(&get.virtuals).copied().collect();
-    let cols = cols.as_slice();
-    let own = ColSet::from_cols(cols.iter().copied());
-    let known = facts(conds, &own);
-    let keys: Vec<usize> = index_key(table, index);
-    let direct = walk(table, index, cols, &keys, &known);
-    if direct.fixed > 0 || !matches!(direct.spans, Spans::All) {
+pub(super) fn spans(get: &Get, index: &IndexDesc, conds: &[Expr], guide: &Guide) -> IndexSpans {
+    if conds.is_empty() {
+        return IndexSpans::all();
+    }
+    let keys: Vec<ColId> = index_key(&get.table, index).into_iter().map(|ordinal| get.col(ordinal)).collect();
+    let facts = Facts { get, keys: &keys, guide };
+    let known = facts.of_all(conds, 0);
+    let direct = walk(index, &keys, &known);
+    if direct.points || !(direct.used.is_empty() || facts.derives()) {
         return direct;
     }
-    disjunction(table, index, cols, &keys, conds, &own).unwrap_or(direct)
+    let mut unused =
+        (0..conds.len()).filter(|at| matches!(conds[*at], Expr::Or(_)) && !direct.used.contains(at));
+    unused.find_map(|at| disjunction(index, (&facts, &known), (conds, at), &direct)).unwrap_or(direct)
 }
 
-/// The columns that order an index's entries: its own, and for a secondary index those of the primary key.
-pub(super) fn index_key(table: &TableDesc, index: &IndexDesc) -> Vec<usize> {
-    table.index_ordinals(index)
-}
-
-fn facts<'a>(conds: &'a [Expr], own: &ColSet) -> Vec<Known<'a>> {
-    let mut out = Vec::new();
-    for (cond, e) in conds.iter().enumerate() {
-        for (col, fact, exact) in facts_of(e, own) {
-            out.push(Known { col, fact, cond, exact, _expr: e });
+/// The ordinals of the columns that spans may narrow: the index's own, and then those of the primary key that the
+/// entries of a plain secondary index end with.
+pub(crate) fn index_key(table: &TableDesc, index: &IndexDesc) -> Vec<usize> {
+    let mut key = table.index_ordinals(index);
+    if index.unique || index.buckets > 0 {
+        return key;
+    }
+    for part in &table.primary.columns {
+        let mut own = index.columns.iter().filter(|own| own.column == part.column);
+        if part.direction == Direction::Descending || own.any(|own| own.collator().is_some()) {
+            break;
+        }
+        let ordinal = table.ordinal(part.column);
+        if !key.contains(&ordinal) {
+            key.push(ordinal);
         }
     }
-    out
-}
-
-/// Extracts the constraints that one condition puts on columns.
-fn facts_of(e: &Expr, own: &ColSet) -> Vec<(ColId, Fact, bool)> {
-    let column = |e: &Expr| match strip_relabel(e) {
-        Expr::Column { index, ty } if own.contains(*index) => Some((*index, ty.clone())),
-        _ => None,
-    };
-    let value = |e: &Expr| is_value(e) && !e.cols().intersects(own);
-    match e {
-        Expr::Call { function, args } if args.len() == 2 => {
-            let flipped = |op: &str| match op {
-                "<" => ">",
-                "<=" => ">=",
-                ">" => "<",
-                ">=" => "<=",
-                _ => "=",
-            };
-            let op = function.def.name;
-            if !matches!(op, "=" | "<" | "<=" | ">" | ">=") || !comparable(function) {
-                return Vec::new();
-            }
-            for (a, b, op) in [(&args[0], &args[1], op), (&args[1], &args[0], flipped(op))] {
-                if let Some((c, ty)) = column(a)
-                    && value(b)
-                {
-                    let exact = !matches!(ty, DataType::Char(_));
-                    let v = b.clone();
-                    let fact = match op {
-                        "=" => Fact::Equal(v),
-                        "<" => Fact::Upper(v, false),
-                        "<=" => Fact::Upper(v, true),
-                        ">" => Fact::Lower(v, false),
-                        _ => Fact::Lower(v, true),
-                    };
-                    return vec![(c, fact, exact)];
-                }
-            }
-            Vec::new()
-        }
-        Expr::InSet { input, set, negated: false, .. } => match column(input) {
-            Some((c, ty)) => {
-                let from = input.ty();
-                let values = set.iter().map(|d| Expr::Const(d.clone(), from.clone())).collect();
-                vec![(c, Fact::In(values), !matches!(ty, DataType::Char(_)))]
-            }
-            None => Vec::new(),
-        },
-        Expr::AnyAll { all: false, function, left, array }
-            if function.def.name == "=" && comparable(function) =>
-        {
-            match column(left) {
-                Some((c, ty)) if value(array) => {
-                    vec![(c, Fact::AnyOf((**array).clone()), !matches!(ty, DataType::Char(_)))]
-                }
-                _ => Vec::new(),
-            }
-        }
-        Expr::IsNull { input, negated } => match column(input) {
-            Some((c, _)) => vec![(c, if *negated { Fact::NotNull } else { Fact::Null }, true)],
-            None => Vec::new(),
-        },
-        Expr::Column { index, ty: DataType::Bool } if own.contains(*index) => {
-            vec![(*index, Fact::Equal(Expr::bool(true)), true)]
-        }
-        Expr::Not(inner) => match &**inner {
-            Expr::Column { index, ty: DataType::Bool } if own.contains(*index) => {
-                vec![(*index, Fact::Equal(Expr::bool(false)), true)]
-            }
-            _ => Vec::new(),
-        },
-        Expr::Or(arms) => same_column_list(arms, own),
-        _ => Vec::new(),
-    }
-}
-
-/// `a = 1 OR a = 2` is a list.
-fn same_column_list(arms: &[Expr], own: &ColSet) -> Vec<(ColId, Fact, bool)> {
-    let mut values = Vec::with_capacity(arms.len());
-    let mut column = None;
-    for a in arms {
-        match facts_of(a, own).as_slice() {
-            [(c, fact, true)] if column.is_none_or(|k| k == *c) => {
-                column = Some(*c);
-                match fact {
-                    Fact::Equal(v) => values.push(v.clone()),
-                    Fact::In(list) => values.extend(list.iter().cloned()),
-                    _ => return Vec::new(),
-                }
-            }
-            _ => return Vec::new(),
-        }
-    }
-    column.map(|c| vec![(c, Fact::In(values), true)]).unwrap_or_default()
+    key
 }
 
 /// `true` if the executor can compute the expression once, before the scan.
@@ -184,26 +92,10 @@ pub(super) fn is_value(e: &Expr) -> bool {
     !e.is_volatile() && !e.has_subquery()
 }
 
-/// `true` if both operands have the same representation, so the value can be encoded as a key of the column.
-fn comparable(function: &meridian_datum::ResolvedFunction) -> bool {
-    let integer = |t: &DataType| t.is_integer() || matches!(t, DataType::Oid);
-    let text = |t: &DataType| matches!(t, DataType::Text | DataType::Varchar(_) | DataType::Name);
-    let [a, b] = function.arg_types.as_slice() else { return false };
-    a.same_type(b) && a.is_comparable() && !matches!(a, DataType::Record)
-        || integer(a) && integer(b)
-        || text(a) && text(b)
-}
-
 /// A prefix of key values under construction.
 type Prefix = Vec<SpanKey>;
 
-fn walk(
-    table: &TableDesc,
-    index: &IndexDesc,
-    cols: &[ColId],
-    keys: &[usize],
-    known: &[Known<'_>],
-) -> IndexSpans {
+fn walk(index: &IndexDesc, keys: &[ColId], known: &[Known]) -> IndexSpans {
     meridian_datum::tick(64);
     let mut prefixes: Vec<Prefix> = vec![Vec::new()];
     let mut consumed = Vec::new();
@@ -216,8 +108,11 @@ fn walk(
     let mut before_array: Option<usize> = None;
     // From here on the executor may leave columns out of the spans, so the filter keeps their conditions.
     let mut certain = None;
-    for ordinal in keys {
-        let col = cols[*ordinal];
+    for &col in keys {
+        // Lists of primary keys would multiply the spans of a list, to save few entries.
+        if depth >= index.columns.len() && !single {
+            break;
+        }
         let on_col = || known.iter().filter(move |k| k.col == col);
         let equal = on_col().find(|k| matches!(k.fact, Fact::Equal(_)));
         let list = on_col().find(|k| match &k.fact {
@@ -262,7 +157,9 @@ fn walk(
                     })
                     .collect();
             }
-            Fact::NotNull | Fact::Lower(..) | Fact::Upper(..) => unreachable!("not searched for above"),
+            Fact::NotNull | Fact::Lower(..) | Fact::Upper(..) | Fact::Prefix(_) => {
+                unreachable!("not searched for above")
+            }
         }
         if k.exact {
             consumed.push(k.cond);
@@ -276,113 +173,147 @@ fn walk(
     let certain = certain.unwrap_or(usize::MAX);
     consumed.truncate(certain);
     if prefixes.is_empty() {
-        return IndexSpans { spans: Spans::Empty, consumed, fixed, used, points: false };
+        return IndexSpans { spans: Spans::Empty, consumed, fixed, used, points: false, wider: None };
     }
     let points = depth == keys.len() && index.unique && !has_null;
     if points {
-        return IndexSpans { spans: Spans::Points(prefixes), consumed, fixed, used, points };
+        return IndexSpans { spans: Spans::Points(prefixes), consumed, fixed, used, points, wider: None };
     }
     let (lower, upper) = match keys.get(depth) {
-        Some(ordinal) => bounds(cols[*ordinal], known, &mut consumed, &mut used),
+        Some(col) => bounds(*col, known, &mut consumed, &mut used),
         None => (SpanBound::Unbounded, SpanBound::Unbounded),
     };
     consumed.truncate(certain);
     let open = |b: &SpanBound| matches!(b, SpanBound::Unbounded);
-    let _ = table;
     if depth == 0 && open(&lower) && open(&upper) {
-        return IndexSpans { spans: Spans::All, consumed, fixed: 0, used, points: false };
+        return IndexSpans::all();
     }
     let ranges = prefixes
         .into_iter()
         .map(|equal| SpanRange { equal, lower: lower.clone(), upper: upper.clone() })
         .collect();
-    IndexSpans { spans: Spans::Ranges(ranges), consumed, fixed, used, points: false }
+    IndexSpans { spans: Spans::Ranges(ranges), consumed, fixed, used, points: false, wider: None }
 }
 
 /// The bounds of the column after the fixed ones.
 fn bounds(
     col: ColId,
-    known: &[Known<'_>],
+    known: &[Known],
     consumed: &mut Vec<usize>,
     used: &mut Vec<usize>,
 ) -> (SpanBound, SpanBound) {
-    let (mut lower, mut upper) = (SpanBound::Unbounded, SpanBound::Unbounded);
-    let bound = |v: &Expr, inclusive: bool| {
-        if inclusive { SpanBound::Included(v.clone()) } else { SpanBound::Excluded(v.clone()) }
-    };
-    for k in known.iter().filter(|k| k.col == col) {
-        let side = match &k.fact {
-            Fact::Lower(v, inclusive) if matches!(lower, SpanBound::Unbounded) => {
-                lower = bound(v, *inclusive);
-                true
-            }
-            Fact::Upper(v, inclusive) if matches!(upper, SpanBound::Unbounded) => {
-                upper = bound(v, *inclusive);
-                true
-            }
-            _ => false,
-        };
-        if side {
-            used.push(k.cond);
-            if k.exact {
-                consumed.push(k.cond);
+    let on_col = || known.iter().filter(|k| k.col == col);
+    let [mut lower, mut upper] = [true, false].map(|is_lower| {
+        let mut found: Vec<(&Known, &Expr, bool)> = Vec::new();
+        for k in on_col() {
+            if let (Fact::Lower(value, inclusive), true) | (Fact::Upper(value, inclusive), false) =
+                (&k.fact, is_lower)
+            {
+                found.push((k, value, *inclusive));
+                if !used.contains(&k.cond) {
+                    used.push(k.cond);
+                }
             }
         }
-    }
-    // A bound on either side already leaves NULLs out.
-    let bounded = !matches!((&lower, &upper), (SpanBound::Unbounded, SpanBound::Unbounded));
-    if let Some(k) = known.iter().find(|k| k.col == col && matches!(k.fact, Fact::NotNull)) {
-        consumed.push(k.cond);
-        if !bounded {
-            lower = SpanBound::NotNull;
+        match found[..] {
+            [] => SpanBound::Unbounded,
+            [(k, value, inclusive)] => {
+                consumed.extend(k.exact.then_some(k.cond));
+                if inclusive {
+                    SpanBound::Included(value.clone())
+                } else {
+                    SpanBound::Excluded(value.clone())
+                }
+            }
+            // Which one is the tightest may depend on parameters. The filter keeps them all.
+            [(_, first, _), ..] => {
+                let args = found.iter().map(|(_, value, _)| Expr::clone(value)).collect();
+                SpanBound::Included(Expr::Extremum { greatest: is_lower, args, ty: first.ty() })
+            }
+        }
+    });
+    for k in on_col() {
+        match (&k.fact, &lower, &upper) {
+            (Fact::Prefix(start), _, SpanBound::Unbounded) => upper = SpanBound::Prefix(start.clone()),
+            (Fact::NotNull, SpanBound::Unbounded, SpanBound::Unbounded) => {
+                lower = SpanBound::NotNull;
+                used.push(k.cond);
+                consumed.push(k.cond);
+            }
+            // A bound on either side already leaves NULLs out.
+            (Fact::NotNull, ..) => consumed.push(k.cond),
+            _ => {}
         }
     }
     (lower, upper)
 }
 
-/// `(a = 1 AND b = 2) OR a = 3`: the union of the arms' spans. Every arm must narrow the index; the conditions stay in
-/// the filter.
+/// Adds the arms of a condition as conjunctions. An OR that ends a conjunction is multiplied out, because a comparison of
+/// rows is `a > x OR a = x AND (b > y OR b = y AND c > z)`.
+fn gather_arms<'e>(cond: &'e Expr, before: &[&'e Expr], out: &mut Vec<Vec<&'e Expr>>) {
+    meridian_datum::tick(before.len() + 1);
+    let parts = cond.conjuncts();
+    match parts.split_last() {
+        Some((Expr::Or(arms), first)) => {
+            let before: Vec<&Expr> = before.iter().copied().chain(first).collect();
+            arms.iter().for_each(|arm| gather_arms(arm, &before, out));
+        }
+        _ => out.push(before.iter().copied().chain(parts).collect()),
+    }
+}
+
+/// `a = 1 AND (b < 2 OR b = 2 AND c < 3)`: the union of the spans that each arm of condition `at` has together with the
+/// other conditions. Every arm must narrow the `direct` spans, which are those of the others alone.
 fn disjunction(
-    table: &TableDesc,
     index: &IndexDesc,
-    cols: &[ColId],
-    keys: &[usize],
-    conds: &[Expr],
-    own: &ColSet,
+    (facts, known): (&Facts<'_>, &[Known]),
+    (conds, at): (&[Expr], usize),
+    direct: &IndexSpans,
 ) -> Option<IndexSpans> {
-    for (at, c) in conds.iter().enumerate() {
-        let Expr::Or(arms) = c else { continue };
-        let mut ranges: Vec<SpanRange> = Vec::new();
-        let narrowed = arms.iter().all(|arm| {
-            let parts = match arm {
-                Expr::And(p) => p.as_slice(),
-                single => std::slice::from_ref(single),
-            };
-            let known = facts(parts, own);
-            let s = walk(table, index, cols, keys, &known);
-            match s.spans {
-                Spans::All => false,
-                Spans::Empty => true,
-                Spans::Ranges(r) => {
-                    ranges.extend(r);
-                    true
-                }
-                Spans::Points(p) => {
-                    ranges.extend(p.into_iter().map(|equal| SpanRange {
-                        equal,
-                        lower: SpanBound::Unbounded,
-                        upper: SpanBound::Unbounded,
-                    }));
-                    true
-                }
-            }
-        });
-        if narrowed && ranges.len() <= SPANS_MAX {
-            let spans = if ranges.is_empty() { Spans::Empty } else { Spans::Ranges(ranges) };
-            return Some(IndexSpans { spans, consumed: Vec::new(), fixed: 0, used: vec![at], points: false });
+    let mut arms = Vec::new();
+    gather_arms(&conds[at], &[], &mut arms);
+    let (mut ranges, mut is_whole) = (Vec::new(), true);
+    let mut consumed: Vec<usize> = (0..conds.len()).collect();
+    let ranges_max = SPANS_MAX.max(arms.len());
+    for arm in &mut arms {
+        let mut all = known.to_vec();
+        all.extend(facts.of_all(arm.iter().copied(), conds.len()));
+        let found = walk(index, facts.keys, &all);
+        let own = conds.len()..conds.len() + arm.len();
+        let is_exact = own.clone().all(|part| found.consumed.contains(&part));
+        consumed.retain(|cond| found.consumed.contains(cond) || *cond == at && is_exact);
+        *arm = own
+            .clone()
+            .filter(|part| found.used.contains(part))
+            .map(|part| arm[part - conds.len()])
+            .collect();
+        is_whole &= arm.len() == own.len();
+        match found.spans {
+            Spans::All | Spans::Empty => {}
+            Spans::Ranges(more) => ranges.extend(more),
+            Spans::Points(points) => ranges.extend(points.into_iter().map(|equal| SpanRange {
+                equal,
+                lower: SpanBound::Unbounded,
+                upper: SpanBound::Unbounded,
+            })),
+        }
+        if arm.is_empty() || ranges.len() > ranges_max {
+            return None;
         }
     }
-    None
+    // The executor widens several ranges with long arrays.
+    if ranges.iter().flat_map(|range| &range.equal).any(|key| matches!(key, SpanKey::AnyOf(_))) {
+        consumed.clear();
+    }
+    let conjunction = |arm: Vec<&Expr>| crate::bind::conjunction(arm.into_iter().cloned().collect());
+    Some(IndexSpans {
+        spans: if ranges.is_empty() { Spans::Empty } else { Spans::Ranges(ranges) },
+        consumed,
+        fixed: direct.fixed,
+        used: direct.used.iter().copied().chain([at]).collect(),
+        points: false,
+        wider: (!is_whole).then(|| Expr::Or(arms.into_iter().map(conjunction).collect())),
+    })
 }
 
 /// Whether a constant condition rules out every row.

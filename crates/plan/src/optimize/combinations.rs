@@ -3,7 +3,8 @@
 use meridian_datum::EvalContext;
 
 use super::estimate::Estimator;
-use super::selectivity::{Input, evaluate};
+use super::sample::evaluate;
+use super::selectivity::Input;
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet};
 

@@ -138,7 +138,7 @@ impl Estimator<'_> {
     }
 
     /// Looking up the matches of so many rows in a table; `None` where it has no index for that.
-    pub(super) fn lookup_cost(&self, rows: f64, inner: &Rel, on: &[Expr]) -> Option<f64> {
+    pub(crate) fn lookup_cost(&self, rows: f64, inner: &Rel, on: &[Expr]) -> Option<f64> {
         let (get, conds) = match inner {
             Rel::Get(get) => (get, &[][..]),
             Rel::Filter { input, conds } => match &**input {

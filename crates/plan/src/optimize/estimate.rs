@@ -41,12 +41,17 @@ impl Estimator<'_> {
             Rel::Get(g) => self.table_rows(&g.table),
             Rel::Virtual { table, .. } => table.assumed_rows(),
             Rel::Values { rows, .. } => rows.len() as f64,
+            Rel::Function { function: crate::physical::SetFunction::GenerateSeries(_), args, .. } => {
+                self.series_rows(args).unwrap_or(100.0)
+            }
             // `pg_dump` joins the catalog with `unnest` of the oids of all tables.
             Rel::Function { args, .. } => match args.first() {
                 Some(Expr::Const(Datum::Array(array), _)) => array.elements().len().max(100) as f64,
                 _ => 100.0,
             },
-            Rel::Cte { .. } => 1_000.0,
+            Rel::Cte { index, .. } => {
+                self.guide.notes().and_then(|notes| notes.cte_rows.get(*index).copied()).unwrap_or(1_000.0)
+            }
             Rel::Work { .. } => 10.0,
             Rel::Recursive(r) => recursive_rows(self.rows(&r.base)),
             Rel::Filter { input, conds } => {
@@ -88,6 +93,20 @@ impl Estimator<'_> {
             },
             Rel::Modify(_) => 1.0,
         }
+    }
+
+    /// The rows of `generate_series`, if no parameter decides on them.
+    fn series_rows(&self, args: &[Expr]) -> Option<f64> {
+        let number = |e: &Expr| match super::sample::settled(e, &[], &self.guide.eval).as_const()? {
+            Datum::Int(n) | Datum::Timestamp(n) | Datum::TimestampTz(n) => Some(*n as f64),
+            Datum::Interval(i) => {
+                Some((30.0 * f64::from(i.months) + f64::from(i.days)) * 86_400e6 + i.us as f64)
+            }
+            _ => None,
+        };
+        let [start, stop, step] = args else { return None };
+        let steps = (number(stop)? - number(start)?) / number(step)?;
+        steps.is_finite().then(|| steps.floor().max(0.0) + 1.0)
     }
 
     /// Groups that rows make by some expressions.
@@ -234,6 +253,11 @@ impl Estimator<'_> {
                     Some((a, b)) => left
                         .system_distinct(a)
                         .or(left.system_distinct(b))
+                        .or_else(|| {
+                            left.origin(a)
+                                .or(left.origin(b))
+                                .map(|(get, at)| self.distinct_together(get, &[at]))
+                        })
                         .map_or(0.5, |own| (r / own).min(0.5)),
                     None => FURTHER,
                 },

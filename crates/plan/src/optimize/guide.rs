@@ -1,12 +1,13 @@
 //! What one planning is told: [settings and values](crate::steering), and [hints](super::hints), which come first.
 
-use std::sync::{LazyLock, Mutex};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 
 use meridian_catalog::IndexDesc;
-use meridian_datum::Datum;
+use meridian_datum::{Datum, EvalContext};
 
 use super::hints::Hints;
 use super::probe::Probe;
+use crate::expr::Expr;
 use crate::logical::{Get, Rel};
 use crate::steering::{EnabledMethods, PlanMethod, Steering};
 
@@ -16,26 +17,56 @@ pub(crate) struct Guide {
     pub(crate) enabled: EnabledMethods,
     pub(crate) hints: Hints,
     pub(super) values: Vec<Datum>,
-    /// The estimates that depended on parameters, where somebody wants to know.
-    pub(super) probes: Option<Mutex<Vec<Probe>>>,
+    /// The time and the time zone, for estimates only.
+    pub(super) eval: Arc<EvalContext>,
+    /// `None` where the guide serves more than one statement.
+    notes: Option<Mutex<Notes>>,
+}
+
+/// What the planning of a statement has found out so far.
+#[derive(Debug, Default)]
+pub(super) struct Notes {
+    /// The estimates that depended on parameters.
+    pub(super) probes: Vec<Probe>,
+    /// Conditions that were tried on a column of a table, with the part that they keep. Each is asked for many times.
+    pub(super) tried: Vec<((meridian_catalog::TableId, usize), Vec<Expr>, Option<f64>)>,
+    /// The expected rows of common table expressions.
+    pub(super) cte_rows: Vec<f64>,
 }
 
 /// For what is planned alike in every session.
 pub(crate) static UNGUIDED: LazyLock<Guide> = LazyLock::new(Guide::default);
 
 impl Guide {
-    pub(crate) fn new(steering: Steering<'_>, hints: Option<&str>) -> Self {
+    pub(crate) fn new(steering: Steering<'_>, hints: Option<&str>, eval: &EvalContext) -> Self {
         let hints = hints.map(Hints::parse).unwrap_or_default();
         Guide {
             enabled: steering.enabled,
             hints,
             values: steering.values.to_vec(),
-            probes: Some(Mutex::default()),
+            eval: Arc::new(EvalContext::new(eval.time_zone.clone(), eval.transaction_timestamp, 0)),
+            notes: Some(Mutex::default()),
         }
     }
 
     pub(crate) fn into_probes(self) -> Vec<Probe> {
-        self.probes.and_then(|probes| probes.into_inner().ok()).unwrap_or_default()
+        self.notes().map(|mut notes| std::mem::take(&mut notes.probes)).unwrap_or_default()
+    }
+
+    pub(super) fn notes(&self) -> Option<MutexGuard<'_, Notes>> {
+        self.notes.as_ref()?.lock().ok()
+    }
+
+    /// Records the expected rows of the next common table expression.
+    pub(crate) fn note_cte(&self, rows: f64) {
+        if let Some(mut notes) = self.notes() {
+            notes.cte_rows.push(rows.max(1.0));
+        }
+    }
+
+    /// The value that an expression is expected to have. A plan must be right for any other.
+    pub(crate) fn value(&self, e: &Expr) -> Option<Datum> {
+        super::sample::settled(e, &self.values, &self.eval).as_const().cloned()
     }
 
     /// Whether a table had better not be read by an index, `is_whole` or in part.

@@ -4,19 +4,19 @@
 //! arm of a disjunction says of an input is a condition on it, too. [`search`](super::search) puts the inputs together again.
 
 use super::estimate::{Estimator, equality_columns, strip_relabel};
+use super::flatten::Flat;
 use super::push_down::{filter_above, push_down, split};
 use super::search::{self, Part};
 use super::unnest;
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel};
-use crate::physical::JoinKind;
 use crate::same::same_expr;
 
 /// Orders a tree of inner joins, filtered by `conds`.
 pub(super) fn inner_joins(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel {
-    let mut inputs = Vec::new();
-    let mut all: Vec<Expr> = conds.into_iter().flat_map(split).collect();
-    flatten(rel, &mut inputs, &mut all);
+    let mut flat = Flat { conds: conds.into_iter().flat_map(split).collect(), ..Flat::default() };
+    flat.add(rel, est.guide.enabled.has(crate::PlanMethod::JoinFlattening));
+    let Flat { inputs, conds: all, after } = flat;
     let (mut all, semis) = unnest::take(all, est);
     spread_constants(&mut all);
     let cols: Vec<ColSet> = inputs.iter().map(Rel::col_set).collect();
@@ -48,7 +48,7 @@ pub(super) fn inner_joins(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Re
         })
         .collect();
     let (rel, semis) = search::order(parts, joins, semis, est);
-    filter_above(unnest::apply(rel, semis, est), above, est)
+    after.apply(filter_above(unnest::apply(rel, semis, est), above, est), est)
 }
 
 /// `(a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)` says of `a` that `a.x = 1 OR a.x = 3`.
@@ -76,20 +76,6 @@ pub(crate) fn said_by_all_arms(c: &Expr, cols: &ColSet) -> Option<Expr> {
     Some(crate::bind::disjunction(said))
 }
 
-fn flatten(rel: Rel, inputs: &mut Vec<Rel>, conds: &mut Vec<Expr>) {
-    match rel {
-        Rel::Join { kind: JoinKind::Inner, left, right, on, lateral: false } => {
-            conds.extend(on.into_iter().flat_map(split));
-            flatten(*left, inputs, conds);
-            flatten(*right, inputs, conds);
-        }
-        Rel::Filter { input, conds: more } if !matches!(*input, Rel::Modify(_)) => {
-            conds.extend(more.into_iter().flat_map(split));
-            flatten(*input, inputs, conds);
-        }
-        other => inputs.push(other),
-    }
-}
 /// From `a = b` and `a = 1` follows `b = 1`.
 fn spread_constants(conds: &mut Vec<Expr>) {
     let pairs: Vec<(ColId, ColId, Expr)> =

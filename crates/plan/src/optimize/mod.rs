@@ -10,13 +10,15 @@
 mod combinations;
 pub(crate) mod cost;
 pub(crate) mod estimate;
+mod flatten;
 mod guide;
 mod hints;
-mod hoist;
 mod join_order;
+mod late;
 mod probe;
 mod prune;
 mod push_down;
+mod sample;
 mod scalar;
 mod search;
 mod selectivity;
@@ -29,10 +31,15 @@ pub(crate) use estimate::{Estimator, equalities, recursive_rows, strip_relabel};
 pub(crate) use guide::{Guide, UNGUIDED};
 pub(crate) use join_order::said_by_all_arms;
 pub use probe::Probe;
-pub(crate) use prune::{Place, foremost, looked_up};
+pub(crate) use prune::{Place, candidates, foremost, looked_up};
 pub(crate) use selectivity::Input;
 
 /// Rewrites a plan.
 pub(crate) fn optimize(rel: Rel, estimator: &Estimator<'_>) -> Rel {
     push_down::push_down(rel, Vec::new(), estimator)
+}
+
+/// The rows of a plan that meet further conditions.
+pub(crate) fn restricted(rel: Rel, conds: Vec<crate::Expr>, estimator: &Estimator<'_>) -> Rel {
+    push_down::push_down(rel, conds, estimator)
 }

@@ -57,6 +57,29 @@ pub(super) fn look(get: &Get, conds: &[Expr]) -> Verdict {
     Verdict::Perhaps(once)
 }
 
+/// The partitions that may have rows for the conditions, by their places in the map. `get` stands for the partitioned
+/// table, of which `keys` are ordinals. The table may be the nullable side of a join below the conditions.
+pub(crate) fn candidates(
+    get: &Get,
+    map: &Arc<PartitionMap>,
+    keys: Vec<Option<usize>>,
+    conds: &[Expr],
+) -> Vec<usize> {
+    let key_cols = ColSet::from_cols(keys.iter().flatten().map(|ordinal| get.cols[*ordinal]));
+    let strict: Vec<Expr> =
+        conds.iter().filter(|cond| super::push_down::rejects_nulls(cond, &key_cols)).cloned().collect();
+    let mut place = Place { map: map.clone(), at: 0, keys };
+    let conds = &*place.over_keys(get, &strict);
+    if let Some(key) = place.fixed_key(get, conds) {
+        return map.find(&key).into_iter().collect();
+    }
+    let may_have = |at: &usize| {
+        place.at = *at;
+        !conds.iter().any(|cond| place.excludes(get, cond))
+    };
+    (0..map.partitions().len()).filter(may_have).collect()
+}
+
 /// No rows, with the columns of a table.
 pub(super) fn nothing(get: &Get) -> Rel {
     let types = get.table.columns.iter().map(|c| c.ty.clone());
@@ -86,10 +109,12 @@ pub(crate) fn looked_up(rel: &Rel, conds: &[Expr], rows: f64, est: &Estimator<'_
     Some(super::push_down::push_down(rel.clone(), conds.to_vec(), est))
 }
 
-/// The first row in an order of a column, without NULLs, where these are rows of a partitioned table: each partition finds its own
+/// The first row in an order of a column, without NULLs, where these are rows of partitions or of UNION ALL: each input finds its own
 /// by an index, if it has one.
 pub(crate) fn foremost(rel: &Rel, order: Order, ty: &DataType, est: &Estimator<'_>) -> Option<Rel> {
-    partitions_read(rel)?;
+    if !matches!(rel, Rel::SetOp(s) if s.all && s.kind == crate::physical::SetOpKind::Union) {
+        partitions_read(rel)?;
+    }
     let is_known = Expr::IsNull { input: Box::new(Expr::column(order.col, ty.clone())), negated: true };
     let input = Box::new(super::push_down::push_down(rel.clone(), vec![is_known], est));
     let one = Expr::Const(Datum::Int(1), DataType::Int8);
@@ -296,13 +321,16 @@ impl Place {
 
     /// Whether the conditions fix the whole key, and rows with that lie in another partition.
     fn is_elsewhere(&self, get: &Get, conds: &[Expr]) -> bool {
+        self.fixed_key(get, conds).is_some_and(|key| self.map.find(&key) != Some(self.at))
+    }
+
+    fn fixed_key(&self, get: &Get, conds: &[Expr]) -> Option<Vec<Datum>> {
         let value = |part: usize| {
             let fixed = conds.iter().filter_map(|c| self.compared(get, c));
             let mut fixed = fixed.filter(|c| c.part == part && c.operator == "=");
             fixed.find_map(|c| c.constant().cloned())
         };
-        let key: Option<Vec<Datum>> = (0..self.keys.len()).map(value).collect();
-        key.is_some_and(|key| self.map.find(&key) != Some(self.at))
+        (0..self.keys.len()).map(value).collect()
     }
 
     /// Whether it is the default partition, and the conditions select a range that others have all of.

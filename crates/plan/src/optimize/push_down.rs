@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use meridian_datum::Datum;
 
 use super::estimate::Estimator;
-use super::{hoist, join_order, prune, scalar, unnest};
+use super::{join_order, late, prune, scalar, unnest};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, LogicalAction, Rel};
 use crate::physical::JoinKind;
@@ -52,7 +52,9 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
         }
         Rel::Guard { input } => {
             let conds: Vec<Expr> = conds.into_iter().flat_map(split).collect();
-            let (below, above): (Vec<_>, Vec<_>) = conds.into_iter().partition(crate::bind::is_leakproof);
+            let own = input.col_set();
+            let (below, above): (Vec<_>, Vec<_>) =
+                conds.into_iter().partition(|c| crate::bind::is_leakproof(c, &own));
             let input = push_down(*input, below, est);
             // Where nothing is held back, the rows are a table's like others.
             if above.is_empty() {
@@ -62,7 +64,8 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
         }
         Rel::DistinctOn { input, keys, order } => {
             let key_cols = ColSet::from_cols(keys.iter().copied());
-            let movable = |c: &Expr| !c.is_volatile() && !c.has_subquery() && c.cols().is_subset(&key_cols);
+            let others = ColSet::from_cols(input.cols().into_iter().filter(|col| !key_cols.contains(*col)));
+            let movable = |c: &Expr| !c.is_volatile() && !c.has_subquery() && !c.cols().intersects(&others);
             let (below, above): (Vec<_>, Vec<_>) = conds.into_iter().partition(movable);
             let input = Box::new(push_down(*input, below, est));
             filter_above(Rel::DistinctOn { input, keys, order }, above, est)
@@ -71,12 +74,19 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             Rel::Lock { input: Box::new(push_down(*input, conds, est)), is_limited }
         }
         Rel::Sort { input, keys } => Rel::Sort { input: Box::new(push_down(*input, conds, est)), keys },
+        Rel::Limit { input, limit, offset } => {
+            filter_above(late::limit(*input, limit, offset, est), conds, est)
+        }
         Rel::SetOp(mut s) => {
             let (below, above) = split_volatile(conds);
-            let types: HashMap<ColId, meridian_datum::DataType> =
-                Rel::SetOp(s.clone()).typed_cols().into_iter().collect();
+            let types: HashMap<ColId, meridian_datum::DataType> = s.left.typed_cols().into_iter().collect();
             let side = |to: &[ColId]| -> HashMap<ColId, Expr> {
-                s.cols.iter().zip(to).map(|(c, t)| (*c, Expr::column(*t, types[c].clone()))).collect()
+                s.cols
+                    .iter()
+                    .zip(to)
+                    .zip(&s.left_cols)
+                    .map(|((c, t), left)| (*c, Expr::column(*t, types[left].clone())))
+                    .collect()
             };
             let (lmap, rmap) = (side(&s.left_cols), side(&s.right_cols));
             let moved = |map: &HashMap<ColId, Expr>| -> Vec<Expr> {
@@ -107,7 +117,7 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
                 | LogicalAction::Delete { input, .. }
                 | LogicalAction::Merge { input, .. } => {
                     let taken = std::mem::replace(input, Rel::single_row());
-                    *input = push_down(taken, Vec::new(), est);
+                    *input = scalar::join_target(push_down(taken, Vec::new(), est), est);
                 }
             }
             filter_above(Rel::Modify(m), conds, est)
@@ -130,7 +140,7 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             let is_plain = !get.for_update;
             let (by_row, conds): (Vec<_>, Vec<_>) =
                 conds.into_iter().partition(|c| is_plain && scalar::runs_by_row(c));
-            let rel = unnest::apply(hoist::scalar_keys(get, conds), semis, est);
+            let rel = unnest::apply(Rel::Get(get).filter(conds), semis, est);
             let rel = filter_by_row(rel, by_row, est);
             // They stay above the scan, which begins where they hold.
             if once.is_empty() { rel } else { Rel::Guard { input: Box::new(rel) }.filter(once) }

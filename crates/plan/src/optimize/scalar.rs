@@ -7,6 +7,8 @@
 //! A row without a match has NULL there, as the aggregate of no rows is NULL; `count` is 0 then. Where few values are asked
 //! for and an index finds their rows, running the subquery for each costs less, and it stays as it is.
 //!
+//! An EXISTS that cannot be a semi join, as beside an OR, is the same join without an aggregate: it is true where a key is found.
+//!
 //! The join reads rows that the subquery would never have seen. So it is made only where nothing can fail on them.
 
 use meridian_datum::{DataType, Datum};
@@ -52,6 +54,14 @@ pub(super) fn join<'e>(rel: Rel, exprs: impl IntoIterator<Item = &'e mut Expr>, 
     exprs.into_iter().filter(|e| runs_by_row(e)).fold(rel, |rel, e| join_within(rel, e, est))
 }
 
+/// Whether a subquery of the expression is better a join even if it is computed for only so many rows of `rel`.
+pub(super) fn prefers_join(e: &Expr, rel: &Rel, rows: f64, est: &Estimator<'_>) -> bool {
+    e.any(&mut |e| {
+        matches!(e, Expr::Unplanned(u)
+            if Grouped::of(u, &rel.col_set()).is_some_and(|made| made.is_cheaper(u, (rel, rows), est)))
+    })
+}
+
 fn join_within(mut rel: Rel, e: &mut Expr, est: &Estimator<'_>) -> Rel {
     if let Expr::Unplanned(u) = e {
         let there = rel.col_set();
@@ -62,7 +72,7 @@ fn join_within(mut rel: Rel, e: &mut Expr, est: &Estimator<'_>) -> Rel {
             *e = made.value;
             return rel;
         }
-        if own.intersects(&there) || !made.is_cheaper(u, &rel, est) {
+        if own.intersects(&there) || !made.is_cheaper(u, (&rel, est.rows(&rel)), est) {
             return rel;
         }
         *e = made.value;
@@ -92,6 +102,9 @@ struct Grouped {
 
 impl Grouped {
     fn of(u: &Unplanned, outer: &ColSet) -> Option<Grouped> {
+        if u.kind == UnplannedKind::Exists {
+            return Grouped::of_exists(u, outer);
+        }
         let [col] = u.cols.as_slice() else { return None };
         if u.kind != UnplannedKind::Scalar {
             return None;
@@ -129,25 +142,28 @@ impl Grouped {
         }
         let keep: Vec<ColId> = read.iter().collect();
         let (input, on) = unnest::decorrelate(aggregate.input.clone(), &keep, false)?;
-        let mut keys: Vec<(ColId, Expr)> = Vec::new();
-        for c in &on {
-            let (key, ty) = compared_column(c, outer)?;
-            if !keys.iter().any(|(known, _)| *known == key) {
-                keys.push((key, Expr::column(key, ty)));
-            }
-        }
-        let there = input.col_set();
-        if keys.is_empty() || !keys.iter().all(|(c, _)| there.contains(*c)) {
-            return None;
-        }
+        let keys = keys_of(&input, &on, outer)?;
         let aggs = aggregate.aggs.clone();
         let rel = Rel::Aggregate(Box::new(LogicalAggregate { input, keys, sets: None, aggs }));
         Some(Grouped { rel, on, value })
     }
 
+    fn of_exists(u: &Unplanned, outer: &ColSet) -> Option<Grouped> {
+        if !u.rel.reads_table() || u.rel.locks() || u.rel.calls_volatile() {
+            return None;
+        }
+        let (input, on) = unnest::decorrelate(u.rel.clone(), &[], true)?;
+        if may_fail(&input) || on.iter().any(can_fail) {
+            return None;
+        }
+        let keys = keys_of(&input, &on, outer)?;
+        let value = Expr::IsNull { input: Box::new(keys[0].1.clone()), negated: true };
+        let rel = Rel::Aggregate(Box::new(LogicalAggregate { input, keys, sets: None, aggs: Vec::new() }));
+        Some(Grouped { rel, on, value })
+    }
+
     /// Whether the join costs less than running the subquery for each value that it is asked for.
-    fn is_cheaper(&self, u: &Unplanned, outer: &Rel, est: &Estimator<'_>) -> bool {
-        let rows = est.rows(outer);
+    fn is_cheaper(&self, u: &Unplanned, (outer, rows): (&Rel, f64), est: &Estimator<'_>) -> bool {
         let free = u.rel.free_cols();
         let asked: Vec<Expr> = outer
             .typed_cols()
@@ -160,6 +176,33 @@ impl Grouped {
         let once = once + cost::RUN;
         let grouped = push_down::push_down(self.rel.clone(), Vec::new(), est);
         est.cost(&grouped) + cost::hash(rows, est.rows(&grouped)) < values * once
+    }
+}
+
+/// The columns of `input` that the conditions compare with the outer row; `None` unless all are such equalities.
+fn keys_of(input: &Rel, on: &[Expr], outer: &ColSet) -> Option<Vec<(ColId, Expr)>> {
+    let mut keys: Vec<(ColId, Expr)> = Vec::new();
+    for c in on {
+        let (key, ty) = compared_column(c, outer)?;
+        if !keys.iter().any(|(known, _)| *known == key) {
+            keys.push((key, Expr::column(key, ty)));
+        }
+    }
+    let there = input.col_set();
+    (!keys.is_empty() && keys.iter().all(|(c, _)| there.contains(*c))).then_some(keys)
+}
+
+/// The rows that a write changes, with joins for the subqueries of its conditions. Rows are then locked above these.
+pub(super) fn join_target(rel: Rel, est: &Estimator<'_>) -> Rel {
+    let Some((get, conds)) =
+        rel.as_table().filter(|(get, conds)| get.for_update && conds.iter().any(runs_by_row))
+    else {
+        return rel;
+    };
+    let (mut by_row, plain): (Vec<Expr>, Vec<Expr>) = conds.iter().cloned().partition(runs_by_row);
+    match join(Rel::Get(Box::new(get.clone())).filter(plain), &mut by_row, est) {
+        joined @ Rel::Join { .. } => Rel::Lock { input: Box::new(joined.filter(by_row)), is_limited: false },
+        _ => rel,
     }
 }
 

@@ -6,26 +6,30 @@
 
 use meridian_catalog::{ColumnId, GroupStatistics};
 use meridian_catalog::{ColumnStatistics, TableDesc};
-use meridian_datum::{Datum, EvalContext, cast};
+use meridian_datum::Datum;
 
 use super::estimate::{Estimator, strip_relabel};
+use super::sample::{Comparison, kept_by, settled};
 use crate::expr::Expr;
 use crate::logical::{ColId, Get, Rel};
+use crate::same::same_expr;
 
 /// Distinct values of a column of which nothing is known.
 const DISTINCT: f64 = 200.0;
 /// Equality with a column of unknown distinct values.
-const EQUALITY: f64 = 1.0 / DISTINCT;
+pub(super) const EQUALITY: f64 = 1.0 / DISTINCT;
 /// An inequality.
 const RANGE: f64 = 1.0 / 3.0;
+/// Two inequalities that bound a column from both sides.
+const BETWEEN: f64 = 0.005;
+/// The most estimates that one planning remembers.
+const TRIED_MAX: usize = 64;
 /// A pattern.
 const PATTERN: f64 = 0.05;
 /// Documents and arrays that are searched for something.
 const MATCH: f64 = 0.01;
 /// No estimate is smaller: statistics may be older than the rows.
 const LEAST: f64 = 1e-9;
-/// Trying a longer array on each common value would slow planning.
-const TRIED_ELEMENTS_MAX: usize = 16;
 
 /// Where the columns of conditions come from.
 #[derive(Clone, Copy)]
@@ -79,34 +83,6 @@ fn origin(rel: &Rel, col: ColId) -> Option<(&Get, usize)> {
     }
 }
 
-/// `column operator constant`.
-struct Comparison<'e> {
-    operator: &'static str,
-    value: &'e Datum,
-}
-
-impl<'e> Comparison<'e> {
-    fn of(e: &'e Expr) -> Option<Comparison<'e>> {
-        let Expr::Call { function, args } = e else { return None };
-        let [a, b] = args.as_slice() else { return None };
-        let turned = match function.def.name {
-            "=" => "=",
-            "<" => ">",
-            "<=" => ">=",
-            ">" => "<",
-            ">=" => "<=",
-            _ => return None,
-        };
-        match (strip_relabel(a), strip_relabel(b)) {
-            (Expr::Column { .. }, Expr::Const(value, _)) => {
-                Some(Comparison { operator: function.def.name, value })
-            }
-            (Expr::Const(value, _), Expr::Column { .. }) => Some(Comparison { operator: turned, value }),
-            _ => None,
-        }
-    }
-}
-
 impl Estimator<'_> {
     /// What is known of a column of a table.
     fn known(&self, table: &TableDesc, ordinal: usize) -> Option<&ColumnStatistics> {
@@ -126,7 +102,7 @@ impl Estimator<'_> {
     pub(super) fn keeps_apart(&self, conds: Vec<&Expr>, input: Input<'_>) -> f64 {
         let mut parts = Vec::new();
         let mut columns: Vec<(ColId, Vec<&Expr>)> = Vec::new();
-        let mut product = 1.0;
+        let mut guessed = Vec::new();
         for c in conds {
             match self.known_column(c, input) {
                 // Conditions on one column are looked at together: the bounds of a range are one condition.
@@ -134,7 +110,7 @@ impl Estimator<'_> {
                     Some((_, group)) => group.push(c),
                     None => columns.push((col, vec![c])),
                 },
-                None => product *= self.guess(c, input),
+                None => guessed.push(c),
             }
         }
         let mut equal = Vec::new();
@@ -144,9 +120,15 @@ impl Estimator<'_> {
             match self.tried(col, &group, input) {
                 Some(part) if is_equal => equal.push((col, part)),
                 Some(part) => parts.push(part),
-                None => product *= group.iter().map(|c| self.guess(c, input)).product::<f64>(),
+                None => guessed.extend(group),
             }
         }
+        let mut product: f64 = guessed.iter().map(|c| self.guess(c, input)).product();
+        let mut sides: Vec<(ColId, bool)> = guessed.iter().filter_map(|c| bounded_side(c, input)).collect();
+        sides.sort_unstable();
+        sides.dedup();
+        let ranges = sides.windows(2).filter(|pair| pair[0].0 == pair[1].0).count();
+        product *= (BETWEEN / (RANGE * RANGE)).powi(ranges as i32);
         parts.extend(self.together(equal, input));
         // Columns depend on each other: the most selective condition counts in full, the next one by its square root, and so
         // on.
@@ -218,10 +200,24 @@ impl Estimator<'_> {
         let (get, ordinal) = input.origin(col)?;
         let known = self.known(&get.table, ordinal)?;
         let rows = self.table_rows(&get.table);
-        if conds.iter().any(|c| c.any(&mut |e| matches!(e, Expr::Param { .. }))) {
-            return self.guide.probe((&get.table, ordinal, rows), known, (col, conds));
+        let key = (get.table.id, ordinal);
+        let is_same =
+            |then: &[Expr]| then.len() == conds.len() && then.iter().zip(conds).all(|(a, b)| same_expr(a, b));
+        if let Some(notes) = self.guide.notes()
+            && let Some((.., part)) = notes.tried.iter().find(|(of, then, _)| *of == key && is_same(then))
+        {
+            return *part;
         }
-        kept_by(known, rows, col, conds)
+        if conds.iter().any(|c| c.any(&mut |e| matches!(e, Expr::Param { .. }))) {
+            self.guide.probe((&get.table, ordinal, rows), known, (col, conds));
+        }
+        let constant: Vec<Expr> =
+            conds.iter().map(|c| settled(c, &self.guide.values, &self.guide.eval)).collect();
+        let part = kept_by(known, rows, col, &constant, &self.guide.eval);
+        if let Some(mut notes) = self.guide.notes().filter(|notes| notes.tried.len() < TRIED_MAX) {
+            notes.tried.push((key, conds.iter().copied().cloned().collect(), part));
+        }
+        part
     }
 
     /// A guess without trying values.
@@ -237,6 +233,7 @@ impl Estimator<'_> {
                 "<>" => 1.0 - EQUALITY,
                 "<" | "<=" | ">" | ">=" => RANGE,
                 "~~" | "~~*" | "~" | "~*" => PATTERN,
+                "^@" | "starts_with" => BETWEEN,
                 "@>" | "<@" | "&&" | "?" | "?|" | "?&" | "@?" | "@@" => MATCH,
                 _ => RANGE,
             },
@@ -251,6 +248,7 @@ impl Estimator<'_> {
                 let inside = (set.len() as f64 * one).min(1.0);
                 if *negated { 1.0 - inside } else { inside }
             }
+            Expr::AnyAll { all: true, function, .. } if function.def.name == "<>" => 1.0 - 10.0 * EQUALITY,
             Expr::AnyAll { left, .. } => {
                 let one = self.distinct(left, input).map_or(EQUALITY, |n| 1.0 / n);
                 (10.0 * one).min(1.0)
@@ -319,184 +317,20 @@ impl Estimator<'_> {
     }
 }
 
-/// The part of a column's rows for which conditions on it are all true; `None` where that can't be told.
-pub(super) fn kept_by(known: &ColumnStatistics, rows: f64, col: ColId, conds: &[&Expr]) -> Option<f64> {
-    let compared: Option<Vec<Comparison<'_>>> = conds.iter().map(|c| Comparison::of(c)).collect();
-    if let Some(compared) = compared
-        && let Some(part) = within(known, rows, &compared)
-    {
-        return Some(part);
-    }
-    // The bounds of a histogram are too few to meet the values of an array.
-    if !known.bounds.is_empty() && conds.iter().any(|c| c.any(&mut |e| matches!(e, Expr::AnyAll { .. }))) {
-        return None;
-    }
-    let eval = EvalContext::default();
-    let holds = |value: &Datum| -> Option<bool> {
-        for c in conds {
-            if evaluate(c, &[(col, value)], &eval)?.as_bool() != Some(true) {
-                return Some(false);
-            }
-        }
-        Some(true)
-    };
-    let mut part = if holds(&Datum::Null)? { known.null_fraction } else { 0.0 };
-    for (value, frequency) in &known.common {
-        part += if holds(value)? { *frequency } else { 0.0 };
-    }
-    let others = others(known);
-    if known.bounds.is_empty() {
-        return Some(part + if known.common.is_empty() { others * EQUALITY } else { 0.0 });
-    }
-    let mut found = 0.0;
-    for value in &known.bounds {
-        found += f64::from(u8::from(holds(value)?));
-    }
-    // No bound at all still may be some values between them.
-    let found = f64::max(found, 0.1) / known.bounds.len() as f64;
-    Some((part + others * found).clamp(1.0 / rows.max(1.0), 1.0))
+/// The column of a table that a condition bounds by a value from elsewhere, and whether it does so from below.
+fn bounded_side(cond: &Expr, input: Input<'_>) -> Option<(ColId, bool)> {
+    let Expr::Call { function, args } = cond else { return None };
+    let ([a, b], "<" | "<=" | ">" | ">=") = (args.as_slice(), function.def.name) else { return None };
+    let is_greater = function.def.name.starts_with('>');
+    [(a, b, is_greater), (b, a, !is_greater)].into_iter().find_map(|(column, value, is_lower)| {
+        let col = strip_relabel(column).as_column()?;
+        input.origin(col)?;
+        value.cols().iter().all(|col| input.origin(col).is_none()).then_some((col, is_lower))
+    })
 }
 
 /// Whether columns of a table have a whole unique key among them.
 pub(super) fn is_unique(get: &Get, ordinals: &[usize]) -> bool {
     let mut keys = get.table.all_indexes().filter(|i| i.unique && i.predicate.is_none());
     keys.any(|i| get.table.index_ordinals(i).iter().all(|o| ordinals.contains(o)))
-}
-
-/// The part of the rows that have neither NULL nor a common value.
-pub(super) fn others(known: &ColumnStatistics) -> f64 {
-    let common: f64 = known.common.iter().map(|(_, frequency)| frequency).sum();
-    (1.0 - known.null_fraction - common).max(0.0)
-}
-
-/// The part of a column's rows that comparisons with constants keep; `None` without enough to go by.
-fn within(known: &ColumnStatistics, rows: f64, compared: &[Comparison<'_>]) -> Option<f64> {
-    let is_comparable = |v: &Datum| {
-        let like = known.common.first().map(|(value, _)| value).or(known.bounds.first());
-        like.is_some_and(|like| std::mem::discriminant(like) == std::mem::discriminant(v))
-    };
-    if compared.iter().any(|c| c.value.is_null()) {
-        return Some(0.0);
-    }
-    if !compared.iter().all(|c| is_comparable(c.value)) {
-        return None;
-    }
-    if let Some(equal) = compared.iter().find(|c| c.operator == "=") {
-        let part = match known.common.iter().find(|(value, _)| value == equal.value) {
-            Some((_, frequency)) => *frequency,
-            None => {
-                let left = (known.distinct_of(rows) - known.common.len() as f64).max(1.0);
-                let least = known.common.last().map_or(1.0, |(_, frequency)| *frequency);
-                (others(known) / left).min(least)
-            }
-        };
-        return Some(part.max(1.0 / rows.max(1.0)));
-    }
-    let (mut low, mut high) = (0.0, 1.0 - known.null_fraction);
-    for c in compared {
-        let includes = matches!(c.operator, "<=" | ">");
-        let below = below(known, c.value, includes);
-        if c.operator.starts_with('<') { high = f64::min(high, below) } else { low = f64::max(low, below) }
-    }
-    Some((high - low).max(1.0 / rows.max(1.0)))
-}
-
-/// The part of the rows with a value below another, or equal to it where that is `included`.
-fn below(known: &ColumnStatistics, value: &Datum, included: bool) -> f64 {
-    let is_below = |v: &Datum| v < value || included && v == value;
-    let common: f64 = known.common.iter().filter(|(v, _)| is_below(v)).map(|(_, f)| f).sum();
-    let bounds = &known.bounds;
-    let after = bounds.partition_point(is_below);
-    let part = if after == 0 {
-        0.0
-    } else if after == bounds.len() {
-        1.0
-    } else {
-        let (low, high) = (&bounds[after - 1], &bounds[after]);
-        let share = match (number(low), number(high), number(value)) {
-            (Some(low), Some(high), Some(value)) if high > low => {
-                ((value - low) / (high - low)).clamp(0.0, 1.0)
-            }
-            _ => 0.5,
-        };
-        (after as f64 - 1.0 + share) / (bounds.len() as f64 - 1.0)
-    };
-    common + others(known) * part
-}
-
-/// A value as a number, in the order of its type.
-fn number(value: &Datum) -> Option<f64> {
-    Some(match value {
-        Datum::Int(v) | Datum::Time(v) | Datum::Timestamp(v) | Datum::TimestampTz(v) => *v as f64,
-        Datum::Float4(v) => f64::from(*v),
-        Datum::Float8(v) => *v,
-        Datum::Date(v) => f64::from(*v),
-        Datum::Numeric(v) => v.to_string().parse().ok()?,
-        _ => return None,
-    })
-}
-
-/// An expression where its columns have these values; `None` where planning can't tell.
-pub(super) fn evaluate(e: &Expr, row: &[(ColId, &Datum)], ctx: &EvalContext) -> Option<Datum> {
-    let sub = |e: &Expr| evaluate(e, row, ctx);
-    let all = |parts: &[Expr], decides: bool| {
-        let mut outcome = Datum::Bool(!decides);
-        for p in parts {
-            match sub(p)?.as_bool() {
-                Some(b) if b == decides => return Some(Datum::Bool(decides)),
-                Some(_) => {}
-                None => outcome = Datum::Null,
-            }
-        }
-        Some(outcome)
-    };
-    Some(match e {
-        Expr::Const(v, _) => v.clone(),
-        Expr::Column { index, .. } => row.iter().find(|(col, _)| col == index)?.1.clone(),
-        Expr::AnyAll { all, function, left, array } => {
-            let (left, array) = (sub(left)?, sub(array)?);
-            let mut outcome = Datum::Bool(*all);
-            for element in
-                array.as_array().filter(|array| array.elements().len() <= TRIED_ELEMENTS_MAX)?.elements()
-            {
-                match meridian_datum::fold(|| function.call(ctx, &[left.clone(), element.clone()]))
-                    .ok()?
-                    .as_bool()
-                {
-                    Some(holds) if holds != *all => return Some(Datum::Bool(holds)),
-                    Some(_) => {}
-                    None => outcome = Datum::Null,
-                }
-            }
-            outcome
-        }
-        Expr::Call { function, args } => {
-            let args = args.iter().map(sub).collect::<Option<Vec<Datum>>>()?;
-            meridian_datum::fold(|| function.call(ctx, &args)).ok()?
-        }
-        Expr::Cast { input, from, to, context } => cast(ctx, sub(input)?, from, to, *context).ok()?,
-        Expr::Array { elements, ty }
-            if elements.len() <= TRIED_ELEMENTS_MAX && !elements.first()?.ty().is_array() =>
-        {
-            let elements = elements.iter().map(sub).collect::<Option<Vec<Datum>>>()?;
-            Datum::Array(meridian_datum::ArrayValue::new(ty.element()?, elements).into())
-        }
-        Expr::And(parts) => all(parts, false)?,
-        Expr::Or(parts) => all(parts, true)?,
-        Expr::Not(inner) => sub(inner)?.as_bool().map_or(Datum::Null, |b| Datum::Bool(!b)),
-        Expr::IsNull { input, negated } => Datum::Bool(sub(input)?.is_null() != *negated),
-        Expr::IsBool { input, value, negated } => {
-            Datum::Bool((sub(input)?.as_bool() == Some(*value)) != *negated)
-        }
-        Expr::InSet { input, set, has_null, negated } => {
-            let v = sub(input)?;
-            match set.binary_search(&v) {
-                _ if v.is_null() => Datum::Null,
-                Ok(_) => Datum::Bool(!negated),
-                Err(_) if *has_null => Datum::Null,
-                Err(_) => Datum::Bool(*negated),
-            }
-        }
-        _ => return None,
-    })
 }

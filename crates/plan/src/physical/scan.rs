@@ -125,6 +125,8 @@ pub enum SpanBound {
     Included(Expr),
     /// The value does not belong to the range; NULL makes the range empty.
     Excluded(Expr),
+    /// Only an upper bound: all texts that begin with the value belong to the range. NULL makes the range empty.
+    Prefix(Expr),
 }
 
 /// Reads the primary rows of secondary index entries.

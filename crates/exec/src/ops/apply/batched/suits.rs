@@ -86,7 +86,7 @@ fn scan_suits(scan: &Scan) -> bool {
         }
     }
     for bound in bounds {
-        if let SpanBound::Included(e) | SpanBound::Excluded(e) = bound {
+        if let SpanBound::Included(e) | SpanBound::Excluded(e) | SpanBound::Prefix(e) = bound {
             exprs.push(e);
         }
     }

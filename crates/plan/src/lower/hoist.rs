@@ -1,0 +1,92 @@
+//! `key = (SELECT ...)`: the subquery is run before the table is read, so that its value can bound the scan.
+//!
+//! The bounds of a scan are values that are known when it begins. An operand with subqueries that does not depend on the
+//! table's row is such a value once it stands in a row of its own, which the scan follows as a lateral join does.
+
+use meridian_datum::Result;
+
+use super::join::output;
+use super::lock_rows::unused_col;
+use super::{Demand, Lowered, Lowerer, arrange, plan};
+use crate::PlanMethod;
+use crate::expr::Expr;
+use crate::logical::{ColId, ColSet, Get, Rel};
+use crate::physical::{Apply, JoinKind, Operator};
+
+/// Conditions with columns in the places of some operands.
+pub(super) struct Hoisted {
+    pub(super) conds: Vec<Expr>,
+    values: Vec<(ColId, Expr)>,
+}
+
+impl Lowerer<'_> {
+    /// Takes the operands with subqueries out of the conditions that are `chosen` by position; `None` if there are none.
+    pub(super) fn hoist(
+        &mut self,
+        get: &Get,
+        conds: &[Expr],
+        demand: &Demand,
+        chosen: &dyn Fn(usize) -> bool,
+    ) -> Option<Hoisted> {
+        if !conds.iter().any(Expr::has_subquery) || !self.is_enabled(PlanMethod::DerivedBounds) {
+            return None;
+        }
+        let mut known = demand.needed.clone();
+        demand.limit.iter().for_each(|limit| limit.collect_cols(&mut known));
+        demand.near.iter().for_each(|near| near.query.collect_cols(&mut known));
+        let first = unused_col(&Rel::Get(Box::new(get.clone())).filter(conds.to_vec()), &known);
+        let own = ColSet::from_cols(get.cols.iter().copied());
+        let (mut conds, mut values) = (conds.to_vec(), Vec::new());
+        for (_, cond) in conds.iter_mut().enumerate().filter(|(at, _)| chosen(*at)) {
+            take_operands(cond, &own, first, &mut values);
+        }
+        self.hoisted = ColSet::from_cols(values.iter().map(|(col, _)| *col));
+        (!values.is_empty()).then_some(Hoisted { conds, values })
+    }
+
+    /// `None` unless a subquery narrows the cheapest way to read the table.
+    pub(super) fn after_subqueries(
+        &mut self,
+        get: &Get,
+        conds: &[Expr],
+        demand: &Demand,
+    ) -> Result<Option<Lowered>> {
+        let Some(all) = self.hoist(get, conds, demand, &|_| true) else { return Ok(None) };
+        let (_, used) = self.best_search(get, &all.conds, demand)?;
+        let Some(Hoisted { conds, values }) = self.hoist(get, conds, demand, &|at| used.contains(&at)) else {
+            return Ok(None);
+        };
+        self.frames.push(Vec::new());
+        let rows = self.access(get, &conds, demand, 0);
+        let frame = self.frames.pop().expect("pushed above");
+        self.hoisted = ColSet::new();
+        let rows = rows?;
+        let row = Rel::Project { input: Box::new(Rel::single_row()), exprs: values };
+        let row = self.rel(&row, Demand::columns(row.col_set()))?;
+        let args = self.frame_args(frame, &row.cols)?;
+        let (types, cols) = output(JoinKind::Inner, &row, &rows);
+        let (count, ordered) = (rows.plan.rows, rows.ordered);
+        let apply = Apply { kind: JoinKind::Inner, left: row.plan, right: rows.plan, args, on: None };
+        let both = Lowered { plan: plan(Operator::Apply(Box::new(apply)), types, count), cols, ordered };
+        // The new ids are unique only below this operator.
+        Ok(Some(Lowered { plan: arrange(both, &rows.cols)?, cols: rows.cols, ordered }))
+    }
+}
+
+fn take_operands(cond: &mut Expr, own: &ColSet, first: ColId, values: &mut Vec<(ColId, Expr)>) {
+    if !cond.cols().intersects(own) {
+        return;
+    }
+    match cond {
+        Expr::And(parts) | Expr::Or(parts) => {
+            parts.iter_mut().for_each(|part| take_operands(part, own, first, values))
+        }
+        Expr::Call { .. } | Expr::AnyAll { .. } => cond.for_each_child_mut(&mut |operand| {
+            if operand.has_subquery() && !operand.is_volatile() && !operand.cols().intersects(own) {
+                let (col, ty) = (first + values.len(), operand.ty());
+                values.push((col, std::mem::replace(operand, Expr::column(col, ty))));
+            }
+        }),
+        _ => {}
+    }
+}

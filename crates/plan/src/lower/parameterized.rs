@@ -1,0 +1,88 @@
+//! Joins whose inner side runs for each outer row, with the join's conditions pushed down to its indexes.
+//!
+//! A lookup join needs equalities and a plain table. This one also serves ranges, OR, arrays and inverted indexes, and
+//! inner sides with joins, groups or unions. Each run has a fixed cost, so it suits few outer rows.
+
+use meridian_datum::Result;
+
+use super::join::{Lookups, equalities};
+use super::{Lowered, Lowerer};
+use crate::PlanMethod;
+use crate::bind::is_leakproof;
+use crate::expr::Expr;
+use crate::logical::{ColSet, Rel};
+use crate::optimize::{cost, restricted};
+use crate::physical::JoinKind;
+
+/// A run must cost less than this part of the whole inner side. Wrong estimates then cannot make the join quadratic.
+const RUN_PART: f64 = 0.25;
+
+/// Trying the condition of a nested loop on one pair of rows.
+const PAIR: f64 = 0.5;
+
+impl Lowerer<'_> {
+    /// `None` unless that costs less than reading the inner side once.
+    pub(super) fn parameterized(
+        &mut self,
+        kind: JoinKind,
+        (outer, inner): (&Rel, &Rel),
+        on: &[Expr],
+        asked: Lookups<'_>,
+    ) -> Result<Option<Lowered>> {
+        if !matches!(kind, JoinKind::Inner | JoinKind::Left | JoinKind::Semi | JoinKind::Anti)
+            || on.is_empty()
+            || !self.is_enabled(PlanMethod::ParameterizedJoin)
+            || !inner.reads_table()
+            || inner.locks()
+        {
+            return Ok(None);
+        }
+        let (all, inner_rows, own) = (self.est.rows(outer), self.est.rows(inner), inner.col_set());
+        let runs = asked.of_left.likely.map_or(all, |likely| likely.min(all));
+        let is_hashed = !equalities(on, &outer.col_set(), &own).0.is_empty();
+        let whole = self.est.cost(inner);
+        let otherwise = whole + if is_hashed { cost::hash(all, inner_rows) } else { all * inner_rows * PAIR };
+        if runs * cost::RUN >= otherwise
+            || inner.calls_volatile()
+            || inner.any(&|rel| matches!(rel, Rel::Work { .. }))
+        {
+            return Ok(None);
+        }
+        let (pushed, kept): (Vec<Expr>, Vec<Expr>) =
+            on.iter().cloned().partition(|cond| can_push(cond, &own));
+        let is_probe = !kind.emits_right() && kept.is_empty() && self.is_probe(inner, on);
+        let narrowed = restricted(inner.clone(), pushed, &self.est);
+        let once = if is_probe { cost::SEEK } else { self.est.cost(&narrowed) };
+        if once > whole * RUN_PART || runs * (cost::RUN + once) >= otherwise {
+            return Ok(None);
+        }
+        let mut lowered =
+            self.apply_to(kind, (outer, asked.of_left), &narrowed, &kept, asked.needed.clone())?;
+        lowered.plan.rows = asked.rows;
+        Ok(Some(lowered))
+    }
+
+    /// `true` if the first entry of an index tells whether an outer row has a match, however many it has.
+    fn is_probe(&self, inner: &Rel, on: &[Expr]) -> bool {
+        matches!(inner, Rel::Get(_)) && on.len() == 1 && self.est.lookup_cost(1.0, inner, on).is_some()
+    }
+}
+
+/// The inner side may have the conditions of policies, beside which only harmless ones may stand.
+fn can_push(cond: &Expr, own: &ColSet) -> bool {
+    let is_harmless = |e: &Expr| !e.cols().intersects(own) || is_leakproof(e, own);
+    !cond.has_subquery()
+        && !cond.is_volatile()
+        && match cond {
+            Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| can_push(part, own)),
+            Expr::Call { function, args }
+                if matches!(
+                    function.def.name,
+                    "@>" | "<@" | "&&" | "?" | "?|" | "?&" | "@@" | "~~" | "~~*"
+                ) =>
+            {
+                args.iter().all(is_harmless)
+            }
+            other => is_harmless(other),
+        }
+}
