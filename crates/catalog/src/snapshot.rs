@@ -21,7 +21,7 @@ use crate::object::{Object, PublicationDesc, RoutineDesc, SequenceDesc, Space};
 use crate::references::{Bond, Reference, Users};
 use crate::role::{RoleId, Roles};
 use crate::statistics::TableStatistics;
-use crate::store::Descriptor;
+use crate::store::{Changes, Descriptor};
 use crate::types::{Types, has_user_type, names_user_type};
 use crate::virtual_table::{VirtualTable, virtual_table};
 
@@ -93,6 +93,8 @@ pub struct CatalogSnapshot {
     roles: Arc<Roles>,
     /// Who needs whom, once that was asked.
     users: OnceLock<Users>,
+    /// What the last versions have changed, in a snapshot that was read from the store.
+    pub(crate) recent: Option<Arc<Changes>>,
     /// What the planner has derived from the descriptors.
     pub memo: crate::memo::Memo,
 }
@@ -142,10 +144,16 @@ impl CatalogSnapshot {
             self.keeps_plans_with(TableId(*id), descriptor.as_ref(), statistics.as_deref())
         });
         let plans_version = if keeps_plans { self.plans_version } else { version };
-        let mut snapshot =
-            CatalogSnapshot { version, plans_version, read_at, users: OnceLock::new(), ..self.clone() };
+        let mut snapshot = CatalogSnapshot {
+            version,
+            plans_version,
+            read_at,
+            users: OnceLock::new(),
+            recent: None,
+            ..self.clone()
+        };
         let ids: Vec<u32> = next.iter().map(|(id, ..)| *id).collect();
-        let mut changes_types = snapshot.has_type_among(&ids);
+        let changes_types = snapshot.has_type_among(&ids);
         // One may have a name that another has given up.
         for (id, ..) in &next {
             snapshot.remove(*id);
@@ -159,9 +167,13 @@ impl CatalogSnapshot {
             }
         }
         // A type that has changed is another one in all tables; else only new descriptors name types that are not known yet.
-        changes_types |= snapshot.has_type_among(&ids);
+        if !changes_types && snapshot.has_type_among(&ids) {
+            snapshot.types = self.types.with_those_of(&snapshot, &ids);
+        }
         snapshot.resolve_types((!changes_types).then_some(&*ids));
-        if let Some(users) = self.users.get().filter(|_| !changes_types) {
+        if !changes_types {
+            // Kept here, or each draft and each temporary table over this snapshot would collect them again.
+            let users = self.users.get_or_init(|| Users::of(self));
             snapshot.users = users.changed(self, &snapshot, &ids).into();
         }
         snapshot
@@ -174,7 +186,9 @@ impl CatalogSnapshot {
         next: Option<&Descriptor>,
         statistics: Option<&TableStatistics>,
     ) -> bool {
-        let (Some(Descriptor::Table(next)), Some(known)) = (next, self.table(id)) else { return false };
+        let (Some(Descriptor::Table(next)), Some(known)) = (next, self.table(id)) else {
+            return next.is_none() && self.dropped_table(id).is_some();
+        };
         let is_like = match (self.statistics(id), statistics) {
             (Some(known), Some(next)) => known.are_like(next),
             (None, None) => true,
@@ -376,6 +390,12 @@ impl CatalogSnapshot {
     /// All tables that are not dropped, of all databases, in order of id.
     pub fn tables(&self) -> impl Iterator<Item = &TableRef> {
         self.tables.values().filter(|t| t.dropped_at.is_none())
+    }
+
+    /// The ids of the tables and other objects from `first` on.
+    pub(crate) fn ids_from(&self, first: u32) -> impl Iterator<Item = ObjectId> {
+        let tables = self.tables.range(TableId(first)..).map(|(id, _)| ObjectId::from(*id));
+        tables.chain(self.objects.range(ObjectId(first)..).map(|(id, _)| *id))
     }
 
     /// Tables that wait for their rows to be removed.

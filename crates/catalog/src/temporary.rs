@@ -179,10 +179,9 @@ impl Temporary {
 
     /// A catalog with these objects, and without those that it may have from before.
     pub fn over(&self, catalog: &CatalogSnapshot) -> Arc<CatalogSnapshot> {
-        let tables = catalog.tables().map(|t| ObjectId::from(t.id));
-        let objects = catalog.objects().map(|o| o.id());
-        let old =
-            tables.chain(objects).filter(|id| id.is_temporary() && !self.descriptors.contains_key(&id.0));
+        let old = catalog
+            .ids_from(FIRST_TEMPORARY_OID)
+            .filter(|id| id.is_temporary() && !self.descriptors.contains_key(&id.0));
         let schema = (self.schema.id.0, Some(Descriptor::Schema(self.schema.clone())), None);
         let gone = old.map(|id| (id.0, None, None));
         let own = self.descriptors.iter().map(|(id, descriptor)| (*id, Some(descriptor.clone()), None));

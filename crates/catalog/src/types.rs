@@ -28,12 +28,19 @@ pub(crate) struct Types(Arc<HashMap<u32, DataType>>);
 impl Types {
     /// Makes the types of a snapshot.
     pub(crate) fn of(snapshot: &CatalogSnapshot) -> Types {
-        let arrays = snapshot.objects().filter_map(|o| match o {
+        let ids: Vec<u32> = snapshot.ids_from(0).map(|id| id.0).collect();
+        Types::default().with_those_of(snapshot, &ids)
+    }
+
+    /// These types, which are unchanged in `snapshot`, and those that some of its descriptors define or name.
+    pub(crate) fn with_those_of(&self, snapshot: &CatalogSnapshot, ids: &[u32]) -> Types {
+        let objects = || ids.iter().filter_map(|id| snapshot.object(ObjectId(*id)));
+        let arrays = objects().filter_map(|o| match o {
             Object::Type(desc) => Some((desc.array_oid, desc.head.id)),
             _ => None,
         });
-        let mut making = Making { snapshot, arrays: arrays.collect(), made: HashMap::new() };
-        for object in snapshot.objects() {
+        let mut making = Making { snapshot, arrays: arrays.collect(), made: HashMap::clone(&self.0) };
+        for object in objects() {
             if matches!(object, Object::Type(_)) {
                 making.get(object.id().0);
             }
@@ -42,7 +49,8 @@ impl Types {
                 making.get(oid);
             }
         }
-        for oid in snapshot.tables().flat_map(|table| column_types(table)) {
+        let tables = ids.iter().filter_map(|id| snapshot.table(crate::TableId(*id)));
+        for oid in tables.flat_map(|table| column_types(table)) {
             making.get(oid);
         }
         let Making { arrays, mut made, .. } = making;

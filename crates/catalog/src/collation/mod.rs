@@ -176,7 +176,7 @@ impl CatalogSnapshot {
 
     /// A user's collation in a schema.
     pub fn collation_in(&self, schema: SchemaId, name: &str) -> Option<&Object> {
-        self.objects()
+        self.objects_with(crate::directory::of_name(name))
             .find(|o| matches!(o, Object::Collation(c) if c.head.schema == schema && c.head.name == name))
     }
 

@@ -175,7 +175,7 @@ pub(super) fn routine_text(routine: &RoutineDesc, scope: Scope<'_>) -> String {
 pub(super) fn class_text(oid: u32, scope: Scope<'_>) -> Option<String> {
     let Some(object) = objects::relation(scope.snapshot, oid) else {
         let has_it = |o: &&Object| matches!(o, Object::Type(ty) if ty.relation() == Some(oid));
-        if let Some(composite) = scope.snapshot.objects().find(has_it) {
+        if let Some(composite) = scope.snapshot.objects_with(oid).find(has_it) {
             return type_text_in(composite.id().0, scope);
         }
         let (table, sequence) = objects::identity_sequence(scope.snapshot, oid)?;

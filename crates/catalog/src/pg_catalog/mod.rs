@@ -193,7 +193,9 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             rows.extend(user_types::domain_constraints(ctx, table));
             rows
         }
-        "pg_type" => [user_types::pg_type(ctx, table), defined::row_types(ctx, table)].concat(),
+        "pg_type" => {
+            user_types::pg_type(ctx, table).into_iter().chain(defined::row_types(ctx, table)).collect()
+        }
         "pg_aggregate" => defined::pg_aggregate(ctx, table),
         "pg_enum" => user_types::pg_enum(ctx, table),
         "pg_cast" => {

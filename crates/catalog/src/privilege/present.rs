@@ -27,7 +27,9 @@ impl CatalogSnapshot {
     pub fn guarded_as(&self, present: &CatalogSnapshot, why: Outdated) -> Option<CatalogSnapshot> {
         let mut changes = Vec::new();
         let mut put = |id: u32, descriptor, statistics| changes.push((id, Some(descriptor), statistics));
-        for table in self.tables() {
+        let all = || self.tables().map(|t| t.id.0).chain(self.objects().map(|o| o.id().0)).collect();
+        let ids = present.changed_since(self).unwrap_or_else(all);
+        for table in ids.iter().filter_map(|id| self.table(crate::TableId(*id))) {
             let now = present.table(table.id);
             let narrow = |notes: &mut Notes| match now {
                 Some(now) => close_dropped_columns(table, now, notes),
@@ -39,7 +41,7 @@ impl CatalogSnapshot {
                 put(table.id.0, Descriptor::Table(Box::new(guarded)), statistics);
             }
         }
-        for object in self.objects() {
+        for object in ids.iter().filter_map(|id| self.object(ObjectId(*id))) {
             let narrow = |notes: &mut Notes| {
                 if lends_other_rights(object, present.object(object.id())) {
                     close(notes);

@@ -150,18 +150,26 @@ fn claims_of(id: u32, old: Option<&Descriptor>, new: Option<&Descriptor>) -> Vec
 
 /// The ids whose descriptors differ between two committed catalogs.
 pub(super) fn differing(one: &CatalogSnapshot, other: &CatalogSnapshot) -> BTreeSet<u32> {
-    let mut ids = BTreeSet::new();
-    for (a, b) in [(one, other), (other, one)] {
-        ids.extend(a.databases().filter(|d| b.database_by_id(d.id) != Some(*d)).map(|d| d.id.0));
-        ids.extend(a.schemas().filter(|s| b.schema_by_id(s.id) != Some(*s)).map(|s| s.id.0));
-        ids.extend(
-            a.tables().filter(|t| b.table(t.id).is_none_or(|o| o.version != t.version)).map(|t| t.id.0),
-        );
-        // Snapshots share most of their descriptors, and then the addresses are equal.
-        let is_same =
-            |o: &crate::Object| b.object(o.id()).is_some_and(|p| std::ptr::eq(p.head(), o.head()) || p == o);
-        ids.extend(a.objects().filter(|o| !is_same(o)).map(|o| o.id().0));
-    }
+    let mut ids = other.changed_since(one).unwrap_or_else(|| {
+        let mut all = BTreeSet::new();
+        for catalog in [one, other] {
+            all.extend(catalog.databases().map(|d| d.id.0).chain(catalog.schemas().map(|s| s.id.0)));
+            all.extend(catalog.tables().map(|t| t.id.0).chain(catalog.objects().map(|o| o.id().0)));
+        }
+        all
+    });
+    ids.retain(|&id| {
+        let version = |catalog: &CatalogSnapshot| catalog.table(TableId(id)).map(|t| t.version);
+        let is_same_object = match (one.object(ObjectId(id)), other.object(ObjectId(id))) {
+            // Snapshots share most of their descriptors, and then the addresses are equal.
+            (Some(a), Some(b)) => std::ptr::eq(a.head(), b.head()) || a == b,
+            (a, b) => a.is_none() && b.is_none(),
+        };
+        !is_same_object
+            || version(one) != version(other)
+            || one.schema_by_id(SchemaId(id)) != other.schema_by_id(SchemaId(id))
+            || one.database_by_id(DatabaseId(id)) != other.database_by_id(DatabaseId(id))
+    });
     ids
 }
 
@@ -195,6 +203,11 @@ impl CatalogChange {
 }
 
 impl CatalogSnapshot {
+    /// The ids whose descriptors may differ from those of an older committed catalog, if that is known.
+    pub(crate) fn changed_since(&self, older: &CatalogSnapshot) -> Option<BTreeSet<u32>> {
+        self.recent.as_ref()?.between(older.version(), self.version())
+    }
+
     /// A copy of the descriptor with this id, unless it is dropped.
     pub(super) fn stored(&self, id: u32) -> Option<Descriptor> {
         let table = self.table(TableId(id)).map(|t| Descriptor::Table(Box::new((**t).clone())));

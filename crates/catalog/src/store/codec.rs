@@ -234,6 +234,8 @@ pub(crate) fn encode_name(descriptor: u32, index: Option<IndexId>) -> Bytes {
 
 /// Ids of changed objects that the record of the version holds: 16 KB. A node that has missed more reads everything.
 const CHANGES_MAX: usize = 4_096;
+/// Versions that it holds. Each change decodes the record several times, and a node that answers misses few versions.
+const VERSIONS_MAX: usize = 32;
 
 /// What the last versions of the catalog have changed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -244,7 +246,7 @@ impl Changes {
     pub(crate) fn note(&mut self, version: u64, ids: Vec<u32>) {
         self.0.push((version, ids));
         let mut room = CHANGES_MAX;
-        let kept = self.0.iter().rev().take_while(|(_, ids)| {
+        let kept = self.0.iter().rev().take(VERSIONS_MAX).take_while(|(_, ids)| {
             let needed = ids.len() + 2;
             let fits = needed <= room;
             room -= needed.min(room);

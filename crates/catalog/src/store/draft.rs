@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_kv_api::KvTxn;
+use meridian_keys::SystemKey;
+use meridian_kv_api::{KvTxn, Locking};
 use meridian_types::Gate;
 use rpds::{RedBlackTreeMapSync, VectorSync};
 
@@ -134,7 +135,7 @@ impl Draft {
             Descriptor::Schema(_) => catalog.schema(DatabaseId(name.parent), &name.name)?.id.0,
             Descriptor::Object(new) if name.kind != ObjectKind::Relation => {
                 let mut alike = catalog
-                    .objects()
+                    .objects_with(crate::directory::of_name(&new.head().name))
                     .filter(|o| o.head().schema.0 == name.parent && o.head().name == new.head().name);
                 alike.find(|o| ObjectKind::of(o) == name.kind && o.unique_name() == name.name)?.id().0
             }
@@ -194,13 +195,17 @@ impl Draft {
         Ok(())
     }
 
-    /// Writes the changes, and returns the new version. The caller has locked the version record, and has checked the
+    /// Writes the changes as one version, and returns it. The caller has locked the version record, and has checked the
     /// draft against that version.
     pub async fn store(&self, txn: &dyn KvTxn) -> Result<CatalogVersion, CatalogError> {
-        let mut stored = CatalogVersion::default();
+        let (mut stored, mut log) = CatalogStore::read_version(txn, Locking::EXCLUSIVE).await?;
+        stored.version += 1;
+        let mut changed = BTreeSet::new();
         for step in 0..self.steps.len() {
-            stored = CatalogStore::apply_planned(txn, None, self.steps[step].clone()).await?;
+            changed.extend(super::apply::apply(txn, stored.version, None, self.steps[step].clone()).await?);
         }
+        log.note(stored.version, changed.into_iter().collect());
+        super::put(txn, SystemKey::CatalogVersion, super::codec::encode_version(stored, &log)).await?;
         Ok(stored)
     }
 }

@@ -44,8 +44,7 @@ use meridian_kv_api::{
 use meridian_types::{Key, Span, Timestamp, limits};
 
 pub use claims::Claims;
-use codec::Changes;
-pub(crate) use codec::{CodecError, Descriptor, data_type};
+pub(crate) use codec::{Changes, CodecError, Descriptor, data_type};
 pub use draft::Draft;
 pub use error::{CatalogError, ObjectKind};
 
@@ -351,7 +350,8 @@ impl CatalogStore {
             next.push((id, descriptor, statistics.map(Arc::new)));
         }
         let read_at = txn.read_timestamp().unwrap_or(Timestamp::ZERO);
-        let snapshot = known.changed(found.version, read_at, next);
+        let mut snapshot = known.changed(found.version, read_at, next);
+        snapshot.recent = Some(Arc::new(changes));
         Ok(match roles {
             Some(roles) => snapshot.with_roles(roles),
             None => snapshot,

@@ -273,7 +273,7 @@ fn what_is_forgotten_of_the_changes_is_known() {
     }
     assert_eq!(changes.between(1_998, 2_000), Some([1_999, 2_000].into()));
     assert_eq!(changes.between(2_000, 2_000), Some([].into()));
-    assert_eq!(changes.between(1, 2_000), None, "the record has room for some 800");
+    assert_eq!(changes.between(1, 2_000), None, "the record has room for the last few");
     assert_eq!(changes.between(1_999, 2_001), None);
 }
 

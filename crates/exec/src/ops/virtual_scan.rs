@@ -3,6 +3,8 @@
 //! A scan of the catalog whose condition fixes a key column has only those rows made. Otherwise, and after many such
 //! lookups, the statement makes the whole table once and hashes it by the columns that its scans fix.
 
+mod kept;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -20,6 +22,9 @@ const LOOKUPS_MAX: usize = 128;
 /// So many rows cost about as much as the lookup that makes them.
 const ROWS_PER_LOOKUP: usize = 16;
 
+/// Comparing a column with so many values costs about as much as hashing it.
+const SEARCHES_MAX: usize = 8;
+
 /// What one statement has made of catalog tables, by their oids.
 #[derive(Default)]
 pub(crate) struct CatalogRows {
@@ -30,6 +35,8 @@ pub(crate) struct CatalogRows {
 #[derive(Default)]
 struct Made {
     lookups: usize,
+    /// The number of values that `all` was searched for.
+    searches: usize,
     all: Option<Arc<Rows>>,
     /// Positions in `all`, by columns and by their values.
     hashed: HashMap<Vec<usize>, HashMap<Vec<Datum>, Vec<usize>>>,
@@ -53,6 +60,17 @@ impl Made {
     /// The positions of the rows that may meet the condition, ascending.
     fn matches(&mut self, all: &Rows, fixed: &[Fixed]) -> Vec<usize> {
         let Some(((first, values), others)) = fixed.split_first() else { return (0..all.len()).collect() };
+        self.searches += values.len().max(1);
+        if self.searches <= SEARCHES_MAX {
+            let has = |own: &Datum| {
+                values.iter().any(|value| match (own, value) {
+                    (Datum::Int(a), Datum::Int(b)) => a == b,
+                    (Datum::Text(a), Datum::Text(b)) => a == b,
+                    _ => false,
+                })
+            };
+            return (0..all.len()).filter(|at| has(&all[*at][*first])).collect();
+        }
         let single = || others.iter().filter(|(_, values)| values.len() == 1);
         let columns: Vec<usize> = single().map(|(column, _)| *column).chain([*first]).collect();
         let hashed = self.hashed.entry(columns).or_insert_with_key(|columns| {
@@ -207,7 +225,7 @@ impl<'a> VirtualScanOp<'a> {
         }
         let all = match all {
             Some(all) => all,
-            None => Arc::new(virtual_rows(stmt, table).await?),
+            None => kept::whole(stmt, table).await?,
         };
         Ok(stmt.catalog_rows.with(table, |made| {
             // Another scan may have made the table meanwhile, and positions are about its copy.
