@@ -4,6 +4,8 @@
 //! answers are kept in a bounded cache. The key of both is the address of the subquery within the statement's plan,
 //! which does not move while the statement runs.
 
+mod together;
+
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -129,6 +131,38 @@ struct SubqueryRows {
     array: OnceLock<Result<Datum>>,
 }
 
+impl SubqueryRows {
+fn new(s: &Subquery, rows: Vec<Vec<Datum>>) -> Self {
+let has_null = rows.iter().any(|r| r.iter().any(Datum::is_null));
+        let is_equality = match &s.kind {
+            SubqueryKind::Any(c) => c.is_equality || asks_membership(c, false),
+            SubqueryKind::All(c) => asks_membership(c, true),
+            _ => false,
+        };
+        let set = (is_equality && rows.len() > 4)
+            .then(|| rows.iter().filter(|r| !r.iter().any(Datum::is_null)).cloned().collect());
+        SubqueryRows { rows, set, has_null, array: OnceLock::new() }
+}
+}
+
+/// What an answer depends on: the arguments, and then the left side of a comparison.
+fn inputs_of(s: &Subquery) -> SmallVec<[&Expr; 4]> {
+let mut inputs: SmallVec<[&Expr; 4]> = s.args.iter().collect();
+        if let SubqueryKind::Any(c) | SubqueryKind::All(c) = &s.kind {
+            inputs.extend(&c.left);
+        }
+        inputs
+}
+
+/// How many rows decide the answer.
+fn rows_needed(s: &Subquery) -> usize {
+match s.kind {
+            SubqueryKind::Exists => 1,
+            SubqueryKind::Scalar => 2,
+            _ => usize::MAX,
+        }
+}
+
 /// What answers are found by: neither subqueries nor calls move while a statement runs.
 pub(super) fn address<T>(of: &T) -> usize {
     std::ptr::from_ref(of) as usize
@@ -189,8 +223,10 @@ impl<'a> Ctx<'a> {
                 }
             } else {
                 let mut rows = Vec::with_capacity(batch.len());
-                for row in 0..batch.len() {
-                    let answer = self.answer(s, Row::Batch(batch, row)).await;
+                let mut known = Vec::new().into_iter();
+if batch.len() >= ops::batched::OWNERS_MIN { known = Box::pin(self.answer_together(s, batch)).await?.into_iter(); }
+for row in 0..batch.len() {
+let answer = match known.next().flatten() { Some(answer) => answer, None => self.answer(s, Row::Batch(batch, row)).await, };
                     out.bytes += answer.as_ref().map_or(0, Datum::heap_size);
                     out.check(self.stmt)?;
                     rows.push(answer);
@@ -226,10 +262,7 @@ impl<'a> Ctx<'a> {
 
     /// The value of a subquery for one row.
     pub(super) async fn answer(&self, s: &Subquery, row: Row<'_>) -> Result<Datum> {
-        let mut inputs: SmallVec<[&Expr; 4]> = s.args.iter().collect();
-        if let SubqueryKind::Any(c) | SubqueryKind::All(c) = &s.kind {
-            inputs.extend(&c.left);
-        }
+        let inputs = inputs_of(s);
         let resolved = if inputs.iter().any(|e| e.has_subquery() || calls(e)) {
             Box::pin(self.resolve_row(inputs.iter().copied(), row)).await?
         } else {
@@ -251,16 +284,20 @@ impl<'a> Ctx<'a> {
         }
         let rows = self.run_subquery(s, args).await?;
         let value = self.value_of(s, &rows, left);
-        let mut cache = self.stmt.subqueries.values.lock();
+        self.keep_answer(s, key, &value);
+value
+}
+
+fn keep_answer(&self, s: &Subquery, key: Vec<Datum>, value: &Result<Datum>) {
+let mut cache = self.stmt.subqueries.values.lock();
         let (bytes, all) =
-            (key.iter().chain(&value).map(Datum::heap_size).sum(), &self.stmt.subqueries.value_bytes);
+            (key.iter().chain(value).map(Datum::heap_size).sum(), &self.stmt.subqueries.value_bytes);
         if all.fetch_add(bytes, Ordering::Relaxed) >= CACHE_BYTES_MAX || cache.len() >= CACHE_ENTRIES_MAX {
             all.store(bytes, Ordering::Relaxed);
             cache.clear();
         }
         cache.insert((address(s), Arguments(key)), value.clone());
-        value
-    }
+        }
 
     /// Compares each row of a batch with the rows of a subquery.
     fn compare_batch(
@@ -294,11 +331,7 @@ impl<'a> Ctx<'a> {
     /// Runs a subquery as far as its kind needs rows.
     async fn run_subquery(&self, s: &Subquery, args: &[Datum]) -> Result<SubqueryRows> {
         let ctx = Ctx { stmt: self.stmt, outer: args, work: None };
-        let enough = match s.kind {
-            SubqueryKind::Exists => 1,
-            SubqueryKind::Scalar => 2,
-            _ => usize::MAX,
-        };
+        let enough = rows_needed(s);
         let mut memory = self.stmt.memory.reservation();
         let mut rows = Vec::new();
         let mut op = ops::build(ctx, &s.plan)?;
@@ -309,15 +342,7 @@ impl<'a> Ctx<'a> {
             memory.grow(batch.heap_size() + batch.len() * 48)?;
             rows.extend((0..batch.len().min(enough)).map(|r| batch.row(r)));
         }
-        let has_null = rows.iter().any(|r| r.iter().any(Datum::is_null));
-        let is_equality = match &s.kind {
-            SubqueryKind::Any(c) => c.is_equality || asks_membership(c, false),
-            SubqueryKind::All(c) => asks_membership(c, true),
-            _ => false,
-        };
-        let set = (is_equality && rows.len() > 4)
-            .then(|| rows.iter().filter(|r| !r.iter().any(Datum::is_null)).cloned().collect());
-        Ok(SubqueryRows { rows, set, has_null, array: OnceLock::new() })
+        Ok(SubqueryRows::new(s, rows))
     }
 
     fn value_of(&self, s: &Subquery, rows: &SubqueryRows, left: &[Datum]) -> Result<Datum> {

@@ -56,6 +56,7 @@ use crate::context::Ctx;
 use crate::dml;
 use crate::spill::Spent;
 
+pub(crate) use apply::batched;
 pub use cluster::timestamptz;
 pub(crate) use cluster::virtual_rows;
 pub(crate) use filter::{keep, project};

@@ -58,7 +58,8 @@ pub(super) fn suits(plan: &Plan) -> bool {
         Op::TopN { input, limit, offset, .. } => {
             is_common(limit) && offset.iter().all(is_common) && suits(input)
         }
-        Op::Sort { input, .. } | Op::Distinct { input } => suits(input),
+        Op::Head { input, count, .. } => is_common(count) && suits(input),
+Op::Sort { input, .. } | Op::Distinct { input } => suits(input),
         Op::Aggregate(aggregate) => {
             aggregate.grouping_sets.is_none()
                 && aggregate.group_by.iter().all(is_repeatable)
