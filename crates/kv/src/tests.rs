@@ -1,6 +1,7 @@
 //! Traces of what the gateway says to the shards, and properties of what it answers.
 
 mod admin;
+mod batching;
 mod changes;
 mod commit;
 mod fake;

@@ -52,11 +52,17 @@ pub enum PlanMethod {
     OneTimeFilter,
     /// The inner side of a join run for each outer row, with the join's conditions in it.
     ParameterizedJoin,
+    /// LATERAL and correlated subqueries run for many rows at once.
+    BatchedSubplans,
+    /// Locks and writes of loops, triggers and upserts in batches.
+    BatchedWrites,
+    /// Small reads that use the local replica and fetch neighbouring rows.
+    ReadAhead,
 }
 
 impl PlanMethod {
     /// Every method with the name of its setting.
-    pub const SETTINGS: [(PlanMethod, &'static str); 22] = [
+    pub const SETTINGS: [(PlanMethod, &'static str); 25] = [
         (PlanMethod::SeqScan, "enable_seqscan"),
         (PlanMethod::IndexScan, "enable_indexscan"),
         (PlanMethod::HashJoin, "enable_hashjoin"),
@@ -79,6 +85,9 @@ impl PlanMethod {
         (PlanMethod::LimitPushdown, "enable_limit_pushdown"),
         (PlanMethod::OneTimeFilter, "enable_one_time_filter"),
         (PlanMethod::ParameterizedJoin, "enable_parameterized_join"),
+        (PlanMethod::BatchedSubplans, "enable_batched_subplans"),
+        (PlanMethod::BatchedWrites, "enable_batched_writes"),
+        (PlanMethod::ReadAhead, "enable_read_ahead"),
     ];
 }
 

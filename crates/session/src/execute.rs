@@ -119,7 +119,8 @@ impl Session {
     ) -> Result<Flow, SqlError> {
         let start = sink.position();
         let (mut params, mut rows) = (params, rows);
-        loop {
+        let is_outermost = self.begin_late_locks();
+        let mut outcome = loop {
             // Point statements read the newest row, and a routine restarts its statements one by one.
             let runs_again = plan.point.is_none() && !is_routine(&plan.planned);
             let again = runs_again.then(|| ((params.clone(), rows.clone()), self.begin_restartable()));
@@ -130,9 +131,15 @@ impl Session {
                 (Err(e), Some((again, drawn))) if self.restart_statement(&e, drawn) && sink.rewind(start) => {
                     (params, rows) = again;
                 }
-                (Err(e), _) => return Err(self.confirm_error(e).await),
-                (done, _) => return done,
+                (outcome, _) => break outcome,
             }
+        };
+        if is_outermost {
+            outcome = self.end_late_locks(outcome, sink).await;
+        }
+        match outcome {
+            Err(e) => Err(self.confirm_error(e).await),
+            done => done,
         }
     }
 
@@ -318,6 +325,9 @@ impl Session {
             kv.set_lock_timeout(effective.lock_timeout);
             t.lock_timeout = effective.lock_timeout;
         }
+        if let Some(kv) = &t.kv {
+            kv.set_batching(t.batching(planned, &effective));
+        }
         match &t.kv {
             // To the store, a function's command is a part of the query that has called the function.
             _ if t.calls.command.is_some() => {}
@@ -366,6 +376,7 @@ impl Session {
         let mut described = !describes;
         loop {
             let batch = self.serve(pin!(execution.next())).await?;
+            self.take_late_locks().await?;
             // The first batch has chosen the timestamp.
             if sent == 0 {
                 self.check_read()?;

@@ -57,6 +57,7 @@ mod fragment;
 mod held;
 mod jobs;
 mod large_objects;
+mod late_locks;
 mod measure;
 mod notify;
 mod pipeline;

@@ -70,6 +70,9 @@ impl Session {
         if let Some(t) = &mut self.transaction {
             t.has_more = has_more;
         }
+        if done.is_ok() && !self.transaction.as_ref().is_some_and(|t| t.calls.is_nested()) {
+            self.take_late_locks().await?;
+        }
         done
     }
 

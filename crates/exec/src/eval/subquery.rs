@@ -132,8 +132,8 @@ struct SubqueryRows {
 }
 
 impl SubqueryRows {
-fn new(s: &Subquery, rows: Vec<Vec<Datum>>) -> Self {
-let has_null = rows.iter().any(|r| r.iter().any(Datum::is_null));
+    fn new(s: &Subquery, rows: Vec<Vec<Datum>>) -> Self {
+        let has_null = rows.iter().any(|r| r.iter().any(Datum::is_null));
         let is_equality = match &s.kind {
             SubqueryKind::Any(c) => c.is_equality || asks_membership(c, false),
             SubqueryKind::All(c) => asks_membership(c, true),
@@ -142,25 +142,25 @@ let has_null = rows.iter().any(|r| r.iter().any(Datum::is_null));
         let set = (is_equality && rows.len() > 4)
             .then(|| rows.iter().filter(|r| !r.iter().any(Datum::is_null)).cloned().collect());
         SubqueryRows { rows, set, has_null, array: OnceLock::new() }
-}
+    }
 }
 
 /// What an answer depends on: the arguments, and then the left side of a comparison.
 fn inputs_of(s: &Subquery) -> SmallVec<[&Expr; 4]> {
-let mut inputs: SmallVec<[&Expr; 4]> = s.args.iter().collect();
-        if let SubqueryKind::Any(c) | SubqueryKind::All(c) = &s.kind {
-            inputs.extend(&c.left);
-        }
-        inputs
+    let mut inputs: SmallVec<[&Expr; 4]> = s.args.iter().collect();
+    if let SubqueryKind::Any(c) | SubqueryKind::All(c) = &s.kind {
+        inputs.extend(&c.left);
+    }
+    inputs
 }
 
 /// How many rows decide the answer.
 fn rows_needed(s: &Subquery) -> usize {
-match s.kind {
-            SubqueryKind::Exists => 1,
-            SubqueryKind::Scalar => 2,
-            _ => usize::MAX,
-        }
+    match s.kind {
+        SubqueryKind::Exists => 1,
+        SubqueryKind::Scalar => 2,
+        _ => usize::MAX,
+    }
 }
 
 /// What answers are found by: neither subqueries nor calls move while a statement runs.
@@ -224,9 +224,14 @@ impl<'a> Ctx<'a> {
             } else {
                 let mut rows = Vec::with_capacity(batch.len());
                 let mut known = Vec::new().into_iter();
-if batch.len() >= ops::batched::OWNERS_MIN { known = Box::pin(self.answer_together(s, batch)).await?.into_iter(); }
-for row in 0..batch.len() {
-let answer = match known.next().flatten() { Some(answer) => answer, None => self.answer(s, Row::Batch(batch, row)).await, };
+                if batch.len() >= ops::batched::OWNERS_MIN {
+                    known = Box::pin(self.answer_together(s, batch)).await?.into_iter();
+                }
+                for row in 0..batch.len() {
+                    let answer = match known.next().flatten() {
+                        Some(answer) => answer,
+                        None => self.answer(s, Row::Batch(batch, row)).await,
+                    };
                     out.bytes += answer.as_ref().map_or(0, Datum::heap_size);
                     out.check(self.stmt)?;
                     rows.push(answer);
@@ -285,11 +290,11 @@ let answer = match known.next().flatten() { Some(answer) => answer, None => self
         let rows = self.run_subquery(s, args).await?;
         let value = self.value_of(s, &rows, left);
         self.keep_answer(s, key, &value);
-value
-}
+        value
+    }
 
-fn keep_answer(&self, s: &Subquery, key: Vec<Datum>, value: &Result<Datum>) {
-let mut cache = self.stmt.subqueries.values.lock();
+    fn keep_answer(&self, s: &Subquery, key: Vec<Datum>, value: &Result<Datum>) {
+        let mut cache = self.stmt.subqueries.values.lock();
         let (bytes, all) =
             (key.iter().chain(value).map(Datum::heap_size).sum(), &self.stmt.subqueries.value_bytes);
         if all.fetch_add(bytes, Ordering::Relaxed) >= CACHE_BYTES_MAX || cache.len() >= CACHE_ENTRIES_MAX {
@@ -297,7 +302,7 @@ let mut cache = self.stmt.subqueries.values.lock();
             cache.clear();
         }
         cache.insert((address(s), Arguments(key)), value.clone());
-        }
+    }
 
     /// Compares each row of a batch with the rows of a subquery.
     fn compare_batch(

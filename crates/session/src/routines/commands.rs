@@ -27,6 +27,8 @@ pub(crate) struct Calls {
     is_in_utility: bool,
     /// The statement has effects that the store does not know of, so it cannot be restarted alone.
     pub(crate) has_effects: bool,
+    /// A statement runs whose end takes the [late locks](crate::late_locks).
+    pub(crate) takes_late_locks: bool,
     /// The parameters of the schema change that is about to run, for the query of CREATE TABLE AS.
     pub(crate) params: Vec<Datum>,
 }

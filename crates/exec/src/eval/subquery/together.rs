@@ -13,10 +13,15 @@ use crate::ops::batched::{Batcher, is_repeatable};
 
 impl Ctx<'_> {
     /// The answers by row. The caller runs the subquery for those rows that have none; the list may be empty.
-    pub(super) async fn answer_together(&self, s: &Subquery, batch: &Batch) -> Result<Vec<Option<Result<Datum>>>> {
+    pub(super) async fn answer_together(
+        &self,
+        s: &Subquery,
+        batch: &Batch,
+    ) -> Result<Vec<Option<Result<Datum>>>> {
         let inputs = inputs_of(s);
         let mut batcher = Batcher::new(self.stmt.ctx(), &s.plan);
-        let is_plain = inputs.iter().all(|e| is_repeatable(e) && !e.has_subquery() && !calls(e) && !e.expands());
+        let is_plain =
+            inputs.iter().all(|e| is_repeatable(e) && !e.has_subquery() && !calls(e) && !e.expands());
         if s.args.is_empty() || !is_plain || batcher.size(batch.len()).is_none() {
             return Ok(Vec::new());
         }
@@ -24,7 +29,8 @@ impl Ctx<'_> {
         let mut numbers: HashMap<Arguments, usize> = HashMap::with_capacity(batch.len());
         let (mut of_row, mut answers, mut open) = (Vec::with_capacity(batch.len()), Vec::new(), Vec::new());
         for row in 0..batch.len() {
-            let values: Result<Vec<Datum>> = inputs.iter().map(|e| self.scope().datum(e, Row::Batch(batch, row))).collect();
+            let values: Result<Vec<Datum>> =
+                inputs.iter().map(|e| self.scope().datum(e, Row::Batch(batch, row))).collect();
             let Some(values) = batcher.unless_failed(values)? else { return Ok(Vec::new()) };
             of_row.push(*numbers.entry(Arguments(values)).or_insert_with_key(|values| {
                 let key = (address(s), values.clone());
@@ -37,7 +43,9 @@ impl Ctx<'_> {
             }));
         }
         let (mut open, mut bytes) = (open.into_iter(), 0);
-        while bytes < CACHE_BYTES_MAX && let Some(size) = batcher.size(open.len()) {
+        while bytes < CACHE_BYTES_MAX
+            && let Some(size) = batcher.size(open.len())
+        {
             // The plan reads only the arguments, which come first among the inputs.
             let (numbers, keys): (Vec<usize>, Vec<Vec<Datum>>) = open.by_ref().take(size).unzip();
             let Some(found) = batcher.run(&keys, rows_needed(s)).await? else { break };

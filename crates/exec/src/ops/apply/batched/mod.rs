@@ -218,11 +218,11 @@ impl<'a> Run<'a> {
                 Ok(self.rows(input, skip.saturating_add(pass.min(wanted))).await?.limited(skip, pass))
             }
             Op::Head { input, keys, count, counts_groups } => {
-let (_, count) = self.bounds(None, Some(count)).await?;
-let input = self.rows(input, before_filter(count.saturating_add(1), *counts_groups)).await?;
-Ok(steps::head(input, keys, count, *counts_groups))
-}
-Op::Sort { input, keys } => {
+                let (_, count) = self.bounds(None, Some(count)).await?;
+                let input = self.rows(input, before_filter(count.saturating_add(1), *counts_groups)).await?;
+                Ok(steps::head(input, keys, count, *counts_groups))
+            }
+            Op::Sort { input, keys } => {
                 Ok(steps::sorted(self.rows(input, usize::MAX).await?.only_whole(), keys))
             }
             Op::TopN { input, keys, limit, offset } => {

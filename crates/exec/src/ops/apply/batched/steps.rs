@@ -31,18 +31,22 @@ pub(super) fn sorted(input: Grouped, keys: &[SortKey]) -> Grouped {
 
 /// The first `count` rows or groups of each owner, and further rows while their keys are equal.
 pub(super) fn head(mut input: Grouped, keys: &[usize], count: usize, counts_groups: bool) -> Grouped {
-let (mut kept, mut from) = (Vec::new(), 0);
-for run in input.owners.chunk_by(|a, b| a == b) {
-let mut counted = 0;
-for row in from..from + run.len() {
-let is_tie = row > from && keys.iter().map(|at| input.rows.column(*at)).all(|key| key.eq_rows(row - 1, key, row));
-if !is_tie && counted >= count { input.is_cut[run[0] as usize] = false; break; }
-counted += usize::from(!(is_tie && counts_groups));
-kept.push(row as u32);
-}
-from += run.len();
-}
-input.gather(&kept)
+    let (mut kept, mut from) = (Vec::new(), 0);
+    for run in input.owners.chunk_by(|a, b| a == b) {
+        let mut counted = 0;
+        for row in from..from + run.len() {
+            let is_tie = row > from
+                && keys.iter().map(|at| input.rows.column(*at)).all(|key| key.eq_rows(row - 1, key, row));
+            if !is_tie && counted >= count {
+                input.is_cut[run[0] as usize] = false;
+                break;
+            }
+            counted += usize::from(!(is_tie && counts_groups));
+            kept.push(row as u32);
+        }
+        from += run.len();
+    }
+    input.gather(&kept)
 }
 
 /// Numbers the distinct `keys` within owners. Returns each row's number, and the first row of each number.

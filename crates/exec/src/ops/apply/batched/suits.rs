@@ -59,7 +59,7 @@ pub(super) fn suits(plan: &Plan) -> bool {
             is_common(limit) && offset.iter().all(is_common) && suits(input)
         }
         Op::Head { input, count, .. } => is_common(count) && suits(input),
-Op::Sort { input, .. } | Op::Distinct { input } => suits(input),
+        Op::Sort { input, .. } | Op::Distinct { input } => suits(input),
         Op::Aggregate(aggregate) => {
             aggregate.grouping_sets.is_none()
                 && aggregate.group_by.iter().all(is_repeatable)

@@ -1,0 +1,64 @@
+//! When a statement may get its locks late, and the end of such a statement (docs/decisions/0079).
+
+use meridian_datum::SqlError;
+use meridian_exec::sql_error;
+use meridian_kv_api::Batching;
+use meridian_plan::{PlanMethod, PlannedStatement, StatementPlan};
+
+use crate::api::{Flow, ResultSink};
+use crate::session::Session;
+use crate::settings::Effective;
+use crate::txn::Txn;
+use crate::txn::journal::{Lost, is_transient};
+
+impl Txn {
+    /// A late lock turns a wait into a retry. So only a first attempt has them, and only if a second can follow.
+    pub(crate) fn batching(&self, planned: &PlannedStatement, effective: &Effective) -> Batching {
+        let can_retry = effective.transparent_retries
+            && matches!(self.journal.lost(), None | Some(Lost::NoBlock))
+            && !self.has_lasting_effects;
+        let locks = self.calls.takes_late_locks
+            && can_retry
+            && self.retries() == 0
+            && effective.lock_timeout.is_none()
+            && !matches!(planned.plan, StatementPlan::Ddl(_))
+            && effective.plan_methods.has(PlanMethod::BatchedWrites);
+        Batching { reads: effective.plan_methods.has(PlanMethod::ReadAhead), locks }
+    }
+}
+
+impl Session {
+    /// Allows late locks. Returns `false` within another statement, which then takes them.
+    pub(crate) fn begin_late_locks(&mut self) -> bool {
+        self.transaction.as_mut().is_some_and(|t| !std::mem::replace(&mut t.calls.takes_late_locks, true))
+    }
+
+    /// Takes the locks that are late so far. Output that rests on them should follow, since a retry must withdraw it.
+    pub(crate) async fn take_late_locks(&mut self) -> Result<(), SqlError> {
+        let kv = self.transaction.as_ref().and_then(|t| t.kv.as_ref());
+        let Some(kv) = kv.filter(|kv| kv.has_late_locks()).cloned() else { return Ok(()) };
+        self.cancel.guard(kv.take_late_locks()).await?.map_err(sql_error)
+    }
+
+    /// Takes the locks on which a statement's outcome rests, be it a result or an error.
+    pub(crate) async fn end_late_locks(
+        &mut self,
+        mut outcome: Result<Flow, SqlError>,
+        sink: &mut dyn ResultSink,
+    ) -> Result<Flow, SqlError> {
+        let Some(t) = &mut self.transaction else { return outcome };
+        t.calls.takes_late_locks = false;
+        if !outcome.as_ref().is_err_and(is_transient)
+            && let Err(error) = self.take_late_locks().await
+        {
+            if outcome.is_ok() {
+                self.withdraw_tag(sink);
+            }
+            outcome = Err(error);
+        }
+        if let Some(kv) = self.transaction.as_ref().and_then(|t| t.kv.as_ref()) {
+            kv.end_statement();
+        }
+        outcome
+    }
+}
