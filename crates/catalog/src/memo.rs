@@ -1,15 +1,35 @@
-//! Keeps what is costly to derive from a snapshot's descriptors, such as the bound expressions of indexes.
+//! What other layers make of a descriptor, kept beside it.
 
-use std::any::{Any, TypeId};
-use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::any::Any;
+use std::fmt;
+use std::sync::OnceLock;
 
-/// The type of a value, the id of its descriptor, and a number within that.
-type Key = (TypeId, u32, u32);
+/// A place for one thing that is made from a descriptor and takes long to make. It lives as long as this copy of the descriptor;
+/// another copy begins without it, since it may be about to change. It is no part of what the descriptor says.
+#[derive(Default)]
+pub struct Memo(OnceLock<Box<dyn Any + Send + Sync>>);
 
-/// Values that depend on one snapshot alone. A clone is empty, because snapshots are cloned to be changed.
-#[derive(Debug, Default)]
-pub struct Memo(RwLock<HashMap<Key, Arc<dyn Any + Send + Sync>>>);
+impl Memo {
+    /// What is kept, made when it is asked for first.
+    ///
+    /// # Errors
+    /// Those of making it; then nothing is kept.
+    ///
+    /// # Panics
+    /// When something of another type is kept: one user has the place.
+    pub fn get_or_make<T: Any + Send + Sync + Clone, E>(
+        &self,
+        make: impl FnOnce() -> Result<T, E>,
+    ) -> Result<T, E> {
+        if let Some(known) = self.0.get() {
+            return Ok(known.downcast_ref::<T>().expect("one thing is kept in a place").clone());
+        }
+        let made = make()?;
+        // Two may make it at once, and make the same.
+        let _ = self.0.set(Box::new(made.clone()));
+        Ok(made)
+    }
+}
 
 impl Clone for Memo {
     fn clone(&self) -> Self {
@@ -17,20 +37,30 @@ impl Clone for Memo {
     }
 }
 
-impl Memo {
-    /// The value of type `T` for a part of a descriptor. `make` runs without a lock, so it may use the memo too.
-    pub fn get_or_make<T: Any + Send + Sync, E>(
-        &self,
-        (id, part): (u32, u32),
-        make: impl FnOnce() -> Result<T, E>,
-    ) -> Result<Arc<T>, E> {
-        let key = (TypeId::of::<T>(), id, part);
-        let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
-        if let Some(Ok(known)) = known.map(|known| known.downcast::<T>()) {
-            return Ok(known);
-        }
-        let made = Arc::new(make()?);
-        self.0.write().unwrap_or_else(PoisonError::into_inner).insert(key, made.clone());
-        Ok(made)
+impl PartialEq for Memo {
+    fn eq(&self, _: &Memo) -> bool {
+        true
+    }
+}
+
+impl Eq for Memo {}
+
+impl fmt::Debug for Memo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Memo")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Memo;
+
+    #[test]
+    fn it_is_made_once_and_not_copied() {
+        let memo = Memo::default();
+        assert_eq!(memo.get_or_make(|| Err::<u32, _>("no")), Err("no"));
+        assert_eq!(memo.get_or_make(|| Ok::<u32, ()>(7)), Ok(7));
+        assert_eq!(memo.get_or_make(|| Err::<u32, _>("again")), Ok(7));
+        assert_eq!(memo.clone().get_or_make(|| Ok::<u32, ()>(8)), Ok(8));
     }
 }

@@ -96,7 +96,7 @@ pub struct CatalogSnapshot {
     /// What the last versions have changed, in a snapshot that was read from the store.
     pub(crate) recent: Option<Arc<Changes>>,
     /// What the planner has derived from the descriptors.
-    pub memo: crate::memo::Memo,
+    pub derived: crate::derived::Derived,
 }
 
 /// The schemas that every database has and nobody can change.

@@ -128,7 +128,7 @@ impl Binder<'_> {
         let snapshot = self.ctx.snapshot;
         let text = query_of(desc)?;
         let parse = || crate::parse::parse(&text);
-        let mut statements = snapshot.memo.get_or_make((desc.head.id.0, 0), parse).ok()?;
+        let mut statements = snapshot.derived.get_or_make((desc.head.id.0, 0), parse).ok()?;
         // CREATE OR REPLACE may bind a body that is not the snapshot's.
         if *statements.first()?.source != *text {
             statements = parse().ok()?.into();

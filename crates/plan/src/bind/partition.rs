@@ -103,7 +103,7 @@ impl Binder<'_> {
         let snapshot = self.ctx.snapshot;
         let make = || PartitionMap::of(snapshot, table);
         let is_known = snapshot.table(table.id).is_some_and(|known| Arc::ptr_eq(known, table));
-        if is_known { snapshot.memo.get_or_make((table.id.0, 0), make) } else { make().map(Arc::new) }
+        if is_known { snapshot.derived.get_or_make((table.id.0, 0), make) } else { make().map(Arc::new) }
     }
 
     /// `selected`: the columns of `root`, and conditions on them by which partitions are left out.

@@ -109,7 +109,7 @@ fn remembered<T: Clone + Send + Sync + 'static>(
     if !known.is_some_and(|known| std::ptr::eq(known, index)) {
         return bind();
     }
-    snapshot.memo.get_or_make((table.id.0, index.id.0), bind).map(|bound| T::clone(&bound))
+    snapshot.derived.get_or_make((table.id.0, index.id.0), bind).map(|bound| T::clone(&bound))
 }
 
 /// The expressions of an index's key over the row, in order: columns are ordinals.

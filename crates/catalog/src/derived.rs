@@ -1,0 +1,36 @@
+//! Keeps what is costly to derive from a snapshot's descriptors, such as the bound expressions of indexes.
+
+use std::any::{Any, TypeId};
+use std::collections::HashMap;
+use std::sync::{Arc, PoisonError, RwLock};
+
+/// The type of a value, the id of its descriptor, and a number within that.
+type Key = (TypeId, u32, u32);
+
+/// Values that depend on one snapshot alone. A clone is empty, because snapshots are cloned to be changed.
+#[derive(Debug, Default)]
+pub struct Derived(RwLock<HashMap<Key, Arc<dyn Any + Send + Sync>>>);
+
+impl Clone for Derived {
+    fn clone(&self) -> Self {
+        Derived::default()
+    }
+}
+
+impl Derived {
+    /// The value of type `T` for a part of a descriptor. `make` runs without a lock, so it may ask for other values.
+    pub fn get_or_make<T: Any + Send + Sync, E>(
+        &self,
+        (id, part): (u32, u32),
+        make: impl FnOnce() -> Result<T, E>,
+    ) -> Result<Arc<T>, E> {
+        let key = (TypeId::of::<T>(), id, part);
+        let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
+        if let Some(Ok(known)) = known.map(|known| known.downcast::<T>()) {
+            return Ok(known);
+        }
+        let made = Arc::new(make()?);
+        self.0.write().unwrap_or_else(PoisonError::into_inner).insert(key, made.clone());
+        Ok(made)
+    }
+}
