@@ -173,7 +173,7 @@ fn texts_have_the_trigrams_of_patterns_that_match() {
     }
     let value = |rng: &mut SeededRng| of(rng, &["ab", "abc", "B", "é", " ", "-", "%", "c"]);
     let query = |rng: &mut SeededRng, _: &str| {
-        let pattern = of(rng, &["%", "%", "_", "ab", "abc", "B", "é", " ", "\\%", "c"]);
+        let pattern = of(rng, &["%", "%", "_", "ab", "abc", "B", "é", " ", "\\%", "c", "abc?", "b+"]);
         (pattern, DataType::Text)
     };
     let class = Class::named(Method::Gin, "gin_trgm_ops", &DataType::Varchar(None)).unwrap();

@@ -14,7 +14,7 @@ pub(super) static TRIGRAMS: Class = Class {
     input: super::TEXT,
     is_default: false,
     key: 23,
-    operators: &["~~", "~~*"],
+    operators: &["~~", "~~*", "~", "~*"],
     tokens,
     search,
 };
@@ -36,9 +36,30 @@ fn tokens(value: &Datum, out: &mut Tokens) {
     trigrams(text(value)).iter().for_each(|trigram| out.push(trigram));
 }
 
-/// What a text has that a pattern of LIKE matches.
-fn search(_: &str, pattern: &Datum) -> Result<Search> {
-    let pattern = to_lower(text(pattern));
+/// A pattern of LIKE that matches at least the texts that a regular expression does. It has the literal characters
+/// before the first group, bracket or escape, and none if there are alternatives.
+fn like_of(regex: &str) -> String {
+    let mut like = String::from("%");
+    if regex.contains('|') || regex.starts_with('*') {
+        return like;
+    }
+    for c in regex.chars() {
+        // A quantifier makes the character before it optional, also from behind a comment in parentheses.
+        if matches!(c, '*' | '?' | '{' | '(') {
+            like.pop();
+        }
+        like.push(if is_alphanumeric(c) { c } else { '%' });
+        if matches!(c, '{' | '(' | '[' | '\\') {
+            break;
+        }
+    }
+    like + "%"
+}
+
+/// What a text has that a pattern matches.
+fn search(operator: &str, pattern: &Datum) -> Result<Search> {
+    let pattern = if matches!(operator, "~" | "~*") { like_of(text(pattern)) } else { text(pattern).to_owned() };
+    let pattern = to_lower(&pattern);
     let mut chars = pattern.chars();
     let mut found: Vec<Search> = Vec::new();
     let mut end_of_word = |word: &[char]| {
