@@ -152,6 +152,22 @@ fn microseconds(eval: &EvalContext, value: &Datum, is_zoned: bool, is_upper: boo
     Some(if is_zoned { eval.time_zone.to_utc(local) } else { local })
 }
 
+/// A call of a built-in function whose arguments need no casts.
+pub(crate) fn built_in(name: &str, args: Vec<Expr>) -> Option<Expr> {
+    let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
+    Some(Expr::Call { function: meridian_datum::lookup_function(name, &types).ok()?.into(), args })
+}
+
+/// The least and the greatest `inet` within a network.
+pub(crate) fn network_ends(network: &Expr) -> Option<(Expr, Expr)> {
+    let ty = DataType::from_name("inet").filter(|inet| network.ty() == *inet)?;
+    let first = built_in("network", vec![network.clone()])?;
+    let first =
+        Expr::Cast { from: first.ty(), input: Box::new(first), to: ty, context: CastContext::Implicit };
+    let longest = Expr::Const(Datum::Int(-1), DataType::Int4);
+    Some((first, built_in("set_masklen", vec![built_in("broadcast", vec![network.clone()])?, longest])?))
+}
+
 /// The rows that LIMIT and OFFSET read together; NULL for all.
 pub(crate) fn last_row(limit: &Expr, offset: &Expr) -> Expr {
     match (limit.as_const(), offset.as_const()) {

@@ -34,6 +34,14 @@ pub enum PlanMethod {
     PartialAggregate,
     /// Equal aggregates computed once.
     SharedAggregate,
+    /// Negations, constants and contradictions in conditions resolved.
+    SimpleConditions,
+    /// Unread left joins and columns dropped, and `LEFT JOIN ... IS NULL` as an anti join.
+    JoinRemoval,
+    /// Conditions on the keys of PARTITION BY below their window.
+    WindowFilter,
+    /// The query of a SQL function in FROM in the place of its call.
+    FunctionInlining,
     /// The arms of an OR read by an index each.
     IndexUnion,
     /// Sorting only the first rows of an index that has a part of the order.
@@ -62,7 +70,7 @@ pub enum PlanMethod {
 
 impl PlanMethod {
     /// Every method with the name of its setting.
-    pub const SETTINGS: [(PlanMethod, &'static str); 25] = [
+    pub const SETTINGS: [(PlanMethod, &'static str); 29] = [
         (PlanMethod::SeqScan, "enable_seqscan"),
         (PlanMethod::IndexScan, "enable_indexscan"),
         (PlanMethod::HashJoin, "enable_hashjoin"),
@@ -76,6 +84,10 @@ impl PlanMethod {
         (PlanMethod::Fragments, "enable_fragments"),
         (PlanMethod::PartialAggregate, "enable_partial_aggregate"),
         (PlanMethod::SharedAggregate, "enable_shared_aggregate"),
+        (PlanMethod::SimpleConditions, "enable_simple_conditions"),
+        (PlanMethod::JoinRemoval, "enable_join_removal"),
+        (PlanMethod::WindowFilter, "enable_window_filter"),
+        (PlanMethod::FunctionInlining, "enable_function_inlining"),
         (PlanMethod::IndexUnion, "enable_bitmapscan"),
         (PlanMethod::IncrementalSort, "enable_incremental_sort"),
         (PlanMethod::DerivedBounds, "enable_derived_bounds"),

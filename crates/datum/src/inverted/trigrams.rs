@@ -58,7 +58,8 @@ fn like_of(regex: &str) -> String {
 
 /// What a text has that a pattern matches.
 fn search(operator: &str, pattern: &Datum) -> Result<Search> {
-    let pattern = if matches!(operator, "~" | "~*") { like_of(text(pattern)) } else { text(pattern).to_owned() };
+    let pattern =
+        if matches!(operator, "~" | "~*") { like_of(text(pattern)) } else { text(pattern).to_owned() };
     let pattern = to_lower(&pattern);
     let mut chars = pattern.chars();
     let mut found: Vec<Search> = Vec::new();

@@ -4,7 +4,7 @@ use meridian_datum::Field;
 
 use super::size::Size;
 use crate::expr::Expr;
-use crate::logical::{ColId, Rel};
+use crate::logical::{ColId, ColSet, Rel};
 
 /// Passed from binder to binder within a statement, so that ids are unique and limits apply to the whole plan.
 #[derive(Debug, Default)]
@@ -14,6 +14,8 @@ pub(crate) struct PlanDraft {
     /// Materialized common table expressions. The plan refers to them by index.
     pub(crate) ctes: Vec<Rel>,
     pub(super) size: Size,
+    /// The columns within inlined functions, which a locking clause does not reach.
+    pub(super) never_locked: ColSet,
     pub(super) postponed: super::pruning::Postponed,
     /// The fields of the columns that `ROW(...)` fills. Their type `record` does not tell them.
     records: std::collections::BTreeMap<ColId, Vec<Field>>,

@@ -46,6 +46,12 @@ impl Binder<'_> {
                 table.columns.iter().for_each(|c| c.expr.collect_cols(cols));
                 add_sources(rel, cols);
             }
+            if !self.draft.never_locked.is_empty() {
+                let named = of.unwrap_or_else(|| rel.all_cols());
+                of = Some(ColSet::from_cols(
+                    named.iter().filter(|col| !self.draft.never_locked.contains(*col)),
+                ));
+            }
             self.reach_locked(rel, of.as_ref())?;
             for_each_get(rel, &mut |get| {
                 if of.as_ref().is_none_or(|cols| get.cols.iter().any(|c| cols.contains(*c))) {

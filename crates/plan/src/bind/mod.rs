@@ -50,6 +50,7 @@ mod group;
 mod hstore;
 mod inheritance;
 mod inline;
+mod inline_rows;
 mod insert;
 mod interval;
 mod json;

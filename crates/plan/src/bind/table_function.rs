@@ -185,6 +185,12 @@ impl Binder<'_> {
             }
             _ => None,
         };
+        let inlined = match &function {
+            SetFunction::Routine(routine) if !ordinality => {
+                self.inlined_rows(routine, &args, &cols, &outputs)
+            }
+            _ => None,
+        };
         let rel = match function {
             SetFunction::JsonRecords { .. } if outputs.iter().any(|(_, ty)| ty.user_type().is_some()) => {
                 // Values from JSON have met no check of a domain yet.
@@ -200,7 +206,7 @@ impl Binder<'_> {
                     exprs,
                 }
             }
-            _ => Rel::Function { function, args, ordinality, cols },
+            _ => inlined.unwrap_or(Rel::Function { function, args, ordinality, cols }),
         };
         let rel = match row_check {
             Some(check) => Rel::Filter { input: Box::new(rel), conds: vec![check] },

@@ -4,7 +4,7 @@ use meridian_datum::{ArrayValue, DataType, Datum};
 
 use super::spans::is_value;
 use crate::PlanMethod;
-use crate::bounds::{Pattern, text_after, time_bound};
+use crate::bounds::{Pattern, network_ends, text_after, time_bound};
 use crate::expr::Expr;
 use crate::logical::{ColId, Get};
 use crate::optimize::{Guide, strip_relabel};
@@ -87,6 +87,8 @@ impl Facts<'_> {
                 }
                 let [a, b] = args.as_slice() else { return None };
                 let (operator, turned) = match function.def.name {
+                    "<<" | "<<=" => return self.subnet(a, b),
+                    ">>" | ">>=" => return self.subnet(b, a),
                     "=" => ("=", "="),
                     "<" | "~<~" => ("<", ">"),
                     "<=" | "~<=~" => ("<=", ">="),
@@ -141,6 +143,12 @@ impl Facts<'_> {
             facts.push(Fact::Upper(time_bound(value, &column.ty(), true)?, true));
         }
         self.derives().then_some((col, facts, false))
+    }
+
+    fn subnet(&self, address: &Expr, network: &Expr) -> Option<Found> {
+        let (col, _) = self.column(address).filter(|_| self.derives() && self.is_value(network))?;
+        let (first, last) = network_ends(network).filter(|_| address.ty() == network.ty())?;
+        Some((col, vec![Fact::Lower(first, true), Fact::Upper(last, true)], false))
     }
 
     fn pattern(&self, kind: Pattern, text: &Expr, pattern: &Expr) -> Option<Found> {

@@ -72,8 +72,16 @@ impl Terms<'_> {
             Expr::AnyAll { all: false, function, left, array } => {
                 let ty = array.ty().element()?;
                 let queries: Vec<Expr> = match &**array {
-                    Expr::Array { elements, .. } if !elements.iter().any(|e| e.ty().is_array()) => elements.clone(),
-                    other => other.as_const()?.as_array()?.elements().iter().map(|v| Expr::Const(v.clone(), ty.clone())).collect(),
+                    Expr::Array { elements, .. } if !elements.iter().any(|e| e.ty().is_array()) => {
+                        elements.clone()
+                    }
+                    other => other
+                        .as_const()?
+                        .as_array()?
+                        .elements()
+                        .iter()
+                        .map(|v| Expr::Const(v.clone(), ty.clone()))
+                        .collect(),
                 };
                 let terms = queries.iter().map(|query| self.term(left, function.def.name, query));
                 terms.collect::<Option<Vec<_>>>().filter(|terms| !terms.is_empty()).map(Sought::Any)

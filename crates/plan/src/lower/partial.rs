@@ -12,7 +12,7 @@ use meridian_datum::{DataType, Datum, Result};
 
 use crate::expr::Expr;
 use crate::logical::{ColId, Get, Order};
-use crate::optimize::strip_relabel;
+use crate::optimize::{simplify, strip_relabel};
 use crate::same::same_expr;
 
 /// The columns of a table in a statement.
@@ -84,7 +84,17 @@ fn place(e: &mut Expr, cols: &[ColId]) {
 
 /// Whether every row for which all of `conds` are true makes all of `wanted` true.
 pub(crate) fn all_implied(row: Row<'_>, conds: &[Expr], wanted: &[Expr]) -> bool {
-    wanted.iter().all(|w| implied(row, conds, w))
+    // A statement's conditions may have been simplified, while those of an index are as they were written.
+    wanted.iter().all(|w| implied(row, conds, w) || implied(row, conds, &simplify::condition(w.clone())))
+}
+
+/// `true` if a condition asks for NULL in a NOT NULL column, or rules out the value of the first equality.
+pub(crate) fn contradict(get: &Get, conds: &[Expr]) -> bool {
+    let equality = conds.iter().filter_map(Test::of).find(|test| matches!(test.kind, Kind::Compare("=", _)));
+    conds.iter().any(|cond| match cond {
+        Expr::IsNull { input, negated: false } => is_not_null(Row::of(get), input) && ordered(&input.ty()),
+        _ => conds.len() > 1 && equality.is_some() && is_refuted(equality.as_slice(), cond),
+    })
 }
 
 /// `true` if a check of the table is false for every row that meets the conditions (constraint exclusion).
@@ -126,7 +136,7 @@ fn is_refuted(known: &[Test<'_>], check: &Expr) -> bool {
 pub(super) fn implied(row: Row<'_>, conds: &[Expr], wanted: &Expr) -> bool {
     match wanted {
         Expr::Const(Datum::Bool(true), _) => return true,
-        Expr::And(parts) => return all_implied(row, conds, parts),
+        Expr::And(parts) => return parts.iter().all(|part| implied(row, conds, part)),
         Expr::IsNull { input, negated: true } if is_not_null(row, input) => return true,
         _ => {}
     }
@@ -281,32 +291,33 @@ impl<'a> Test<'a> {
 }
 
 /// Both sides compare as their datums do.
-fn comparable(a: &DataType, b: &DataType) -> bool {
+pub(crate) fn comparable(a: &DataType, b: &DataType) -> bool {
     let integer = |t: &DataType| t.is_integer();
     ordered(a) && (a.same_type(b) || integer(a) && integer(b))
 }
 
 /// Types whose datums are in the order of their comparison operators.
 fn ordered(ty: &DataType) -> bool {
-    matches!(
-        ty,
-        DataType::Bool
-            | DataType::Int2
-            | DataType::Int4
-            | DataType::Int8
-            | DataType::Numeric(_)
-            | DataType::Text
-            | DataType::Varchar(_)
-            | DataType::Date
-            | DataType::Time
-            | DataType::Timestamp
-            | DataType::TimestampTz
-            | DataType::Uuid
-            | DataType::Bytea
-    )
+    ty.is_enum()
+        || matches!(
+            ty,
+            DataType::Bool
+                | DataType::Int2
+                | DataType::Int4
+                | DataType::Int8
+                | DataType::Numeric(_)
+                | DataType::Text
+                | DataType::Varchar(_)
+                | DataType::Date
+                | DataType::Time
+                | DataType::Timestamp
+                | DataType::TimestampTz
+                | DataType::Uuid
+                | DataType::Bytea
+        )
 }
 
 /// Values of one representation.
-fn comparison(a: &Datum, b: &Datum) -> Option<Ordering> {
+pub(crate) fn comparison(a: &Datum, b: &Datum) -> Option<Ordering> {
     (std::mem::discriminant(a) == std::mem::discriminant(b)).then(|| a.cmp(b))
 }

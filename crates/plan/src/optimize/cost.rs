@@ -78,6 +78,7 @@ impl Estimator<'_> {
                         let found = self.lookup_cost(l, right, on).unwrap_or(f64::MAX);
                         let turned = match kind {
                             JoinKind::Inner => self.lookup_cost(r, left, on),
+                            JoinKind::Semi => self.lookup_by_keys(r, left, on),
                             _ => None,
                         };
                         match turned {
@@ -175,6 +176,12 @@ impl Estimator<'_> {
             best = Some(best.map_or(cost, |best| best.min(cost)));
         }
         best
+    }
+
+    /// A semi join from its right side, whose few `keys` look up the rows of the left one.
+    pub(super) fn lookup_by_keys(&self, keys: f64, left: &Rel, on: &[Expr]) -> Option<f64> {
+        let applies = keys <= BATCH && super::equalities(on).len() == on.len();
+        applies.then(|| self.lookup_cost(keys, left, on)).flatten()
     }
 
     /// Whether it is better to look up the left side's rows for those of the right than the other way round, where both are

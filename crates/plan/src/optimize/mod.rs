@@ -22,8 +22,10 @@ mod sample;
 mod scalar;
 mod search;
 mod selectivity;
+pub(crate) mod simplify;
 mod system;
 mod unnest;
+mod unused;
 
 use crate::logical::Rel;
 
@@ -35,7 +37,11 @@ pub(crate) use prune::{Place, candidates, foremost, looked_up};
 pub(crate) use selectivity::Input;
 
 /// Rewrites a plan.
-pub(crate) fn optimize(rel: Rel, estimator: &Estimator<'_>) -> Rel {
+pub(crate) fn optimize(mut rel: Rel, estimator: &Estimator<'_>) -> Rel {
+    if estimator.guide.enabled.has(crate::PlanMethod::JoinRemoval) && unused::may_apply(&rel) {
+        let output = rel.col_set();
+        unused::trim(&mut rel, output);
+    }
     push_down::push_down(rel, Vec::new(), estimator)
 }
 

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use meridian_datum::Datum;
 
 use super::estimate::Estimator;
-use super::{join_order, late, prune, scalar, unnest};
+use super::{join_order, late, prune, scalar, simplify, unnest};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, LogicalAction, Rel};
 use crate::physical::JoinKind;
@@ -16,7 +16,7 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
     match rel {
         Rel::Filter { input, conds: more } => {
             let mut conds = conds;
-            conds.extend(more.into_iter().flat_map(split));
+            conds.extend(simplify::conditions(more, est));
             push_down(*input, conds, est)
         }
         Rel::Project { input, exprs } => project(*input, exprs, conds, est),
@@ -25,7 +25,14 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             join_order::inner_joins(rel, conds, est)
         }
         Rel::Join { kind, left, right, on, lateral } => {
-            let (conds, semis) = unnest::take(conds, est);
+            // IN and EXISTS on the left side alone may leave few of its rows to join.
+            let (early, conds): (Vec<_>, Vec<_>) = conds.into_iter().partition(|c| {
+                matches!(kind, JoinKind::Left | JoinKind::Inner)
+                    && c.has_subquery()
+                    && !c.cols().intersects(&right.col_set())
+            });
+            let (mut conds, semis) = unnest::take(conds, est);
+            conds.extend(early);
             let rel = join(kind, *left, *right, on, lateral, conds, est);
             unnest::apply(rel, semis, est)
         }
@@ -122,8 +129,18 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             }
             filter_above(Rel::Modify(m), conds, est)
         }
+        Rel::Window { input, partition, order, functions }
+            if est.guide.enabled.has(crate::PlanMethod::WindowFilter) =>
+        {
+            let mut varying = varying_within(&input, &partition);
+            varying.extend(functions.iter().map(|(col, _)| *col));
+            let movable = |c: &Expr| !c.calls_volatile() && !c.cols().intersects(&varying);
+            let (below, above): (Vec<_>, Vec<_>) = conds.into_iter().partition(movable);
+            let input = Box::new(push_down(*input, below, est));
+            filter_above(Rel::Window { input, partition, order, functions }, above, est)
+        }
         Rel::Get(get) => {
-            let conds: Vec<Expr> = conds.into_iter().flat_map(split).collect();
+            let conds = simplify::of_table(&get, conds, est);
             // Tables that are read through inheritance have no bounds, but may have checks.
             if get.places.as_ref().is_some_and(|places| places.is_empty())
                 && crate::lower::partial::is_excluded(est.snapshot, &get, &conds)
@@ -153,6 +170,17 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             filter_above(other, conds, est)
         }
     }
+}
+
+/// The columns that may differ between the rows of one partition of a window.
+fn varying_within(input: &Rel, partition: &[ColId]) -> ColSet {
+    let mut fixed = ColSet::from_cols(partition.iter().copied());
+    if let Rel::Project { exprs, .. } = input {
+        for (_, key) in exprs.iter().filter(|(col, _)| partition.contains(col)) {
+            fixed.extend(exprs.iter().filter(|(_, e)| crate::same::same_expr(e, key)).map(|(col, _)| *col));
+        }
+    }
+    ColSet::from_cols(input.cols().into_iter().filter(|col| !fixed.contains(*col)))
 }
 
 /// A filter with what can become a join taken out of it.
@@ -332,6 +360,8 @@ pub(super) fn rejects_nulls(c: &Expr, cols: &ColSet) -> bool {
         Expr::Or(parts) => parts.iter().all(|p| rejects_nulls(p, cols)),
         Expr::IsNull { input, negated: true } => is_null_on(input, cols),
         Expr::IsBool { input, negated: false, .. } => is_null_on(input, cols),
+        // For an empty array this is false rather than NULL, so its negation rejects nothing.
+        Expr::AnyAll { function, left, all: false, .. } => function.def.strict && is_null_on(left, cols),
         Expr::Not(inner) => is_null_on(inner, cols),
         other => is_null_on(other, cols),
     }
@@ -344,7 +374,6 @@ fn is_null_on(e: &Expr, cols: &ColSet) -> bool {
         Expr::Call { function, args } => function.def.strict && args.iter().any(|a| is_null_on(a, cols)),
         Expr::Cast { input, .. } | Expr::Not(input) => is_null_on(input, cols),
         Expr::InSet { input, .. } => is_null_on(input, cols),
-        Expr::AnyAll { function, left, all: false, .. } => function.def.strict && is_null_on(left, cols),
         _ => false,
     }
 }

@@ -441,7 +441,15 @@ impl Search {
             JoinKind::NullAwareAnti => None,
             _ => est.lookup_cost(l.rows, &semi.right, &semi.on),
         };
-        let cost = l.cost + found.map_or(hashed, |found| found.min(hashed)) + rows * cost::EMIT;
+        let mut cost = l.cost + found.map_or(hashed, |found| found.min(hashed));
+        if semi.kind == JoinKind::Semi
+            && left.is_power_of_two()
+            && let Some(turned) =
+                est.lookup_by_keys(beside.rows, rels[left.trailing_zeros() as usize], &semi.on)
+        {
+            cost = cost.min(beside.cost + turned);
+        }
+        let cost = cost + rows * cost::EMIT;
         let plan = Best { rows, cost, cut: Some((left, own)), cols: l.cols.clone() };
         self.keep(set, plan);
     }

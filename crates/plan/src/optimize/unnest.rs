@@ -8,6 +8,7 @@ use std::collections::HashMap;
 
 use super::estimate::Estimator;
 use super::push_down::push_down;
+use crate::bounds::built_in;
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel, Unplanned, UnplannedKind};
 use crate::physical::JoinKind;
@@ -69,6 +70,9 @@ fn semi_join(c: &Expr) -> Option<SemiJoin> {
 }
 
 fn positive(u: &Unplanned) -> Option<SemiJoin> {
+    if let Some(join) = by_ctid(u) {
+        return Some(join);
+    }
     let (right, on) = match u.kind {
         UnplannedKind::Exists => decorrelate(u.rel.clone(), &[], true)?,
         UnplannedKind::Any => {
@@ -83,6 +87,40 @@ fn positive(u: &Unplanned) -> Option<SemiJoin> {
         }
         UnplannedKind::Scalar | UnplannedKind::All | UnplannedKind::Array => return None,
     };
+    Some(SemiJoin { kind: JoinKind::Semi, right, on, is_done: false })
+}
+
+/// `ctid IN (q)` as a join by the primary key, if that is one integer.
+fn by_ctid(u: &Unplanned) -> Option<SemiJoin> {
+    let ([Expr::Call { function, args }], [col], [spare]) =
+        (u.left.as_slice(), u.cols.as_slice(), u.left_cols.as_slice())
+    else {
+        return None;
+    };
+    let [key @ Expr::Column { .. }] = args.as_slice() else { return None };
+    let is_in = u.kind == UnplannedKind::Any && u.is_equality;
+    if function.def.name != "meridian_ctid"
+        || !is_in
+        || !key.ty().is_integer()
+        || !u.rel.free_cols().is_empty()
+    {
+        return None;
+    }
+    let equal = |a: Expr, b: Expr| {
+        let function = meridian_datum::lookup_operator("=", Some(&a.ty()), &b.ty()).ok()?.into();
+        Some(Expr::Call { function, args: vec![a, b] })
+    };
+    let given = Expr::column(*col, function.result_type.clone());
+    let sought = built_in("meridian_ctid_key", vec![given.clone()])?;
+    // Not every tid is that of a key.
+    let is_valid = equal(built_in("meridian_ctid", vec![sought.clone()])?, given)?;
+    let on = vec![equal(key.clone(), Expr::column(*spare, sought.ty()))?];
+    let value = Expr::Case {
+        otherwise: Box::new(Expr::null(sought.ty())),
+        ty: sought.ty(),
+        branches: vec![(is_valid, sought)],
+    };
+    let right = Rel::Project { input: Box::new(u.rel.clone()), exprs: vec![(*spare, value)] };
     Some(SemiJoin { kind: JoinKind::Semi, right, on, is_done: false })
 }
 

@@ -1,0 +1,158 @@
+//! Removes what no result depends on: columns of subqueries and views, and left joins that can't change the rows.
+
+use super::push_down::{rejects_nulls, split};
+use super::simplify::is_row;
+use super::strip_relabel;
+use crate::expr::Expr;
+use crate::logical::{ColId, ColSet, Rel};
+use crate::lower::partial::comparable;
+use crate::physical::JoinKind;
+
+/// `false` for the many statements that have neither a left join nor a subquery in a select list.
+pub(super) fn may_apply(rel: &Rel) -> bool {
+    rel.any(&|rel| match rel {
+        Rel::Join { kind, .. } => *kind == JoinKind::Left,
+        Rel::Project { exprs, .. } => exprs.iter().any(|(_, e)| e.has_subquery()),
+        _ => false,
+    })
+}
+
+/// Trims a tree of which only the columns in `needed` are read.
+pub(super) fn trim(rel: &mut Rel, mut needed: ColSet) {
+    match rel {
+        Rel::Project { exprs, .. } => {
+            exprs.retain(|(col, e)| needed.contains(*col) || has_effects(e));
+            needed = ColSet::new();
+        }
+        Rel::Aggregate(_) => needed = ColSet::new(),
+        Rel::Join { kind, left, right, on, lateral } => {
+            if *kind == JoinKind::Left && !needed.intersects(&right.col_set()) && is_removable(right, on) {
+                *rel = std::mem::replace(&mut **left, Rel::single_row());
+                return trim(rel, needed);
+            }
+            if *lateral {
+                needed.union(&right.free_cols());
+            }
+        }
+        Rel::Filter { input, conds } => {
+            make_anti_join(input, conds, &needed);
+            if conds.is_empty() {
+                *rel = std::mem::replace(&mut **input, Rel::single_row());
+                return trim(rel, needed);
+            }
+        }
+        Rel::Sort { keys, .. } => needed.extend(keys.iter().map(|key| key.col)),
+        Rel::DistinctOn { keys, order, .. } => {
+            needed.extend(keys.iter().copied().chain(order.iter().map(|o| o.col)))
+        }
+        Rel::Limit { .. } | Rel::Guard { .. } => {}
+        // Locked rows are read and checked again, by columns that the tree does not name.
+        Rel::Lock { .. } => return,
+        _ => {
+            return rel.for_each_input_mut(&mut |input| {
+                let all = input.col_set();
+                trim(input, all);
+            });
+        }
+    }
+    rel.for_each_own_expr(&mut |e| e.collect_cols(&mut needed));
+    rel.for_each_input_mut(&mut |input| trim(input, needed.clone()));
+}
+
+/// Whether an expression or a subquery in it is volatile or locks rows.
+fn has_effects(e: &Expr) -> bool {
+    e.is_volatile() || e.any(&mut |e| matches!(e, Expr::Unplanned(u) if rows_have_effects(&u.rel)))
+}
+
+/// The same for a tree. Any function in FROM counts, since some of them write.
+fn rows_have_effects(rel: &Rel) -> bool {
+    let mut found = rel.locks() || rel.any(&|rel| matches!(rel, Rel::Function { .. } | Rel::Modify(_)));
+    rel.for_each_expr(&mut |e| found = found || has_effects(e));
+    found
+}
+
+/// Whether the right side of a join matches at most once, and does nothing else.
+fn is_removable(right: &Rel, on: &[Expr]) -> bool {
+    is_single(right, &fixed_by(on, right)) && !rows_have_effects(right) && !on.iter().any(has_effects)
+}
+
+/// The columns of `rel` that conditions equate with a value from outside it.
+fn fixed_by(conds: &[Expr], rel: &Rel) -> ColSet {
+    let (own, mut fixed) = (rel.col_set(), ColSet::new());
+    for cond in conds {
+        match cond {
+            Expr::And(parts) => fixed.union(&fixed_by(parts, rel)),
+            Expr::Call { function, args } if function.def.name == "=" => {
+                let ([a, b], [x, y]) = (args.as_slice(), function.arg_types.as_slice()) else { continue };
+                let sides = [(a, b), (b, a)]
+                    .into_iter()
+                    .filter(|(_, value)| comparable(x, y) && !value.cols().intersects(&own));
+                fixed.extend(sides.filter_map(|(side, _)| column(side)));
+            }
+            _ => {}
+        }
+    }
+    fixed
+}
+
+/// The column that an expression copies. A cast to `name` may cut it, and so make distinct values equal.
+fn column(e: &Expr) -> Option<ColId> {
+    let cuts = e.any(&mut |e| matches!(e, Expr::Cast { to: meridian_datum::DataType::Name, .. }));
+    match strip_relabel(e) {
+        Expr::Column { index, .. } if !cuts => Some(*index),
+        _ => None,
+    }
+}
+
+/// Whether at most one row has given values, none of them NULL, in the `fixed` columns.
+fn is_single(rel: &Rel, fixed: &ColSet) -> bool {
+    match rel {
+        Rel::Get(get) => get.table.all_indexes().any(|index| {
+            index.unique
+                && index.state == meridian_catalog::IndexState::Public
+                && index.predicate.is_none()
+                && get
+                    .table
+                    .index_ordinals(index)
+                    .iter()
+                    .all(|at| get.cols.get(*at).is_some_and(|col| fixed.contains(*col)))
+        }),
+        Rel::Project { input, exprs } => {
+            let below = exprs.iter().filter(|(col, _)| fixed.contains(*col)).filter_map(|(_, e)| column(e));
+            is_single(input, &ColSet::from_cols(below))
+        }
+        Rel::Filter { input, conds } => {
+            let mut more = fixed_by(conds, input);
+            more.union(fixed);
+            is_single(input, &more)
+        }
+        Rel::Limit { limit: Some(Expr::Const(meridian_datum::Datum::Int(1), _)), .. } => true,
+        Rel::Guard { input } | Rel::Sort { input, .. } => is_single(input, fixed),
+        Rel::Aggregate(a) => a.sets.is_none() && a.keys.iter().all(|(col, _)| fixed.contains(*col)),
+        Rel::Distinct { input } => input.col_set().is_subset(fixed),
+        Rel::DistinctOn { keys, .. } => keys.iter().all(|col| fixed.contains(*col)),
+        _ => false,
+    }
+}
+
+/// `LEFT JOIN r ... WHERE r.key IS NULL` asks for the rows without a match.
+fn make_anti_join(input: &mut Rel, conds: &mut Vec<Expr>, needed: &ColSet) {
+    let Rel::Join { kind, right, on, lateral: false, .. } = input else { return };
+    let Rel::Get(get) = &**right else { return };
+    let own = right.col_set();
+    if *kind != JoinKind::Left || needed.intersects(&own) || right.locks() {
+        return;
+    }
+    let (tests, rest): (Vec<_>, Vec<_>) =
+        conds.iter().cloned().flat_map(split).partition(|c| c.cols().intersects(&own));
+    let [Expr::IsNull { input: tested, negated: false }] = tests.as_slice() else { return };
+    let Expr::Column { index, ty } = &**tested else { return };
+    let is_required = get.ordinal(*index).is_some_and(|at| !get.table.columns[at].nullable);
+    if !is_row(ty)
+        && !on.iter().any(|c| c.has_subquery() || c.is_volatile())
+        && (is_required || on.iter().any(|c| rejects_nulls(c, &ColSet::from_cols([*index]))))
+    {
+        *kind = JoinKind::Anti;
+        *conds = rest;
+    }
+}
