@@ -11,10 +11,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc};
 use meridian_datum::{Datum, Result, SqlError, SqlState, to_text};
-use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanRequest};
+use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanPage, ScanRequest};
 use meridian_types::{Key, KeyValues, Span, limits};
 
 use crate::context::Statement;
+use crate::large::{check_pieces, inline_page};
 use crate::table::{Decoded, Entries, IndexReader, IndexWriter, Prefix};
 
 /// A multiset of entries, as far as telling two of them apart goes.
@@ -65,6 +66,13 @@ fn span_of(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> R
     Ok(Span::prefix(&Prefix::of(catalog, table, index)?.start().finish()))
 }
 
+/// Appends a row's entries, without the pieces that follow the row of a successor.
+fn entries_of(writer: &IndexWriter, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
+    writer.entries(row, out)?;
+    while out.pop_if(|write| meridian_keys::pieces::contains(write.key.as_bytes())).is_some() {}
+    Ok(())
+}
+
 impl<'a> Check<'a> {
     /// Prepares a check of these indexes, which belong to the table or to its successor.
     pub fn new(
@@ -97,12 +105,12 @@ impl<'a> Check<'a> {
         let mut rest = Some(self.row_span.clone());
         let mut entries = Vec::new();
         while let Some(span) = rest {
-            let (page, next) = self.page(span).await?;
+            let (page, next) = self.row_page(span).await?;
             on_page(page.len() as u64)?;
             for row in self.rows_of(&page)? {
                 for index in &mut self.indexes {
                     entries.clear();
-                    index.entries.writer.entries(&row, &mut entries)?;
+                    entries_of(&index.entries.writer, &row, &mut entries)?;
                     for KvWrite { key, value } in &entries {
                         index.expected.add(key.as_bytes(), value.as_deref().unwrap_or_default());
                     }
@@ -175,6 +183,14 @@ impl<'a> Check<'a> {
         Ok((page.rows, page.resume))
     }
 
+    /// A page of the table's rows, with their large values.
+    async fn row_page(&self, span: Span) -> Result<(KeyValues, Option<Span>)> {
+        let (rows, resume) = self.page(span.clone()).await?;
+        let page = inline_page(self.txn, &self.rows, &span, ScanPage { rows, resume });
+        let page = self.statement.cancel.guard(page).await??;
+        Ok((page.rows, page.resume))
+    }
+
     fn rows_of(&self, page: &KeyValues) -> Result<Vec<Vec<Datum>>> {
         let mut batch = self.rows.batch(page.len());
         for (key, value) in page.iter() {
@@ -196,11 +212,11 @@ impl<'a> Check<'a> {
         let Entries { table, index: desc, writer } = &index.entries;
         let mut rest = Some(self.row_span.clone());
         while let Some(span) = rest {
-            let (page, next) = self.page(span).await?;
+            let (page, next) = self.row_page(span).await?;
             let rows = self.rows_of(&page)?;
             let (mut entries, mut ends) = (Vec::new(), Vec::with_capacity(rows.len()));
             for row in &rows {
-                writer.entries(row, &mut entries)?;
+                entries_of(writer, row, &mut entries)?;
                 ends.push(entries.len());
             }
             let found = self.values(entries.iter().map(|e| e.key.clone()).collect()).await?;
@@ -234,7 +250,12 @@ impl<'a> Check<'a> {
             {
                 let row = match value {
                     None => None,
-                    Some(value) => self.rows_of(&std::iter::once((primary_key, value)).collect())?.pop(),
+                    Some(value) => {
+                        let page =
+                            ScanPage { rows: std::iter::once((primary_key, value)).collect(), resume: None };
+                        let page = inline_page(self.txn, &self.rows, &self.row_span, page).await?;
+                        self.rows_of(&page.rows)?.pop()
+                    }
                 };
                 let is_own = row.is_some_and(|row| {
                     writer.existing_keys(&row).is_ok_and(|keys| keys.iter().any(|k| k.as_bytes() == key))
@@ -270,10 +291,10 @@ impl<'a> Check<'a> {
         for looks_for_row in [false, true] {
             let mut rest = Some(self.row_span.clone());
             while let Some(span) = rest {
-                let (page, next) = self.page(span).await?;
+                let (page, next) = self.row_page(span).await?;
                 for row in self.rows_of(&page)? {
                     entries.clear();
-                    index.entries.writer.entries(&row, &mut entries)?;
+                    entries_of(&index.entries.writer, &row, &mut entries)?;
                     for KvWrite { key, .. } in entries.drain(..) {
                         let hash = hash_of(key.as_bytes());
                         if !looks_for_row {
@@ -300,6 +321,7 @@ pub(crate) async fn check_table(statement: &Statement, table: &TableDesc) -> Res
     let indexes =
         indexes.map(|index| Entries::new(&statement.catalog, table, index)).collect::<Result<_>>()?;
     let check = Check::new(statement, &*statement.txn, table, indexes)?;
+    check_pieces(statement, table, &check.rows, check.row_span.clone()).await?;
     let Some((found, disagreement)) = check.run(|_| Ok(())).await? else { return Ok(()) };
     let name = found.index.name.as_str();
     let text = |ordinal: usize, value: &Datum| {

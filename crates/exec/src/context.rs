@@ -65,6 +65,7 @@ pub struct Statement {
     pub(crate) subqueries: SubqueryCache,
     pub(crate) ctes: Vec<OnceCell<StoredRows>>,
     pub(crate) twins: crate::ops::TwinRows,
+    pub(crate) large: crate::large::LargeValues,
     pub(crate) catalog_rows: crate::ops::CatalogRows,
     /// Rows written by the statement's own operator (not by those in its WITH list).
     affected: AtomicU64,
@@ -119,6 +120,7 @@ impl Statement {
             subqueries: SubqueryCache::default(),
             ctes,
             twins: crate::ops::TwinRows::default(),
+            large: crate::large::LargeValues::default(),
             catalog_rows: crate::ops::CatalogRows::default(),
             affected: AtomicU64::new(0),
             rows_to_come: AtomicU64::new(0),

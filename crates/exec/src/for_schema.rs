@@ -16,3 +16,6 @@ pub use crate::dml::{Triggers, fill_table, refill_table};
 // Values in error messages and result rows.
 pub use crate::dml::key_text;
 pub use crate::ops::timestamptz;
+
+// Large values of existing rows.
+pub use crate::large::{inline_page, load_row};

@@ -52,6 +52,7 @@ pub mod for_schema;
 mod foreign_keys;
 mod fragment;
 mod kv_error;
+mod large;
 pub mod large_object;
 mod locking;
 mod memory;

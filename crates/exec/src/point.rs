@@ -18,6 +18,7 @@ use crate::context::{Ctx, Statement};
 use crate::dml::{self, Constraints, Inserter, Target, duplicate_key, table_batch};
 use crate::eval::Row;
 use crate::foreign_keys::Watch;
+use crate::large::{self, RowWrite};
 use crate::ops;
 use crate::table::{IndexReader, TableWriter};
 
@@ -58,7 +59,9 @@ impl CompiledPoint {
         };
         let keeps_unique_keys = writer.unique_indexes().all(|i| !i.is_constrained_by(&changed));
         let reader = match columns {
-            Some(columns) => Some(IndexReader::new(catalog, table, &table.primary, &columns)?),
+            Some(columns) => {
+                Some(IndexReader::new(catalog, table, &table.primary, &columns)?.with_stand_ins())
+            }
             None => None,
         };
         let watch = match plan {
@@ -142,6 +145,10 @@ impl CompiledPoint {
         let Some(value) = value else { return Ok(None) };
         let mut batch = self.reader().batch(1);
         self.reader().read(key.as_bytes(), &value, &mut batch)?;
+        if self.reader().left_stand_ins(&batch) {
+            let wanted = large::mentioned(p.exprs.iter().chain(&p.filter));
+            batch = large::load_batch(stmt, batch, &wanted, p.locking).await?;
+        }
         if let Some(filter) = &p.filter {
             batch = Box::pin(ops::keep(ctx, filter, batch)).await?;
             if batch.is_empty() {
@@ -168,8 +175,11 @@ impl CompiledPoint {
         let Some(value) = stmt.wait(stmt.txn.get(key.clone(), locking)).await? else {
             return Ok(None);
         };
-        let old = self.reader().read_row(key.as_bytes(), &value)?;
+        let mut old = self.reader().read_row(key.as_bytes(), &value)?;
         if let Some(filter) = filter {
+            if large::in_row(&old) {
+                large::load_rows(stmt, large::mentioned([filter]), std::slice::from_mut(&mut old)).await?;
+            }
             let resolved = ctx.resolve_row([filter], Row::Values(&old)).await?;
             let passes = ctx.scope_with(&resolved).datum(filter, Row::Values(&old))?;
             if passes.as_bool() != Some(true) {
@@ -184,7 +194,13 @@ impl CompiledPoint {
         let Some(key) = self.key(ctx, &p.key).await? else { return Ok((None, 0)) };
         let old = self.old_row(ctx, &key, p.filter.as_ref(), Locking::UPDATE).await?;
         ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(old.is_some()));
-        let Some(old) = old else { return Ok((None, 0)) };
+        let Some(mut old) = old else { return Ok((None, 0)) };
+        if large::in_row(&old) {
+            let mut exprs: Vec<&Expr> = p.assignments.iter().map(|(_, e)| e).collect();
+            exprs.extend(p.checks.iter().map(|check| &check.condition).chain(p.returning.iter().flatten()));
+            let write = RowWrite { table: &p.table, writer: &self.writer, assigned: Some(&self.changed) };
+            write.load(ctx.stmt, exprs, &mut old).await?;
+        }
         let row = Row::Values(&old);
         let resolved = ctx.resolve_row(p.assignments.iter().map(|(_, e)| e), row).await?;
         let mut new = dml::assign(ctx.scope_with(&resolved), &old, &p.assignments, row)?;
@@ -197,7 +213,7 @@ impl CompiledPoint {
             Box::pin(self.check_unique(ctx, p, &old, &new[0])).await?;
         }
         let mut writes = Vec::with_capacity(1 + 2 * self.writer.secondary.len());
-        self.writer.update(&old, &new[0], &self.changed, &mut writes)?;
+        self.writer.update(&old, &new[0], &self.changed, &stmt.large, &mut writes)?;
         stmt.note_rows(&p.table, &self.writer, Written::Updated(&[old], &new)).await?;
         stmt.write(writes).await?;
         for exclusion in self.writer.exclusions.iter().filter(|e| e.is_constrained_by(&self.changed)) {
@@ -232,7 +248,11 @@ impl CompiledPoint {
         let Some(key) = self.key(ctx, &p.key).await? else { return Ok((None, 0)) };
         let old = self.old_row(ctx, &key, p.filter.as_ref(), Locking::ROW).await?;
         ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(old.is_some()));
-        let Some(old) = old else { return Ok((None, 0)) };
+        let Some(mut old) = old else { return Ok((None, 0)) };
+        if large::in_row(&old) {
+            let write = RowWrite { table: &p.table, writer: &self.writer, assigned: None };
+            write.load(ctx.stmt, p.returning.as_deref().unwrap_or_default(), &mut old).await?;
+        }
         ctx.stmt.nested_writes.check("deleted", [Ok(key.clone())])?;
         let stmt = ctx.stmt;
         let mut writes: Vec<KvWrite> = Vec::with_capacity(1 + self.writer.secondary.len());

@@ -243,8 +243,16 @@ async fn run_plan(statement: &Statement, plan: &Plan, slot: &Slot, wanted: usize
     if wanted != usize::MAX {
         op.limit(wanted);
     }
+    statement.large.promise_to_load_result();
     while let Some(batch) = op.next().await? {
-        hand_out(slot, batch).await;
+        if statement.large.are_in_result(&batch) {
+            let mut unread = crate::large::Unread::of_result(batch, &plan.types);
+            while let Some(batch) = unread.next(statement).await? {
+                hand_out(slot, batch).await;
+            }
+        } else {
+            hand_out(slot, batch).await;
+        }
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use meridian_catalog::{
     CatalogSnapshot, DatabaseDesc, Locality, Part, Placement, Regions, Survival, TableDesc,
 };
 use meridian_keys::change_log::Lane;
-use meridian_keys::{Direction, IndexId, KeyBuilder, TableId, index_span, table_span};
+use meridian_keys::{Direction, IndexId, KeyBuilder, TableId, index_span, pieces, table_span};
 use meridian_placement::{Policy, Votes};
 use meridian_types::{Key, Span};
 
@@ -67,6 +67,13 @@ fn placed(mut policy: Policy, placement: Placement) -> Policy {
     Policy { votes: votes.map(count), ..policy }
 }
 
+/// Whether a table can have large values apart from its rows.
+fn has_pieces(catalog: &CatalogSnapshot, table: &TableDesc) -> bool {
+    let mut others =
+        table.columns.iter().filter(|c| table.primary.columns.iter().all(|key| key.column != c.id));
+    catalog.has(meridian_types::Gate::Catalog3) && others.any(|column| column.ty.can_be_large())
+}
+
 /// The parts of a table that have a policy each. Rows that each have a region lie in its order, and the indexes of such a
 /// table are read everywhere.
 fn parts(catalog: &CatalogSnapshot, table: &TableDesc) -> Vec<(Span, Policy)> {
@@ -80,20 +87,26 @@ fn parts(catalog: &CatalogSnapshot, table: &TableDesc) -> Vec<(Span, Policy)> {
     };
     let rows = index_span(id, IndexId::PRIMARY);
     let by_row = regions.filter(|_| locality == Locality::ByRow && table.hides_key());
-    let mut parts = match by_row {
+    // Large values lie where their rows do.
+    let with_rows =
+        [Some(IndexId::PRIMARY), has_pieces(catalog, table).then_some(pieces::PIECES)].into_iter().flatten();
+    let mut parts: Vec<_> = match by_row {
         Some(regions) => {
-            let of_region = |region: &String| {
-                let mut key = KeyBuilder::index(id, IndexId::PRIMARY);
+            let of_region = |(index, region): (IndexId, &String)| {
+                let mut key = KeyBuilder::index(id, index);
                 key.push_bytes(region.as_bytes(), Direction::Ascending);
                 (Span::prefix(&key.finish()), of(Part::Whole, &Locality::Regional(Some(region.clone()))))
             };
-            regions.all.iter().map(of_region).collect()
+            with_rows
+                .flat_map(|index| regions.all.iter().map(move |region| (index, region)))
+                .map(of_region)
+                .collect()
         }
         // Its first row is where the table begins, so that the border has its name.
         None if table.notes.placements.keys().all(|part| *part == Part::Whole) => {
             return vec![(Span::new(rows.start, table_span(id).end), of(Part::Whole, &locality))];
         }
-        None => vec![(rows, of(Part::Whole, &locality))],
+        None => with_rows.map(|index| (index_span(id, index), of(Part::Whole, &locality))).collect(),
     };
     let indexes = table.indexes.iter().map(|index| index.id);
     parts.extend(

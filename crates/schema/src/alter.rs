@@ -104,6 +104,7 @@ impl Alteration {
             changes.push(services.clean_storage_later(old).await?);
             return Ok(changes);
         }
+        changes.extend(crate::pieces::remove_later(services, old, &self.table).await?);
         for id in &self.dropped_indexes {
             changes.push(services.clean_table_later(old, Some(*id)).await?);
         }

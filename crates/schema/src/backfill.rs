@@ -30,7 +30,7 @@ use futures::future::try_join_all;
 use meridian_catalog::{CatalogChange, CatalogSnapshot, IndexDesc, IndexId, JobPhase, TableDesc};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Check, Disagreement, Exclusion, key_text};
-use meridian_exec::table::{Decoded, Entries, EntryBuffer, IndexReader, IndexWriter, Prefix};
+use meridian_exec::table::{Decoded, Entries, EntryBuffer, IndexReader, IndexWriter, Prefix, pieces_span};
 use meridian_exec::{Statement, sql_error};
 use meridian_kv_api::{KvWrite, Locking, ScanRequest};
 use meridian_types::{Key, KeyValues, Span, Timestamp, limits};
@@ -139,8 +139,9 @@ pub(crate) async fn fill(
     mut spans: Vec<Span>,
 ) -> Result<Directive> {
     let encoder = Arc::new(Encoder::new(catalog, table, indexes)?);
-    let filled: Vec<Span> =
+    let mut filled: Vec<Span> =
         indexes.iter().map(|i| whole(catalog, i.table, i.index)).collect::<Result<_>>()?;
+    filled.extend(indexes.iter().filter(|i| i.index.id == IndexId::PRIMARY).map(|i| pieces_span(i.table)));
     let mut unsettled = 0;
     while !spans.is_empty() && running.directive() == Directive::Go {
         if unsettled >= SETTLED_BYTES {
@@ -185,7 +186,7 @@ pub(crate) async fn touch_shards(
 /// Turns pages of stored rows into index entries.
 pub(crate) struct Encoder {
     indexes: Vec<IndexWriter>,
-    reader: IndexReader,
+    pub(crate) reader: IndexReader,
     /// Ordinals of the columns that are decoded. `width` is the number of the table's columns.
     columns: Vec<usize>,
     width: usize,

@@ -33,6 +33,9 @@ async fn is_in_use(
     if table.successor.as_ref().is_some_and(|successor| successor.table.storage == storage) {
         return Ok(true);
     }
+    if let Some(column) = index.and_then(crate::pieces::column_of) {
+        return Ok(table.columns.iter().any(|c| c.id == column));
+    }
     Ok(table.storage == storage && index.is_none_or(|index| table.index(index).is_some()))
 }
 
@@ -53,6 +56,9 @@ pub(crate) async fn run(
             return Ok(Directive::Pause);
         }
         tokio::time::sleep(LOOK).await;
+    }
+    if let Some(column) = index.and_then(crate::pieces::column_of) {
+        return crate::pieces::remove(services, running, storage, column).await;
     }
     if let Some(id) = dropped {
         let guard = services.catalog.acquire().await.map_err(sql_error)?;

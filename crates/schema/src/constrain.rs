@@ -95,6 +95,7 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
         let catalog = services.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
         let mut changes: Vec<CatalogChange> =
             crate::sequence::dropped_with(&catalog, table.id, &gone).collect();
+        changes.extend(crate::pieces::remove_later(services, &table, &end).await?);
         changes.extend([CatalogChange::ReplaceTable(Box::new(end)), running.over(error.as_ref())?]);
         for (storage, id) in &unused {
             changes.push(services.clean_later(&running.job(), *storage, *id, error.is_some()).await?);
@@ -168,8 +169,10 @@ async fn read(
     span: Span,
 ) -> Result<(Batch, Option<Span>)> {
     statement.checkpoint().await?;
-    let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS, locking: Locking::SHARED };
+    let request =
+        ScanRequest { span: span.clone(), reverse: false, limit: PAGE_ROWS, locking: Locking::SHARED };
     let page = statement.wait(statement.txn.scan(request)).await?;
+    let page = meridian_exec::for_schema::inline_page(&*statement.txn, reader, &span, page).await?;
     let at = statement.txn.read_timestamp().expect("a snapshot that was read has a timestamp");
     assert!(at >= table.valid_from, "rows are looked at above the time from which on writers check theirs");
     let mut batch = reader.batch(page.rows.len());

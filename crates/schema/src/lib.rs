@@ -48,6 +48,7 @@ mod locks;
 mod near;
 mod pace;
 mod partition;
+mod pieces;
 mod regions;
 mod replace;
 mod rewrite;

@@ -76,6 +76,7 @@ async fn run(
     let mut changes = vec![running.over(error.as_ref())?];
     if error.is_none() {
         changes.extend(alteration.sequences());
+        changes.extend(crate::pieces::remove_later(services, old, &alteration.table).await?);
     }
     let is_undone = error.is_some();
     if alteration.rewrites {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use meridian_catalog::{CatalogSnapshot, IndexState, TableDesc, TableId, TableRef};
 use meridian_datum::{Batch, Result};
 use meridian_exec::Statement;
-use meridian_exec::for_schema::TableLog;
+use meridian_exec::for_schema::{TableLog, inline_page};
 use meridian_exec::table::{Decoded, IndexReader, Prefix, TableWriter};
 use meridian_keys as keys;
 use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions, ScanRequest};
@@ -41,9 +41,15 @@ impl<'a> RowPages<'a> {
     pub(crate) async fn next(&mut self) -> Result<Option<(Vec<Key>, Batch)>> {
         while let Some(span) = self.rest.take() {
             self.statement.checkpoint().await?;
-            let request =
-                ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking: self.locking };
+            let request = ScanRequest {
+                span: span.clone(),
+                reverse: false,
+                limit: limits::SCAN_PAGE_ROWS,
+                locking: self.locking,
+            };
             let page = self.statement.wait(self.statement.txn.scan(request)).await?;
+            let page = inline_page(&*self.statement.txn, &self.reader, &span, page);
+            let page = self.statement.cancel.guard(page).await??;
             self.rest = page.resume;
             let mut batch = self.reader.batch(page.rows.len());
             let mut keys = Vec::with_capacity(page.rows.len());

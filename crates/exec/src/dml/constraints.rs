@@ -35,16 +35,25 @@ impl<'a> Constraints<'a> {
         let results = self.evaluate_checks(ctx, rows).await.map_err(|e| (0, e))?;
         for (at, row) in rows.iter().enumerate() {
             if let Some(&column) = self.not_null.iter().find(|&&c| row[c].is_null()) {
-                return Err((at, not_null_violation(ctx.stmt, self.table, column, row)));
+                let row = self.to_show(ctx.stmt, row).await.map_err(|e| (at, e))?;
+                return Err((at, not_null_violation(ctx.stmt, self.table, column, &row)));
             }
             for (check, result) in self.checks.iter().zip(&results) {
                 if result.get(at).as_bool() == Some(false) {
+                    let row = self.to_show(ctx.stmt, row).await.map_err(|e| (at, e))?;
                     let violation = if check.of_view { view_violation } else { check_violation };
-                    return Err((at, violation(ctx.stmt, self.table, &check.name, row)));
+                    return Err((at, violation(ctx.stmt, self.table, &check.name, &row)));
                 }
             }
         }
         Ok(())
+    }
+
+    /// A failing row with all its large values.
+    async fn to_show(&self, stmt: &Statement, row: &[Datum]) -> Result<TableRow> {
+        let mut row = row.to_vec();
+        crate::large::load_row(stmt, &self.table.columns, &mut row).await?;
+        Ok(row)
     }
 
     async fn evaluate_checks(&self, ctx: Ctx<'_>, rows: &[TableRow]) -> Result<Vec<Column>> {

@@ -15,6 +15,7 @@ use super::{ROWS_AT_ONCE, TableRow, Target, WRITE_ROWS, partitioned};
 use crate::changes::Written;
 use crate::context::Statement;
 use crate::foreign_keys::Watch;
+use crate::large::{self, RowWrite};
 use crate::ops;
 use crate::spill::RowStore;
 use crate::table::{IndexReader, TableWriter};
@@ -153,7 +154,11 @@ async fn remove_children(target: &Target<'_>, parents: &[TableRow], writes: &mut
         }
         let writer = TableWriter::new(&stmt.catalog, &child)?;
         let mut removed = Vec::with_capacity(rows.len());
-        for (_, child_key, child_row) in rows {
+        for (_, child_key, mut child_row) in rows {
+            if large::in_row(&child_row) {
+                let write = RowWrite { table: &child, writer: &writer, assigned: None };
+                write.load(stmt, None, &mut child_row).await?;
+            }
             writer.delete(child_key, &child_row, writes)?;
             removed.push(child_row);
         }
@@ -173,14 +178,14 @@ async fn families(target: &Target<'_>, rows: &[TableRow]) -> Result<Vec<Vec<(Key
     target.ctx.stmt.written_in_each(&spans, Locking::EXCLUSIVE).await
 }
 
-/// The rows of one table among [`families`], each with the position of its family.
+/// The rows of one table among [`families`], each with the position of its family. Large values are not read.
 fn rows_below(
     stmt: &Statement,
     families: &[Vec<(Key, Bytes)>],
     table: &TableRef,
 ) -> Result<Vec<(usize, Key, TableRow)>> {
     let all: Vec<usize> = (0..table.columns.len()).collect();
-    let reader = IndexReader::new(&stmt.catalog, table, &table.primary, &all)?;
+    let reader = IndexReader::new(&stmt.catalog, table, &table.primary, &all)?.with_stand_ins();
     let mut out = Vec::new();
     for (at, family) in families.iter().enumerate() {
         for (key, value) in family {

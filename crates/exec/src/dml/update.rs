@@ -199,7 +199,10 @@ impl<'a, 't> Reader<'a, 't> {
             && let Some(batch) = self.next().await?
         {
             bytes += batch.heap_size();
-            memory.grow(2 * batch.heap_size() + batch.len() * target.plan.width() * 48)?;
+            // One row can always be changed, however large its values are.
+            if changes.new.len() + batch.len() > 1 {
+                memory.grow(2 * batch.heap_size() + batch.len() * target.plan.width() * 48)?;
+            }
             self.add(&batch, &mut changes)?;
         }
         Ok(changes)
@@ -288,7 +291,7 @@ pub(crate) async fn write(
         stmt.checkpoint().await?;
         let mut writes = Vec::with_capacity(old.len());
         for (old, new) in old.iter().zip(new) {
-            target.writer.update(old, new, changed, &mut writes)?;
+            target.writer.update(old, new, changed, &stmt.large, &mut writes)?;
         }
         let (removals, puts): (Vec<_>, Vec<_>) = writes.into_iter().partition(|w| w.value.is_none());
         if !may_trade_keys && removals.is_empty() && additions.is_empty() {

@@ -15,6 +15,7 @@ use super::along::keys_stay;
 use super::insert::insert_new;
 use super::{Constraints, TableRow, Target, update};
 use crate::eval::Row;
+use crate::large;
 use crate::table::{IndexReader, IndexWriter};
 
 /// Unique keys of rows that this statement has added or changed.
@@ -136,7 +137,10 @@ async fn resolve(
                         // Rows added so far must be seen by the triggers and checks of the one that changes.
                         unwritten.flush(target).await?;
                     }
-                    let old = stored.row(target, conflict).await?;
+                    let mut old = stored.row(target, conflict).await?;
+                    if large::in_row(&old) {
+                        large::load_conflicting(target, on_conflict, &mut old).await?;
+                    }
                     let changed =
                         change(target, on_conflict, &old, &row, assignments, filter.as_ref()).await?;
                     if let Some((mut new, changed)) = changed {
@@ -239,7 +243,10 @@ impl StoredRows {
                 table.key_ordinals()
             };
             let index = table.index(id).expect("the index is the table's");
-            self.readers.push((id, IndexReader::new(&target.ctx.stmt.catalog, table, index, &columns)?));
+            self.readers.push((
+                id,
+                IndexReader::new(&target.ctx.stmt.catalog, table, index, &columns)?.with_stand_ins(),
+            ));
         }
         self.readers[at].1.read_row(key.as_bytes(), value)
     }

@@ -198,9 +198,9 @@ impl<'a> Finder<'a> {
             prefix: Prefix::of(catalog, table, index)?,
             order: columns.filter_map(|c| Some((place(c.column)?, c.direction))).collect(),
             has_more: index.columns.len() > link.from.len(),
-            entry: IndexReader::new(catalog, table, index, &wanted)?,
+            entry: IndexReader::new(catalog, table, index, &wanted)?.with_stand_ins(),
             is_primary,
-            rows: IndexReader::new(catalog, table, &table.primary, &all)?,
+            rows: IndexReader::new(catalog, table, &table.primary, &all)?.with_stand_ins(),
             row_key: IndexWriter::new(catalog, table, &table.primary)?,
         })
     }
@@ -324,7 +324,8 @@ impl<'a> Finder<'a> {
                     }
                 }
                 for (parents, entries) in parents.chunks(WRITE_ROWS).zip(entries.chunks(WRITE_ROWS)) {
-                    let rows = self.rows_of(stmt, entries).await?;
+                    let mut rows = self.rows_of(stmt, entries).await?;
+                    crate::large::load_referring(stmt, &self.link.child, &self.link.key, &mut rows).await?;
                     memory.grow(
                         2 * rows.iter().flatten().map(|d| size_of::<Datum>() + d.heap_size()).sum::<usize>(),
                     )?;

@@ -58,7 +58,7 @@ impl<'a> FilterOp<'a> {
 }
 
 /// The numbers of the rows for which a condition is true.
-pub(super) async fn passing(ctx: Ctx<'_>, condition: Option<&Expr>, batch: &Batch) -> Result<Vec<u32>> {
+pub(crate) async fn passing(ctx: Ctx<'_>, condition: Option<&Expr>, batch: &Batch) -> Result<Vec<u32>> {
     match condition.filter(|_| !batch.is_empty()) {
         None => Ok((0..batch.len() as u32).collect()),
         Some(whole @ (Expr::And(parts) | Expr::Or(parts)))

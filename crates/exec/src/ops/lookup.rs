@@ -9,15 +9,16 @@ use meridian_plan::Operator as Op;
 use meridian_plan::physical::{IndexJoin, LookupJoin};
 use meridian_types::{Key, Span, limits};
 
-use super::filter::{passing, project};
+use super::filter::project;
 use super::groups::{GroupTable, columns_of};
 use super::inverted::InvertedScanOp;
 use super::locks::lock_found;
-use super::pairs::{Joined, PAIRS_MAX, Pairs, filter_pairs};
+use super::pairs::{Joined, PAIRS_MAX, Pairs, filter_found_pairs};
 use super::points::{POINTS_MAX, PointReader};
 use super::scan::{ScanOp, index_of, only};
 use super::{BoxOperator, JoinFilter, Next, Operator, Pieces, build};
 use crate::context::{Ctx, Statement};
+use crate::large;
 use crate::node_memory::Holding;
 use crate::table::{Decoded, IndexReader, IndexWriter};
 
@@ -71,7 +72,8 @@ impl<'a> IndexJoinOp<'a> {
             entries: Pieces::default(),
             points: PointReader::new(),
             writer: IndexWriter::new(catalog, &plan.table, &plan.table.primary)?,
-            reader: IndexReader::new(catalog, &plan.table, &plan.table.primary, &plan.columns)?,
+            reader: IndexReader::new(catalog, &plan.table, &plan.table.primary, &plan.columns)?
+                .with_stand_ins(),
         })
     }
 }
@@ -100,7 +102,7 @@ impl IndexJoinOp<'_> {
                     found.push(key);
                 }
             }
-            let kept = passing(self.ctx, self.plan.filter.as_ref(), &out).await?;
+            let kept = large::passing(self.ctx, self.plan.filter.as_ref(), &out, locking).await?;
             if kept.len() == out.len() && !out.is_empty() {
                 return Ok(Some((out, found)));
             }
@@ -181,6 +183,12 @@ impl Inner {
             (IndexReader::new(catalog, table, index, &table.key_ordinals())?, Some((writer, reader)))
         };
         Ok(Inner { keys, points: PointReader::new(), reader, primary })
+    }
+
+    /// See [`IndexReader::with_stand_ins`].
+    fn with_stand_ins(self) -> Self {
+        let primary = self.primary.map(|(writer, reader)| (writer, reader.with_stand_ins()));
+        Inner { reader: self.reader.with_stand_ins(), primary, ..self }
     }
 
     /// The rows of whole keys or of key prefixes: a batch, and for every key the rows in it.
@@ -265,7 +273,8 @@ struct Found {
 
 impl<'a> LookupJoinOp<'a> {
     pub(super) fn new(ctx: Ctx<'a>, plan: &'a LookupJoin) -> Result<Self> {
-        let inner = Inner::new(&ctx.stmt.catalog, &plan.table, plan.index, &plan.columns, plan.for_update)?;
+        let inner = Inner::new(&ctx.stmt.catalog, &plan.table, plan.index, &plan.columns, plan.for_update)?
+            .with_stand_ins();
         Ok(LookupJoinOp {
             ctx,
             plan,
@@ -315,7 +324,8 @@ impl<'a> LookupJoinOp<'a> {
             pairs.left.resize(pairs.right.len(), *next as u32);
             *next += 1;
         }
-        let pairs = filter_pairs(self.ctx, self.plan.on.as_ref(), left, right, pairs).await?;
+        let (on, unread) = (self.plan.on.as_ref(), Some(self.plan.locking));
+        let pairs = filter_found_pairs(self.ctx, on, left, right, pairs, unread).await?;
         Ok(Joined::of(self.plan.kind, from..*next, pairs))
     }
 }

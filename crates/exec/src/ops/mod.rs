@@ -54,12 +54,13 @@ use meridian_plan::{Expr, Operator as Op, Plan};
 
 use crate::context::Ctx;
 use crate::dml;
+use crate::large::{Loaded, address};
 use crate::spill::Spent;
 
 pub(crate) use apply::batched;
 pub use cluster::timestamptz;
 pub(crate) use cluster::virtual_rows;
-pub(crate) use filter::{keep, project};
+pub(crate) use filter::{keep, passing, project};
 pub(crate) use join_filter::{JoinFilter, Keys as JoinKeys};
 pub(crate) use source::cte_rows;
 pub(crate) use twins::TwinRows;
@@ -132,8 +133,14 @@ fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
     Ok(match &plan.op {
         Op::Scan(scan) => Box::new(scan::ScanOp::new(ctx, scan)?),
         Op::InvertedScan(scan) => Box::new(inverted::InvertedScanOp::new(ctx, scan)?),
-        Op::IndexJoin(join) => Box::new(lookup::IndexJoinOp::new(ctx, join)?),
-        Op::LookupJoin(join) => Box::new(lookup::LookupJoinOp::new(ctx, join)?),
+        Op::IndexJoin(join) => {
+            let op = lookup::IndexJoinOp::new(ctx, join)?;
+            Loaded::above(op, ctx.stmt, address(&**join), (&plan.types[..], 0), join.locking)
+        }
+        Op::LookupJoin(join) => {
+            let (op, own) = (lookup::LookupJoinOp::new(ctx, join)?, join.input.types.len());
+            Loaded::above(op, ctx.stmt, address(&**join), (&plan.types[..], own), join.locking)
+        }
         Op::HashJoin(join) => Box::new(hash_join::HashJoinOp::new(ctx, join)?),
         Op::MergeJoin(join) => Box::new(merge_join::MergeJoinOp::new(ctx, join)?),
         Op::NestedLoopJoin(join) => Box::new(join::NestedLoopOp::new(ctx, join)?),

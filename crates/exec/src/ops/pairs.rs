@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use meridian_datum::{Batch, Column, Result};
+use meridian_kv_api::Locking;
 use meridian_plan::Expr;
 use meridian_plan::physical::JoinKind;
 
@@ -54,6 +55,18 @@ pub(super) async fn filter_pairs(
     right: &Batch,
     pairs: Pairs,
 ) -> Result<Pairs> {
+    filter_found_pairs(ctx, on, left, right, pairs, None).await
+}
+
+/// Like [`filter_pairs`]. With `unread`, the right rows were read under that locking, and their large values were not.
+pub(super) async fn filter_found_pairs(
+    ctx: Ctx<'_>,
+    on: Option<&Expr>,
+    left: &Batch,
+    right: &Batch,
+    pairs: Pairs,
+    unread: Option<Locking>,
+) -> Result<Pairs> {
     let Some(on) = on else { return Ok(pairs) };
     let (mut kept, mut from) = (Pairs::default(), 0);
     while from < pairs.left.len() {
@@ -61,7 +74,11 @@ pub(super) async fn filter_pairs(
             ctx.stmt.checkpoint().await?;
         }
         let batch = pairs.batch(left, right, from, 2 * PAIRS_MAX);
-        for at in super::filter::passing(ctx, Some(on), &batch).await? {
+        let passed = match unread {
+            Some(locking) => crate::large::passing(ctx, Some(on), &batch, locking).await?,
+            None => super::filter::passing(ctx, Some(on), &batch).await?,
+        };
+        for at in passed {
             kept.push(pairs.left[from + at as usize], pairs.right[from + at as usize]);
         }
         from += batch.len();

@@ -50,10 +50,17 @@ pub(super) struct Work<'a> {
     pub(super) bytes: &'a Option<Arc<BytesRead>>,
 }
 
+/// The rows of a page.
+pub(super) enum Page {
+    Finished(Batch),
+    /// They have stand-ins for large values, and are neither filtered nor aggregated.
+    Unread(Batch),
+}
+
 /// What reads the rest of a scan. Its threads end with it.
 pub(super) struct ReadAhead {
     rows: Arc<Rows>,
-    batches: mpsc::Receiver<AbortOnDrop<Result<Batch>>>,
+    batches: mpsc::Receiver<AbortOnDrop<Result<Page>>>,
     reader: AbortOnDrop<Result<()>>,
 }
 
@@ -134,7 +141,7 @@ impl ReadAhead {
     }
 
     /// The next rows, which may be none of a page; `None` at the end.
-    pub(super) async fn next(&mut self, statement: &Statement) -> Result<Option<Batch>> {
+    pub(super) async fn next(&mut self, statement: &Statement) -> Result<Option<Page>> {
         match statement.cancel.guard(self.batches.recv()).await? {
             Some(batch) => batch.await.map(Some),
             None => (&mut self.reader).await.map(|()| None),
@@ -157,7 +164,7 @@ enum Part {
 async fn read(
     rows: Arc<Rows>,
     spans: Vec<Span>,
-    sender: mpsc::Sender<AbortOnDrop<Result<Batch>>>,
+    sender: mpsc::Sender<AbortOnDrop<Result<Page>>>,
 ) -> Result<()> {
     // Spans are cut at the borders of shards below, so the first shard must not choose the timestamp for all.
     rows.statement.txn.expect_several_reads().map_err(crate::sql_error)?;
@@ -182,9 +189,9 @@ async fn read(
                 Some(page) => {
                     parts.push_front(Part::Asked(pages, asker));
                     rows.read.fetch_add(page.rows_read as usize, Ordering::Relaxed);
-                    place.send(AbortOnDrop(tokio::spawn(inherit(
-                        async move { rows.of_fragment(&page).await },
-                    ))));
+                    place.send(AbortOnDrop(tokio::spawn(inherit(async move {
+                        rows.of_fragment(&page).await.map(Page::Finished)
+                    }))));
                 }
                 None => asker.await?.into_iter().for_each(|rest| parts.push_front(Part::Refused(rest))),
             },
@@ -246,9 +253,13 @@ impl Rows {
         }
     }
 
-    async fn of(&self, page: &KeyValues) -> Result<Batch> {
+    async fn of(&self, page: &KeyValues) -> Result<Page> {
         self.bytes.iter().for_each(|bytes| bytes.add(page));
-        self.finish(JoinFilter::thin(&self.joins, self.columns.read_page(page)?), true).await
+        let batch = JoinFilter::thin(&self.joins, self.columns.read_page(page)?);
+        if self.columns.left_stand_ins(&batch) {
+            return Ok(Page::Unread(batch));
+        }
+        self.finish(batch, true).await.map(Page::Finished)
     }
 
     async fn of_fragment(&self, page: &FragmentPage) -> Result<Batch> {

@@ -10,13 +10,14 @@ use meridian_plan::physical::Scan;
 use meridian_types::{Key, KeyValues, Span, limits};
 
 use super::buckets::Merged;
-use super::filter::{keep, limit_value, passing};
+use super::filter::{keep, limit_value};
 use super::locks::{ROWS_MAX, lock_between, lock_found};
 use super::partial::Partial;
 use super::points::PointReader;
-use super::read_ahead::{self, BytesRead, ReadAhead, Work};
+use super::read_ahead::{self, BytesRead, Page, ReadAhead, Work};
 use super::{BATCH_ROWS, JoinFilter, Next, Operator};
 use crate::context::Ctx;
+use crate::large::{self, Unread};
 use crate::table::{Decoded, IndexReader, IndexWriter, KeySpans, Prefix, evaluate_spans, push_datum};
 
 pub(super) struct ScanOp<'a> {
@@ -41,6 +42,8 @@ pub(super) struct ScanOp<'a> {
     partial: Option<Arc<Partial>>,
     /// Counts the bytes read, under EXPLAIN ANALYZE.
     bytes: Option<Arc<BytesRead>>,
+    /// Rows that have passed the filter, and whose large values are not read yet.
+    unread: Option<Unread>,
 }
 
 enum State {
@@ -76,7 +79,7 @@ impl<'a> ScanOp<'a> {
     pub(super) fn new(ctx: Ctx<'a>, scan: &'a Scan) -> Result<Self> {
         let index = index_of(&scan.table, scan.index)?;
         let catalog = &ctx.stmt.catalog;
-        let reader = IndexReader::new(catalog, &scan.table, index, &scan.columns)?;
+        let reader = IndexReader::new(catalog, &scan.table, index, &scan.columns)?.with_stand_ins();
         let primary = if scan.for_update && scan.index != IndexId::PRIMARY {
             Some(RowLocker {
                 key_columns: IndexReader::new(catalog, &scan.table, index, &scan.table.key_ordinals())?,
@@ -103,6 +106,7 @@ impl<'a> ScanOp<'a> {
             joins,
             joins_applied: 0,
             partial: None,
+            unread: None,
             bytes,
         })
     }
@@ -277,6 +281,12 @@ impl<'a> ScanOp<'a> {
         batch
     }
 
+    /// Keeps filtered rows that have stand-ins, to hand them on as their values are read.
+    fn keep_unread(&mut self, batch: Batch) {
+        let (batch, address) = (self.apply_limit(batch), large::address(self.scan));
+        self.unread = Some(Unread::of(self.ctx.stmt, address, batch, self.reader.types(), self.locking));
+    }
+
     /// Decodes and filters a page. Returns the passing rows and their primary keys.
     async fn matching(&self, rows: &KeyValues) -> Result<(Batch, Vec<Key>)> {
         let mut batch = self.reader.batch(rows.len().min(4 * BATCH_ROWS));
@@ -286,7 +296,8 @@ impl<'a> ScanOp<'a> {
                 places.push(place);
             }
         }
-        let mut kept = passing(self.ctx, self.scan.filter.as_ref(), &batch).await?;
+        let mut kept =
+            large::passing(self.ctx, self.scan.filter.as_ref(), &batch, self.locking.to_find()).await?;
         if self.locking.wait != LockWait::SkipLocked {
             kept.truncate(usize::try_from(self.wanted).unwrap_or(usize::MAX));
         }
@@ -370,16 +381,32 @@ impl Operator for ScanOp<'_> {
             if matches!(self.state, State::New) {
                 self.start().await?;
             }
-            while self.wanted > 0 {
+            while self.wanted > 0 || self.unread.is_some() {
                 self.ctx.stmt.checkpoint().await?;
+                if let Some(unread) = &mut self.unread {
+                    match (unread.next(self.ctx.stmt).await?, &self.partial) {
+                        (Some(rows), Some(partial)) => {
+                            return partial.apply(self.ctx.scope(), &rows).map(Some);
+                        }
+                        (Some(rows), None) => return Ok(Some(rows)),
+                        (None, _) => self.unread = None,
+                    }
+                    continue;
+                }
                 self.narrow_spans()?;
                 self.read_ahead();
                 if let State::Ahead(ahead) = &mut self.state {
                     let next = ahead.next(self.ctx.stmt).await?;
                     self.ctx.stmt.note_scan(self.scan, 0, ahead.take_rows_read());
                     match next {
-                        Some(batch) if batch.is_empty() => continue,
-                        Some(batch) => return Ok(Some(self.apply_limit(batch))),
+                        Some(Page::Unread(batch)) => {
+                            let batch =
+                                large::keep(self.ctx, self.scan.filter.as_ref(), batch, self.locking).await?;
+                            self.keep_unread(batch);
+                            continue;
+                        }
+                        Some(Page::Finished(batch)) if batch.is_empty() => continue,
+                        Some(Page::Finished(batch)) => return Ok(Some(self.apply_limit(batch))),
                         None => break,
                     }
                 }
@@ -396,12 +423,19 @@ impl Operator for ScanOp<'_> {
                         };
                         let batch = JoinFilter::thin(&self.joins, batch);
                         match &self.scan.filter {
+                            filter if self.reader.left_stand_ins(&batch) => {
+                                large::keep(self.ctx, filter.as_ref(), batch, self.locking).await?
+                            }
                             Some(filter) if !batch.is_empty() => keep(self.ctx, filter, batch).await?,
                             _ => batch,
                         }
                     }
                 };
                 if batch.is_empty() {
+                    continue;
+                }
+                if self.reader.left_stand_ins(&batch) {
+                    self.keep_unread(batch);
                     continue;
                 }
                 return Ok(Some(match &self.partial {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{Batch, Column, DataType, Datum, Result, encode_values};
+use meridian_datum::{Batch, Column, DataType, Datum, encode_values};
 use meridian_types::KeyValues;
 
 /// Less than one part of so many of a page is decoded by itself, since the page may be gone before the rest is asked for.
@@ -49,7 +49,7 @@ fn reads_alike(a: &DataType, b: &DataType) -> bool {
 pub(super) fn of_kept(
     rows: &KeyValues,
     sources: &[Source],
-    decode: impl FnOnce(&KeyValues) -> Result<Batch>,
+    decode: impl FnOnce(&KeyValues) -> Option<Batch>,
 ) -> Option<Batch> {
     let (page, some, derived) = rows.derived()?;
     let find = |source: &Source| derived.find(|kept: &KeptColumn| kept.source.is(source));
@@ -62,7 +62,7 @@ pub(super) fn of_kept(
         return None;
     }
     // An error counts only if it is in the rows that are asked for.
-    let all = decode(&page).ok()?;
+    let all = decode(&page)?;
     for (source, column) in sources.iter().zip(all.columns()).filter(|(source, _)| find(source).is_none()) {
         let kept = KeptColumn { source: source.clone(), values: column.clone() };
         let bytes = kept.values.heap_size();

@@ -32,6 +32,12 @@ impl Generated {
         Ok(())
     }
 
+    /// Whether a column is generated, or read by one that is.
+    pub(super) fn involves(&self, ordinal: usize) -> bool {
+        let is = |e: &Expr| matches!(e, Expr::Column { index, .. } if *index == ordinal);
+        self.columns().iter().any(|(own, e)| *own == ordinal || e.any(&mut |e| is(e)))
+    }
+
     /// The ordinals that may differ after an update of these.
     pub(super) fn changed(&self, mut assigned: Vec<usize>) -> Vec<usize> {
         let generated = self.columns().iter().map(|(ordinal, _)| *ordinal);

@@ -179,7 +179,17 @@ fn storage_id(table: &TableDesc) -> keys::TableId {
     keys::TableId::new(u64::from(table.storage.0))
 }
 
+/// The pieces of a table's large values.
+pub fn pieces_span(table: &TableDesc) -> meridian_types::Span {
+    keys::pieces::span(storage_id(table))
+}
+
 impl Prefix {
+    /// The storage of the index's own table.
+    pub(super) fn storage(&self) -> keys::TableId {
+        self.levels[self.levels.len() - 1].table
+    }
+
     /// The path to an index of a table. Secondary indexes are never interleaved.
     pub fn of(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Result<Prefix> {
         let index_id = keys::IndexId::new(index.id.0);

@@ -20,6 +20,7 @@
 //! - An index expression counts as a column whose ordinal follows the table's. A *full* row includes those values.
 //! - During an online rewrite, a table has a *successor* in another storage. Writers maintain each index of the
 //!   successor, the primary one included, like a secondary index of the table.
+//! - A row has references in the place of its [large values](crate::large). Index entries hold the values themselves.
 //! - Generated columns are stored like others. Writers compute them with `TableWriter::complete`.
 
 mod columns;
@@ -36,7 +37,7 @@ mod writer;
 
 pub use conflict::{REWRITE_LOCK, check_writable, is_rewrite_lock, outdated_plan};
 pub use entries::{Entries, all_entries};
-pub use key::{Prefix, push_datum};
+pub use key::{Prefix, pieces_span, push_datum};
 pub use reader::{Decoded, IndexReader};
 pub use successor::Occasion;
 pub use writer::{EntryBuffer, IndexWriter, TableWriter};

@@ -1,6 +1,9 @@
 //! Decodes keys and values into columns.
 
+use std::sync::OnceLock;
+
 use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexId, TableDesc};
+use meridian_datum::large::{Reference, StandIn, has_references, references};
 use meridian_datum::{Batch, DataType, Datum, Result, RowDecoder};
 use meridian_keys::{IndexKey, KeyReader};
 use meridian_types::KeyValues;
@@ -45,6 +48,8 @@ pub struct IndexReader {
     needs_values: bool,
     /// Bytes that a decoded row may have beyond the stored one: the blanks of `char(n)`, and defaults of added columns.
     unstored_bytes: usize,
+    /// `None` if a large value is an error. Set once the reader has made a stand-in for one.
+    stand_ins: Option<OnceLock<()>>,
 }
 
 /// Tells a table's own rows from interleaved ones in the same span.
@@ -158,6 +163,7 @@ impl IndexReader {
             parts_needed: if suffix.is_some() { always.len() } else { last },
             suffix,
             unstored_bytes,
+            stand_ins: None,
             needs_values: !in_values.is_empty(),
             values: RowDecoder::new(in_values).with_missing(missing),
             types: columns.iter().map(|(_, ty, _)| ty.clone()).collect(),
@@ -165,6 +171,44 @@ impl IndexReader {
             parts,
             layout,
         }
+    }
+
+    /// A reader that gives [stand-ins](StandIn) for large values. The caller must replace those that are looked at.
+    #[must_use]
+    pub fn with_stand_ins(self) -> Self {
+        IndexReader { stand_ins: Some(OnceLock::new()), ..self }
+    }
+
+    /// Whether a batch that this reader has filled has stand-ins.
+    pub(crate) fn left_stand_ins(&self, batch: &Batch) -> bool {
+        self.stand_ins.as_ref().is_some_and(|made| made.get().is_some()) && crate::large::in_batch(batch)
+    }
+
+    /// The large values of a stored row that this reader wants, with the ids of their columns.
+    pub fn large_values(&self, key: &[u8], value: &[u8]) -> Result<Vec<(u32, StandIn)>> {
+        if !has_references(value) || !self.is_row(key)? {
+            return Ok(Vec::new());
+        }
+        let mut found = references(value)?;
+        found.retain(|(id, _)| self.layout.columns.iter().any(|column| column.0 == *id));
+        found.into_iter().map(|(id, reference)| Ok((id, self.stand_in(key, id, reference)?))).collect()
+    }
+
+    fn stand_in(&self, key: &[u8], id: u32, reference: Reference) -> Result<StandIn> {
+        let prefix =
+            meridian_keys::pieces::prefix(self.layout.prefix.storage(), key, id).map_err(corrupted)?;
+        Ok(StandIn { reference, prefix: prefix.as_bytes().to_vec() })
+    }
+
+    fn on_reference(&self, key: &[u8], id: u32, reference: Reference) -> Result<Datum> {
+        let Some(made) = &self.stand_ins else { return RowDecoder::refuse(id, reference) };
+        made.get_or_init(|| ());
+        Ok(self.stand_in(key, id, reference)?.datum())
+    }
+
+    /// The types of the columns read.
+    pub(crate) fn types(&self) -> &[DataType] {
+        &self.types
     }
 
     pub(crate) fn layout(&self) -> &Layout {
@@ -234,7 +278,8 @@ impl IndexReader {
                     return suffix.values.decode_columns(value, columns);
                 }
             }
-            if self.needs_values { self.values.decode_columns(value, columns) } else { Ok(()) }
+            let large = |id, reference| self.on_reference(key, id, reference);
+            if self.needs_values { self.values.decode_columns_with(value, columns, &large) } else { Ok(()) }
         })?;
         Ok(Decoded::Row)
     }
@@ -263,8 +308,10 @@ impl IndexReader {
             let mut batch = self.batch(rows.len());
             self.read_all(rows.iter(), &mut batch).map(|()| batch)
         };
+        // The next reader of a kept column would not know of its stand-ins.
+        let to_keep = |rows: &KeyValues| decode(rows).ok().filter(|batch| !self.left_stand_ins(batch));
         let kept =
-            if self.layout.has_children { None } else { columns::of_kept(rows, &self.sources, decode) };
+            if self.layout.has_children { None } else { columns::of_kept(rows, &self.sources, to_keep) };
         kept.map_or_else(|| decode(rows), Ok)
     }
 
@@ -305,6 +352,7 @@ impl IndexReader {
                 return suffix.values.decode_datums(value, row);
             }
         }
-        if self.needs_values { self.values.decode_datums(value, row) } else { Ok(()) }
+        let large = |id, reference| self.on_reference(key, id, reference);
+        if self.needs_values { self.values.decode_datums_with(value, row, &large) } else { Ok(()) }
     }
 }

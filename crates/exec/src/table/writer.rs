@@ -1,17 +1,19 @@
 //! Encodes rows as keys and values.
 
+mod large;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_budget::unchecked;
-use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexId, IndexState, TableDesc};
+use meridian_catalog::{CatalogSnapshot, Direction, Hint, IndexDesc, IndexId, IndexState, Part, TableDesc};
 use meridian_datum::inverted::{Class, Tokens};
 use meridian_datum::plain::near::Lists;
 use meridian_datum::{Column, Datum, Result, SqlError, encode_row_with_nulls};
 use meridian_keys::KeyBuilder;
 use meridian_kv_api::KvWrite;
-use meridian_types::{Key, KeyValues};
+use meridian_types::{Gate, Key, KeyValues};
 use smallvec::SmallVec;
 
 use super::entries::all_entries;
@@ -23,6 +25,7 @@ use super::stored::Stored;
 use super::successor::{Occasion, RowConverter};
 use crate::changes::TableLog;
 use crate::exclusion::Exclusion;
+use crate::large::LargeValues;
 
 /// A column that is stored in an entry's value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -31,6 +34,10 @@ struct ValuePart {
     ordinal: usize,
     /// NULL is stored explicitly, because an absent column would read as `ColumnDesc::missing`.
     keeps_null: bool,
+    /// A large value lies apart from the row.
+    can_be_large: bool,
+    /// `false` under STORAGE EXTERNAL.
+    compresses: bool,
 }
 
 /// Makes the keys and values of one index from whole rows (one datum per column of the table, by ordinal).
@@ -44,6 +51,8 @@ pub struct IndexWriter {
     pub(crate) unique: bool,
     nulls_equal: bool,
     is_primary: bool,
+    /// `false` while older nodes may read the rows, so that large values must stay in them.
+    makes_pieces: bool,
     /// The value's columns, sorted by id. A unique entry whose key omits the suffix uses `value_with_suffix` instead.
     value: Vec<ValuePart>,
     value_with_suffix: Vec<ValuePart>,
@@ -79,7 +88,10 @@ impl IndexWriter {
             let in_suffix = position.is_some_and(|p| p >= own);
             let column = table.columns.get(ordinal);
             let keeps_null = is_primary && column.is_some_and(|c| c.missing.is_some());
-            let part = ValuePart { id: id.0, ordinal, keeps_null };
+            let can_be_large = is_primary && is_kept && table.part_type(ordinal).can_be_large();
+            let compresses =
+                table.notes.hints.get(&(Part::Column(id), Hint::Storage)).is_none_or(|mode| mode != "e");
+            let part = ValuePart { id: id.0, ordinal, keeps_null, can_be_large, compresses };
             if inexact || is_kept {
                 value.push(part);
             }
@@ -97,6 +109,7 @@ impl IndexWriter {
             unique: index.unique,
             nulls_equal: index.nulls_equal,
             is_primary,
+            makes_pieces: catalog.has(Gate::Catalog3),
             value,
             value_with_suffix,
             stored: Stored::of(catalog, table, index)?,
@@ -308,7 +321,7 @@ impl IndexWriter {
         }
     }
 
-    /// Appends the writes of a row's entries, in key order.
+    /// Appends the writes of a row's entries, in key order. In a primary index the row's pieces follow.
     ///
     /// # Errors
     /// The index's condition or an expression raises an error.
@@ -318,6 +331,9 @@ impl IndexWriter {
             return Ok(());
         }
         let full = self.full(&row)?;
+        if self.has_large(&full) {
+            return self.put_large(self.key_of_full(&full, None)?, &full, None, out);
+        }
         let value = self.value(&full);
         self.each(&full, &mut |token| {
             out.push(KvWrite { key: self.key_of_full(&full, token)?, value: Some(value.clone()) });
@@ -357,6 +373,16 @@ impl IndexWriter {
             return Ok(());
         }
         let full = self.full(row)?;
+        if self.has_large(&full) {
+            let mut writes = Vec::new();
+            self.put_large(self.key_of_full(&full, None)?, &full, None, &mut writes)?;
+            for KvWrite { key, value } in writes {
+                out.keys.push_key(&key);
+                out.values.extend_from_slice(&value.unwrap_or_default());
+                out.ends.push((out.keys.as_bytes().len(), out.values.len()));
+            }
+            return Ok(());
+        }
         self.each(&full, &mut |token| {
             self.prefix.push_start(&mut out.keys);
             self.push_columns(&mut out.keys, &full, token)?;
@@ -469,7 +495,11 @@ impl TableWriter {
 
     /// Appends the writes that insert a row. The caller has already encoded `primary_key`.
     pub fn insert(&self, primary_key: Key, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
-        out.push(KvWrite { key: primary_key, value: Some(self.primary.value(row)) });
+        if self.primary.has_large(row) {
+            self.primary.put_large(primary_key, row, None, out)?;
+        } else {
+            out.push(KvWrite { key: primary_key, value: Some(self.primary.value(row)) });
+        }
         for index in self.secondary.iter().filter(|i| i.state != IndexState::DeleteOnly) {
             index.entries(row, out)?;
         }
@@ -479,7 +509,12 @@ impl TableWriter {
     /// Appends the writes that delete a row and its index entries.
     pub fn delete(&self, primary_key: Key, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
         out.push(KvWrite { key: primary_key, value: None });
+        if self.primary.has_large(row) {
+            self.check_read(row, None)?;
+            self.primary.remove_pieces(row, out)?;
+        }
         for index in &self.secondary {
+            index.remove_pieces(row, out)?;
             out.extend(index.existing_keys(row)?.into_iter().map(|key| KvWrite { key, value: None }));
         }
         Ok(())
@@ -491,13 +526,20 @@ impl TableWriter {
         old: &[Datum],
         new: &[Datum],
         changed: &[usize],
+        known: &LargeValues,
         out: &mut Vec<KvWrite>,
     ) -> Result<()> {
+        let has_large = self.primary.has_large(old);
+        if has_large {
+            self.check_read(old, Some(changed))?;
+        }
         for index in std::iter::once(&self.primary).chain(&self.secondary) {
             if index.is_untouched_by(changed) || index.keeps_entries(old, new, changed) {
                 continue;
             }
-            if index.is_table_primary() && !index.is_constrained_by(changed) {
+            if index.is_primary && (has_large || index.is_of_successor()) {
+                index.change_row(old, new, known, out)?;
+            } else if index.is_table_primary() && !index.is_constrained_by(changed) {
                 index.entries(new, out)?;
             } else {
                 index.change(old, new, out)?;

@@ -14,7 +14,9 @@ use meridian_catalog::{
     CatalogChange, CatalogStore, ColumnId, GroupStatistics, Hint, IndexState, Part, TableDesc, TableId,
     TableRef, TableStatistics,
 };
+use meridian_datum::large::StandIn;
 use meridian_datum::{Datum, Result, SqlError};
+use meridian_exec::for_schema::load_row;
 use meridian_exec::table::{Decoded, IndexReader};
 use meridian_exec::{Statement, sql_error};
 use meridian_kv_api::{Locking, ReadWriteOptions, ScanRequest};
@@ -135,14 +137,14 @@ impl DdlServices {
                 break;
             }
             statement.checkpoint().await?;
-            let values = read(&statement, &table, &columns, &sampled)?;
+            let values = comparable(read(&statement, &table, &columns, &sampled)?);
             let distinct = summary::distinct(values, total);
             let columns = columns.iter().map(|ordinal| table.columns[*ordinal].id).collect();
             found.groups.push(GroupStatistics { columns, distinct });
         }
         for ordinals in combined(&statement.catalog, &table) {
             statement.checkpoint().await?;
-            let common = common_combinations(read(&statement, &table, &ordinals, &sampled)?);
+            let common = common_combinations(comparable(read(&statement, &table, &ordinals, &sampled)?));
             if !common.is_empty() {
                 found.add_combinations(
                     &ordinals.iter().map(|at| &table.columns[*at]).collect::<Vec<_>>(),
@@ -163,7 +165,10 @@ impl DdlServices {
         size: usize,
     ) -> Result<(u64, Vec<Datum>)> {
         let (rows, sampled) = self.sample(statement, table, size).await?.finish();
-        let values = read(statement, table, &[column], &sampled)?;
+        let mut values = read(statement, table, &[column], &sampled)?;
+        for row in &mut values {
+            load_row(statement, &table.columns[column..=column], row).await?;
+        }
         Ok((rows, values.into_iter().map(|mut row| row.remove(0)).collect()))
     }
 
@@ -252,14 +257,14 @@ fn common_combinations(mut rows: Vec<Vec<Datum>>) -> Vec<(Vec<Datum>, f64)> {
     runs.iter().take(TARGET).map(|run| (run[0].clone(), run.len() as f64 / rows.len() as f64)).collect()
 }
 
-/// Some columns of the sampled rows.
+/// Some columns of the sampled rows. Their large values are not read.
 fn read(
     statement: &Statement,
     table: &TableDesc,
     columns: &[usize],
     rows: &[Row],
 ) -> Result<Vec<Vec<Datum>>> {
-    let reader = IndexReader::new(&statement.catalog, table, &table.primary, columns)?;
+    let reader = IndexReader::new(&statement.catalog, table, &table.primary, columns)?.with_stand_ins();
     let mut out = Vec::with_capacity(rows.len());
     for row in rows {
         let mut values = vec![Datum::Null; columns.len()];
@@ -268,4 +273,10 @@ fn read(
         }
     }
     Ok(out)
+}
+
+/// The rows without large values.
+fn comparable(mut rows: Vec<Vec<Datum>>) -> Vec<Vec<Datum>> {
+    rows.retain(|row| row.iter().all(|value| StandIn::of(value).is_none()));
+    rows
 }

@@ -3,6 +3,7 @@
 //! The measures are PostgreSQL's, so that `pg_stats` says the same of the same rows.
 
 use meridian_catalog::ColumnStatistics;
+use meridian_datum::large::StandIn;
 use meridian_datum::{DataType, Datum, is_key_type};
 
 /// Longer values are neither common values nor bounds: they would make the statistics large.
@@ -34,7 +35,7 @@ pub(super) fn of_column(ty: &DataType, values: Vec<Datum>, total: f64, target: u
     let all = present.len();
     // Correlation is about positions among the values that there are.
     present.iter_mut().enumerate().for_each(|(at, (_, position))| *position = at);
-    present.retain(|(v, _)| v.heap_size() <= WIDE);
+    present.retain(|(v, _)| v.heap_size() <= WIDE && StandIn::of(v).is_none());
     let wide = all - present.len();
     present.sort();
     let runs = runs(&present);
@@ -151,6 +152,9 @@ fn correlation(sorted: &[(Datum, usize)]) -> Option<f64> {
 /// Bytes of a value as PostgreSQL stores it.
 fn width(ty: &DataType, value: &Datum) -> usize {
     let of_bytes = |n: usize| n + if n < 127 { 1 } else { 4 };
+    if let Some(large) = StandIn::of(value) {
+        return of_bytes(large.reference.bytes());
+    }
     fixed_width(ty).unwrap_or_else(|| match value {
         Datum::Text(s) | Datum::Char(s) => of_bytes(s.len()),
         Datum::Bytea(b) => of_bytes(b.len()),

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use meridian_datum::{Result, SqlError};
+use meridian_exec::for_schema::inline_page;
 use meridian_exec::sql_error;
 use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_types::{KeyValues, Span, Timestamp};
@@ -73,8 +74,10 @@ impl Reading {
         let mut rest = self.spans[place].lock().await;
         let Some(span) = rest.take_if(|_| !self.is_over.load(Ordering::Relaxed)) else { return Ok(None) };
         self.pace.before_page(pages).await;
-        let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS, locking: Locking::SHARED };
+        let request =
+            ScanRequest { span: span.clone(), reverse: false, limit: PAGE_ROWS, locking: Locking::SHARED };
         let page = self.snapshot.scan(request).await.map_err(sql_error)?;
+        let page = inline_page(&*self.snapshot, &self.encoder.reader, &span, page).await?;
         *rest = page.resume;
         drop(rest);
         // The next reader of the span was woken on this thread. Yielding lets another thread take one of the two.

@@ -31,7 +31,8 @@ pub(super) enum Written {
 
 /// A storage for as long as the backup's tables had it.
 struct Life {
-    span: Span,
+    /// Ascending.
+    spans: Vec<Span>,
     first: Timestamp,
     last: Timestamp,
     /// The backup before lacks one of its tables.
@@ -43,6 +44,9 @@ struct Life {
 
 impl Life {
     fn wants(&self, key: &[u8]) -> Result<bool> {
+        if meridian_keys::pieces::contains(key) {
+            return Ok(true);
+        }
         if self.has_others {
             for reader in self.readers.values() {
                 if reader.is_row(key)? {
@@ -118,9 +122,13 @@ impl Historian<'_> {
         }
 
         let (mut pages, mut throttle) = (0, self.services.pace.of_backup());
-        for (&storage, life) in &lives {
-            let mut rows = life.is_new.then(|| Rows::new(kv, life.first, life.span.clone()));
-            let mut changed = Versions::new(kv, life.span.clone(), (life.first, life.last), PIECE_BYTES);
+        let spans: Vec<(u32, &Life, &Span)> = lives
+            .iter()
+            .flat_map(|(storage, life)| life.spans.iter().map(move |span| (*storage, life, span)))
+            .collect();
+        for (storage, life, span) in spans {
+            let mut rows = life.is_new.then(|| Rows::new(kv, life.first, span.clone()));
+            let mut changed = Versions::new(kv, span.clone(), (life.first, life.last), PIECE_BYTES);
             loop {
                 match self.running.directive() {
                     Directive::Go => {}
@@ -203,10 +211,13 @@ impl Historian<'_> {
                 life.last = life.last.min(from.prev());
             }
             for (&storage, family) in &families {
-                let span = family.span(&catalog, storage)?;
-                let readers = BTreeMap::new();
-                let life = Life { span, first: from, last: until, is_new: false, readers, has_others: false };
+                let (spans, readers) = (Vec::new(), BTreeMap::new());
+                let life =
+                    Life { spans, first: from, last: until, is_new: false, readers, has_others: false };
                 let life = lives.entry(storage).or_insert(life);
+                life.spans.extend(family.spans(&catalog, storage)?);
+                life.spans.sort_by(|a, b| a.start.cmp(&b.start));
+                life.spans.dedup();
                 life.last = until;
                 life.has_others |= family.has_others;
                 life.is_new |= !family.is_in(self.previous, storage);

@@ -134,16 +134,17 @@ impl Origin {
         }
     }
 
-    /// The rows that are filed under a storage.
-    fn pages(&self, services: &DdlServices, storage: u32) -> Result<Pages> {
+    /// The rows that are filed under a storage, with the large values of the storages that are keys of `tables`.
+    fn pages(&self, services: &DdlServices, storage: u32, tables: &BTreeMap<u64, u64>) -> Result<Pages> {
         match self {
             Origin::Backup(folder, chain, then) => {
                 Ok(Pages::Backup(Layers::new(folder, chain, storage, then.moment()).map_err(file_error)?))
             }
             Origin::Past(manifest) => {
                 let table = keys::TableId::new(u64::from(storage));
-                let span = keys::index_span(table, keys::IndexId::PRIMARY);
-                Ok(Pages::Past(Rows::new(&*services.kv, manifest.moment(), span)))
+                let mut spans = vec![keys::index_span(table, keys::IndexId::PRIMARY)];
+                spans.extend(tables.keys().map(|own| keys::pieces::span(keys::TableId::new(*own))));
+                Ok(Pages::Past(Rows::of_spans(&*services.kv, manifest.moment(), spans)))
             }
         }
     }
@@ -194,9 +195,9 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
         let old_storage = |id: TableId| carried.snapshot().table(id).map(|t| u64::from(t.storage.0));
         let storages =
             tables.iter().filter_map(|(old, new)| Some((old_storage(*old)?, u64::from(new.storage.0))));
-        let storages = storages.collect();
+        let storages: BTreeMap<u64, u64> = storages.collect();
         let tables = tables.into_iter().map(|(_, new)| new).collect();
-        let pages = origin.pages(services, storage)?;
+        let pages = origin.pages(services, storage, &storages)?;
         let loading = Loading::new(&landed.snapshot, tables, storages)?;
         match loading.run(services, running, &landed.snapshot, pages).await? {
             Directive::Go => {}
@@ -204,7 +205,7 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
         }
     }
     for (from, into) in spaces {
-        let pages = origin.pages(services, from)?;
+        let pages = origin.pages(services, from, &BTreeMap::new())?;
         match large_objects::load(services, running, (carried.snapshot(), &landed, &heir), pages, into)
             .await?
         {

@@ -2,6 +2,7 @@
 //!
 //! Pages are read in the order of their keys. What indexes have of them is made by whichever thread is free, and written together,
 //! so that the store can make sorted files of it.
+//! Large values come behind the rows, so entries that need one are made at the end, from the restored table.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,11 +11,14 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt};
 use meridian_backup::Layers;
 use meridian_catalog::{CatalogSnapshot, TableRef};
-use meridian_datum::{Result, SqlError};
+use meridian_datum::large::has_references;
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_exec::for_schema::inline_page;
 use meridian_exec::sql_error;
 use meridian_exec::table::corrupted;
 use meridian_keys::{self as keys, KeyBuilder};
-use meridian_types::{KeyValues, Timestamp};
+use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_types::{Gate, KeyValues, Timestamp};
 
 use super::file_error;
 use super::source::Rows;
@@ -61,6 +65,9 @@ pub(super) struct Loading {
 struct Encoded {
     rows: u64,
     entries: Vec<KeyValues>,
+    has_large: bool,
+    /// Some rows have no entries yet, because those need large values.
+    is_partial: bool,
 }
 
 impl Loading {
@@ -95,7 +102,7 @@ impl Loading {
         });
         let mut pages = pages.buffered(PAGES_AHEAD).boxed();
         let (mut gathered, mut entries, mut bytes, mut rows, mut unsettled) = (Vec::new(), 0, 0, 0, 0);
-        let mut has_rows = false;
+        let (mut has_rows, mut is_partial) = (false, false);
         loop {
             match running.directive() {
                 Directive::Go => {}
@@ -104,6 +111,11 @@ impl Loading {
             let page = pages.next().await.transpose()?;
             let is_over = page.is_none();
             if let Some(page) = page {
+                if page.has_large && !catalog.has(Gate::Catalog3) {
+                    let message = "a backup with large values needs version 3 of the cluster";
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+                }
+                is_partial |= page.is_partial;
                 rows += page.rows;
                 entries += page.entries.iter().map(KeyValues::len).sum::<usize>();
                 bytes += page.entries.iter().map(KeyValues::bytes).sum::<usize>();
@@ -127,12 +139,58 @@ impl Loading {
                 break;
             }
         }
+        if is_partial {
+            services.wait_until(self.settle(services).await?).await?;
+            match self.index_large_values(services, running, catalog).await? {
+                Directive::Go => {}
+                stopped => return Ok(stopped),
+            }
+        }
         if has_rows {
             services.wait_until(self.settle(services).await?).await?;
             for table in &self.tables {
                 for index in table.all_indexes() {
                     backfill::touch_shards(services, catalog, table, index).await?;
                 }
+            }
+        }
+        Ok(Directive::Go)
+    }
+
+    /// Writes the entries that need large values.
+    async fn index_large_values(
+        &self,
+        services: &DdlServices,
+        running: &Running,
+        catalog: &CatalogSnapshot,
+    ) -> Result<Directive> {
+        let tables: Vec<&TableRef> = self.tables.iter().filter(|table| !table.indexes.is_empty()).collect();
+        for (table, encoder) in tables.into_iter().zip(self.encoders.iter()) {
+            let mut rest = Some(rows::row_span(catalog, table)?);
+            while let Some(span) = rest {
+                match running.directive() {
+                    Directive::Go => {}
+                    stopped => return Ok(stopped),
+                }
+                let txn = services
+                    .kv
+                    .begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
+                let request = ScanRequest {
+                    span: span.clone(),
+                    reverse: false,
+                    limit: PAGE_ROWS,
+                    locking: Locking::PLAIN,
+                };
+                let mut page = txn.scan(request).await.map_err(sql_error)?;
+                page.rows = picked(&page.rows, encoder, true)?;
+                let page = inline_page(&*txn, &encoder.reader, &span, page).await?;
+                rest = page.resume;
+                let entries = encoder.encode(&page.rows)?.1;
+                if !entries.is_empty() {
+                    let at = services.kv.now().map_err(sql_error)?.earliest();
+                    services.kv.fill(at, running.lease_end(), vec![entries]).await.map_err(sql_error)?;
+                }
+                services.pace.rest().await;
             }
         }
         Ok(Directive::Go)
@@ -154,13 +212,17 @@ impl Loading {
         let made = tokio::spawn(async move {
             let moved = moved(page, &storages)?;
             let mut entries = Vec::with_capacity(1 + encoders.len());
+            let rows = moved.iter().filter(|(key, _)| !keys::pieces::contains(key)).count();
+            let has_large = rows < moved.len() || moved.iter().any(|(_, value)| has_references(value));
+            let mut is_partial = false;
             for encoder in &*encoders {
-                entries.push(encoder.encode(&moved)?.1);
+                let ready = if has_large { picked(&moved, encoder, false)? } else { moved.clone() };
+                is_partial |= ready.len() < rows;
+                entries.push(encoder.encode(&ready)?.1);
             }
-            let rows = moved.len() as u64;
             entries.push(moved);
             entries.retain(|entries| !entries.is_empty());
-            Ok(Encoded { rows, entries })
+            Ok(Encoded { rows: rows as u64, entries, has_large, is_partial })
         });
         async move { made.await.map_err(|e| SqlError::internal(format!("rows were not made: {e}")))? }.boxed()
     }
@@ -178,4 +240,15 @@ fn moved(page: KeyValues, storages: &BTreeMap<u64, u64>) -> Result<KeyValues> {
         }
     }
     Ok(KeyValues::new(keys.finish().into_bytes(), values, ends))
+}
+
+/// The rows of a page whose entries need large values, or those whose entries do not.
+fn picked(page: &KeyValues, encoder: &Encoder, needs_large: bool) -> Result<KeyValues> {
+    let mut rows = Vec::new();
+    for (key, value) in page.iter().filter(|(key, _)| !keys::pieces::contains(key)) {
+        if encoder.reader.large_values(key, value)?.is_empty() != needs_large {
+            rows.push((key, value));
+        }
+    }
+    Ok(rows.into_iter().collect())
 }

@@ -19,18 +19,32 @@ pub(super) struct Rows {
     ahead: Option<JoinHandle<std::result::Result<ScanPage, KvError>>>,
     page: KeyValues,
     at: usize,
+    /// The spans behind the one that is being read.
+    later: std::vec::IntoIter<Span>,
 }
 
 impl Rows {
     pub(super) fn new(kv: &dyn Kv, at: Timestamp, span: Span) -> Rows {
+        Rows::of_spans(kv, at, vec![span])
+    }
+
+    /// The rows of ascending spans.
+    pub(super) fn of_spans(kv: &dyn Kv, at: Timestamp, spans: Vec<Span>) -> Rows {
         let options = ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false };
-        let mut rows =
-            Rows { txn: kv.begin_read_only(options).into(), ahead: None, page: KeyValues::default(), at: 0 };
-        rows.read(span);
+        let mut rows = Rows {
+            txn: kv.begin_read_only(options).into(),
+            ahead: None,
+            page: KeyValues::default(),
+            at: 0,
+            later: spans.into_iter(),
+        };
+        rows.read(None);
         rows
     }
 
-    fn read(&mut self, span: Span) {
+    /// Begins to read the rest of a span, or else the next span.
+    fn read(&mut self, rest: Option<Span>) {
+        let Some(span) = rest.or_else(|| self.later.next()) else { return };
         let txn = Arc::clone(&self.txn);
         let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS, locking: Locking::PLAIN };
         self.ahead = Some(tokio::spawn(async move { txn.scan(request).await }));
@@ -44,9 +58,7 @@ impl Rows {
             let read = ahead.await.map_err(|e| SqlError::internal(format!("rows were not read: {e}")))?;
             let ScanPage { rows, resume } = read.map_err(sql_error)?;
             (self.page, self.at) = (rows, 0);
-            if let Some(rest) = resume {
-                self.read(rest);
-            }
+            self.read(resume);
         }
         Ok(())
     }
@@ -95,11 +107,11 @@ impl Changes {
         kv: &dyn Kv,
         until: Timestamp,
         since: Option<Timestamp>,
-        span: &Span,
+        spans: &[Span],
         wanted: Option<Vec<IndexReader>>,
     ) -> Changes {
-        let before = since.map(|since| Rows::new(kv, since, span.clone()));
-        Changes { now: Rows::new(kv, until, span.clone()), before, wanted, last: Vec::new() }
+        let before = since.map(|since| Rows::of_spans(kv, since, spans.to_vec()));
+        Changes { now: Rows::of_spans(kv, until, spans.to_vec()), before, wanted, last: Vec::new() }
     }
 
     fn is_wanted(&self, key: &[u8]) -> Result<bool> {
@@ -134,9 +146,10 @@ impl Changes {
             is_over = false;
             let read = [self.now.head().filter(|_| in_now), old.filter(|_| in_before)];
             bytes += read.iter().flatten().map(|(key, value)| key.len() + value.len()).sum::<usize>();
-            if self.is_wanted(key)? {
+            let is_piece = meridian_keys::pieces::contains(key);
+            if is_piece || self.is_wanted(key)? {
                 let value = self.now.head().filter(|_| in_now).map(|(_, value)| value);
-                seen += u64::from(in_now);
+                seen += u64::from(in_now && !is_piece);
                 if value != old.filter(|_| in_before).map(|(_, value)| value) {
                     file.push(storage, key, value);
                 }

@@ -13,7 +13,7 @@ use meridian_backup::{
 use meridian_catalog::{CatalogSnapshot, DatabaseId, JobPhase, Object, TableId, TableRef};
 use meridian_datum::{Result, SqlError};
 use meridian_exec::sql_error;
-use meridian_exec::table::{IndexReader, Prefix};
+use meridian_exec::table::{IndexReader, Prefix, pieces_span};
 use meridian_keys::large_object::Space;
 use meridian_keys::{DescriptorId, JobId, SystemKey};
 use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions};
@@ -111,10 +111,13 @@ pub(super) struct Family {
 }
 
 impl Family {
-    /// The keys of its rows.
-    pub(super) fn span(&self, catalog: &CatalogSnapshot, storage: u32) -> Result<Span> {
-        let Some(root) = &self.root else { return Ok(Space::of(storage).span()) };
-        Ok(Span::prefix(&Prefix::of(catalog, root, &root.primary)?.start().finish()))
+    /// The keys of its rows and of their large values, ascending.
+    pub(super) fn spans(&self, catalog: &CatalogSnapshot, storage: u32) -> Result<Vec<Span>> {
+        let Some(root) = &self.root else { return Ok(vec![Space::of(storage).span()]) };
+        let mut spans = vec![Span::prefix(&Prefix::of(catalog, root, &root.primary)?.start().finish())];
+        spans.extend(self.tables.iter().map(|table| pieces_span(table)));
+        spans.sort_by(|a, b| a.start.cmp(&b.start));
+        Ok(spans)
     }
 
     /// Whether an earlier backup has all of it under this storage.
@@ -255,15 +258,16 @@ async fn write_once(
             _ => None,
         };
         next = None;
-        let mut span = family.span(&catalog, storage)?;
+        let mut spans = family.spans(&catalog, storage)?;
         if let Some(from) = from {
-            span.start = from;
+            let rest = Span::new(from, None);
+            spans = spans.iter().map(|span| span.intersect(&rest)).filter(|span| !span.is_empty()).collect();
         }
         let is_whole = !is_known(storage, family);
         let since = (!is_whole).then(|| Timestamp::from_nanos(plan.since));
         let reader = |table: &TableRef| IndexReader::new(&catalog, table, &table.primary, &[]);
         let wanted = family.has_others.then(|| family.tables.iter().map(reader).collect::<Result<Vec<_>>>());
-        let mut changes = Changes::new(&*services.kv, until, since, &span, wanted.transpose()?);
+        let mut changes = Changes::new(&*services.kv, until, since, &spans, wanted.transpose()?);
         loop {
             match running.directive() {
                 Directive::Go => {}

@@ -1,0 +1,249 @@
+//! Finds the columns whose values a plan looks at. The others are only passed on, and may stay stand-ins.
+//!
+//! The search goes down from the root, and runs when a statement first meets a large value. It ends at an operator that it
+//! does not know, and all values are read below that one.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+
+use meridian_catalog::{Object, TableId};
+use meridian_datum::DataType;
+use meridian_plan::modify::{InsertSource, Modify, ModifyAction};
+use meridian_plan::partition::{Below, Level};
+use meridian_plan::physical::SetOpKind;
+use meridian_plan::{Expr, Operator as Op, Plan, StatementPlan};
+
+use super::RowWrite;
+use super::batches::Wanted;
+use crate::context::Statement;
+use crate::table::TableWriter;
+
+/// Names a node of the statement's plan.
+pub(crate) fn address<T>(node: &T) -> usize {
+    std::ptr::from_ref(node).addr()
+}
+
+/// The columns whose values the expressions look at.
+pub(crate) fn mentioned<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> Wanted {
+    let (mut open, mut found): (Vec<&Expr>, Wanted) = (exprs.into_iter().collect(), Vec::new());
+    while let Some(e) = open.pop() {
+        match e {
+            Expr::Column { index, ty } => found.push((*index, ty.clone())),
+            _ if takes_stand_in(e) => {}
+            _ => e.for_each_child(&mut |child| open.push(child)),
+        }
+    }
+    found.sort_by_key(|(at, _)| *at);
+    found.dedup_by_key(|(at, _)| *at);
+    found
+}
+
+/// Whether the expression gives the same for a column's stand-in as for its value.
+fn takes_stand_in(e: &Expr) -> bool {
+    match e {
+        // IS NULL of a composite value looks at its fields.
+        Expr::IsNull { input, .. } => {
+            matches!(&**input, Expr::Column { ty, .. } if !matches!(ty.base(), DataType::User(_) | DataType::Record))
+        }
+        Expr::Call { function, args } => match &args[..] {
+            [Expr::Column { ty, .. }] => matches!(
+                (function.def.name, ty),
+                ("octet_length", DataType::Text | DataType::Bytea) | ("length", DataType::Bytea)
+            ),
+            _ => false,
+        },
+        _ => false,
+    }
+}
+
+/// Marks the columns whose values the expressions look at.
+pub(super) fn mark<'e>(needed: &mut [bool], exprs: impl IntoIterator<Item = &'e Expr>) {
+    for (at, _) in mentioned(exprs) {
+        if let Some(needed) = needed.get_mut(at) {
+            *needed = true;
+        }
+    }
+}
+
+/// `false` if a function may replace a value between the statement's encoding of its row and the write of that row.
+pub(super) fn may_keep_pieces(stmt: &Statement) -> bool {
+    let catalog = &stmt.catalog;
+    !stmt.planned.writes_apart
+        || !stmt.planned.uses.iter().any(|id| {
+            matches!(catalog.object(*id), Some(Object::Routine(_)))
+                || catalog.table(TableId(id.0)).is_some_and(|table| !catalog.triggers(table).is_empty())
+        })
+}
+
+/// The needed output columns of the operator that reads a table at this address; `None` for all.
+pub(super) fn of_operator(stmt: &Statement, address: usize) -> Option<&Vec<bool>> {
+    let search = || {
+        let mut search = Search { stmt, open: Vec::new(), found: HashMap::new() };
+        if let StatementPlan::Query(root) = &stmt.planned.plan {
+            let is_late = stmt.planned.is_read_only && stmt.large.loads_result.load(Ordering::Relaxed);
+            search.open.push((root, vec![!is_late; root.types.len()]));
+            search.open.extend(stmt.planned.ctes.iter().map(|cte| (cte, vec![true; cte.types.len()])));
+        }
+        while let Some((plan, needed)) = search.open.pop() {
+            search.visit(plan, needed);
+        }
+        search.found
+    };
+    stmt.large.needs.get_or_init(search).get(&address)
+}
+
+struct Search<'a> {
+    stmt: &'a Statement,
+    /// Operators still to visit, with their needed output columns.
+    open: Vec<(&'a Plan, Vec<bool>)>,
+    found: HashMap<usize, Vec<bool>>,
+}
+
+/// The needed columns of a join's two inputs.
+fn sides(mut needed: Vec<bool>, left: &Plan, right: usize, on: &Option<Expr>) -> (Vec<bool>, Vec<bool>) {
+    needed.resize(left.types.len() + right, false);
+    mark(&mut needed, on);
+    let right = needed.split_off(left.types.len());
+    (needed, right)
+}
+
+impl<'a> Search<'a> {
+    fn below(&mut self, input: &'a Plan, mut needed: Vec<bool>, exprs: impl IntoIterator<Item = &'a Expr>) {
+        needed.resize(input.types.len(), false);
+        mark(&mut needed, exprs);
+        self.open.push((input, needed));
+    }
+
+    fn visit(&mut self, plan: &'a Plan, mut needed: Vec<bool>) {
+        match &plan.op {
+            // These three read for themselves what their own conditions look at.
+            Op::Scan(scan) => drop(self.found.insert(address(&**scan), needed)),
+            Op::IndexJoin(join) => drop(self.found.insert(address(&**join), needed)),
+            Op::LookupJoin(join) => {
+                self.found.insert(address(&**join), needed.clone());
+                self.below(&join.input, needed, join.key.iter().chain(&join.on));
+            }
+            Op::HashJoin(join) => {
+                let (left, right) = sides(needed, &join.left, join.right.types.len(), &join.on);
+                self.below(&join.left, left, &join.left_keys);
+                self.below(&join.right, right, &join.right_keys);
+            }
+            Op::MergeJoin(join) => {
+                let (mut left, mut right) = sides(needed, &join.left, join.right.types.len(), &join.on);
+                join.keys.iter().for_each(|(l, r)| (left[*l], right[*r]) = (true, true));
+                self.open.extend([(&join.left, left), (&join.right, right)]);
+            }
+            Op::NestedLoopJoin(join) => {
+                let (left, right) = sides(needed, &join.left, join.right.types.len(), &join.on);
+                self.open.extend([(&join.left, left), (&join.right, right)]);
+            }
+            Op::Apply(join) => {
+                let (left, right) = sides(needed, &join.left, join.right.types.len(), &join.on);
+                self.below(&join.left, left, &join.args);
+                self.open.push((&join.right, right));
+            }
+            Op::Filter { input, condition } => self.below(input, needed, [condition]),
+            Op::Project { input, exprs } => {
+                let used = exprs
+                    .iter()
+                    .zip(needed)
+                    .filter(|(e, needed)| *needed || !matches!(e, Expr::Column { .. }));
+                self.below(input, Vec::new(), used.map(|(e, _)| e));
+            }
+            Op::Aggregate(aggregate) => {
+                let calls = aggregate.aggregates.iter();
+                let args =
+                    calls.flat_map(|call| call.args.iter().chain(&call.filter).chain(&call.order_args));
+                self.below(&aggregate.input, Vec::new(), args.chain(&aggregate.group_by));
+            }
+            Op::Sort { input, keys, .. } | Op::TopN { input, keys, .. } => {
+                keys.iter().for_each(|key| needed[key.column] = true);
+                self.below(input, needed, None);
+            }
+            Op::DistinctOn { input, keys } | Op::Head { input, keys, .. } => {
+                keys.iter().for_each(|key| needed[*key] = true);
+                self.below(input, needed, None);
+            }
+            Op::Limit { input, .. } => self.below(input, needed, None),
+            Op::LockRows(lock) => {
+                self.below(&lock.input, needed, lock.marks.iter().flat_map(|mark| &mark.row))
+            }
+            Op::SetOp { kind: SetOpKind::Union, all: true, left, right, .. } => {
+                self.below(left, needed.clone(), None);
+                self.below(right, needed, None);
+            }
+            Op::Modify(modify) => self.modify(modify),
+            _ => {}
+        }
+    }
+
+    fn modify(&mut self, modify: &'a Modify) {
+        let (input, clauses) = match &modify.action {
+            ModifyAction::Insert { source: InsertSource::Query { input, .. }, .. }
+            | ModifyAction::Update { input, .. }
+            | ModifyAction::Delete { input } => (input, &[][..]),
+            ModifyAction::Merge { input, clauses } => (input, &clauses[..]),
+            ModifyAction::Insert { .. } => return,
+        };
+        let mut needed = vec![false; input.types.len()];
+        let mut writes = clauses.iter().filter_map(|clause| clause.write.as_ref()).chain([modify]);
+        if writes.all(|write| self.mark_write(write, &mut needed).is_some()) {
+            self.below(input, needed, clauses.iter().flat_map(|c| c.condition.iter().chain(&c.allowed)));
+        }
+    }
+
+    /// Marks the input columns that a write looks at. Returns `None` if it may look at all.
+    fn mark_write(&self, write: &Modify, needed: &mut [bool]) -> Option<()> {
+        let assigned: Option<Vec<usize>> = match &write.action {
+            ModifyAction::Insert { source: InsertSource::Query { row, .. }, .. } => {
+                mark(needed, row);
+                return Some(());
+            }
+            ModifyAction::Insert { .. } => return None,
+            _ if !write.table.notes.triggers.is_empty() => return None,
+            ModifyAction::Merge { .. } => return write.returning.is_none().then_some(()),
+            ModifyAction::Update { assignments, .. } => {
+                mark(needed, assignments.iter().map(|(_, e)| e));
+                Some(assignments.iter().map(|(at, _)| *at).collect())
+            }
+            ModifyAction::Delete { .. } => None,
+        };
+        mark(needed, write.returning.iter().flatten());
+        for (needed, more) in needed.iter_mut().zip(self.of_table(write, assigned.as_deref())?) {
+            *needed |= more;
+        }
+        let Some(routing) = &write.routing else { return Some(()) };
+        let mut levels: Vec<&Level> = routing.root.iter().collect();
+        while let Some(level) = levels.pop() {
+            // A row that moves to another partition takes its values along.
+            let is_assigned = |e: &Expr| matches!(e, Expr::Column { index, .. } if assigned.as_ref().is_some_and(|a| a.contains(index)));
+            if level.keys.iter().any(|key| key.any(&mut |e| is_assigned(e))) {
+                return None;
+            }
+            mark(needed, &level.keys);
+            for below in &level.below {
+                if let Below::Level(next) = below {
+                    levels.push(next);
+                }
+            }
+        }
+        for leaf in &routing.leaves {
+            let own = |at: &usize| leaf.columns.iter().position(|place| *place == Some(*at));
+            let assigned: Option<Vec<usize>> = assigned.as_ref().map(|a| a.iter().filter_map(own).collect());
+            for (place, more) in leaf.columns.iter().zip(self.of_table(&leaf.write, assigned.as_deref())?) {
+                if let Some(place) = place {
+                    *needed.get_mut(*place)? |= more;
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// By ordinal of the written table: whether the table itself or a check looks at the value.
+    fn of_table(&self, write: &Modify, assigned: Option<&[usize]>) -> Option<Vec<bool>> {
+        let writer = &TableWriter::prepared(&self.stmt.catalog, &write.table).ok()?;
+        let mut needed = RowWrite { table: &write.table, writer, assigned }.needs(self.stmt);
+        mark(&mut needed, write.checks.iter().map(|check| &check.condition));
+        Some(needed)
+    }
+}
