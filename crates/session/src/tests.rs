@@ -14,6 +14,7 @@ mod differential;
 mod foreign_keys;
 mod gates;
 mod jobs;
+mod large_values;
 mod logins;
 mod meet;
 mod missing_values;

@@ -148,8 +148,8 @@ async fn explain_tells_where_reads_have_gone() {
     let client = connect(&cluster.url(0)).await.unwrap();
     for statement in [
         "SET CLUSTER SETTING leaders.follow_clients = off",
-        "CREATE TABLE t (id int PRIMARY KEY, body text)",
-        "INSERT INTO t SELECT n, repeat('x', 10000) FROM generate_series(1, 4) n",
+        "CREATE TABLE t (id int PRIMARY KEY, body text, more text)",
+        "INSERT INTO t SELECT n, repeat('x', 5000), repeat('x', 5000) FROM generate_series(1, 4) n",
         "SELECT meridian.split_at('t', 3)",
         "SELECT meridian.transfer_leader(shard, CASE table_name WHEN 't' THEN 2 ELSE 1 END) FROM meridian.shards",
     ] {

@@ -38,6 +38,7 @@ const STATEMENTS: &[&str] = &[
     "alter table t{a} add twice int generated always as (id * 2) stored",
     "alter table t{a} add parent int references t{b} on delete set null",
     "alter table t{a} add constraint k{b} check (f{b}(n) > 0)",
+    "alter table t{a} add body text generated always as (repeat(id::text, 9000)) stored",
     "alter table t{a} replica identity full",
     "create table {s}.heir{a}_{b} (extra int check (extra > 0) no inherit) inherits (t{a})",
     "create table {s}.typed{a} of c{b}",
