@@ -33,7 +33,9 @@ pub(super) fn is_membership(function: &ResolvedFunction, all: bool) -> bool {
 
 /// The comparison and the left side of `x = $1 OR x = $2 OR ...`, which the binder makes of an IN list with parameters.
 pub(super) fn as_list(parts: &[Expr]) -> Option<(&ResolvedFunction, &Expr, Vec<&Expr>)> {
-    let Expr::Call { function, args: first } = parts.get(SHORT)? else { return None };
+    let Expr::Call { function, args: first } = parts.first().filter(|_| parts.len() > SHORT)? else {
+        return None;
+    };
     if !is_membership(function, false) || first[0].is_volatile() {
         return None;
     }

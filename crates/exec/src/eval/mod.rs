@@ -7,6 +7,7 @@
 
 mod awaited;
 mod domain;
+mod guards;
 mod membership;
 mod program;
 mod scalar;

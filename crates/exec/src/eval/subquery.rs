@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use super::awaited::{Rows, call_all, calls, is_call};
+use super::guards::Guards;
 use super::membership::{ArrayCache, is_membership};
 use super::{Row, Scope};
 use crate::context::{Ctx, Statement};
@@ -86,6 +87,9 @@ const CACHE_ENTRIES_MAX: usize = 65_536;
 
 /// Their size, with their arguments.
 const CACHE_BYTES_MAX: usize = 16 << 20;
+
+/// The subqueries of one expression that get [`Guards`]. Each evaluates the guards of those before it again.
+const GUARDED_MAX: usize = 32;
 
 /// A subquery by address, and its arguments.
 type ValueKey = (usize, Arguments);
@@ -171,8 +175,8 @@ pub(super) fn address<T>(of: &T) -> usize {
 /// What has to be answered before some expressions are evaluated.
 #[derive(Default)]
 struct Asked<'e> {
-    /// The outermost subqueries.
-    subqueries: SmallVec<[&'e Subquery; 2]>,
+    /// The outermost subqueries, in the order of evaluation.
+    subqueries: SmallVec<[(&'e Subquery, Guards<'e>); 1]>,
     /// The expressions that call functions on sequences.
     calls: SmallVec<[&'e Expr; 2]>,
 }
@@ -181,8 +185,12 @@ impl<'e> Asked<'e> {
     fn of(exprs: impl IntoIterator<Item = &'e Expr>) -> Self {
         let mut asked = Asked::default();
         for e in exprs {
+            let before = asked.subqueries.len();
             if asked.look(e) {
                 asked.calls.push(e);
+            }
+            if (1..=GUARDED_MAX).contains(&(asked.subqueries.len() - before)) && !e.is_volatile() {
+                asked.subqueries[before..].iter_mut().for_each(|(s, guards)| *guards = Guards::of(e, s));
             }
         }
         asked
@@ -193,7 +201,7 @@ impl<'e> Asked<'e> {
         let mut calls = false;
         match e {
             Expr::Subquery(s) if s.is_volatile => calls = true,
-            Expr::Subquery(s) => self.subqueries.push(s),
+            Expr::Subquery(s) => self.subqueries.push((&**s, Guards::default())),
             Expr::Const(..) | Expr::Column { .. } | Expr::Param { .. } | Expr::Outer { .. } => {}
             other => {
                 other.for_each_child(&mut |child| calls |= self.look(child));
@@ -213,8 +221,15 @@ impl<'a> Ctx<'a> {
     ) -> Result<Resolved> {
         let asked = Asked::of(exprs);
         let mut out = Resolved::none();
-        for s in asked.subqueries {
-            let answer = if s.args.is_empty() && !has_left(s) {
+        for (s, guards) in asked.subqueries {
+            let is_asked =
+                |out: &Resolved, row| guards.let_through(self.scope_with(out), Row::Batch(batch, row));
+            // Guards are not worth a look where the rows are known already.
+            let is_known = s.args.is_empty() && self.stmt.subqueries.rows.lock().contains_key(&address(s));
+            let answer = if !is_known && !batch.is_empty() && !(0..batch.len()).any(|row| is_asked(&out, row))
+            {
+                Answer::Constant(Ok(Datum::Null))
+            } else if s.args.is_empty() && !has_left(s) {
                 Answer::Constant(self.answer(s, Row::None).await)
             } else if let Some(left) = plain_left(s).filter(|_| !batch.is_empty()) {
                 match self.constant_rows(s).await {
@@ -222,19 +237,23 @@ impl<'a> Ctx<'a> {
                     Err(error) => Answer::Constant(Err(error)),
                 }
             } else {
-                let mut rows = Vec::with_capacity(batch.len());
+                let asking: Vec<u32> =
+                    (0..batch.len() as u32).filter(|row| is_asked(&out, *row as usize)).collect();
+                let mut rows = vec![Ok(Datum::Null); batch.len()];
                 let mut known = Vec::new().into_iter();
-                if batch.len() >= ops::batched::OWNERS_MIN {
-                    known = Box::pin(self.answer_together(s, batch)).await?.into_iter();
+                if asking.len() >= ops::batched::OWNERS_MIN {
+                    let some = (asking.len() < batch.len()).then(|| batch.gather(&asking));
+                    known =
+                        Box::pin(self.answer_together(s, some.as_ref().unwrap_or(batch))).await?.into_iter();
                 }
-                for row in 0..batch.len() {
+                for row in asking {
                     let answer = match known.next().flatten() {
                         Some(answer) => answer,
-                        None => self.answer(s, Row::Batch(batch, row)).await,
+                        None => self.answer(s, Row::Batch(batch, row as usize)).await,
                     };
                     out.bytes += answer.as_ref().map_or(0, Datum::heap_size);
                     out.check(self.stmt)?;
-                    rows.push(answer);
+                    rows[row as usize] = answer;
                 }
                 Answer::Rows(rows)
             };
@@ -255,8 +274,9 @@ impl<'a> Ctx<'a> {
     ) -> Result<Resolved> {
         let asked = Asked::of(exprs);
         let mut out = Resolved::none();
-        for s in asked.subqueries {
-            let answer = Box::pin(self.answer(s, row)).await;
+        for (s, guards) in asked.subqueries {
+            let is_asked = guards.let_through(self.scope_with(&out), row);
+            let answer = if is_asked { Box::pin(self.answer(s, row)).await } else { Ok(Datum::Null) };
             out.answers.push((address(s), Answer::Constant(answer)));
         }
         if !asked.calls.is_empty() {

@@ -1,4 +1,4 @@
-//! Immutable functions whose body is one expression: the body takes the place of the call.
+//! SQL functions and immutable functions whose body is one expression: the body takes the place of the call.
 //!
 //! That saves the call, and lets indexes and generated columns have such functions. Their expressions are computed wherever a
 //! row is written, where no statement can run.
@@ -76,7 +76,9 @@ impl Binder<'_> {
     /// The body of a function over these arguments; `None` where the function has to be called.
     pub(super) fn inlined(&mut self, routine: &Routine, args: &[Expr]) -> Option<Expr> {
         let desc = &routine.desc;
-        let is_plain = desc.volatility == RoutineVolatility::Immutable
+        let is_optional = desc.language == Language::Sql
+            && self.ctx.steering.enabled.has(crate::PlanMethod::FunctionInlining);
+        let is_plain = (desc.volatility == RoutineVolatility::Immutable || is_optional)
             && !(desc.is_definer || desc.returns_set || routine.gives_rows() || routine.has_outputs())
             && routine.result != DataType::Void
             && desc.settings.iter().all(|(name, _)| name == "search_path");

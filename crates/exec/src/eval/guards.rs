@@ -1,0 +1,80 @@
+//! Tells which rows get as far as a subquery, so that it is not run for a branch that is not taken.
+
+use meridian_datum::Datum;
+use meridian_plan::Expr;
+use meridian_plan::expr::Subquery;
+
+use super::{Row, Scope, calls};
+
+/// The value of an earlier operand with which evaluation goes on towards the subquery.
+#[derive(Clone, Copy)]
+enum Passes {
+    True,
+    AllBut(bool),
+    Null,
+}
+
+/// The operands of CASE, COALESCE, AND and OR that are evaluated before a subquery, in their order.
+#[derive(Default)]
+pub(super) struct Guards<'e>(Vec<(&'e Expr, Passes)>);
+
+impl<'e> Guards<'e> {
+    /// The guards of a subquery within `root`, which has nothing volatile.
+    pub(super) fn of(root: &'e Expr, subquery: &Subquery) -> Self {
+        let mut guards = Guards::default();
+        guards.find(root, subquery);
+        // Calls are answered after subqueries, and may change the session's settings.
+        guards.0.retain(|(e, _)| !calls(e) && !e.any(&mut |e| matches!(e, Expr::Session { .. })));
+        guards
+    }
+
+    fn find(&mut self, e: &'e Expr, subquery: &Subquery) -> bool {
+        let before = self.0.len();
+        let is_found = match e {
+            Expr::Subquery(s) => std::ptr::eq(&**s, subquery),
+            Expr::And(args) => args.iter().any(|arg| self.find_or_pass(arg, subquery, Passes::AllBut(false))),
+            Expr::Or(args) => args.iter().any(|arg| self.find_or_pass(arg, subquery, Passes::AllBut(true))),
+            Expr::Coalesce { args, .. } => {
+                args.iter().any(|arg| self.find_or_pass(arg, subquery, Passes::Null))
+            }
+            Expr::Case { branches, otherwise, .. } => {
+                for (when, value) in branches {
+                    if self.find_or_pass(when, subquery, Passes::True) || self.find(value, subquery) {
+                        return true;
+                    }
+                    self.0.pop();
+                    self.0.push((when, Passes::AllBut(true)));
+                }
+                self.find(otherwise, subquery)
+            }
+            _ => {
+                let mut is_found = false;
+                e.for_each_child(&mut |child| is_found = is_found || self.find(child, subquery));
+                is_found
+            }
+        };
+        if !is_found {
+            self.0.truncate(before);
+        }
+        is_found
+    }
+
+    fn find_or_pass(&mut self, e: &'e Expr, subquery: &Subquery, passes: Passes) -> bool {
+        let is_found = self.find(e, subquery);
+        if !is_found {
+            self.0.push((e, passes));
+        }
+        is_found
+    }
+
+    /// `false` if the row will not ask for the subquery. The scope has the answers of the earlier subqueries.
+    pub(super) fn let_through(&self, scope: Scope<'_>, row: Row<'_>) -> bool {
+        self.0.iter().all(|(e, passes)| match (scope.datum(e, row), passes) {
+            // The evaluation itself reports an error.
+            (Err(_), _) => true,
+            (Ok(value), Passes::True) => matches!(value, Datum::Bool(true)),
+            (Ok(value), Passes::AllBut(decisive)) => value.as_bool() != Some(*decisive),
+            (Ok(value), Passes::Null) => value.is_null(),
+        })
+    }
+}
