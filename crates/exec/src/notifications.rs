@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_plan::session::Listening;
+use parking_lot::Mutex;
 
 /// Channel names are identifiers, so they are shorter than this.
 const CHANNEL_BYTES: usize = 64;
@@ -21,20 +22,29 @@ pub type Notification = (Arc<str>, Arc<str>);
 /// The notifications and the LISTEN and UNLISTEN commands that wait for a transaction's commit.
 #[derive(Clone, Debug, Default)]
 pub struct PendingNotifications {
-    notifications: Vec<Notification>,
-    known: HashSet<Notification>,
+    /// Shared with the copies that savepoints and exception handlers hold. Each has the first `count` notifications.
+    sent: Option<Arc<Mutex<Sent>>>,
+    count: usize,
     bytes: usize,
     listens: Vec<Listening>,
 }
 
+#[derive(Debug, Default)]
+struct Sent {
+    notifications: Vec<Notification>,
+    known: HashSet<Notification>,
+}
+
 impl PendingNotifications {
     pub fn is_empty(&self) -> bool {
-        self.notifications.is_empty() && self.listens.is_empty()
+        self.count == 0 && self.listens.is_empty()
     }
 
     /// The distinct notifications, in the order of their first NOTIFY.
-    pub fn notifications(&self) -> &[Notification] {
-        &self.notifications
+    pub fn notifications(&self) -> Vec<Notification> {
+        self.sent.as_ref().map_or_else(Vec::new, |sent| {
+            sent.lock().notifications.iter().take(self.count).cloned().collect()
+        })
     }
 
     /// The LISTEN and UNLISTEN commands, in order.
@@ -61,14 +71,21 @@ impl PendingNotifications {
             return Err(SqlError::invalid_parameter("payload string too long"));
         }
         let notification: Notification = (channel.into(), payload.into());
-        if !self.known.insert(notification.clone()) {
+        let mut sent = self.sent.get_or_insert_default().lock();
+        let Sent { notifications, known } = &mut *sent;
+        for undone in notifications.drain(self.count.min(notifications.len())..) {
+            known.remove(&undone);
+        }
+        if known.contains(&notification) {
             return Ok(());
         }
         self.bytes += channel.len() + payload.len() + size_of::<Notification>() * 2;
         if self.bytes > PENDING_BYTES_MAX {
             return Err(queue_is_full());
         }
-        self.notifications.push(notification);
+        known.insert(notification.clone());
+        notifications.push(notification);
+        self.count = notifications.len();
         Ok(())
     }
 }
@@ -88,7 +105,8 @@ mod tests {
         for (channel, payload) in [("a", ""), ("b", "1"), ("a", ""), ("a", "1"), ("b", "1")] {
             pending.notify(channel, payload).unwrap();
         }
-        let sent: Vec<(&str, &str)> = pending.notifications().iter().map(|(c, p)| (&**c, &**p)).collect();
+        let sent = pending.notifications();
+        let sent: Vec<(&str, &str)> = sent.iter().map(|(c, p)| (&**c, &**p)).collect();
         assert_eq!(sent, [("a", ""), ("b", "1"), ("a", "1")]);
         assert!(pending.notify("", "").is_err());
         assert!(pending.notify(&"c".repeat(64), "").is_err());

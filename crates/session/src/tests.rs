@@ -28,6 +28,7 @@ mod replace;
 mod replay;
 mod retry;
 mod rights;
+mod routine_work;
 mod schema_time;
 mod sequences;
 mod setting_rights;

@@ -1,12 +1,12 @@
-//! Cursors of PL/pgSQL. Their rows are read when they are opened. They belong to the transaction, so that other functions and
-//! the client can fetch from them by name.
+//! Cursors of PL/pgSQL. They belong to the transaction, so that other functions and the client can fetch from them by name.
+//! Like the [rows of a loop](super::feed), theirs are read as they are fetched, until another statement runs or the call ends.
 
 use super::variables::Place;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_datum::DataType;
-use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
 use meridian_plan::PlannedStatement;
 use meridian_plan::VariableType;
 use meridian_plan::routine::cursor_row;
@@ -28,12 +28,27 @@ pub struct Cursor {
 }
 
 /// What its query has given.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Read {
     rows: Rows,
     keys: Option<Keys>,
     bytes: usize,
-    _memory: crate::Holding,
+    memory: Arc<crate::Holding>,
+}
+
+impl Read {
+    /// Takes more rows, and returns how many it has.
+    fn add(&mut self, batch: &Batch) -> usize {
+        for mut row in (0..batch.len()).map(|at| batch.row(at)) {
+            if let Some(keys) = &mut self.keys {
+                keys.rows.push(row.split_off(self.rows.fields.len()));
+            }
+            self.bytes += row.iter().map(|d| d.heap_size() + size_of::<Datum>()).sum::<usize>();
+            self.rows.rows.push(row);
+        }
+        self.memory.set(self.bytes);
+        self.rows.rows.len()
+    }
 }
 
 impl Cursor {
@@ -64,7 +79,7 @@ impl<'h, 'b> Run<'h, 'b> {
         &mut self,
         name: &str,
         arguments: &[(Option<String>, Sql)],
-    ) -> Result<(Rows, Option<Keys>)> {
+    ) -> Result<Rows> {
         let slot = self.frame.find(name).map(|at| self.frame.slot(at).cursor);
         let declaration = match slot {
             Some(Some(declaration)) => declaration,
@@ -106,10 +121,10 @@ impl<'h, 'b> Run<'h, 'b> {
             self.frame.declare(Slot::value(parameter, ty, value));
         }
         self.keeps_keys = true;
-        let rows = self.statement(query, Wanted::All).await;
+        let rows = self.statement(query, Wanted::AsAsked).await;
         self.keeps_keys = false;
         self.frame.leave();
-        rows.map(apart)
+        rows
     }
 
     /// The name that a variable holds, if it holds one.
@@ -144,19 +159,22 @@ impl<'h, 'b> Run<'h, 'b> {
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
         }
         let (rows, keys) = match what {
-            Opened::Own(arguments) => self.bound_rows(&cursor.path.join("."), arguments).await?,
+            Opened::Own(arguments) => apart(self.bound_rows(&cursor.path.join("."), arguments).await?),
             Opened::Query(source) => self.with_keys(source).await?,
         };
+        let rest = self.rest.take();
         let bytes = rows.rows.iter().flatten().map(|d| d.heap_size() + size_of::<Datum>()).sum();
         let others: usize = self.cursors(|cursors| cursors.open.values().map(|open| open.read.bytes).sum());
         self.host.statement().memory.check(others + bytes)?;
         let memory = self.host.statement().memory.node().holding();
         memory.set(bytes);
-        self.stand(&cursor.path.join("."), keys.as_ref(), None);
+        self.stand_on(&cursor.path.join("."), keys.as_ref().map(|keys| keys.at(None)));
         let declared = self.frame.slot(place.slot).cursor.map(|declaration| &declaration.what);
         let scrolls = scrolls && !matches!(declared, Some(Declared::Cursor { scrolls: false, .. }));
-        let opened = Cursor { read: Arc::new(Read { rows, keys, bytes, _memory: memory }), at: 0, scrolls };
+        let opened =
+            Cursor { read: Arc::new(Read { rows, keys, bytes, memory: Arc::new(memory) }), at: 0, scrolls };
         self.cursors(|cursors| cursors.open.insert(name.clone(), opened));
+        self.open_query = rest.map(|rest| (name.clone(), rest));
         // A constant that has its name is left alone.
         if self.held_name(place).is_some() {
             return Ok(());
@@ -164,6 +182,41 @@ impl<'h, 'b> Run<'h, 'b> {
         let ty = self.frame.type_at(place).unwrap_or(DataType::Text);
         let name = self.convert(Datum::from(name), &DataType::Text, &ty).await?;
         self.frame.set(place, name)
+    }
+
+    /// Runs the open query until its cursor has so many rows.
+    pub(super) async fn fill_cursor(&mut self, wanted: usize) -> Result<()> {
+        while let Some((name, mut rest)) = self.open_query.take() {
+            let batch = match rest.first.take() {
+                None => rest.execution.next().await?,
+                first => first,
+            };
+            rest.execution.leave_place();
+            let Some(batch) = batch else { break };
+            let added = self.cursors(|cursors| {
+                let count = Arc::make_mut(&mut cursors.open.get_mut(&name)?.read).add(&batch);
+                Some((count, cursors.open.values().map(|open| open.read.bytes).sum::<usize>()))
+            });
+            let Some((count, bytes)) = added else { break };
+            self.host.statement().memory.check(bytes)?;
+            self.open_query = Some((name, rest));
+            if count >= wanted {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The rows that a move needs, if the cursor's query has yet to give some of them.
+    fn rows_lacking(&self, name: &str, direction: Direction) -> Option<usize> {
+        self.open_query.as_ref().filter(|(running, _)| running == name)?;
+        let (at, count) =
+            self.cursors(|cursors| cursors.open.get(name).map(|open| (open.at, open.read.rows.rows.len())))?;
+        let wanted = match direction {
+            Direction::Relative(by) | Direction::Counted(by) => at.saturating_add_signed(by as isize),
+            Direction::Absolute(n) => usize::try_from(n).unwrap_or(usize::MAX),
+        };
+        (wanted > count).then_some(wanted)
     }
 
     pub(super) async fn fetch(
@@ -186,6 +239,9 @@ impl<'h, 'b> Run<'h, 'b> {
             Direction::Counted(n) => Direction::Counted(n * times),
             Direction::Absolute(n) => Direction::Absolute(n * times),
         };
+        if let Some(wanted) = self.rows_lacking(&name, direction) {
+            Box::pin(self.fill_cursor(wanted)).await?;
+        }
         let moved = self.cursors(|cursors| {
             let open = cursors.open.get_mut(&name)?;
             let count = open.read.rows.rows.len() as i64;
@@ -221,11 +277,7 @@ impl<'h, 'b> Run<'h, 'b> {
     }
 
     /// Notes on which of its rows a cursor stands.
-    pub(super) fn stand(&mut self, cursor: &str, keys: Option<&Keys>, row: Option<usize>) {
-        self.stand_on(cursor, keys.map(|keys| keys.at(row)));
-    }
-
-    fn stand_on(&mut self, cursor: &str, key: Option<RowValue>) {
+    pub(super) fn stand_on(&mut self, cursor: &str, key: Option<RowValue>) {
         let Some(key) = key else { return };
         let name = cursor_row(cursor);
         if self.frame.find(&name).is_none() {
@@ -237,6 +289,7 @@ impl<'h, 'b> Run<'h, 'b> {
 
     pub(super) async fn close(&mut self, cursor: &Target) -> Result<()> {
         let name = self.cursor_name(cursor)?;
+        self.open_query.take_if(|(running, _)| *running == name);
         if self.cursors(|cursors| cursors.open.remove(&name)).is_none() {
             Box::pin(self.ask_session("CLOSE", &name)).await?;
         }

@@ -92,8 +92,11 @@ impl Feed {
 }
 
 impl Run<'_, '_> {
-    /// Reads the queries of the running loops to their ends.
+    /// Reads the queries of the running loops and cursors to their ends.
     pub(super) async fn read_ahead(&mut self) -> Result<()> {
+        if self.open_query.is_some() {
+            Box::pin(self.fill_cursor(usize::MAX)).await?;
+        }
         // Each query has ended those before it, so only one can be running.
         let Some(feed) = self.feeds.iter_mut().find(|feed| feed.rest.is_some()) else { return Ok(()) };
         let mut memory = self.host.statement().memory.reservation();

@@ -8,7 +8,7 @@ use meridian_plan::routine::syntax::{Over, Sql, Step, Target};
 
 use super::Wanted;
 use super::feed::Feed;
-use super::sql::Keys;
+use super::sql::{Keys, apart};
 use super::steps::{Flow, Run};
 use super::variables::{Fields, Place, RowValue, Slot};
 
@@ -75,13 +75,14 @@ impl<'h, 'b> Run<'h, 'b> {
                 self.rows(label, targets, (rows.fields, feed), None, steps).await
             }
             Over::Cursor { variable, cursor, arguments } => {
-                let (rows, keys) = Box::pin(self.bound_rows(cursor, arguments)).await?;
+                let mut rows = Box::pin(self.bound_rows(cursor, arguments)).await?;
+                let feed = Feed::new(std::mem::take(&mut rows.rows), self.rest.take());
+                let (rows, keys) = apart(rows);
                 self.frame.enter(label.unwrap_or(""));
                 self.frame.declare(Slot::new(variable, VariableType::Record));
                 let target = [Target { path: vec![variable.clone()], subscripts: Vec::new() }];
                 let keys = keys.as_ref().map(|keys| (cursor.as_str(), keys));
-                let done =
-                    self.rows(label, &target, (rows.fields, Feed::new(rows.rows, None)), keys, steps).await;
+                let done = self.rows(label, &target, (rows.fields, feed), keys, steps).await;
                 self.frame.leave();
                 done
             }
@@ -196,13 +197,15 @@ impl<'h, 'b> Run<'h, 'b> {
         steps: &'b [Step],
     ) -> Result<Flow> {
         let (feed, mut runs, mut end) = (self.feeds.len() - 1, false, Flow::Next);
-        for at in 0.. {
-            let Some(values) = self.feeds[feed].next().await? else { break };
+        while let Some(mut values) = self.feeds[feed].next().await? {
             runs = true;
-            self.put_row(targets, RowValue { fields: fields.clone(), values }).await?;
             if let Some((cursor, keys)) = keys {
-                self.stand(cursor, Some(keys), Some(at));
+                self.stand_on(
+                    cursor,
+                    Some(RowValue { fields: keys.fields.clone(), values: values.split_off(fields.len()) }),
+                );
             }
+            self.put_row(targets, RowValue { fields: fields.clone(), values }).await?;
             match self.round(label, steps).await? {
                 After::Again => {}
                 After::Left => break,

@@ -19,7 +19,7 @@ use super::{Outcome, Wanted};
 use crate::eval::Row;
 
 /// The rows of a statement with their columns.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Rows {
     /// The statement, with its text.
     pub(super) query: (Arc<str>, Arc<PlannedStatement>),
@@ -180,7 +180,7 @@ impl<'h, 'b> Run<'h, 'b> {
     /// The rows of a cursor's query, and apart from them their keys, where each is a row of one table.
     pub(super) async fn with_keys(&mut self, source: &Source) -> Result<(Rows, Option<Keys>)> {
         self.keeps_keys = true;
-        let rows = self.source(source, Wanted::All).await;
+        let rows = self.source(source, Wanted::AsAsked).await;
         self.keeps_keys = false;
         rows.map(apart)
     }
@@ -363,7 +363,7 @@ fn has_domain(ty: &DataType) -> bool {
 }
 
 /// The keys of the rows of a cursor.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Keys {
     pub(super) fields: Fields,
     pub(super) rows: Vec<Vec<Datum>>,

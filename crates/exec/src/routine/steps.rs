@@ -34,8 +34,10 @@ pub struct Run<'h, 'b> {
     pub(super) casts: &'b Kept,
     /// The rows of the loops around this place, the innermost last.
     pub(super) feeds: Vec<Feed>,
-    /// The query that has just been run with [`Wanted::AsAsked`], until its loop takes it.
+    /// The query that has just been run with [`Wanted::AsAsked`], until its loop or cursor takes it.
     pub(super) rest: Option<Box<Rest>>,
+    /// The cursor whose query is still running, by name.
+    pub(super) open_query: Option<(String, Box<Rest>)>,
     /// What RETURN NEXT and RETURN QUERY have gathered, and its memory.
     pub(super) rows: Vec<Vec<Datum>>,
     pub(super) memory: Option<Reservation>,
@@ -72,6 +74,7 @@ impl<'h, 'b> Run<'h, 'b> {
             casts,
             feeds: Vec::new(),
             rest: None,
+            open_query: None,
             rows: Vec::new(),
             memory: None,
             meter: Meter::new(),
@@ -188,6 +191,8 @@ impl<'h, 'b> Run<'h, 'b> {
         self.frame.declare(Slot::value("found", DataType::Bool, Datum::Bool(false)));
         let routine = self.routine;
         let flow = self.block(block).await?;
+        // Cursors outlive the call.
+        self.read_ahead().await?;
         let Some(routine) = routine else { return Ok(Vec::new()) };
         if routine.desc.returns_set {
             return Ok(std::mem::take(&mut self.rows));
@@ -294,6 +299,8 @@ impl<'h, 'b> Run<'h, 'b> {
             return Err(error);
         };
         self.host.statement().cancel.check()?;
+        // Its cursor was opened after the mark.
+        self.open_query = None;
         self.host.undo().await?;
         self.is_stale = true;
         self.frame.enter("");

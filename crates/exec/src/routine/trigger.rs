@@ -160,6 +160,7 @@ impl<'b> Run<'_, 'b> {
             return Err(SqlError::new(SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message)
                 .with_context(|| format!("PL/pgSQL function {}", shown(&call.trigger.routine.desc))));
         };
+        self.read_ahead().await?;
         let Some(row) = call.new.or(call.old) else { return Ok(None) };
         if values.is_empty() {
             return Ok(None);

@@ -62,12 +62,13 @@ impl Session {
             self.listening = Some(self.cancel.guard(join).await?.map_err(sql_error)?);
         }
         let mut nodes = Some(Vec::new());
-        if !pending.notifications().is_empty() {
+        let sent = pending.notifications();
+        if !sent.is_empty() {
             let t = self.transaction.as_ref().expect("a transaction of the session is open");
             let pid = self.info.lock().pid;
             nodes = match t.kv.clone().filter(|_| !t.kv_read_only) {
                 Some(kv) => {
-                    let append = notifications.append(&*kv, database, pid, pending.notifications());
+                    let append = notifications.append(&*kv, database, pid, &sent);
                     Some(self.cancel.guard(append).await??)
                 }
                 None => None,
@@ -83,7 +84,7 @@ impl Session {
         let pid = self.info.lock().pid;
         let nodes = match nodes {
             Some(nodes) => nodes,
-            None => notifications.append_alone(database, pid, pending.notifications()).await?,
+            None => notifications.append_alone(database, pid, &pending.notifications()).await?,
         };
         let mut info = self.info.lock();
         for change in pending.listens() {

@@ -1,0 +1,30 @@
+//! The rows that routines and conditional subqueries read.
+
+use super::{World, run_block};
+
+#[tokio::test]
+async fn rows_that_are_not_wanted_are_not_read() {
+    const ROWS: u64 = 40_000;
+    let world = World::new().await;
+    let mut root = world.session().await;
+    run_block(&mut root, "create table t (a int primary key, b int)").await;
+    run_block(&mut root, &format!("insert into t select g, g from generate_series(1, {ROWS}) g")).await;
+    let (count, mut before) =
+        ("select seq_tup_read + idx_tup_fetch from pg_stat_user_tables where relname = 't'", 0);
+    for steps in [
+        "select * into r from t",
+        "for r in select * from t loop exit when r.a = 5; end loop",
+        "for q in c loop exit; end loop",
+        "open c; fetch c into r; close c",
+        "perform coalesce(n, (select sum(b) from t))",
+    ] {
+        let sql = format!(
+            "do $$ declare r record; n int := 1; c cursor for select * from t; begin {steps}; end $$"
+        );
+        let out = run_block(&mut root, &sql).await;
+        assert!(!out.contains("ERROR"), "{steps}: {out}");
+        let read: u64 = run_block(&mut root, count).await.lines().nth(1).unwrap().trim().parse().unwrap();
+        assert!(read - before < ROWS / 2, "{steps} has read {} rows", read - before);
+        before = read;
+    }
+}
