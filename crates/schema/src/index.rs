@@ -9,15 +9,20 @@ use meridian_catalog::{
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Exclusion, key_text};
 use meridian_exec::table::{IndexReader, IndexWriter};
-use meridian_exec::{Statement, contained};
-use meridian_kv_api::{KvTxn, KvWrite, Locking};
+use meridian_exec::{Statement, contained, sql_error};
+use meridian_kv_api::{KvTxn, KvWrite, Locking, NewRows};
 use meridian_plan::ddl::NewIndex;
-use meridian_types::Key;
+use meridian_types::{Key, KeyValues};
 
 use crate::backfill;
 use crate::jobs::{Directive, Running, cancelled, is_outage};
 use crate::rows::RowPages;
 use crate::{DdlServices, create, foreign_key, near};
+
+/// Entries that a transaction loads at a time.
+const LOT_BYTES: usize = 8 << 20;
+/// Fewer entries are buffered like other writes, because a load leaves marks at its shards.
+const LOAD_BYTES_MIN: usize = 256 << 10;
 
 /// Takes a table's next numbers of columns for the expressions of a new index.
 pub(crate) fn expression_columns(desc: &mut TableDesc, new: &NewIndex) -> Vec<ColumnId> {
@@ -262,17 +267,64 @@ pub(crate) async fn backfill_in_transaction(
     if ids.is_empty() {
         return Ok(());
     }
-    let works = ids.iter().map(|id| Backfill::new(catalog, table, *id)).collect::<Result<Vec<_>>>()?;
-    let mut pages = RowPages::new(statement, table, Locking::SHARED)?;
-    while let Some((_, batch)) = pages.next().await? {
-        let rows: Vec<Vec<Datum>> = (0..batch.len()).map(|r| batch.row(r)).collect();
-        for work in &works {
-            let writes = work.entries(statement, &*statement.txn, &rows).await?;
-            statement.wait(statement.txn.write(writes)).await?;
+    if table.id.is_temporary() || !write_in_bulk(statement, catalog, table, ids).await? {
+        let works = ids.iter().map(|id| Backfill::new(catalog, table, *id)).collect::<Result<Vec<_>>>()?;
+        let mut pages = RowPages::new(statement, table, Locking::SHARED)?;
+        while let Some((_, batch)) = pages.next().await? {
+            let rows: Vec<Vec<Datum>> = (0..batch.len()).map(|r| batch.row(r)).collect();
+            for work in &works {
+                let writes = work.entries(statement, &*statement.txn, &rows).await?;
+                statement.wait(statement.txn.write(writes)).await?;
+            }
         }
     }
     for exclusion in Exclusion::of(catalog, &backfill::entries(catalog, table, ids)?)? {
         exclusion.check_all(statement, &*statement.txn, table, &mut |_| Ok(())).await?;
     }
     Ok(())
+}
+
+/// Writes the entries of all rows without a lookup for each. Returns `false` if they must be written one by one, which
+/// names a duplicate key. The entries written so far may stay then.
+async fn write_in_bulk(
+    statement: &Statement,
+    catalog: &CatalogSnapshot,
+    table: &TableDesc,
+    ids: &[IndexId],
+) -> Result<bool> {
+    let encoder = backfill::Encoder::new(catalog, table, &backfill::entries(catalog, table, ids)?)?;
+    let is_unique = ids.iter().any(|id| table.index(*id).is_some_and(|index| index.unique));
+    let mut pages = RowPages::read_by(statement, table, encoder.reader.clone(), Locking::SHARED)?;
+    let mut is_loading = false;
+    loop {
+        let (mut lot, mut bytes): (Vec<KeyValues>, usize) = (Vec::new(), 0);
+        while bytes < LOT_BYTES
+            && let Some(page) = pages.next_stored().await?
+        {
+            let (_, entries) = encoder.encode(&page.rows)?;
+            bytes += entries.bytes();
+            lot.push(entries);
+        }
+        if bytes == 0 {
+            return Ok(true);
+        }
+        is_loading |= bytes >= LOAD_BYTES_MIN;
+        if !is_loading {
+            if !is_unique {
+                let writes = lot
+                    .into_iter()
+                    .flatten()
+                    .map(|(key, value)| KvWrite { key, value: Some(value) })
+                    .collect();
+                statement.wait(statement.txn.write(writes)).await?;
+            }
+            return Ok(!is_unique);
+        }
+        let (unique, others) = if is_unique { (lot, Vec::new()) } else { (Vec::new(), lot) };
+        let loading = statement.wait(statement.txn.clone().begin_load(NewRows { unique, others })).await?;
+        // A cancel request waits for the lot, or the transaction could not return to a savepoint.
+        if !loading.await.map_err(sql_error)? {
+            return Ok(false);
+        }
+    }
 }

@@ -7,7 +7,7 @@ use meridian_exec::Statement;
 use meridian_exec::for_schema::{TableLog, inline_page};
 use meridian_exec::table::{Decoded, IndexReader, Prefix, TableWriter};
 use meridian_keys as keys;
-use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions, ScanRequest};
+use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions, ScanPage, ScanRequest};
 use meridian_types::{Key, KeyValues, Span, limits};
 
 /// All keys of a table's storage.
@@ -34,23 +34,39 @@ impl<'a> RowPages<'a> {
     pub(crate) fn new(statement: &'a Statement, table: &TableDesc, locking: Locking) -> Result<Self> {
         let all: Vec<usize> = (0..table.columns.len()).collect();
         let reader = IndexReader::new(&statement.catalog, table, &table.primary, &all)?;
+        Self::read_by(statement, table, reader, locking)
+    }
+
+    /// The same with the columns of `reader`.
+    pub(crate) fn read_by(
+        statement: &'a Statement,
+        table: &TableDesc,
+        reader: IndexReader,
+        locking: Locking,
+    ) -> Result<Self> {
         Ok(RowPages { statement, reader, rest: Some(row_span(&statement.catalog, table)?), locking })
+    }
+
+    /// The next page, not decoded; `None` at the end.
+    pub(crate) async fn next_stored(&mut self) -> Result<Option<ScanPage>> {
+        let Some(span) = self.rest.take() else { return Ok(None) };
+        self.statement.checkpoint().await?;
+        let request = ScanRequest {
+            span: span.clone(),
+            reverse: false,
+            limit: limits::SCAN_PAGE_ROWS,
+            locking: self.locking,
+        };
+        let page = self.statement.wait(self.statement.txn.scan(request)).await?;
+        let page = inline_page(&*self.statement.txn, &self.reader, &span, page);
+        let page = self.statement.cancel.guard(page).await??;
+        self.rest = page.resume.clone();
+        Ok(Some(page))
     }
 
     /// The next page with its keys; `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<(Vec<Key>, Batch)>> {
-        while let Some(span) = self.rest.take() {
-            self.statement.checkpoint().await?;
-            let request = ScanRequest {
-                span: span.clone(),
-                reverse: false,
-                limit: limits::SCAN_PAGE_ROWS,
-                locking: self.locking,
-            };
-            let page = self.statement.wait(self.statement.txn.scan(request)).await?;
-            let page = inline_page(&*self.statement.txn, &self.reader, &span, page);
-            let page = self.statement.cancel.guard(page).await??;
-            self.rest = page.resume;
+        while let Some(page) = self.next_stored().await? {
             let mut batch = self.reader.batch(page.rows.len());
             let mut keys = Vec::with_capacity(page.rows.len());
             for (key, value) in page.rows {
