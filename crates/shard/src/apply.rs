@@ -19,7 +19,7 @@
 use meridian_keys::local;
 use meridian_paxos as paxos;
 use meridian_storage::{Family, Reader, WriteBatch};
-use meridian_types::{Ballot, Duration, GroupId, Key, Slot, Span, Timestamp, TtInterval, TxnId};
+use meridian_types::{Ballot, Duration, GroupId, Key, KeyValues, Slot, Span, Timestamp, TtInterval, TxnId};
 
 use crate::command::{Command, OutcomeRecord, StagedChunk};
 use crate::state::{self, State, class_of, outcome_key};
@@ -119,6 +119,24 @@ pub(crate) struct Emitted {
 pub(crate) struct Bugs {
     pub(crate) skips_gate: bool,
     pub(crate) counts_behind_holes: bool,
+}
+
+/// From so many writes on, their versions share two buffers instead of having two allocations each.
+const PACKED_WRITES_MIN: usize = 16;
+
+fn put_versions(batch: &mut WriteBatch, writes: &[Write], s: Timestamp) {
+if writes.len() < PACKED_WRITES_MIN {
+for w in writes { meridian_mvcc::write_version(batch, w.key.as_bytes(), s, w.value.as_deref()); }
+return;
+}
+let value_bytes: usize = writes.iter().map(|w| 1 + w.value.as_ref().map_or(0, bytes::Bytes::len)).sum();
+let (mut keys, mut values) = (Vec::new(), Vec::with_capacity(value_bytes));
+let mut ends = Vec::with_capacity(writes.len());
+for w in writes {
+meridian_mvcc::push_version((&mut keys, &mut values), w.key.as_bytes(), s, w.value.as_deref());
+ends.push((keys.len(), values.len()));
+}
+batch.put_rows(KeyValues::new(keys, values, ends));
 }
 
 impl State {
@@ -463,24 +481,15 @@ impl State {
         reader: &dyn Reader,
         batch: &mut WriteBatch,
     ) {
-        let put = |batch: &mut WriteBatch, writes: &[Write]| {
-            for w in writes {
-                meridian_mvcc::write_version(batch, w.key.as_bytes(), s, w.value.as_deref());
-            }
-        };
         for number in 0..staged_chunks {
             let bytes = reader.get(Family::Staged, &local::staged(self.group, txn, number));
             let bytes =
                 bytes.expect("the data engine can be read").expect("chunks precede their commit in the log");
             let chunk = StagedChunk::decode(bytes).expect("a chunk is written whole");
-            if number == 0 {
-                // Chunks have similar sizes. Reserve once, since growing a batch of a million writes is slow.
-                batch.reserve(chunk.writes.len() * staged_chunks as usize + writes.len());
-            }
-            put(batch, &chunk.writes);
-        }
-        put(batch, writes);
-        self.drop_staged(txn, batch);
+            put_versions(batch, &chunk.writes, s);
+}
+put_versions(batch, writes, s);
+self.drop_staged(txn, batch);
         self.show_hidden(txn, s, batch);
         self.last_commit = self.last_commit.max(s);
     }
