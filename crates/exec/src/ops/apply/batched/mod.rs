@@ -104,11 +104,13 @@ pub(crate) struct Batcher<'a> {
     plan: &'a Plan,
     /// Outer rows of the next attempt; `None` before the plan was looked at.
     owners: Option<usize>,
+/// The least rows that are read for an owner below a filter. It grows while many owners are cut.
+filtered_rows: usize,
 }
 
 impl<'a> Batcher<'a> {
     pub(crate) fn new(ctx: Ctx<'a>, plan: &'a Plan) -> Self {
-        Batcher { ctx, plan, owners: None }
+        Batcher { ctx, plan, owners: None, filtered_rows: 8 }
     }
 
     /// How many of `available` outer rows the next attempt takes; `None` if the next row is to run alone.
@@ -140,11 +142,16 @@ impl<'a> Batcher<'a> {
     /// The first `wanted` rows of the plan for each list of arguments; `None` if the attempt has failed.
     pub(crate) async fn run(&mut self, args: &[Vec<Datum>], wanted: usize) -> Result<Option<Grouped>> {
         let peak = AtomicUsize::new(1);
-        let attempt = Run { ctx: self.ctx, args, peak: &peak }.rows(self.plan, wanted).await;
+        let attempt = Run { ctx: self.ctx, args, peak: &peak, filtered_rows: self.filtered_rows }.rows(self.plan, wanted).await;
         let Some(found) = self.unless_failed(attempt)? else { return Ok(None) };
         let found = found.limited(0, wanted);
-        let pays = 2 * found.is_cut.iter().filter(|is_cut| **is_cut).count() <= args.len();
-        let fitting = args.len() * AIMED_BYTES / peak.load(Ordering::Relaxed);
+        let cut = found.is_cut.iter().filter(|is_cut| **is_cut).count();
+if 8 * cut > args.len() && self.filtered_rows < OWNER_ROWS_MAX {
+(self.filtered_rows, self.owners) = (6 * self.filtered_rows, Some(FIRST_OWNERS));
+return Ok(Some(found));
+}
+let pays = 2 * cut <= args.len();
+let fitting = args.len() * AIMED_BYTES / peak.load(Ordering::Relaxed);
         self.owners = Some(if pays { fitting.min(8 * args.len()).min(BATCH_ROWS) } else { 0 });
         Ok(Some(found))
     }
@@ -158,6 +165,7 @@ struct Run<'a> {
     args: &'a [Vec<Datum>],
     /// The size of the largest output so far.
     peak: &'a AtomicUsize,
+filtered_rows: usize,
 }
 
 /// Ends an attempt. No client sees it.
@@ -170,7 +178,12 @@ impl<'a> Run<'a> {
         Ctx { outer: &self.args[owner], ..self.ctx }
     }
 
-    /// Gives up if an operator's output grows too large.
+    /// The rows to ask of an input, so that `wanted` are likely to be left.
+fn before_filter(self, wanted: usize, drops_rows: bool) -> usize {
+if drops_rows { wanted.saturating_mul(4).max(self.filtered_rows) } else { wanted }
+}
+
+/// Gives up if an operator's output grows too large.
     fn check_size(self, rows: usize, bytes: usize) -> Result<()> {
         let bytes = bytes + rows * ROW_BYTES;
         self.peak.fetch_max(bytes, Ordering::Relaxed);
@@ -206,7 +219,7 @@ impl<'a> Run<'a> {
             Op::Values { rows } => self.values(rows, &plan.types).await,
             Op::TableFunction(function) => self.function(function, &plan.types, wanted).await,
             Op::Filter { input, condition } => {
-                let input = self.rows(input, before_filter(wanted, true)).await?;
+                let input = self.rows(input, self.before_filter(wanted, true)).await?;
                 self.filter(input, Some(condition)).await
             }
             Op::Project { input, exprs } => {
@@ -219,7 +232,7 @@ impl<'a> Run<'a> {
             }
             Op::Head { input, keys, count, counts_groups } => {
                 let (_, count) = self.bounds(None, Some(count)).await?;
-                let input = self.rows(input, before_filter(count.saturating_add(1), *counts_groups)).await?;
+                let input = self.rows(input, self.before_filter(count.saturating_add(1), *counts_groups)).await?;
                 Ok(steps::head(input, keys, count, *counts_groups))
             }
             Op::Sort { input, keys } => {
@@ -230,7 +243,7 @@ impl<'a> Run<'a> {
                 Ok(steps::sorted(self.rows(input, usize::MAX).await?.only_whole(), keys).limited(skip, pass))
             }
             Op::Distinct { input } => {
-                Ok(steps::distinct(self.rows(input, before_filter(wanted, true)).await?, &plan.types))
+                Ok(steps::distinct(self.rows(input, self.before_filter(wanted, true)).await?, &plan.types))
             }
             Op::Aggregate(aggregate) => self.aggregate(aggregate).await,
             Op::SetOp { left, right, .. } => {
@@ -240,9 +253,4 @@ impl<'a> Run<'a> {
             _ => Err(given_up()),
         }
     }
-}
-
-/// The rows to ask of an input, so that `wanted` are likely to be left.
-fn before_filter(wanted: usize, drops_rows: bool) -> usize {
-    if drops_rows { wanted.saturating_mul(4).max(8) } else { wanted }
 }

@@ -7,7 +7,7 @@ use meridian_plan::Expr;
 use meridian_plan::physical::{IndexJoin, JoinKind, LookupJoin, Scan, SpanBound, SpanKey, SpanRange, Spans};
 use meridian_types::{Key, Span};
 
-use super::{Grouped, OWNER_ROWS_MAX, Run, before_filter, given_up};
+use super::{Grouped, OWNER_ROWS_MAX, Run, given_up};
 use crate::ops::groups::columns_of;
 use crate::ops::lookup::Inner;
 use crate::ops::pairs::Pairs;
@@ -101,7 +101,7 @@ impl<'a> Run<'a> {
             }
             self.check_size(out.rows.len(), out.rows.heap_size())?;
         }
-        let limit = before_filter(wanted.min(most), scan.filter.is_some()).clamp(1, OWNER_ROWS_MAX);
+        let limit = self.before_filter(wanted.min(most), scan.filter.is_some()).clamp(1, OWNER_ROWS_MAX);
         while !spans.is_empty() {
             let later = spans.split_off(spans.len().min(POINTS_MAX));
             let request = SpansRequest {
@@ -161,7 +161,7 @@ impl<'a> Run<'a> {
     }
 
     pub(super) async fn index_join(self, join: &'a IndexJoin, wanted: usize) -> Result<Grouped> {
-        let entries = self.rows(&join.input, before_filter(wanted, join.filter.is_some())).await?;
+        let entries = self.rows(&join.input, self.before_filter(wanted, join.filter.is_some())).await?;
         let keys = entries.rows.project(&join.key);
         let (rows, pairs) = self.look_up(&join.table, IndexId::PRIMARY, &join.columns, &keys, true).await?;
         let owners = pairs.left.iter().map(|entry| entries.owners[*entry as usize]).collect();
@@ -174,7 +174,7 @@ impl<'a> Run<'a> {
         types: &[DataType],
         wanted: usize,
     ) -> Result<Grouped> {
-        let left = self.rows(&join.input, before_filter(wanted, join.kind != JoinKind::Left)).await?;
+        let left = self.rows(&join.input, self.before_filter(wanted, join.kind != JoinKind::Left)).await?;
         let keys = self.project(&left, &join.key).await?;
         let (right, pairs) =
             self.look_up(&join.table, join.index, &join.columns, &keys, join.is_point).await?;
