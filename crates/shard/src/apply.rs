@@ -125,18 +125,20 @@ pub(crate) struct Bugs {
 const PACKED_WRITES_MIN: usize = 16;
 
 fn put_versions(batch: &mut WriteBatch, writes: &[Write], s: Timestamp) {
-if writes.len() < PACKED_WRITES_MIN {
-for w in writes { meridian_mvcc::write_version(batch, w.key.as_bytes(), s, w.value.as_deref()); }
-return;
-}
-let value_bytes: usize = writes.iter().map(|w| 1 + w.value.as_ref().map_or(0, bytes::Bytes::len)).sum();
-let (mut keys, mut values) = (Vec::new(), Vec::with_capacity(value_bytes));
-let mut ends = Vec::with_capacity(writes.len());
-for w in writes {
-meridian_mvcc::push_version((&mut keys, &mut values), w.key.as_bytes(), s, w.value.as_deref());
-ends.push((keys.len(), values.len()));
-}
-batch.put_rows(KeyValues::new(keys, values, ends));
+    if writes.len() < PACKED_WRITES_MIN {
+        for w in writes {
+            meridian_mvcc::write_version(batch, w.key.as_bytes(), s, w.value.as_deref());
+        }
+        return;
+    }
+    let value_bytes: usize = writes.iter().map(|w| 1 + w.value.as_ref().map_or(0, bytes::Bytes::len)).sum();
+    let (mut keys, mut values) = (Vec::new(), Vec::with_capacity(value_bytes));
+    let mut ends = Vec::with_capacity(writes.len());
+    for w in writes {
+        meridian_mvcc::push_version((&mut keys, &mut values), w.key.as_bytes(), s, w.value.as_deref());
+        ends.push((keys.len(), values.len()));
+    }
+    batch.put_rows(KeyValues::new(keys, values, ends));
 }
 
 impl State {
@@ -487,9 +489,9 @@ impl State {
                 bytes.expect("the data engine can be read").expect("chunks precede their commit in the log");
             let chunk = StagedChunk::decode(bytes).expect("a chunk is written whole");
             put_versions(batch, &chunk.writes, s);
-}
-put_versions(batch, writes, s);
-self.drop_staged(txn, batch);
+        }
+        put_versions(batch, writes, s);
+        self.drop_staged(txn, batch);
         self.show_hidden(txn, s, batch);
         self.last_commit = self.last_commit.max(s);
     }

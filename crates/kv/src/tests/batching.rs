@@ -114,3 +114,19 @@ async fn rows_are_locked_at_once_below_serializable() {
         assert!(!txn.has_late_locks());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_late_lock_of_a_span_notices_a_new_row() {
+    for parent in [150, 500] {
+        let (fake, gateway) = warm_cluster().await;
+        store(&fake, &gateway, (0..200).map(|id| key(&[id, 0])), Some("x")).await;
+        let txn = batching(&gateway, Reads::Proved);
+        for id in 0..200 {
+            let pages = txn.scan_many(vec![Span::prefix(&key(&[id]))], Locking::EXCLUSIVE).await.unwrap();
+            assert_eq!(pages[0].rows.len(), 1);
+        }
+        assert!(reads(&fake)[1] < 80);
+        store(&fake, &gateway, [key(&[parent, 1])], Some("x")).await;
+        assert_eq!(txn.take_late_locks().await.is_ok(), parent == 500);
+    }
+}

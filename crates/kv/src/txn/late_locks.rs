@@ -11,15 +11,17 @@
 use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
-use meridian_kv_api::{KvError, LockWait, Locking, ReadLock, Reads, SpanSet};
+use meridian_kv_api::{
+    KvError, LockWait, Locking, ReadLock, Reads, ScanPage, ScanRequest, SpanSet, SpansRequest,
+};
 use meridian_shard::Write;
-use meridian_types::{Key, Span, Timestamp};
+use meridian_types::{Duration, Key, KeyValues, Span, Timestamp};
 
-use super::{LockingReader, Txn};
+use super::{LockingReader, Txn, TxnState};
 use crate::plain::CHANGED;
-use crate::read;
 use crate::series::index_of;
 use crate::snapshot::Snapshot;
+use crate::{read, sweep};
 
 /// Small locking reads that a statement makes at once. Short statements thus queue for hot rows, and never restart.
 const PROMPT_READS: usize = 64;
@@ -27,6 +29,8 @@ const PROMPT_READS: usize = 64;
 const SMALL_READ_KEYS: usize = 8;
 const BATCH_KEYS: usize = 1024;
 const BATCH_BYTES: usize = 1 << 20;
+/// Guesses from an older snapshot would be wrong more often.
+const SNAPSHOT_AGE_MAX: Duration = Duration::from_millis(200);
 /// The most memory for [`LateLocks::parents`].
 const PARENTS_BYTES: usize = 8 << 20;
 
@@ -38,6 +42,8 @@ pub(crate) struct LateLocks {
     /// The snapshot of the current batch.
     at: Option<Timestamp>,
     guesses: Vec<(Locking, BTreeMap<Key, Option<Bytes>>)>,
+    /// Guessed spans, each with all of its rows.
+    spans: Vec<(Locking, Span, KeyValues)>,
     guessed_bytes: usize,
     /// Covers the transaction's hidden writes, which no snapshot shows.
     hidden: SpanSet,
@@ -48,11 +54,13 @@ pub(crate) struct LateLocks {
 
 impl LateLocks {
     pub(super) fn is_empty(&self) -> bool {
-        self.guesses.is_empty()
+        self.guesses.is_empty() && self.spans.is_empty()
     }
 
     fn is_full(&self) -> bool {
-        self.guessed_bytes >= BATCH_BYTES || self.guesses.iter().any(|(_, keys)| keys.len() >= BATCH_KEYS)
+        self.guessed_bytes >= BATCH_BYTES
+            || self.spans.len() >= BATCH_KEYS
+            || self.guesses.iter().any(|(_, keys)| keys.len() >= BATCH_KEYS)
     }
 
     pub(super) fn end_statement(&mut self) {
@@ -118,10 +126,24 @@ impl Txn {
         late.is_allowed && late.small_reads > PROMPT_READS
     }
 
+    /// True if this node has a replica of the key, and another one leads it.
+    fn saves_a_trip(&self, key: &Key) -> bool {
+        let local = self.core.node;
+        self.core
+            .router
+            .shard(key)
+            .is_some_and(|shard| shard.leader() != Some(local) && shard.has_data_on(local))
+    }
+
+    fn guess_timestamp(&self, state: &mut TxnState) -> Result<Timestamp, KvError> {
+        let now = self.core.now()?.latest();
+        let at = state.late.at.filter(|at| *at >= now.saturating_sub(SNAPSHOT_AGE_MAX)).unwrap_or(now);
+        Ok(*state.late.at.insert(at.max(state.view.newest_seen())))
+    }
+
     /// Answers a locking read without its lock; `None` if the caller has to take the lock now.
     pub(super) async fn guess(&self, key: &Key, locking: Locking) -> Result<Option<Option<Bytes>>, KvError> {
-        let Some(shard) = self.core.router.shard(key) else { return Ok(None) };
-        let saves_a_trip = shard.leader() != Some(self.core.node) && shard.has_data_on(self.core.node);
+        let saves_a_trip = self.saves_a_trip(key);
         let is_check = locking == Locking::EXCLUSIVE || locking == Locking::KEY_SHARE;
         let (at, guesses_rows) = {
             let mut state = self.open()?;
@@ -134,24 +156,16 @@ impl Txn {
             if !(is_check || guesses_rows) || !is_of_table || state.late.hidden.contains(key) {
                 return Ok(None);
             }
-            let at = match state.late.at {
-                Some(at) => at,
-                None => self.core.now()?.latest(),
-            };
-            let at = at.max(state.view.newest_seen());
-            state.late.at = Some(at);
-            (at, guesses_rows)
+            (self.guess_timestamp(&mut state)?, guesses_rows)
         };
         let snapshot = Snapshot::new_at(self, at);
         let value = match saves_a_trip {
             true => Some(self.guess_series.get(&snapshot, key).await?),
             false => self.guess_series.get_ahead(&snapshot, key).await?,
         };
-        // A check that would fail waits for its lock: the holder may be about to make it pass.
-        let is_usable = |value: &Option<Bytes>| match is_check {
-            true => value.is_some() == (locking == Locking::KEY_SHARE),
-            false => guesses_rows,
-        };
+        // Otherwise a check that would fail waits for its lock: the holder may be about to make it pass.
+        let is_usable =
+            |value: &Option<Bytes>| guesses_rows || value.is_some() == (locking == Locking::KEY_SHARE);
         let Some(value) = value.filter(is_usable) else { return Ok(None) };
         let (value, is_full) = {
             let mut state = self.open()?;
@@ -177,6 +191,45 @@ impl Txn {
         Ok(Some(values))
     }
 
+    /// Like [`Txn::guess_all`], for spans that each fit into their page.
+    pub(super) async fn guess_spans(&self, request: &SpansRequest) -> Result<Option<Vec<ScanPage>>, KvError> {
+        let SpansRequest { ref spans, reverse, limit, locking } = *request;
+        if reverse || !spans.iter().all(|span| self.saves_a_trip(&span.start)) {
+            return Ok(None);
+        }
+        let at = {
+            let mut state = self.open()?;
+            if state.view.mode() != Reads::Proved || state.load.is_begun() {
+                return Ok(None);
+            }
+            self.guess_timestamp(&mut state)?
+        };
+        let (snapshot, mut pages) = (Snapshot::new_at(self, at), Vec::with_capacity(spans.len()));
+        for span in spans {
+            let page = self
+                .guess_series
+                .page(&snapshot, &ScanRequest { span: span.clone(), reverse, limit, locking })
+                .await?;
+            if page.resume.is_some() {
+                return Ok(None);
+            }
+            pages.push(page);
+        }
+        let is_full = {
+            let mut state = self.open()?;
+            for (span, page) in spans.iter().zip(&pages) {
+                state.late.guessed_bytes += page.rows.bytes();
+                // A copy, since the rows may be a small part of a large page.
+                state.late.spans.push((locking, span.clone(), page.rows.iter().collect()));
+            }
+            state.late.is_full()
+        };
+        if is_full {
+            self.confirm_guesses().await?;
+        }
+        Ok(Some(pages))
+    }
+
     /// Takes the locks of all open guesses.
     ///
     /// # Errors
@@ -185,7 +238,41 @@ impl Txn {
         if self.live.state.lock().late.is_empty() {
             return Ok(());
         }
-        self.note(Box::pin(self.lock_guessed()).await)
+        self.note(Box::pin(self.lock_guessed()).await)?;
+        self.note(Box::pin(self.lock_guessed_spans()).await)
+    }
+
+    async fn lock_guessed_spans(&self) -> Result<(), KvError> {
+        loop {
+            let mut guesses = self.open()?.late.spans.clone();
+            let Some(&(locking, ..)) = guesses.first() else { return Ok(()) };
+            guesses.retain(|guess| guess.0 == locking);
+            let spans = guesses.iter().map(|guess| guess.1.clone()).collect();
+            let (reader, reverse, limit) = (LockingReader::new(self, locking), false, usize::MAX);
+            let pages =
+                sweep::pages(&reader, &SpansRequest { spans, reverse, limit, locking }, false).await?;
+            for (mut page, (_, _, guessed)) in pages.into_iter().zip(&guesses) {
+                while let Some(span) = page.resume.take()
+                    && page.rows.len() <= guessed.len()
+                {
+                    let next = read::page(&reader, &ScanRequest { span, reverse, limit, locking }).await?;
+                    page = ScanPage {
+                        rows: page.rows.iter().chain(next.rows.iter()).collect(),
+                        resume: next.resume,
+                    };
+                }
+                if page.rows != *guessed {
+                    return Err(CHANGED);
+                }
+            }
+            self.check_locked_read(reader.newest(), locking).await?;
+            self.open()?
+                .late
+                .spans
+                .extract_if(.., |guess| guess.0 == locking)
+                .take(guesses.len())
+                .for_each(drop);
+        }
     }
 
     async fn lock_guessed(&self) -> Result<(), KvError> {
@@ -203,7 +290,7 @@ impl Txn {
             let reader = LockingReader::new(self, locking);
             let found = read::points(&reader, &keys).await?;
             let holds = if locking == Locking::KEY_SHARE {
-                found.iter().all(Option::is_some)
+                found.iter().map(Option::is_some).eq(guessed.iter().map(Option::is_some))
             } else {
                 found == guessed
             };

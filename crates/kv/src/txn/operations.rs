@@ -191,6 +191,9 @@ impl KvTxn for Txn {
     async fn scan_spans(&self, mut request: SpansRequest) -> Result<Vec<ScanPage>, KvError> {
         let plain = match self.reads_plainly(request.locking) {
             true => self.scan_spans_plainly(&request).await?,
+            false if self.may_guess(request.spans.len(), request.locking) => {
+                Box::pin(self.guess_spans(&request)).await?
+            }
             false => None,
         };
         let pages = match plain {

@@ -104,8 +104,8 @@ pub(crate) struct Batcher<'a> {
     plan: &'a Plan,
     /// Outer rows of the next attempt; `None` before the plan was looked at.
     owners: Option<usize>,
-/// The least rows that are read for an owner below a filter. It grows while many owners are cut.
-filtered_rows: usize,
+    /// The least rows that are read for an owner below a filter. It grows while many owners are cut.
+    filtered_rows: usize,
 }
 
 impl<'a> Batcher<'a> {
@@ -142,16 +142,18 @@ impl<'a> Batcher<'a> {
     /// The first `wanted` rows of the plan for each list of arguments; `None` if the attempt has failed.
     pub(crate) async fn run(&mut self, args: &[Vec<Datum>], wanted: usize) -> Result<Option<Grouped>> {
         let peak = AtomicUsize::new(1);
-        let attempt = Run { ctx: self.ctx, args, peak: &peak, filtered_rows: self.filtered_rows }.rows(self.plan, wanted).await;
+        let attempt = Run { ctx: self.ctx, args, peak: &peak, filtered_rows: self.filtered_rows }
+            .rows(self.plan, wanted)
+            .await;
         let Some(found) = self.unless_failed(attempt)? else { return Ok(None) };
         let found = found.limited(0, wanted);
         let cut = found.is_cut.iter().filter(|is_cut| **is_cut).count();
-if 8 * cut > args.len() && self.filtered_rows < OWNER_ROWS_MAX {
-(self.filtered_rows, self.owners) = (6 * self.filtered_rows, Some(FIRST_OWNERS));
-return Ok(Some(found));
-}
-let pays = 2 * cut <= args.len();
-let fitting = args.len() * AIMED_BYTES / peak.load(Ordering::Relaxed);
+        if 8 * cut > args.len() && self.filtered_rows < OWNER_ROWS_MAX {
+            (self.filtered_rows, self.owners) = (6 * self.filtered_rows, Some(FIRST_OWNERS));
+            return Ok(Some(found));
+        }
+        let pays = 2 * cut <= args.len();
+        let fitting = args.len() * AIMED_BYTES / peak.load(Ordering::Relaxed);
         self.owners = Some(if pays { fitting.min(8 * args.len()).min(BATCH_ROWS) } else { 0 });
         Ok(Some(found))
     }
@@ -165,7 +167,7 @@ struct Run<'a> {
     args: &'a [Vec<Datum>],
     /// The size of the largest output so far.
     peak: &'a AtomicUsize,
-filtered_rows: usize,
+    filtered_rows: usize,
 }
 
 /// Ends an attempt. No client sees it.
@@ -179,11 +181,11 @@ impl<'a> Run<'a> {
     }
 
     /// The rows to ask of an input, so that `wanted` are likely to be left.
-fn before_filter(self, wanted: usize, drops_rows: bool) -> usize {
-if drops_rows { wanted.saturating_mul(4).max(self.filtered_rows) } else { wanted }
-}
+    fn before_filter(self, wanted: usize, drops_rows: bool) -> usize {
+        if drops_rows { wanted.saturating_mul(4).max(self.filtered_rows) } else { wanted }
+    }
 
-/// Gives up if an operator's output grows too large.
+    /// Gives up if an operator's output grows too large.
     fn check_size(self, rows: usize, bytes: usize) -> Result<()> {
         let bytes = bytes + rows * ROW_BYTES;
         self.peak.fetch_max(bytes, Ordering::Relaxed);
@@ -232,7 +234,8 @@ if drops_rows { wanted.saturating_mul(4).max(self.filtered_rows) } else { wanted
             }
             Op::Head { input, keys, count, counts_groups } => {
                 let (_, count) = self.bounds(None, Some(count)).await?;
-                let input = self.rows(input, self.before_filter(count.saturating_add(1), *counts_groups)).await?;
+                let input =
+                    self.rows(input, self.before_filter(count.saturating_add(1), *counts_groups)).await?;
                 Ok(steps::head(input, keys, count, *counts_groups))
             }
             Op::Sort { input, keys } => {

@@ -184,11 +184,11 @@ impl<'a> Run<'a> {
 
     /// A LATERAL within the plan: the left rows of all owners are the owners of its right side.
     pub(super) async fn apply(self, apply: &'a Apply, types: &[DataType], wanted: usize) -> Result<Grouped> {
-        let mut left = self.rows(&apply.left, self.before_filter(wanted, apply.kind != JoinKind::Left)).await?;
+        let mut left =
+            self.rows(&apply.left, self.before_filter(wanted, apply.kind != JoinKind::Left)).await?;
         let values = self.project(&left, &apply.args).await?;
         let args: Vec<Vec<Datum>> = (0..values.len()).map(|row| values.row(row)).collect();
-        let (inner, enough) =
-            (Run { args: &args, ..self }, crate::ops::apply::rows_needed(apply));
+        let (inner, enough) = (Run { args: &args, ..self }, crate::ops::apply::rows_needed(apply));
         let right = inner.rows(&apply.right, enough).await?.limited(0, enough);
         let mut has_gaps = vec![false; self.args.len()];
         for (owner, is_cut) in left.owners.iter().zip(&right.is_cut) {
