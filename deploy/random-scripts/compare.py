@@ -20,7 +20,7 @@ from client import FAIL, SUCCESS, Answer, Server, Session, Sessions, scratch_dat
 from grammar import script
 from settings import settings_script
 
-GRAMMARS = ["rights", "queries", "routines", "families", "ddl", "large"]
+GRAMMARS = ["rights", "queries", "routines", "variables", "families", "ddl", "large"]
 # The values of the column `secret` in rights.grammar.
 SECRET = re.compile(r"\b7[0-3]0\d\b")
 
