@@ -146,8 +146,7 @@ impl CompiledPoint {
         let mut batch = self.reader().batch(1);
         self.reader().read(key.as_bytes(), &value, &mut batch)?;
         if self.reader().left_stand_ins(&batch) {
-            let wanted = large::mentioned(p.exprs.iter().chain(&p.filter));
-            batch = large::load_batch(stmt, batch, &wanted, p.locking).await?;
+            return large::select(ctx, p, batch).await;
         }
         if let Some(filter) = &p.filter {
             batch = Box::pin(ops::keep(ctx, filter, batch)).await?;

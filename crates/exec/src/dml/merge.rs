@@ -33,7 +33,8 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, clauses: &[MergeClaus
     let mut op = ops::build(ctx, input)?;
     while let Some(batch) = op.next().await? {
         ctx.stmt.checkpoint().await?;
-        memory.grow(2 * batch.heap_size() + batch.len() * target.plan.width() * 48)?;
+        // One row can always be changed, however large its values are.
+if deeds.len() + batch.len() > 1 { memory.grow(2 * batch.heap_size() + batch.len() * target.plan.width() * 48)?; }
         deeds.extend(decide(target, clauses, &targets, &batch).await?);
     }
     drop(op);

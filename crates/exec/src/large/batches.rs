@@ -6,6 +6,8 @@ use meridian_datum::{Batch, DataType, Result};
 use meridian_kv_api::Locking;
 use meridian_plan::Expr;
 
+use super::parts::Part;
+use super::pieces::PIECE_BYTES;
 use super::{in_batch, mentioned, needs, read};
 use crate::context::{Ctx, Statement};
 use crate::ops::{self, BATCH_BYTES, BoxOperator, JoinFilter, Next, Operator};
@@ -50,6 +52,7 @@ pub(crate) struct Unread {
     batch: Batch,
     next: usize,
     wanted: Wanted,
+    parts: Vec<Part>,
     locking: Locking,
 }
 
@@ -58,7 +61,7 @@ impl Unread {
     pub(crate) fn of_result(batch: Batch, types: &[DataType]) -> Self {
         Unread {
             batch,
-            next: 0,
+            next: 0, parts: Vec::new(),
             wanted: types.iter().cloned().enumerate().collect(),
             locking: Locking::PLAIN,
         }
@@ -74,27 +77,43 @@ impl Unread {
     ) -> Self {
         let mut rows = Unread { locking, ..Unread::of_result(batch, types) };
         if let Some(needed) = needs::of_operator(stmt, address) {
-            rows.wanted.retain(|(at, _)| needed[*at]);
+            rows.wanted.retain(|(at, _)| needed.columns[*at]);
+rows.parts.clone_from(&needed.parts);
         }
         rows
     }
 
+    /// The end of the next rows: as many as have about [`BATCH_BYTES`] to read.
+    fn next_end(&self) -> usize {
+        let mut bytes = 0;
+        for row in self.next..self.batch.len() {
+            for (at, _) in &self.wanted {
+                let Some(value) = StandIn::at(self.batch.column(*at), row) else { continue };
+                let part = self.parts.iter().find(|part| part.column == *at);
+                bytes += value.reference.bytes().min(part.map_or(usize::MAX, |part| part.bytes.end + PIECE_BYTES));
+            }
+            if bytes > BATCH_BYTES && row > self.next {
+                return row;
+            }
+        }
+        self.batch.len()
+    }
+
     /// The next rows; `None` at the end.
     pub(crate) async fn next(&mut self, stmt: &Statement) -> Result<Option<Batch>> {
-        let (from, mut bytes) = (self.next, 0);
-        while self.next < self.batch.len() {
-            let values =
-                self.wanted.iter().filter_map(|(at, _)| StandIn::at(self.batch.column(*at), self.next));
-            bytes += values.map(|value| value.reference.bytes()).sum::<usize>();
-            if bytes > BATCH_BYTES && self.next > from {
-                break;
-            }
-            self.next += 1;
-        }
-        if self.next == from {
+        if self.next == self.batch.len() {
             return Ok(None);
         }
-        load_batch(stmt, self.batch.slice(from..self.next), &self.wanted, self.locking).await.map(Some)
+        let (mut rows, mut has_parts) = (self.batch.slice(self.next..self.next_end()), true);
+        for part in &self.parts {
+            has_parts &= part.load(stmt, &mut rows).await? || !StandIn::is_in(rows.column(part.column));
+        }
+        if !has_parts {
+            self.parts.clear();
+            rows.truncate(self.next_end() - self.next);
+        }
+        self.next += rows.len();
+        load_batch(stmt, rows, &self.wanted, self.locking).await.map(Some)
     }
 }
 
@@ -124,7 +143,7 @@ fn passing_each_part<'a>(
         let mut rows: Vec<u32> = (0..batch.len() as u32).collect();
         for part in parts {
             let mut unread =
-                Unread { batch: batch.gather(&rows), next: 0, wanted: mentioned([part]), locking };
+                Unread { batch: batch.gather(&rows), next: 0, parts: Vec::new(), wanted: mentioned([part]), locking };
             let mut kept = Vec::new();
             while let Some(some) = unread.next(ctx.stmt).await? {
                 let passed = ops::passing(ctx, Some(part), &some).await?;

@@ -11,6 +11,7 @@
 mod batches;
 mod needs;
 mod pages;
+mod parts;
 pub(crate) mod pieces;
 mod read;
 mod rows;
@@ -27,6 +28,7 @@ pub(crate) use batches::{Loaded, Unread, keep, load_batch, passing};
 pub(crate) use needs::{address, mentioned};
 pub(crate) use pages::check_pieces;
 pub use pages::inline_page;
+pub(crate) use parts::select;
 pub use rows::load_row;
 pub(crate) use rows::{RowWrite, load_conflicting, load_referring, load_rows};
 
@@ -34,7 +36,7 @@ pub(crate) use rows::{RowWrite, load_conflicting, load_referring, load_rows};
 #[derive(Debug, Default)]
 pub(crate) struct LargeValues {
     /// By the [`address`] of an operator that reads a table: the output columns whose values are looked at.
-    needs: OnceLock<HashMap<usize, Vec<bool>>>,
+    needs: OnceLock<HashMap<usize, needs::Needs>>,
     /// The values that a writing statement has read. The pieces of an older release's value may not exist.
     found: OnceLock<Box<Mutex<HashSet<StandIn>>>>,
     /// Whoever takes the rows of the plan replaces their stand-ins.

@@ -15,8 +15,17 @@ use meridian_plan::{Expr, Operator as Op, Plan, StatementPlan};
 
 use super::RowWrite;
 use super::batches::Wanted;
+use super::parts::{Part, beginnings};
 use crate::context::Statement;
 use crate::table::TableWriter;
+
+/// What is looked at in the output of an operator that reads a table.
+#[derive(Debug, Default)]
+pub(super) struct Needs {
+    pub(super) columns: Vec<bool>,
+    /// Those of the columns whose beginning is enough.
+    pub(super) parts: Vec<Part>,
+}
 
 /// Names a node of the statement's plan.
 pub(crate) fn address<T>(node: &T) -> usize {
@@ -76,7 +85,7 @@ pub(super) fn may_keep_pieces(stmt: &Statement) -> bool {
 }
 
 /// The needed output columns of the operator that reads a table at this address; `None` for all.
-pub(super) fn of_operator(stmt: &Statement, address: usize) -> Option<&Vec<bool>> {
+pub(super) fn of_operator(stmt: &Statement, address: usize) -> Option<&Needs> {
     let search = || {
         let mut search = Search { stmt, open: Vec::new(), found: HashMap::new() };
         if let StatementPlan::Query(root) = &stmt.planned.plan {
@@ -96,7 +105,7 @@ struct Search<'a> {
     stmt: &'a Statement,
     /// Operators still to visit, with their needed output columns.
     open: Vec<(&'a Plan, Vec<bool>)>,
-    found: HashMap<usize, Vec<bool>>,
+    found: HashMap<usize, Needs>,
 }
 
 /// The needed columns of a join's two inputs.
@@ -114,13 +123,27 @@ impl<'a> Search<'a> {
         self.open.push((input, needed));
     }
 
+    /// Passes parts of columns down to their table, if nothing in between looks at those columns.
+    fn note_parts(&mut self, plan: &Plan, mut parts: Vec<Part>) {
+        match &plan.op {
+            Op::Scan(scan) => self.found.entry(address(&**scan)).or_default().parts = parts,
+            Op::IndexJoin(join) => self.found.entry(address(&**join)).or_default().parts = parts,
+            Op::Limit { input, .. } => self.note_parts(input, parts),
+            Op::Sort { input, keys, .. } | Op::TopN { input, keys, .. } => {
+                parts.retain(|part| keys.iter().all(|key| key.column != part.column));
+                self.note_parts(input, parts);
+            }
+            _ => {}
+        }
+    }
+
     fn visit(&mut self, plan: &'a Plan, mut needed: Vec<bool>) {
         match &plan.op {
             // These three read for themselves what their own conditions look at.
-            Op::Scan(scan) => drop(self.found.insert(address(&**scan), needed)),
-            Op::IndexJoin(join) => drop(self.found.insert(address(&**join), needed)),
+            Op::Scan(scan) => self.found.entry(address(&**scan)).or_default().columns = needed,
+            Op::IndexJoin(join) => self.found.entry(address(&**join)).or_default().columns = needed,
             Op::LookupJoin(join) => {
-                self.found.insert(address(&**join), needed.clone());
+                self.found.entry(address(&**join)).or_default().columns.clone_from(&needed);
                 self.below(&join.input, needed, join.key.iter().chain(&join.on));
             }
             Op::HashJoin(join) => {
@@ -144,6 +167,7 @@ impl<'a> Search<'a> {
             }
             Op::Filter { input, condition } => self.below(input, needed, [condition]),
             Op::Project { input, exprs } => {
+self.note_parts(input, beginnings(self.stmt, exprs));
                 let used = exprs
                     .iter()
                     .zip(needed)
@@ -154,7 +178,8 @@ impl<'a> Search<'a> {
                 let calls = aggregate.aggregates.iter();
                 let args =
                     calls.flat_map(|call| call.args.iter().chain(&call.filter).chain(&call.order_args));
-                self.below(&aggregate.input, Vec::new(), args.chain(&aggregate.group_by));
+                self.note_parts(&aggregate.input, beginnings(self.stmt, args.clone().chain(&aggregate.group_by)));
+self.below(&aggregate.input, Vec::new(), args.chain(&aggregate.group_by));
             }
             Op::Sort { input, keys, .. } | Op::TopN { input, keys, .. } => {
                 keys.iter().for_each(|key| needed[key.column] = true);

@@ -103,12 +103,14 @@ pub(super) fn payloads<'a>(
     })
 }
 
+/// A snapshot for a single operation serves no second one, but another at its timestamp has the pieces of its rows.
+pub(super) fn second_snapshot(stmt: &Statement, values: &[StandIn]) -> Option<Box<dyn KvTxn>> {
+    let is_spent = stmt.planned.single_operation && stmt.txn.id().is_none() && !values.iter().any(is_temporary);
+    stmt.txn.read_timestamp().filter(|_| is_spent).map(|at| snapshot(stmt, ReadBound::At(at)))
+}
+
 async fn as_rows_were_read(stmt: &Statement, values: &[StandIn], locking: Locking) -> Result<Payloads> {
-    // A snapshot for a single operation serves no second one, but its timestamp has the pieces of its rows.
-    let is_spent =
-        stmt.planned.single_operation && stmt.txn.id().is_none() && !values.iter().any(is_temporary);
-    if let Some(at) = stmt.txn.read_timestamp().filter(|_| is_spent) {
-        let then = snapshot(stmt, ReadBound::At(at));
+    if let Some(then) = second_snapshot(stmt, values) {
         return match Source::Txn(&*then, Locking::PLAIN).read(values).await {
             // It is the last commit of the rows' shard, which the shard of the pieces may have forgotten.
             Err(error) if error.state == SqlState::SNAPSHOT_TOO_OLD => {

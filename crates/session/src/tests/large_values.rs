@@ -57,6 +57,7 @@ async fn a_value_is_read_only_where_it_is_looked_at() {
     }
     for sql in [
         "select sum(octet_length(body)) from t where body is not null",
+        "select left(body, 0) from t",
         "update t set n = id",
         "select md5(body) from t where n = 2",
         "select * from t order by n desc limit 1",
