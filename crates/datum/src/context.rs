@@ -238,14 +238,15 @@ impl EvalContext {
         Ok(())
     }
 
-    /// Runs an evaluation that may be stopped at any tick. It may hold twice the statement's limit, since a value is copied once
-    /// when it is complete.
+    /// Runs an evaluation that may be stopped at any tick. It may hold three times the statement's limit: an
+    /// argument, the result, and the copy that is made of a complete value.
     ///
     /// # Errors
     /// The errors of the work, 53200 and 57014.
     pub fn interruptible<T>(&self, work: impl FnOnce() -> crate::Result<T>) -> crate::Result<T> {
-        let limit = self.budget.as_ref().map_or(UNBUDGETED_BYTES_MAX, |budget| budget.limit());
-        crate::interruptible(limit.saturating_mul(2).saturating_add(WORKING_BYTES), work)
+        let limit =
+            self.budget.as_ref().map_or(2 * UNBUDGETED_BYTES_MAX, |budget| budget.limit().saturating_mul(3));
+        crate::interruptible(limit.saturating_add(WORKING_BYTES), work)
     }
 
     /// `clock_timestamp()`.

@@ -34,7 +34,9 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, clauses: &[MergeClaus
     while let Some(batch) = op.next().await? {
         ctx.stmt.checkpoint().await?;
         // One row can always be changed, however large its values are.
-if deeds.len() + batch.len() > 1 { memory.grow(2 * batch.heap_size() + batch.len() * target.plan.width() * 48)?; }
+        if deeds.len() + batch.len() > 1 {
+            memory.grow(2 * batch.heap_size() + batch.len() * target.plan.width() * 48)?;
+        }
         deeds.extend(decide(target, clauses, &targets, &batch).await?);
     }
     drop(op);

@@ -61,7 +61,8 @@ impl Unread {
     pub(crate) fn of_result(batch: Batch, types: &[DataType]) -> Self {
         Unread {
             batch,
-            next: 0, parts: Vec::new(),
+            next: 0,
+            parts: Vec::new(),
             wanted: types.iter().cloned().enumerate().collect(),
             locking: Locking::PLAIN,
         }
@@ -78,7 +79,7 @@ impl Unread {
         let mut rows = Unread { locking, ..Unread::of_result(batch, types) };
         if let Some(needed) = needs::of_operator(stmt, address) {
             rows.wanted.retain(|(at, _)| needed.columns[*at]);
-rows.parts.clone_from(&needed.parts);
+            rows.parts.clone_from(&needed.parts);
         }
         rows
     }
@@ -90,7 +91,8 @@ rows.parts.clone_from(&needed.parts);
             for (at, _) in &self.wanted {
                 let Some(value) = StandIn::at(self.batch.column(*at), row) else { continue };
                 let part = self.parts.iter().find(|part| part.column == *at);
-                bytes += value.reference.bytes().min(part.map_or(usize::MAX, |part| part.bytes.end + PIECE_BYTES));
+                bytes +=
+                    value.reference.bytes().min(part.map_or(usize::MAX, |part| part.bytes.end + PIECE_BYTES));
             }
             if bytes > BATCH_BYTES && row > self.next {
                 return row;
@@ -142,8 +144,13 @@ fn passing_each_part<'a>(
             if let Expr::And(parts) = condition { &parts[..] } else { std::slice::from_ref(condition) };
         let mut rows: Vec<u32> = (0..batch.len() as u32).collect();
         for part in parts {
-            let mut unread =
-                Unread { batch: batch.gather(&rows), next: 0, parts: Vec::new(), wanted: mentioned([part]), locking };
+            let mut unread = Unread {
+                batch: batch.gather(&rows),
+                next: 0,
+                parts: Vec::new(),
+                wanted: mentioned([part]),
+                locking,
+            };
             let mut kept = Vec::new();
             while let Some(some) = unread.next(ctx.stmt).await? {
                 let passed = ops::passing(ctx, Some(part), &some).await?;

@@ -167,7 +167,7 @@ impl<'a> Search<'a> {
             }
             Op::Filter { input, condition } => self.below(input, needed, [condition]),
             Op::Project { input, exprs } => {
-self.note_parts(input, beginnings(self.stmt, exprs));
+                self.note_parts(input, beginnings(self.stmt, exprs));
                 let used = exprs
                     .iter()
                     .zip(needed)
@@ -178,8 +178,11 @@ self.note_parts(input, beginnings(self.stmt, exprs));
                 let calls = aggregate.aggregates.iter();
                 let args =
                     calls.flat_map(|call| call.args.iter().chain(&call.filter).chain(&call.order_args));
-                self.note_parts(&aggregate.input, beginnings(self.stmt, args.clone().chain(&aggregate.group_by)));
-self.below(&aggregate.input, Vec::new(), args.chain(&aggregate.group_by));
+                self.note_parts(
+                    &aggregate.input,
+                    beginnings(self.stmt, args.clone().chain(&aggregate.group_by)),
+                );
+                self.below(&aggregate.input, Vec::new(), args.chain(&aggregate.group_by));
             }
             Op::Sort { input, keys, .. } | Op::TopN { input, keys, .. } => {
                 keys.iter().for_each(|key| needed[key.column] = true);

@@ -28,7 +28,8 @@ pub(super) struct Part {
 
 /// The value of an argument that is the same for the whole statement, unless it is negative.
 fn constant(stmt: &Statement, e: &Expr) -> Option<usize> {
-    let varies = |e: &Expr| !matches!(e, Expr::Const(..) | Expr::Param { .. } | Expr::Cast { .. } | Expr::Call { .. });
+    let varies =
+        |e: &Expr| !matches!(e, Expr::Const(..) | Expr::Param { .. } | Expr::Cast { .. } | Expr::Call { .. });
     if e.is_volatile() || e.any(&mut |e| varies(e)) {
         return None;
     }
@@ -41,17 +42,24 @@ fn constant(stmt: &Statement, e: &Expr) -> Option<usize> {
 /// The part that an expression takes, if it is such a call on a column.
 fn taken_by(stmt: &Statement, e: &Expr) -> Option<Part> {
     let Expr::Call { function, args } = e else { return None };
-    let (Expr::Column { index, ty: ty @ (DataType::Text | DataType::Bytea) }, bounds) = args.split_first()? else {
+    let (Expr::Column { index, ty: ty @ (DataType::Text | DataType::Bytea) }, bounds) = args.split_first()?
+    else {
         return None;
     };
     let (from, count) = match (function.def.name, bounds) {
         ("left", [count]) => (0, constant(stmt, count)?),
-        ("substr" | "substring", [from, count]) => (constant(stmt, from)?.saturating_sub(1), constant(stmt, count)?),
+        ("substr" | "substring", [from, count]) => {
+            (constant(stmt, from)?.saturating_sub(1), constant(stmt, count)?)
+        }
         _ => return None,
     };
     // A character has up to four bytes.
     let is_text = *ty == DataType::Text;
-    Some(Part { column: *index, is_text, bytes: if is_text { 0..4 * (from + count) } else { from..from + count } })
+    Some(Part {
+        column: *index,
+        is_text,
+        bytes: if is_text { 0..4 * (from + count) } else { from..from + count },
+    })
 }
 
 /// The columns of which the expressions look only at the beginning.
@@ -81,16 +89,19 @@ impl Part {
     async fn read(&self, stmt: &Statement, values: &[StandIn]) -> Result<Option<Vec<Datum>>> {
         let mut keys = Vec::new();
         for value in values {
-            if stmt.txn.id().is_some() && stmt.txn.may_have_written(&Span::prefix(&Key::copy_from(&value.prefix))) {
+            if stmt.txn.id().is_some()
+                && stmt.txn.may_have_written(&Span::prefix(&Key::copy_from(&value.prefix)))
+            {
                 return Ok(None);
             }
             keys.extend(self.numbers(value).map(|number| meridian_keys::pieces::key(&value.prefix, number)));
         }
         let then = read::second_snapshot(stmt, values);
-        let mut stored = match stmt.wait(then.as_deref().unwrap_or(&*stmt.txn).multi_get(keys, Locking::PLAIN)).await {
-            Err(error) if error.state == SqlState::SNAPSHOT_TOO_OLD => return Ok(None),
-            stored => stored?.into_iter(),
-        };
+        let mut stored =
+            match stmt.wait(then.as_deref().unwrap_or(&*stmt.txn).multi_get(keys, Locking::PLAIN)).await {
+                Err(error) if error.state == SqlState::SNAPSHOT_TOO_OLD => return Ok(None),
+                stored => stored?.into_iter(),
+            };
         let part = |value: &StandIn| {
             let mut content = Vec::new();
             for number in self.numbers(value) {
@@ -108,7 +119,11 @@ impl Part {
     }
 
     /// Replaces the stand-ins of its column by their parts, and returns whether it has.
-    pub(super) fn load<'a>(&'a self, stmt: &'a Statement, batch: &'a mut Batch) -> BoxFuture<'a, Result<bool>> {
+    pub(super) fn load<'a>(
+        &'a self,
+        stmt: &'a Statement,
+        batch: &'a mut Batch,
+    ) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
             let (rows, column) = (batch.len(), batch.column(self.column));
             let values: Vec<StandIn> = (0..rows).filter_map(|row| StandIn::at(column, row)).collect();
@@ -119,7 +134,9 @@ impl Part {
             let Some(parts) = self.read(stmt, &values).await? else { return Ok(false) };
             let (mut parts, mut loaded) = (parts.into_iter(), column.new_like(rows));
             for row in 0..rows {
-                loaded.push(StandIn::at(column, row).and_then(|_| parts.next()).unwrap_or_else(|| column.get(row)));
+                loaded.push(
+                    StandIn::at(column, row).and_then(|_| parts.next()).unwrap_or_else(|| column.get(row)),
+                );
             }
             let mut columns = std::mem::take(batch).into_columns();
             columns[self.column] = loaded;
@@ -130,7 +147,11 @@ impl Part {
 }
 
 /// Filters and projects the row of a point query, which has stand-ins.
-pub(crate) fn select<'a>(ctx: Ctx<'a>, plan: &'a PointSelect, row: Batch) -> BoxFuture<'a, Result<Option<Batch>>> {
+pub(crate) fn select<'a>(
+    ctx: Ctx<'a>,
+    plan: &'a PointSelect,
+    row: Batch,
+) -> BoxFuture<'a, Result<Option<Batch>>> {
     Box::pin(async move {
         let stmt = ctx.stmt;
         let mut row = load_batch(stmt, row, &mentioned(&plan.filter), plan.locking).await?;
@@ -140,7 +161,7 @@ pub(crate) fn select<'a>(ctx: Ctx<'a>, plan: &'a PointSelect, row: Batch) -> Box
         let mut exprs = plan.exprs.clone();
         for e in &mut exprs {
             // A later part of a bytea is the call's result, and needs none of the pieces before it.
-                        let part = taken_by(stmt, e).filter(|part| part.bytes.start > 0 && stmt.planned.is_read_only);
+            let part = taken_by(stmt, e).filter(|part| part.bytes.start > 0 && stmt.planned.is_read_only);
             let Some(part) = part else { continue };
             let mut own = row.project(&[part.column]);
             let part = Part { column: 0, ..part };
