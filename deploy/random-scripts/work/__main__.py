@@ -10,8 +10,8 @@ from .replay import replay
 from .search import Search
 from .verdict import Limits
 
-# Scans read ahead by about a thousand rows. Recorded programs have smaller tables than that.
-ROWS_FLOOR, REPLAY_ROWS_FLOOR = 2500, 100
+# Scans read ahead by a page of 4,096 rows. Recorded programs have smaller tables than that.
+ROWS_FLOOR, REPLAY_ROWS_FLOOR = 5000, 100
 
 
 def main() -> int:

@@ -86,9 +86,9 @@ impl Lowerer<'_> {
     }
 
     fn subquery(&mut self, u: &Unplanned, cols: &[ColId]) -> Result<Expr> {
-        let rel = crate::optimize::optimize(u.rel.clone(), &self.est);
         let exists = u.kind == UnplannedKind::Exists;
         let wanted: &[ColId] = if exists { &[] } else { &u.cols };
+        let rel = crate::optimize::optimize(u.rel.clone(), wanted, &self.est);
         self.frames.push(Vec::new());
         let mut demand = Demand::columns(ColSet::from_cols(wanted.iter().copied()));
         if exists {

@@ -120,7 +120,7 @@ impl<'a> Lowerer<'a> {
 
     /// Optimizes and lowers a query. The plan outputs exactly `cols`, in order.
     pub(crate) fn query(&mut self, rel: Rel, cols: &[ColId]) -> Result<Plan> {
-        let rel = crate::optimize::optimize(rel, &self.est);
+        let rel = crate::optimize::optimize(rel, cols, &self.est);
         let needed = ColSet::from_cols(cols.iter().copied());
         let lowered = self.rel(&rel, Demand::columns(needed))?;
         arrange(lowered, cols)

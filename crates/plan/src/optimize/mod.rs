@@ -27,7 +27,7 @@ mod system;
 mod unnest;
 mod unused;
 
-use crate::logical::Rel;
+use crate::logical::{ColId, ColSet, Rel};
 
 pub(crate) use estimate::{Estimator, equalities, recursive_rows, strip_relabel};
 pub(crate) use guide::{Guide, UNGUIDED};
@@ -36,11 +36,10 @@ pub use probe::Probe;
 pub(crate) use prune::{Place, candidates, foremost, looked_up};
 pub(crate) use selectivity::Input;
 
-/// Rewrites a plan.
-pub(crate) fn optimize(mut rel: Rel, estimator: &Estimator<'_>) -> Rel {
+/// Rewrites a plan of which the columns in `output` are read.
+pub(crate) fn optimize(mut rel: Rel, output: &[ColId], estimator: &Estimator<'_>) -> Rel {
     if estimator.guide.enabled.has(crate::PlanMethod::JoinRemoval) && unused::may_apply(&rel) {
-        let output = rel.col_set();
-        unused::trim(&mut rel, output);
+        unused::trim(&mut rel, ColSet::from_cols(output.iter().copied()));
     }
     push_down::push_down(rel, Vec::new(), estimator)
 }

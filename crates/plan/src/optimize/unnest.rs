@@ -61,6 +61,14 @@ pub(super) fn apply(rel: Rel, semis: Vec<SemiJoin>, est: &Estimator<'_>) -> Rel 
 fn semi_join(c: &Expr) -> Option<SemiJoin> {
     match c {
         Expr::Unplanned(u) => positive(u),
+        Expr::AnyAll { all: false, function, left, array } if function.def.name == "=" => match &**array {
+            Expr::Unplanned(u)
+                if u.kind == UnplannedKind::Array && u.rel.typed_cols().contains(&(u.cols[0], left.ty())) =>
+            {
+                by_ctid(left, u, u.cols[0])
+            }
+            _ => None,
+        },
         Expr::Not(inner) => match &**inner {
             Expr::Unplanned(u) => negative(u),
             _ => None,
@@ -70,7 +78,10 @@ fn semi_join(c: &Expr) -> Option<SemiJoin> {
 }
 
 fn positive(u: &Unplanned) -> Option<SemiJoin> {
-    if let Some(join) = by_ctid(u) {
+    if u.kind == UnplannedKind::Any
+        && u.is_equality
+        && let Some(join) = by_ctid(u.left.first()?, u, *u.left_cols.first()?)
+    {
         return Some(join);
     }
     let (right, on) = match u.kind {
@@ -91,19 +102,11 @@ fn positive(u: &Unplanned) -> Option<SemiJoin> {
 }
 
 /// `ctid IN (q)` as a join by the primary key, if that is one integer.
-fn by_ctid(u: &Unplanned) -> Option<SemiJoin> {
-    let ([Expr::Call { function, args }], [col], [spare]) =
-        (u.left.as_slice(), u.cols.as_slice(), u.left_cols.as_slice())
-    else {
-        return None;
-    };
+/// The keys get the column id `spare`.
+fn by_ctid(ctid: &Expr, u: &Unplanned, spare: ColId) -> Option<SemiJoin> {
+    let (Expr::Call { function, args }, [col]) = (ctid, u.cols.as_slice()) else { return None };
     let [key @ Expr::Column { .. }] = args.as_slice() else { return None };
-    let is_in = u.kind == UnplannedKind::Any && u.is_equality;
-    if function.def.name != "meridian_ctid"
-        || !is_in
-        || !key.ty().is_integer()
-        || !u.rel.free_cols().is_empty()
-    {
+    if function.def.name != "meridian_ctid" || !key.ty().is_integer() || !u.rel.free_cols().is_empty() {
         return None;
     }
     let equal = |a: Expr, b: Expr| {
@@ -114,13 +117,13 @@ fn by_ctid(u: &Unplanned) -> Option<SemiJoin> {
     let sought = built_in("meridian_ctid_key", vec![given.clone()])?;
     // Not every tid is that of a key.
     let is_valid = equal(built_in("meridian_ctid", vec![sought.clone()])?, given)?;
-    let on = vec![equal(key.clone(), Expr::column(*spare, sought.ty()))?];
+    let on = vec![equal(key.clone(), Expr::column(spare, sought.ty()))?];
     let value = Expr::Case {
         otherwise: Box::new(Expr::null(sought.ty())),
         ty: sought.ty(),
         branches: vec![(is_valid, sought)],
     };
-    let right = Rel::Project { input: Box::new(u.rel.clone()), exprs: vec![(*spare, value)] };
+    let right = Rel::Project { input: Box::new(u.rel.clone()), exprs: vec![(spare, value)] };
     Some(SemiJoin { kind: JoinKind::Semi, right, on, is_done: false })
 }
 
