@@ -81,10 +81,14 @@ impl Notes {
     }
 
     /// Forgets what is said of parts that there are not any more.
-    pub(crate) fn retain(&mut self, is_there: impl Fn(Part) -> bool) {
+    pub(crate) fn retain(&mut self, table: &crate::TableDesc) {
+        let is_there = |part: Part| table.has(part);
+        // A column is hidden while it is being added, and its constraints are checked with its collation then.
+        let is_column = |part: Part| table.columns.iter().any(|column| Part::Column(column.id) == part);
         self.comments.retain(|part, _| is_there(*part));
         self.grants.retain(|part, _| is_there(*part));
-        self.hints.retain(|(part, _), _| is_there(*part));
+        self.hints
+            .retain(|(part, hint), _| is_there(*part) || (*hint == Hint::Collation && is_column(*part)));
         self.placements.retain(|part, _| is_there(*part));
     }
 

@@ -122,7 +122,7 @@ impl Applier<'_> {
             }
             CatalogChange::ReplaceTable(mut t) => {
                 let parts = t.clone();
-                t.notes.retain(|part| parts.has(part));
+                t.notes.retain(&parts);
                 let old = self.read(ObjectKind::Relation, t.id.0).await?;
                 if let Descriptor::Table(stored) = &old {
                     if stored.version + 1 != t.version {

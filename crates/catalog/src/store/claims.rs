@@ -183,7 +183,7 @@ impl CatalogChange {
             C::CreateTable(t) => Descriptor::Table(t.clone()),
             C::ReplaceTable(t) => {
                 let mut table = t.clone();
-                table.notes.retain(|part| t.has(part));
+                table.notes.retain(t);
                 Descriptor::Table(table)
             }
             C::CreateObject(o) | C::ReplaceObject(o) => Descriptor::Object(o.clone()),

@@ -86,3 +86,11 @@ async fn truncate_changes_the_catalog_only_for_many_rows_or_a_used_sequence() {
     assert_ne!(run(&mut session, files).await, before);
     assert_eq!(jobs::all(&world).await.len(), 1, "a job abandons the old storage");
 }
+
+#[tokio::test]
+async fn a_job_checks_a_new_column_with_its_collation() {
+    let world = World::new().await;
+    let mut session = with_table(&world, 20).await;
+    run(&mut session, "ALTER TABLE t ADD c text COLLATE \"de-x-icu\" DEFAULT 'ä' CHECK (c < 'b')").await;
+    assert_eq!(long_changes(&world).await, 1);
+}
