@@ -37,6 +37,7 @@ mod scrubs;
 mod sequences;
 pub(crate) mod sessions;
 mod set_op;
+mod short_spans;
 pub(crate) mod slots;
 mod sort;
 mod source;

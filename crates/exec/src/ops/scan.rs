@@ -15,6 +15,7 @@ use super::locks::{ROWS_MAX, lock_between, lock_found};
 use super::partial::Partial;
 use super::points::PointReader;
 use super::read_ahead::{self, BytesRead, Page, ReadAhead, Work};
+use super::short_spans::{SHORT_ROWS, ShortSpans};
 use super::{BATCH_ROWS, JoinFilter, Next, Operator};
 use crate::context::Ctx;
 use crate::large::{self, Unread};
@@ -53,7 +54,9 @@ enum State {
     Ranges(Vec<Span>, usize),
     Ahead(ReadAhead),
     /// An ordered scan of a hash-sharded index, which merges the spans of all buckets.
-    Merged(Merged),
+    Merged(Merged, usize),
+    /// Many spans with few rows each, and the number of pages read so far.
+    Short(ShortSpans, usize),
     Done,
 }
 
@@ -132,7 +135,7 @@ impl<'a> ScanOp<'a> {
         }
         self.state = match spans {
             KeySpans::Ranges(spans) if is_merged => {
-                State::Merged(Merged::new(prefix, &spans, self.scan.reverse))
+                State::Merged(Merged::new(prefix, &spans, self.scan.reverse), 0)
             }
             KeySpans::Points(mut keys) => {
                 if is_merged {
@@ -147,6 +150,10 @@ impl<'a> ScanOp<'a> {
                 }
                 State::Points(keys.into_iter())
             }
+            KeySpans::Ranges(spans) if self.are_short(spans.len()) && prefix.buckets() == 0 => {
+                let wanted = self.scan.likely.unwrap_or(usize::try_from(self.wanted).unwrap_or(usize::MAX));
+                State::Short(ShortSpans::new(spans, self.scan.reverse, wanted), 0)
+            }
             KeySpans::Ranges(mut spans) => {
                 if !self.scan.reverse {
                     spans.reverse();
@@ -155,6 +162,23 @@ impl<'a> ScanOp<'a> {
             }
         };
         Ok(())
+    }
+
+    /// `true` if so many spans are better read together. A read that locks must not run ahead of a LIMIT.
+    fn are_short(&self, spans: usize) -> bool {
+        spans > 1 && self.scan.read <= SHORT_ROWS * spans as f64 && (self.locks_matches || self.locking.lock == ReadLock::None)
+    }
+
+    /// The rows to ask for after so many pages. Each page that was not enough is followed by a longer one.
+    fn page_rows(&self, pages: usize) -> usize {
+        let grown = |rows: usize| rows.saturating_mul(1 << (2 * pages).min(12));
+        let drops = self.locking.wait == LockWait::SkipLocked || self.scan.filter.is_some();
+        let limit = match self.scan.likely {
+            Some(rows) => grown(rows.max(16)),
+            None if drops => grown(page_limit(self.wanted, true)),
+            None => page_limit(self.wanted, false),
+        };
+        limit.min(limits::SCAN_PAGE_ROWS).min(self.reader.page_rows())
     }
 
     /// Reads the next encoded rows and counts them in the statistics. `None` at the end.
@@ -174,6 +198,11 @@ impl<'a> ScanOp<'a> {
     async fn read_page(&mut self) -> Result<Option<Stored>> {
         let stmt = self.ctx.stmt;
         stmt.read_nearby(&self.scan.table, self.scan.index);
+        let locking = if self.locks_matches { self.locking.to_find() } else { self.locking };
+        let limit = match self.state {
+            State::Ranges(_, pages) | State::Short(_, pages) | State::Merged(_, pages) => self.page_rows(pages),
+            _ => 0,
+        };
         match &mut self.state {
             State::New | State::Ahead(_) | State::Done => Ok(None),
             State::Points(keys) => {
@@ -189,25 +218,16 @@ impl<'a> ScanOp<'a> {
                 let found = chunk.into_iter().zip(values).filter_map(|(k, v)| Some((k, v?)));
                 Ok(Some(Stored::Found(found.collect())))
             }
-            State::Merged(merged) => {
-                let skips = self.locking.wait == LockWait::SkipLocked;
-                let limit =
-                    page_limit(self.wanted, skips || self.scan.filter.is_some()).min(self.reader.page_rows());
-                let locking = if self.locks_matches { self.locking.to_find() } else { self.locking };
+            State::Merged(merged, pages) => {
+                *pages += 1;
                 Ok(merged.page(stmt, limit, locking).await?.map(Stored::Page))
+            }
+            State::Short(spans, pages) => {
+                *pages += 1;
+                Ok(spans.page(stmt, limit, locking).await?.map(Stored::Page))
             }
             State::Ranges(spans, pages) => {
                 *pages += 1;
-                let locking = if self.locks_matches { self.locking.to_find() } else { self.locking };
-                // Each page that was not enough is followed by a longer one.
-                let grown = |rows: usize| rows.saturating_mul(1 << (2 * (*pages - 1)).min(12));
-                let drops = self.locking.wait == LockWait::SkipLocked || self.scan.filter.is_some();
-                let limit = match self.scan.likely {
-                    Some(rows) => grown(rows.max(16)),
-                    None if drops => grown(page_limit(self.wanted, true)),
-                    None => page_limit(self.wanted, false),
-                };
-                let limit = limit.min(limits::SCAN_PAGE_ROWS).min(self.reader.page_rows());
                 let Some(span) = spans.pop() else { return Ok(None) };
                 let request = ScanRequest { span, reverse: self.scan.reverse, limit, locking };
                 let page = stmt.wait(stmt.txn.scan(request)).await?;
@@ -315,7 +335,8 @@ impl<'a> ScanOp<'a> {
     /// Locks and returns the rows of a page that pass the filter. After many rows it locks ranges instead of keys.
     async fn lock_matching(&mut self, rows: &KeyValues) -> Result<Batch> {
         let (batch, keys) = self.matching(rows).await?;
-        let is_many = self.found >= ROWS_MAX && self.primary.is_none();
+        // A page of short spans leaves out much that lies between its rows.
+let is_many = self.found >= ROWS_MAX && self.primary.is_none() && !matches!(self.state, State::Short(..));
         self.found += keys.len();
         if is_many && self.locking.wait != LockWait::SkipLocked {
             lock_between(self.ctx.stmt, &keys, self.locking).await?;
