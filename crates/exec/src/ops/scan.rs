@@ -166,7 +166,9 @@ impl<'a> ScanOp<'a> {
 
     /// `true` if so many spans are better read together. A read that locks must not run ahead of a LIMIT.
     fn are_short(&self, spans: usize) -> bool {
-        spans > 1 && self.scan.read <= SHORT_ROWS * spans as f64 && (self.locks_matches || self.locking.lock == ReadLock::None)
+        spans > 1
+            && self.scan.read <= SHORT_ROWS * spans as f64
+            && (self.locks_matches || self.locking.lock == ReadLock::None)
     }
 
     /// The rows to ask for after so many pages. Each page that was not enough is followed by a longer one.
@@ -200,7 +202,9 @@ impl<'a> ScanOp<'a> {
         stmt.read_nearby(&self.scan.table, self.scan.index);
         let locking = if self.locks_matches { self.locking.to_find() } else { self.locking };
         let limit = match self.state {
-            State::Ranges(_, pages) | State::Short(_, pages) | State::Merged(_, pages) => self.page_rows(pages),
+            State::Ranges(_, pages) | State::Short(_, pages) | State::Merged(_, pages) => {
+                self.page_rows(pages)
+            }
             _ => 0,
         };
         match &mut self.state {
@@ -336,7 +340,8 @@ impl<'a> ScanOp<'a> {
     async fn lock_matching(&mut self, rows: &KeyValues) -> Result<Batch> {
         let (batch, keys) = self.matching(rows).await?;
         // A page of short spans leaves out much that lies between its rows.
-let is_many = self.found >= ROWS_MAX && self.primary.is_none() && !matches!(self.state, State::Short(..));
+        let is_many =
+            self.found >= ROWS_MAX && self.primary.is_none() && !matches!(self.state, State::Short(..));
         self.found += keys.len();
         if is_many && self.locking.wait != LockWait::SkipLocked {
             lock_between(self.ctx.stmt, &keys, self.locking).await?;

@@ -36,7 +36,12 @@ impl ShortSpans {
     }
 
     /// The next rows, at most `limit` of each span; `None` at the end.
-    pub(super) async fn page(&mut self, stmt: &Statement, limit: usize, locking: Locking) -> Result<Option<KeyValues>> {
+    pub(super) async fn page(
+        &mut self,
+        stmt: &Statement,
+        limit: usize,
+        locking: Locking,
+    ) -> Result<Option<KeyValues>> {
         let reverse = self.reverse;
         if let Some(span) = self.resume.take() {
             let page = stmt.wait(stmt.txn.scan(ScanRequest { span, reverse, limit, locking })).await?;
@@ -49,7 +54,8 @@ impl ShortSpans {
                 return Ok(None);
             }
             self.at_once = POINTS_MAX.min(4 * self.at_once);
-            self.pages = stmt.wait(stmt.txn.scan_spans(SpansRequest { spans, reverse, limit, locking })).await?.into();
+            self.pages =
+                stmt.wait(stmt.txn.scan_spans(SpansRequest { spans, reverse, limit, locking })).await?.into();
         }
         let (mut parts, mut rows) = (Vec::new(), 0);
         while self.resume.is_none()

@@ -176,9 +176,15 @@ impl Binder<'_> {
         let (zero, ranked) = (Expr::Const(Datum::Int(0), COUNT), Expr::column(rank, COUNT));
         let skipped =
             Expr::Coalesce { args: offset.iter().cloned().chain([zero.clone()]).collect(), ty: COUNT };
-        let behind = self.operator("-", ranked, skipped, 0)?;
+        let behind = self.operator("-", ranked.clone(), skipped, 0)?;
         let is_wanted = self.operator("<=", behind, limit.clone(), 0)?;
-        let conds = vec![Expr::IsBool { input: Box::new(is_wanted), value: false, negated: true }];
+        let mut conds = vec![Expr::IsBool { input: Box::new(is_wanted), value: false, negated: true }];
+        // In this form the planner sees how many rows the window needs.
+        if let last @ Expr::Const(Datum::Int(_), _) =
+            crate::bounds::last_row(&limit, offset.as_ref().unwrap_or(&zero))
+        {
+            conds = vec![self.operator("<=", ranked, last, 0)?];
+        }
         let rel = ranked_by_its_order(rel, rank, conds)?;
         // LIMIT refuses a negative count, and gives nothing for none.
         let is_some = self.operator(">", limit.clone(), zero, 0)?;

@@ -57,6 +57,13 @@ pub(crate) fn access_cost(est: Estimator<'_>, get: &Get, conds: &[Expr]) -> Resu
     Ok(lowerer.best_search(get, hoisted.as_ref().map_or(conds, |hoisted| &hoisted.conds), &demand)?.0)
 }
 
+/// The cost of reading the first of those rows in the order of a column.
+pub(crate) fn end_cost(est: Estimator<'_>, get: &Get, conds: &[Expr], col: ColId) -> Result<f64> {
+    let order = vec![Order { col, descending: false, nulls_first: false }];
+    let demand = Demand { order, must_sort: true, likely: Some(1.0), ..Demand::default() };
+    Ok(Lowerer::guided(est).cheapest(get, conds, &demand)?.cost)
+}
+
 impl Lowerer<'_> {
     pub(super) fn table(&mut self, get: &Get, conds: &[Expr], demand: Demand) -> Result<Lowered> {
         // Slow conditions come last, where they see the fewest rows.
@@ -110,7 +117,7 @@ impl Lowerer<'_> {
         })
     }
 
-    fn cheapest<'t>(&self, get: &'t Get, conds: &[Expr], demand: &Demand) -> Result<Path<'t>> {
+    pub(super) fn cheapest<'t>(&self, get: &'t Get, conds: &[Expr], demand: &Demand) -> Result<Path<'t>> {
         let best = self.paths(get, conds, demand)?.into_iter().min_by(|a, b| a.cost.total_cmp(&b.cost));
         Ok(best.expect("a table has a primary index"))
     }
@@ -205,6 +212,15 @@ impl Lowerer<'_> {
                 fetched = (fetched - demand.skipped).max(fetched.min(1.0));
             }
             cost += fetched * cost::FETCH;
+            let is_known_range =
+                matches!(&spans.spans, Spans::Ranges(ranges) if ranges.iter().all(|r| r.equal.is_empty()));
+            if is_known_range
+                && fetched > FEW_ROWS
+                && !get.for_update
+                && !self.has_unknown_bound(&spans.spans)
+            {
+                cost += self.est.scattered(get, stored[0], fetched);
+            }
         }
         if demand.must_sort && order.is_none() {
             cost += sort_cost(rows);
@@ -224,22 +240,23 @@ impl Lowerer<'_> {
     fn part_within(&self, get: &Get, conds: &[Expr], spans: &IndexSpans) -> f64 {
         let exact = &spans.used[..spans.used.len() - usize::from(spans.wider.is_some())];
         let part = self.est.keeps_of(exact.iter().map(|at| &conds[*at]).chain(&spans.wider), get);
+        // The term in `part` keeps the order among such paths.
+        if part > BEYOND_UNKNOWN_BOUND && self.has_unknown_bound(&spans.spans) {
+            BEYOND_UNKNOWN_BOUND + part / 100.0
+        } else {
+            part
+        }
+    }
+
+    /// `true` if a bound is the same for the whole statement, but planning cannot tell its value.
+    fn has_unknown_bound(&self, spans: &Spans) -> bool {
         let is_unknown = |bound: &SpanBound| match bound {
             SpanBound::Included(e) | SpanBound::Excluded(e) => {
                 e.cols().is_subset(&self.hoisted) && self.est.guide.value(e).is_none()
             }
             _ => false,
         };
-        match &spans.spans {
-            Spans::Ranges(ranges)
-                if part > BEYOND_UNKNOWN_BOUND
-                    && ranges.iter().any(|r| is_unknown(&r.lower) || is_unknown(&r.upper)) =>
-            {
-                // The term in `part` keeps the order among such paths.
-                BEYOND_UNKNOWN_BOUND + part / 100.0
-            }
-            _ => part,
-        }
+        matches!(spans, Spans::Ranges(ranges) if ranges.iter().any(|r| is_unknown(&r.lower) || is_unknown(&r.upper)))
     }
 
     /// Estimates how many rows the scan reads before the limit is reached.
@@ -251,7 +268,7 @@ impl Lowerer<'_> {
         has_order: bool,
         rows: f64,
     ) -> f64 {
-        let Some(wanted) = demand.wanted().filter(|_| demand.order.is_empty() || has_order) else {
+        let Some(wanted) = demand.wanted(&self.est).filter(|_| demand.order.is_empty() || has_order) else {
             return rows;
         };
         // The more selective the residual filter, the more rows are read.
@@ -326,7 +343,7 @@ impl Lowerer<'_> {
             _ => None,
         };
         // A limit is the size of the page only where no filter drops rows.
-        let is_soft = demand.wanted().is_some() && (limit.is_none() || !residual.is_empty());
+        let is_soft = demand.wanted(&self.est).is_some() && (limit.is_none() || !residual.is_empty());
         let likely = (is_soft && (demand.order.is_empty() || ordered)).then(|| path.read.ceil() as usize);
         let spans = self.spans(path.spans.spans)?;
         let reverse = path.order == Some(true);

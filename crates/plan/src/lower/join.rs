@@ -56,7 +56,7 @@ impl Lowerer<'_> {
             return Ok(lowered);
         }
         if lateral {
-            let wanted = demand.wanted().filter(|_| self.is_enabled(PlanMethod::EarlyRows));
+            let wanted = demand.wanted(&self.est).filter(|_| self.is_enabled(PlanMethod::EarlyRows));
             let of_left = match order_of(left, right) {
                 Some(order) => Demand {
                     must_sort: wanted.is_some() && !order.is_empty(),
@@ -71,6 +71,9 @@ impl Lowerer<'_> {
         let right = without_projection(right, &needed);
         let (lcols, rcols) = (left.all_cols(), right.all_cols());
         let (pairs, rest) = equalities(on, &lcols, &rcols);
+        let has_no_nulls =
+            rest.is_empty() && pairs.iter().all(|(l, r)| is_never_null(left, l) && is_never_null(right, r));
+        let kind = if kind == JoinKind::NullAwareAnti && has_no_nulls { JoinKind::Anti } else { kind };
         let (l_rows, r_rows) = (self.est.rows(left), self.est.rows(right));
         let rows = self.est.join_rows(kind, l_rows, r_rows, on, left, right);
         let swapped: Vec<Pair> = pairs.iter().map(|(l, r)| (r.clone(), l.clone())).collect();
@@ -86,7 +89,7 @@ impl Lowerer<'_> {
         {
             return Ok(found);
         }
-        if let Some(wanted) = demand.wanted().filter(|_| {
+        if let Some(wanted) = demand.wanted(&self.est).filter(|_| {
             enabled.has(PlanMethod::NestLoop) && self.est.guide.enabled.has(PlanMethod::EarlyRows)
         }) {
             for (outer, inner, pairs) in ways {
@@ -188,7 +191,7 @@ impl Lowerer<'_> {
         lateral: bool,
         (demand, needed): (&Demand, &ColSet),
     ) -> Result<Option<Lowered>> {
-        let (Some(limit), Some(wanted)) = (&demand.limit, demand.wanted()) else { return Ok(None) };
+        let (Some(limit), Some(wanted)) = (&demand.limit, demand.wanted(&self.est)) else { return Ok(None) };
         let (cols, shown) = (left.col_set(), wanted - demand.skipped);
         if !self.is_enabled(PlanMethod::LimitPushdown)
             || !demand.order.iter().all(|key| cols.contains(key.col))
@@ -380,7 +383,7 @@ impl Lowerer<'_> {
             && index.expressions.is_empty()
             && self.is_enabled(PlanMethod::ParameterizedJoin)
         {
-            hashed = hashed.min(2.0 * cost::RUN * of_left.likely.unwrap_or(left_rows).max(1.0));
+            hashed = hashed.min(4.0 * cost::BATCHED_RUN * of_left.likely.unwrap_or(left_rows).max(1.0));
         }
         if looked_up >= hashed && !is_forced && !get.for_update {
             return Ok(None);
@@ -514,6 +517,23 @@ pub(super) fn is_plain(rel: &Rel) -> bool {
         Rel::Get(get) => !get.for_update,
         Rel::Filter { input, .. } => is_plain(input),
         Rel::Join { left, right, lateral, .. } => !lateral && is_plain(left) && is_plain(right),
+        _ => false,
+    }
+}
+
+/// `true` for a NOT NULL column that no outer join pads. NOT IN is NOT EXISTS between two such columns.
+fn is_never_null(rel: &Rel, e: &Expr) -> bool {
+    match rel {
+        Rel::Get(get) => {
+            let ordinal =
+                crate::optimize::strip_relabel(e).as_column().and_then(|col| super::position(&get.cols, col));
+            ordinal.is_some_and(|ordinal| !get.table.is_nullable(ordinal))
+        }
+        Rel::Filter { input, .. } | Rel::Guard { input } | Rel::Distinct { input } => is_never_null(input, e),
+        Rel::Join { kind: JoinKind::Right | JoinKind::Full, .. } => false,
+        Rel::Join { kind, left, right, .. } => {
+            is_never_null(left, e) || (*kind == JoinKind::Inner && is_never_null(right, e))
+        }
         _ => false,
     }
 }

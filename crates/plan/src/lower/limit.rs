@@ -6,7 +6,7 @@
 //!   TopN(a) <- Aggregate(a) <- table            TopN(a) <- Aggregate(a) <- Head(groups of a) <- index on a
 //! ```
 
-use meridian_datum::{Datum, Result};
+use meridian_datum::{DataType, Datum, Result};
 use meridian_kv_api::Locking;
 
 use super::rel::sorted;
@@ -36,7 +36,9 @@ impl Lowerer<'_> {
         let pushes = self.is_enabled(PlanMethod::LimitPushdown);
         let last = limit.map(|limit| offset.map_or_else(|| limit.clone(), |offset| last_row(limit, offset)));
         let skipped = match offset {
-            Some(offset) => offset.as_const().and_then(Datum::as_int).map_or(0.0, |rows| rows as f64),
+            Some(offset) => {
+                self.est.guide.value(offset).and_then(|rows| rows.as_int()).map_or(0.0, |rows| rows as f64)
+            }
             None => demand.skipped,
         };
         let mut below = Demand {
@@ -46,7 +48,7 @@ impl Lowerer<'_> {
         };
         // A copy of a volatile count would have another value.
         if below.limit.as_ref().is_some_and(Expr::calls_volatile) {
-            (below.likely, below.limit) = (below.wanted(), None);
+            (below.likely, below.limit) = (below.wanted(&self.est), None);
         }
         let lowered = self.rel(input, below)?;
         let limit = limit.map(|e| self.expr(e, &[])).transpose()?;
@@ -86,7 +88,7 @@ impl Lowerer<'_> {
         if indexed == 0 || input.locks() {
             return Ok(None);
         }
-        let wanted = limit.as_const().and_then(Datum::as_int).map_or(100.0, |rows| rows as f64);
+        let wanted = self.est.guide.limit_rows(limit);
         let (all, columns) = (self.est.rows(input), input.identity());
         for order in (1..=indexed).rev().map(|length| &order[..length]) {
             let keys = columns.iter().filter(|(col, _)| order.iter().any(|key| key.col == *col));
@@ -141,10 +143,14 @@ pub(super) fn last_rank(window: &Rel, conds: &[Expr]) -> Option<Expr> {
     let Rel::Window { partition, functions, .. } = window else { return None };
     conds.iter().filter(|_| partition.is_empty()).find_map(|cond| {
         let Expr::Call { function, args } = cond else { return None };
-        let [rank, Expr::Const(Datum::Int(last), _)] = args.as_slice() else { return None };
+        let [rank, last @ (Expr::Const(..) | Expr::Param { .. })] = args.as_slice() else { return None };
         let (_, call) = functions.iter().find(|(col, _)| rank.as_column() == Some(*col))?;
         let is_rank = matches!(call.function, WindowFunction::RowNumber | WindowFunction::Rank);
-        (is_rank && matches!(function.def.name, "<" | "<=" | "=")).then(|| count(0.max(*last)))
+        let rows = || match last.as_const() {
+            Some(last) => count(last.as_int().unwrap_or(0).max(0)),
+            None => Expr::Extremum { greatest: true, args: vec![count(0), last.clone()], ty: DataType::Int8 },
+        };
+        (is_rank && last.ty().is_integer() && matches!(function.def.name, "<" | "<=" | "=")).then(rows)
     })
 }
 

@@ -43,7 +43,7 @@ impl Lowerer<'_> {
         below.skipped = 0.0;
         below.needed.union(&cols_of(&marks));
         if marks.iter().any(|mark| mark.locking.wait == LockWait::SkipLocked) {
-            below.likely = below.wanted().map(|rows| rows + SKIPPED_ROWS);
+            below.likely = below.wanted(&self.est).map(|rows| rows + SKIPPED_ROWS);
             below.limit = None;
         }
         let limit = below.limit.as_ref().map(|e| self.expr(e, &[])).transpose()?;

@@ -38,7 +38,7 @@ use crate::logical::{ColId, ColSet, Order, Rel};
 use crate::optimize::{Estimator, UNGUIDED};
 use crate::physical::{Aggregate, Operator, Plan};
 
-pub(crate) use access::access_cost;
+pub(crate) use access::{access_cost, end_cost};
 pub(crate) use point::{is_single_operation, shorten};
 pub(crate) use spans::index_key;
 
@@ -67,9 +67,8 @@ impl Demand {
     }
 
     /// The estimated number of rows consumed, or `None` for all.
-    fn wanted(&self) -> Option<f64> {
-        let count = |limit: &Expr| limit.as_const().and_then(Datum::as_int).map_or(100.0, |n| n as f64);
-        self.limit.as_ref().map(count).or(self.likely)
+    fn wanted(&self, est: &Estimator<'_>) -> Option<f64> {
+        self.limit.as_ref().map(|limit| est.guide.limit_rows(limit)).or(self.likely)
     }
 }
 

@@ -42,7 +42,10 @@ impl Lowerer<'_> {
         let is_hashed = !equalities(on, &outer.col_set(), &own).0.is_empty();
         let whole = self.est.cost(inner);
         let otherwise = whole + if is_hashed { cost::hash(all, inner_rows) } else { all * inner_rows * PAIR };
-        if runs * cost::RUN >= otherwise
+        // The keys of a hash join filter the rows below an aggregate, which makes it cheaper than it is estimated.
+        let is_filtered = is_hashed && runs >= all && inner.any(&|rel| matches!(rel, Rel::Aggregate(_)));
+        let run = if is_filtered { cost::RUN } else { cost::BATCHED_RUN };
+        if runs * run >= otherwise
             || inner.calls_volatile()
             || inner.any(&|rel| matches!(rel, Rel::Work { .. }))
         {
@@ -53,7 +56,7 @@ impl Lowerer<'_> {
         let is_probe = !kind.emits_right() && kept.is_empty() && self.is_probe(inner, on);
         let narrowed = restricted(inner.clone(), pushed, &self.est);
         let once = if is_probe { cost::SEEK } else { self.est.cost(&narrowed) };
-        if once > whole * RUN_PART || runs * (cost::RUN + once) >= otherwise {
+        if once > whole * RUN_PART || runs * (run + once) >= otherwise {
             return Ok(None);
         }
         let mut lowered =

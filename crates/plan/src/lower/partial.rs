@@ -48,7 +48,7 @@ pub(crate) fn expressions(snapshot: &CatalogSnapshot, row: Row<'_>, index: &Inde
 }
 
 /// The expressions of all indexes of a table with their identities, in order.
-pub(super) fn virtuals(snapshot: &CatalogSnapshot, get: &Get) -> Result<Vec<(ColId, Expr)>> {
+pub(crate) fn virtuals(snapshot: &CatalogSnapshot, get: &Get) -> Result<Vec<(ColId, Expr)>> {
     let mut out = Vec::new();
     for index in &get.table.indexes {
         out.extend(expressions(snapshot, Row::of(get), index)?);

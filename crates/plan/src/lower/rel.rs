@@ -60,13 +60,13 @@ impl Lowerer<'_> {
                     match self.head((&**input, &needed), &demand.order, demand.limit.as_ref(), true)? {
                         Some(head) => head,
                         None => {
-                            let wanted = demand.wanted().filter(|_| demand.order.is_empty());
+                            let wanted = demand.wanted(&self.est).filter(|_| demand.order.is_empty());
                             let likely =
                                 wanted.map(|wanted| wanted * self.est.rows(input) / self.est.rows(rel));
                             self.rel(input, Demand { likely, ..Demand::columns(needed) })?
                         }
                     };
-                let rows = self.est.rows(rel);
+                let rows = self.est.rows(rel).min(lowered.plan.rows);
                 let types = lowered.plan.types.to_vec();
                 let plan = plan(Operator::Distinct { input: Box::new(lowered.plan) }, types, rows);
                 Ok(Lowered { plan, cols: lowered.cols, ordered: false })
@@ -116,7 +116,7 @@ impl Lowerer<'_> {
         } else if let Some(last) = super::limit::last_rank(input, conds) {
             Demand { limit: Some(last), ..Demand::columns(needed) }
         } else {
-            let likely = demand.wanted().map(|wanted| wanted / part);
+            let likely = demand.wanted(&self.est).map(|wanted| wanted / part);
             Demand { order: demand.order, must_sort: demand.must_sort, likely, ..Demand::columns(needed) }
         };
         let lowered = self.rel(input, below)?;

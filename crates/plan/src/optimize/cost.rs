@@ -16,6 +16,10 @@ pub(crate) const LOOKUP: f64 = 16.0;
 pub(crate) const SEEK: f64 = 40.0;
 /// The row of an index entry, fetched beside the entry.
 pub(crate) const FETCH: f64 = 16.0;
+/// What such a row costs more if it is far from the last one, compared with a scan of cached columns.
+const SCATTERED: f64 = 100.0;
+/// A larger table is not expected in the page cache.
+const CACHED_ROWS_MAX: f64 = 1e7;
 /// Sorting a row, times the logarithm of their number.
 pub(crate) const SORT: f64 = 0.25;
 /// Asking other nodes and waiting for the answer, once.
@@ -35,6 +39,8 @@ const SUBQUERY: f64 = 200.0;
 /// What each run of a subquery costs besides its rows: its operators are made anew, and it waits for entries and then for rows,
 /// with nothing else to do meanwhile.
 pub(crate) const RUN: f64 = 1_000.0;
+/// The same where many runs read the store together.
+pub(crate) const BATCHED_RUN: f64 = 200.0;
 /// Adding a row to its group.
 pub(crate) const GROUP: f64 = 1.0;
 
@@ -94,7 +100,21 @@ impl Estimator<'_> {
                 };
                 self.cost(left) + inner + self.rows(rel) * EMIT
             }
-            Rel::Aggregate(a) => self.cost(&a.input) + self.rows(&a.input) * GROUP,
+            Rel::Aggregate(a) => {
+                let all = self.cost(&a.input) + self.rows(&a.input) * GROUP;
+                let end = |(_, call): &(_, crate::physical::AggregateCall)| {
+                    let is_end =
+                        a.keys.is_empty() && matches!(&*call.name, "min" | "max") && call.filter.is_none();
+                    let (get, conds) = a.input.as_table().filter(|_| is_end)?;
+                    crate::lower::end_cost(*self, get, conds, call.args.first()?.as_column()?).ok()
+                };
+                a.aggs
+                    .iter()
+                    .map(end)
+                    .sum::<Option<f64>>()
+                    .filter(|_| !a.aggs.is_empty())
+                    .map_or(all, |ends| ends.min(all))
+            }
             Rel::Distinct { input } | Rel::DistinctOn { input, .. } => {
                 self.cost(input) + self.rows(input) * GROUP
             }
@@ -203,6 +223,15 @@ impl Estimator<'_> {
     /// Comparing each of `rows` rows with all rows of a table that have its key.
     pub(crate) fn pairs_compared(&self, get: &Get, key: &[usize], rows: f64) -> f64 {
         rows * self.table_rows(&get.table) / self.distinct_together(get, key) * COMPARE
+    }
+
+    /// What fetching many rows of a range costs besides [`FETCH`]. Rows that lie all over a table share no pages, while a
+    /// scan of a table that the page cache holds needs to decode nothing.
+    pub(crate) fn scattered(&self, get: &Get, ordinal: usize, rows: f64) -> f64 {
+        let statistics = self.snapshot.statistics(get.table.id).filter(|known| known.rows <= CACHED_ROWS_MAX);
+        let correlation =
+            statistics.and_then(|known| known.column(get.table.columns.get(ordinal)?)?.correlation);
+        (rows - BATCH).max(0.0) * SCATTERED * (1.0 - correlation.unwrap_or(1.0).powi(2))
     }
 
     /// Conditions on a table's rows.

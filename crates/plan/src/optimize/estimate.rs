@@ -81,10 +81,7 @@ impl Estimator<'_> {
             Rel::DistinctOn { input, .. } => (self.rows(input) / 10.0).max(1.0),
             Rel::Limit { input, limit, .. } => {
                 let rows = self.rows(input);
-                match limit.as_ref().and_then(Expr::as_const) {
-                    Some(Datum::Int(n)) => rows.min(*n as f64),
-                    _ => rows.min(100.0),
-                }
+                limit.as_ref().map_or(rows, |limit| rows.min(self.guide.limit_rows(limit)))
             }
             Rel::SetOp(s) => match s.kind {
                 SetOpKind::Union => self.rows(&s.left) + self.rows(&s.right),

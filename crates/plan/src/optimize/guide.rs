@@ -23,13 +23,16 @@ pub(crate) struct Guide {
     notes: Option<Mutex<Notes>>,
 }
 
+/// A table, and the ordinal of a column.
+type TableColumn = (meridian_catalog::TableId, usize);
+
 /// What the planning of a statement has found out so far.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     /// The estimates that depended on parameters.
     pub(super) probes: Vec<Probe>,
     /// Conditions that were tried on a column of a table, with the part that they keep. Each is asked for many times.
-    pub(super) tried: Vec<((meridian_catalog::TableId, usize), Vec<Expr>, Option<f64>)>,
+    pub(super) tried: Vec<(TableColumn, Vec<Expr>, Option<f64>)>,
     /// The expected rows of common table expressions.
     pub(super) cte_rows: Vec<f64>,
 }

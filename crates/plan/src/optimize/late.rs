@@ -1,6 +1,6 @@
 //! Slow expressions of a select list move above its LIMIT, so that they are computed for the wanted rows only.
 
-use meridian_datum::{DataType, Datum};
+use meridian_datum::DataType;
 
 use super::estimate::Estimator;
 use super::push_down::push_down;
@@ -13,7 +13,7 @@ use crate::logical::{ColId, ColSet, Rel};
 pub(super) fn limit(mut input: Rel, limit: Option<Expr>, offset: Option<Expr>, est: &Estimator<'_>) -> Rel {
     let mut late = Vec::new();
     if let Some(limit) = limit.as_ref().filter(|_| est.guide.enabled.has(PlanMethod::LimitPushdown)) {
-        let wanted = limit.as_const().and_then(Datum::as_int).map_or(100.0, |rows| rows as f64);
+        let wanted = est.guide.limit_rows(limit);
         late = take(&mut input, ColSet::new(), wanted, est);
     }
     Rel::Limit { input: Box::new(push_down(input, Vec::new(), est)), limit, offset }.extended(late)

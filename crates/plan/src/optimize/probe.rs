@@ -21,24 +21,50 @@ const ROWS_MIN: f64 = 1_000.0;
 /// Equality is worth a look where a value is so many times as frequent as one that is not common, or as another common one.
 const SKEW: f64 = 4.0;
 
-/// The conditions on one column of a table, some of which have parameters.
+/// The rows that a LIMIT is taken to have if its value is unknown.
+const LIMIT_ROWS: f64 = 100.0;
+
+/// Something with parameters that an estimate has depended on.
 #[derive(Clone, Debug)]
 pub struct Probe {
+    subject: Subject,
+    eval: Arc<EvalContext>,
+}
+
+#[derive(Clone, Debug)]
+enum Subject {
+    Column(Column),
+    /// A count of rows, or a condition that reads no column.
+    Value(Expr),
+}
+
+/// The conditions on one column of a table.
+#[derive(Clone, Debug)]
+struct Column {
     table: TableRef,
     ordinal: usize,
     col: ColId,
     conds: Vec<Expr>,
-    eval: Arc<EvalContext>,
 }
 
 impl Probe {
     /// The power of ten of the rows that are expected with these values; `None` where that can't be told. A pattern
     /// with a prefix can use other indexes, and adds 100.
     pub fn magnitude(&self, snapshot: &CatalogSnapshot, values: &[Datum]) -> Option<u8> {
-        let statistics = snapshot.statistics(self.table.id)?;
-        let known = statistics.column(&self.table.columns[self.ordinal])?;
-        let conds: Vec<Expr> = self.conds.iter().map(|cond| settled(cond, values, &self.eval)).collect();
-        let part = kept_by(known, statistics.rows, self.col, &conds, &self.eval)?;
+        let column = match &self.subject {
+            Subject::Column(column) => column,
+            Subject::Value(e) => {
+                return match settled(e, values, &self.eval).as_const()? {
+                    Datum::Int(rows) => Some(rows.checked_ilog10().unwrap_or(0) as u8),
+                    Datum::Bool(holds) => Some(u8::from(*holds)),
+                    _ => None,
+                };
+            }
+        };
+        let statistics = snapshot.statistics(column.table.id)?;
+        let known = statistics.column(&column.table.columns[column.ordinal])?;
+        let conds: Vec<Expr> = column.conds.iter().map(|cond| settled(cond, values, &self.eval)).collect();
+        let part = kept_by(known, statistics.rows, column.col, &conds, &self.eval)?;
         let mut patterns = conds.iter().filter_map(Pattern::of);
         let has_prefix = patterns
             .any(|(kind, _, pattern)| pattern.as_const().is_some_and(|text| !kind.prefix(text).is_empty()));
@@ -49,11 +75,34 @@ impl Probe {
 fn is_equality(cond: &Expr) -> bool {
     match cond {
         Expr::Or(arms) => arms.iter().all(is_equality),
-        _ => matches!(cond, Expr::Call { function, .. } if function.def.name == "="),
+        Expr::Call { function, args } => {
+            function.def.name == "=" && !matches!(args.last(), Some(Expr::Coalesce { .. }))
+        }
+        _ => false,
     }
 }
 
 impl Guide {
+    /// [`Guide::value`] of a count or a condition. Values of another magnitude will get a plan of their own.
+    pub(super) fn probed_value(&self, e: &Expr) -> Option<Datum> {
+        if e.any(&mut |e| matches!(e, Expr::Param { .. }))
+            && !(e.has_subquery() || e.is_volatile())
+            && let Some(mut notes) = self.notes()
+            && !notes
+                .probes
+                .iter()
+                .any(|probe| matches!(&probe.subject, Subject::Value(known) if same_expr(known, e)))
+        {
+            notes.probes.push(Probe { subject: Subject::Value(e.clone()), eval: self.eval.clone() });
+        }
+        self.value(e)
+    }
+
+    /// The rows that a LIMIT is expected to take.
+    pub(crate) fn limit_rows(&self, limit: &Expr) -> f64 {
+        self.probed_value(limit).and_then(|rows| rows.as_int()).map_or(LIMIT_ROWS, |rows| rows.max(0) as f64)
+    }
+
     /// Notes conditions with parameters, if their values matter.
     pub(super) fn probe(
         &self,
@@ -73,19 +122,15 @@ impl Guide {
             && (is_skewed || !conds.iter().any(is_equality))
             && let Some(mut notes) = self.notes()
         {
-            let is_it = |p: &Probe| {
+            let is_it = |probe: &Probe| {
+                let Subject::Column(p) = &probe.subject else { return false };
                 p.col == col
                     && p.conds.len() == conds.len()
                     && p.conds.iter().zip(&conds).all(|(a, b)| same_expr(a, b))
             };
             if !notes.probes.iter().any(is_it) {
-                notes.probes.push(Probe {
-                    table: table.clone(),
-                    ordinal,
-                    col,
-                    conds,
-                    eval: self.eval.clone(),
-                });
+                let subject = Subject::Column(Column { table: table.clone(), ordinal, col, conds });
+                notes.probes.push(Probe { subject, eval: self.eval.clone() });
             }
         }
     }

@@ -48,6 +48,23 @@ pub(super) fn settled(e: &Expr, values: &[Datum], eval: &EvalContext) -> Expr {
             settle(child, values, eval);
             is_constant &= child.as_const().is_some();
         });
+        let chosen = match &*e {
+            Expr::Case { branches, otherwise, .. }
+                if branches.iter().all(|(test, _)| test.as_const().is_some()) =>
+            {
+                let taken =
+                    branches.iter().find(|(test, _)| matches!(test, Expr::Const(Datum::Bool(true), _)));
+                Some(taken.map_or(&**otherwise, |(_, value)| value))
+            }
+            Expr::Coalesce { args, .. } if args.len() == 2 => {
+                args[0].as_const().map(|first| &args[usize::from(first.is_null())])
+            }
+            _ => None,
+        };
+        if let Some(chosen) = chosen.cloned() {
+            *e = chosen;
+            return;
+        }
         let value = match &*e {
             Expr::Const(..) => None,
             Expr::Param { index, .. } => values.get(*index).cloned(),
@@ -142,6 +159,7 @@ fn counted(known: &ColumnStatistics, rows: f64, cond: &Expr, eval: &EvalContext)
     };
     let part = match cond {
         _ if known.bounds.is_empty() => return None,
+        Expr::Const(value, _) => f64::from(u8::from(value.as_bool() == Some(true))),
         Expr::IsNull { input, negated } if is_column(input) => {
             if *negated {
                 1.0 - known.null_fraction
@@ -163,11 +181,11 @@ fn counted(known: &ColumnStatistics, rows: f64, cond: &Expr, eval: &EvalContext)
             let (kind, _, pattern) = Pattern::of(cond).filter(|(_, text, _)| is_column(text))?;
             let prefix = kind.prefix(pattern.as_const()?);
             let (end, start) = (Datum::text(text_after(&prefix)?), Datum::text(prefix));
-            within(
-                known,
-                rows,
-                &[Comparison { operator: ">=", value: &start }, Comparison { operator: "<", value: &end }],
-            )?
+            let range =
+                [Comparison { operator: ">=", value: &start }, Comparison { operator: "<", value: &end }];
+            // Words are not spread evenly between two bounds, so a bound with the prefix counts for a whole bucket.
+            let met = known.bounds.iter().filter(|bound| start <= **bound && **bound < end).count();
+            within(known, rows, &range)?.max(others(known) * met as f64 / known.bounds.len() as f64)
         }
     };
     Some(part.clamp(1.0 / rows.max(1.0), 1.0))

@@ -12,6 +12,7 @@ use super::estimate::{Estimator, strip_relabel};
 use super::sample::{Comparison, kept_by, settled};
 use crate::expr::Expr;
 use crate::logical::{ColId, Get, Rel};
+use crate::physical::JoinKind;
 use crate::same::same_expr;
 
 /// Distinct values of a column of which nothing is known.
@@ -104,6 +105,10 @@ impl Estimator<'_> {
         let mut columns: Vec<(ColId, Vec<&Expr>)> = Vec::new();
         let mut guessed = Vec::new();
         for c in conds {
+            if let Some(part) = self.unmatched(c, input) {
+                parts.push(part);
+                continue;
+            }
             match self.known_column(c, input) {
                 // Conditions on one column are looked at together: the bounds of a range are one condition.
                 Some(col) => match columns.iter_mut().find(|(known, _)| *known == col) {
@@ -184,6 +189,26 @@ impl Estimator<'_> {
         parts
     }
 
+    /// `a LEFT JOIN b ... WHERE b.id IS NULL` keeps the rows without a match, of which `b`'s statistics know nothing.
+    fn unmatched(&self, cond: &Expr, input: Input<'_>) -> Option<f64> {
+        let (Expr::IsNull { input: column, negated: false }, Input::Rels([rel])) = (cond, input) else {
+            return None;
+        };
+        let (col, mut rel) = (column.as_column()?, *rel);
+        loop {
+            let Rel::Join { kind: JoinKind::Left, left, right, on, .. } = rel else { return None };
+            if let Some((get, ordinal)) = origin(right, col) {
+                // The part does not depend on the left rows, whose estimate would cost a walk at each level.
+                const ROWS: f64 = 1e6;
+                let kept = self.join_rows(JoinKind::Anti, ROWS, self.rows(right), on, left, right) / ROWS;
+                return Some(
+                    self.known(&get.table, ordinal).map_or(kept, |known| known.null_fraction.max(kept)),
+                );
+            }
+            rel = &**left;
+        }
+    }
+
     /// The only column that a condition reads, where there are statistics of it.
     fn known_column(&self, c: &Expr, input: Input<'_>) -> Option<ColId> {
         let cols = c.cols();
@@ -222,6 +247,12 @@ impl Estimator<'_> {
 
     /// A guess without trying values.
     fn guess(&self, e: &Expr, input: Input<'_>) -> f64 {
+        if e.is_row_independent()
+            && !e.has_subquery()
+            && let Some(Datum::Bool(holds)) = self.guide.probed_value(e)
+        {
+            return f64::from(u8::from(holds));
+        }
         match e {
             Expr::Const(Datum::Bool(true), _) => 1.0,
             Expr::Const(..) => 0.0,
@@ -268,7 +299,14 @@ impl Estimator<'_> {
     /// Distinct values of an expression that is a column of a table; `None` for any other, and where nothing is known.
     fn distinct(&self, e: &Expr, input: Input<'_>) -> Option<f64> {
         let Expr::Column { index, .. } = strip_relabel(e) else {
-            return input.system_distinct(e.unchanged_column()?);
+            if let Some(col) = e.unchanged_column() {
+                return input.system_distinct(col);
+            }
+            // Expressions have no statistics, and are indexed because they tell rows apart.
+            let (get, _) = input.origin(e.cols().iter().next()?)?;
+            let rows = self.snapshot.statistics(get.table.id)?.rows;
+            let indexed = crate::lower::partial::virtuals(self.snapshot, get).ok()?;
+            return indexed.iter().any(|(_, known)| same_expr(known, e)).then(|| DISTINCT.max(rows / 10.0));
         };
         let Some((get, ordinal)) = input.origin(*index) else { return input.system_distinct(*index) };
         let is_key = is_unique(get, &[ordinal]);
