@@ -10,7 +10,7 @@ use meridian_catalog::{Object, TableId};
 use meridian_datum::DataType;
 use meridian_plan::modify::{InsertSource, Modify, ModifyAction};
 use meridian_plan::partition::{Below, Level};
-use meridian_plan::physical::SetOpKind;
+use meridian_plan::physical::{AggregateCall, Aggregation, SetOpKind};
 use meridian_plan::{Expr, Operator as Op, Plan, StatementPlan};
 
 use super::RowWrite;
@@ -62,6 +62,14 @@ fn takes_stand_in(e: &Expr) -> bool {
             _ => false,
         },
         _ => false,
+    }
+}
+
+/// The arguments whose values an aggregate looks at: `count` only asks whether a column is NULL.
+fn looked_at(call: &AggregateCall) -> &[Expr] {
+    match (&call.function, &*call.name, &call.args[..]) {
+        (Aggregation::BuiltIn(_), "count", [Expr::Column { .. }]) if !call.distinct => &[],
+        (.., args) => args,
     }
 }
 
@@ -177,7 +185,7 @@ impl<'a> Search<'a> {
             Op::Aggregate(aggregate) => {
                 let calls = aggregate.aggregates.iter();
                 let args =
-                    calls.flat_map(|call| call.args.iter().chain(&call.filter).chain(&call.order_args));
+                    calls.flat_map(|call| looked_at(call).iter().chain(&call.filter).chain(&call.order_args));
                 self.note_parts(
                     &aggregate.input,
                     beginnings(self.stmt, args.clone().chain(&aggregate.group_by)),

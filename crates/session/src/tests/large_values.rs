@@ -56,7 +56,7 @@ async fn a_value_is_read_only_where_it_is_looked_at() {
         assert!(run_block(&mut session, sql).await.contains("ERROR XX001"), "{sql}");
     }
     for sql in [
-        "select sum(octet_length(body)) from t where body is not null",
+        "select count(body), sum(octet_length(body)) from t where body is not null",
         "select left(body, 0) from t",
         "update t set n = id",
         "select md5(body) from t where n = 2",
