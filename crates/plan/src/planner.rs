@@ -201,7 +201,7 @@ fn plan_ast(ctx: &PlanContext<'_>, parsed: &ParsedStatement, s: &Statement) -> R
                 Statement::Merge(_) => (binder.write(s, &scope)?, CommandTag::Merge),
                 _ => (binder.write(s, &scope)?, CommandTag::Delete),
             };
-            let planned = query_statement(ctx, &mut binder, bound, tag, parsed.hints.as_deref())?;
+            let planned = query_statement(ctx, &mut binder, bound, tag, parsed)?;
             finish(ctx, planned, binder.finish())
         }
         other => Err(unsupported(other)),
@@ -224,7 +224,7 @@ fn query_statement(
     binder: &mut Binder<'_>,
     mut bound: BoundQuery,
     tag: CommandTag,
-    hints: Option<&str>,
+    parsed: &ParsedStatement,
 ) -> Result<PlannedStatement> {
     if bound.columns.len() > OUTPUT_COLUMNS_MAX {
         let message = format!("target lists can have at most {OUTPUT_COLUMNS_MAX} entries");
@@ -233,7 +233,7 @@ fn query_statement(
     binder.name_objects(&mut bound)?;
     failing_constants::check(ctx.eval, &bound.rel)?;
     let wire_types = WireTypes::of_result(&bound);
-    let guide = Guide::new(ctx.steering, hints, ctx.eval);
+    let guide = Guide::new(ctx.steering, parsed.hints.as_deref(), ctx.eval);
     binder
         .effects
         .notices
@@ -244,7 +244,7 @@ fn query_statement(
         ctes.push(lowerer.cte(rel)?);
     }
     let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
-    let plan = lowerer.query(bound.rel, &cols)?;
+    let plan = lowerer.query_for(bound.rel, &cols, parsed.keeps_keys)?;
     let is_write = !matches!(tag, CommandTag::Select);
     let columns: Option<Arc<[OutputColumn]>> = if is_write && bound.columns.is_empty() {
         None

@@ -27,9 +27,10 @@ async fn next_piece(
     input: &mut BoxOperator<'_>,
     rest: &mut Pieces,
     (pace, reader): (&PointReader, &IndexReader),
+    rows_max: usize,
 ) -> Result<Option<Batch>> {
     let rows = if pace.at_once() == POINTS_MAX { usize::MAX } else { pace.at_once() };
-    let rows = rows.min(reader.page_rows());
+    let rows = rows.min(reader.page_rows()).min(rows_max);
     if let Some(piece) = rest.take(rows) {
         return Ok(Some(piece));
     }
@@ -83,7 +84,7 @@ impl IndexJoinOp<'_> {
     async fn find(&mut self) -> Result<Option<(Batch, Vec<Key>)>> {
         let locking = if self.finds { self.plan.locking.to_find() } else { self.plan.locking };
         while let Some(batch) =
-            next_piece(&mut self.input, &mut self.entries, (&self.points, &self.reader)).await?
+            next_piece(&mut self.input, &mut self.entries, (&self.points, &self.reader), usize::MAX).await?
         {
             self.ctx.stmt.checkpoint().await?;
             let columns: Vec<&Column> = self.plan.key.iter().map(|&c| batch.column(c)).collect();
@@ -255,6 +256,8 @@ pub(super) struct LookupJoinOp<'a> {
     inner: Inner,
     /// Left rows that are not looked up yet.
     rest: Pieces,
+    /// Under a LIMIT, the left rows of the next lookup. A key may have many rows, so lookups begin small.
+    rows_max: Option<usize>,
     found: Found,
     out: Joined,
     memory: Holding,
@@ -281,6 +284,7 @@ impl<'a> LookupJoinOp<'a> {
             input: build(ctx, &plan.input)?,
             inner,
             rest: Pieces::default(),
+            rows_max: None,
             found: Found::default(),
             out: Joined::default(),
             memory: ctx.stmt.memory.node().holding(),
@@ -342,15 +346,22 @@ impl Operator for LookupJoinOp<'_> {
                     self.found = Found::default();
                     let reader = self.inner.primary.as_ref().map_or(&self.inner.reader, |(_, reader)| reader);
                     let Some(batch) =
-                        next_piece(&mut self.input, &mut self.rest, (&self.inner.points, reader)).await?
+                        next_piece(&mut self.input, &mut self.rest, (&self.inner.points, reader), self.rows_max.unwrap_or(usize::MAX)).await?
                     else {
                         return Ok(None);
                     };
+                    self.rows_max = self.rows_max.map(|rows| rows.saturating_mul(8));
                     self.found = self.look_up(batch).await?;
                 }
                 self.out = self.join().await?;
             }
         })
+    }
+
+    fn limit(&mut self, rows: usize) {
+        if !self.plan.is_point {
+            self.rows_max.get_or_insert(rows.max(1));
+        }
     }
 
     fn narrow(&mut self, filter: JoinFilter) {

@@ -56,20 +56,28 @@ impl Lowerer<'_> {
         let Some(Hoisted { conds, values }) = self.hoist(get, conds, demand, &|at| used.contains(&at)) else {
             return Ok(None);
         };
-        self.frames.push(Vec::new());
-        let rows = self.access(get, &conds, demand, 0);
-        let frame = self.frames.pop().expect("pushed above");
-        self.hoisted = ColSet::new();
-        let rows = rows?;
         let row = Rel::Project { input: Box::new(Rel::single_row()), exprs: values };
-        let row = self.rel(&row, Demand::columns(row.col_set()))?;
+        let read = |lowerer: &mut Self| {
+            let rows = lowerer.access(get, &conds, demand, 0);
+            lowerer.hoisted = ColSet::new();
+            rows
+        };
+        self.after_row(&row, read).map(Some)
+    }
+
+    /// Computes a single `row`, and then rows that may read its columns. Only these rows are output.
+    pub(super) fn after_row(&mut self, row: &Rel, read: impl FnOnce(&mut Self) -> Result<Lowered>) -> Result<Lowered> {
+        self.frames.push(Vec::new());
+        let rows = read(self);
+        let frame = self.frames.pop().expect("pushed above");
+        let rows = rows?;
+        let row = self.rel(row, Demand::columns(ColSet::from_cols(frame.iter().map(|(col, _)| *col))))?;
         let args = self.frame_args(frame, &row.cols)?;
         let (types, cols) = output(JoinKind::Inner, &row, &rows);
         let (count, ordered) = (rows.plan.rows, rows.ordered);
         let apply = Apply { kind: JoinKind::Inner, left: row.plan, right: rows.plan, args, on: None };
         let both = Lowered { plan: plan(Operator::Apply(Box::new(apply)), types, count), cols, ordered };
-        // The new ids are unique only below this operator.
-        Ok(Some(Lowered { plan: arrange(both, &rows.cols)?, cols: rows.cols, ordered }))
+        Ok(Lowered { plan: arrange(both, &rows.cols)?, cols: rows.cols, ordered })
     }
 }
 

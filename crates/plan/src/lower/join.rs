@@ -56,6 +56,10 @@ impl Lowerer<'_> {
             return Ok(lowered);
         }
         if lateral {
+            let is_one_row = matches!(left, Rel::Project { input, .. } if matches!(&**input, Rel::Values { rows, .. } if rows.len() == 1));
+            if is_one_row && kind == JoinKind::Inner && on.is_empty() && !needed.intersects(&left.col_set()) {
+                return self.after_row(left, |lowerer| lowerer.rel(right, demand.clone()));
+            }
             let wanted = demand.wanted(&self.est).filter(|_| self.is_enabled(PlanMethod::EarlyRows));
             let of_left = match order_of(left, right) {
                 Some(order) => Demand {

@@ -189,7 +189,7 @@ fn is_indexed(rel: &Rel, col: ColId) -> bool {
 }
 
 /// The order that the query itself gives to the rows.
-fn sort_keys(rel: &Rel) -> &[Order] {
+pub(super) fn sort_keys(rel: &Rel) -> &[Order] {
     match rel {
         Rel::Sort { keys, .. } => keys,
         Rel::Lock { input, .. } | Rel::Project { input, .. } => sort_keys(input),

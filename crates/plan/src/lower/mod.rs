@@ -42,6 +42,9 @@ pub(crate) use access::{access_cost, end_cost};
 pub(crate) use point::{is_single_operation, shorten};
 pub(crate) use spans::index_key;
 
+/// The part of its rows that a cursor is expected to fetch, as in PostgreSQL.
+const CURSOR_PART: f64 = 0.1;
+
 /// The properties that an operator requires or prefers in its input.
 #[derive(Clone, Debug, Default)]
 struct Demand {
@@ -119,9 +122,15 @@ impl<'a> Lowerer<'a> {
 
     /// Optimizes and lowers a query. The plan outputs exactly `cols`, in order.
     pub(crate) fn query(&mut self, rel: Rel, cols: &[ColId]) -> Result<Plan> {
+        self.query_for(rel, cols, false)
+    }
+
+    /// The same for a statement's own query. A cursor prefers an index to a sort, because it may be read only in part.
+    pub(crate) fn query_for(&mut self, rel: Rel, cols: &[ColId], is_cursor: bool) -> Result<Plan> {
         let rel = crate::optimize::optimize(rel, cols, &self.est);
-        let needed = ColSet::from_cols(cols.iter().copied());
-        let lowered = self.rel(&rel, Demand::columns(needed))?;
+        let is_early = is_cursor && !limit::sort_keys(&rel).is_empty() && self.is_enabled(crate::PlanMethod::EarlyRows);
+        let likely = is_early.then(|| self.est.rows(&rel) * CURSOR_PART);
+        let lowered = self.rel(&rel, Demand { likely, ..Demand::columns(ColSet::from_cols(cols.iter().copied())) })?;
         arrange(lowered, cols)
     }
 

@@ -15,7 +15,7 @@ use meridian_datum::{DataType, Datum, lookup_function, lookup_operator};
 use super::{Estimator, strip_relabel};
 use crate::collated;
 use crate::expr::Expr;
-use crate::logical::{ColSet, Get, Order, Rel};
+use crate::logical::{ColId, ColSet, Get, LogicalSetOp, Order, Rel};
 
 /// Values of a list that a parameter is compared with.
 const LIST_MAX: usize = 64;
@@ -78,6 +78,49 @@ pub(crate) fn candidates(
         !conds.iter().any(|cond| place.excludes(get, cond))
     };
     (0..map.partitions().len()).filter(may_have).collect()
+}
+
+/// Replaces the subqueries that a partition key is compared with by columns, and returns the row that computes these.
+/// They then run once for all partitions, and prune them as parameters do.
+pub(super) fn subqueries_first(partitions: &LogicalSetOp, conds: &mut [Expr], est: &Estimator<'_>) -> Option<Rel> {
+    if !partitions.appends || !conds.iter().any(Expr::has_subquery) || !est.guide.enabled.has(crate::PlanMethod::DerivedBounds) {
+        return None;
+    }
+    let (own, first) = (ColSet::from_cols(partitions.cols.iter().copied()), [&partitions.left]);
+    let is_key = |e: &Expr| {
+        let at = partitions.cols.iter().position(|col| Some(*col) == strip_relabel(e).as_column());
+        let origin = at.and_then(|at| super::Input::Rels(&first).origin(partitions.left_cols[at]));
+        origin.is_some_and(|(get, ordinal)| {
+            get.places.iter().flat_map(|places| places.iter()).any(|place| place.keys.contains(&Some(ordinal)))
+        })
+    };
+    let (mut taken, mut exprs) = (ColSet::new(), Vec::new());
+    conds.iter().for_each(|cond| cond.collect_cols(&mut taken));
+    for cond in conds.iter_mut().filter(|cond| matches!(cond, Expr::Call { .. } | Expr::AnyAll { .. })) {
+        let mut has_key = false;
+        cond.for_each_child(&mut |operand| has_key |= is_key(operand));
+        cond.for_each_child_mut(&mut |operand| {
+            let is_fixed = has_key && !operand.is_volatile() && !operand.cols().intersects(&own);
+            if let Some(col) = subquery_col(operand).filter(|col| is_fixed && !taken.contains(*col)) {
+                taken.insert(col);
+                let column = Expr::column(col, operand.ty());
+                exprs.push((col, std::mem::replace(operand, column)));
+            }
+        });
+    }
+    (!exprs.is_empty()).then(|| Rel::Project { input: Box::new(Rel::single_row()), exprs })
+}
+
+/// The id of a subquery's result, which nothing outside of the expression uses.
+fn subquery_col(e: &Expr) -> Option<ColId> {
+    let mut found = None;
+    e.any(&mut |e| {
+        if let Expr::Unplanned(subquery) = e {
+            found = subquery.cols.first().copied();
+        }
+        found.is_some()
+    });
+    found
 }
 
 /// No rows, with the columns of a table.
@@ -364,6 +407,7 @@ impl Place {
 
     /// Adds what parameters must be like for the partition to have such a row.
     fn ask(&self, get: &Get, conds: &[Expr], out: &mut Vec<Expr>) {
+        out.extend(conds.iter().filter_map(|cond| self.ask_list(get, cond)));
         let compared: Vec<Compared<'_>> = conds.iter().filter_map(|c| self.compared(get, c)).collect();
         if compared.iter().all(|c| c.constant().is_some()) {
             return;
@@ -397,6 +441,45 @@ impl Place {
                 }
                 _ => {}
             }
+        }
+    }
+
+    /// The same for `key IN ($1, $2)` and `key = ANY ($1)`.
+    fn ask_list(&self, get: &Get, cond: &Expr) -> Option<Expr> {
+        let (key, array) = match cond {
+            Expr::Or(arms) if arms.len() <= LIST_MAX => {
+                let of_arm = |arm: &Expr| {
+                    let mut asked = Vec::new();
+                    self.ask(get, arm.conjuncts(), &mut asked);
+                    (!asked.is_empty()).then(|| crate::bind::conjunction(asked))
+                };
+                let possible = arms.iter().filter(|arm| !self.excludes(get, arm));
+                return possible.map(of_arm).collect::<Option<Vec<Expr>>>().map(crate::bind::disjunction);
+            }
+            Expr::AnyAll { all: false, function, left, array } if function.def.name == "=" => (left, array),
+            _ => return None,
+        };
+        let ((_, key_type), element) = (self.part(get, key)?, array.ty().element()?);
+        let is_fixed = array.cols().iter().all(|col| get.ordinal(col).is_none()) && !array.has_subquery() && !array.is_volatile();
+        if self.keys.len() > 1 || !is_like(&key_type, &element) || !is_fixed || array.as_const().is_some() {
+            return None;
+        }
+        let any = |bound: &Datum, operator: &str| {
+            let function = lookup_operator(operator, Some(&key_type), &element).ok()?;
+            let is_exact = function.arg_types.iter().all(|ty| is_like(ty, &element));
+            let left = Box::new(Expr::Const(bound.clone(), key_type.clone()));
+            is_exact.then(|| Expr::AnyAll { all: false, function: Arc::new(function), left, array: array.clone() })
+        };
+        match self.bound() {
+            Bound::List(values) if values.len() <= LIST_MAX => {
+                values.iter().map(|value| any(value, "=")).collect::<Option<Vec<Expr>>>().map(crate::bind::disjunction)
+            }
+            Bound::Range(from, to) => {
+                let ends = [(&from[0], "<="), (&to[0], ">")].into_iter();
+                let ends = ends.filter_map(|(edge, operator)| if let Edge::Value(end) = edge { any(end, operator) } else { None });
+                Some(crate::bind::conjunction(ends.collect()))
+            }
+            _ => None,
         }
     }
 

@@ -85,6 +85,11 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             filter_above(late::limit(*input, limit, offset, est), conds, est)
         }
         Rel::SetOp(mut s) => {
+            let mut conds = conds;
+            if let Some(row) = prune::subqueries_first(&s, &mut conds, est) {
+                let (left, right) = (Box::new(row), Box::new(push_down(Rel::SetOp(s), conds, est)));
+                return Rel::Join { kind: JoinKind::Inner, left, right, on: Vec::new(), lateral: true };
+            }
             let (below, above) = split_volatile(conds);
             let types: HashMap<ColId, meridian_datum::DataType> = s.left.typed_cols().into_iter().collect();
             let side = |to: &[ColId]| -> HashMap<ColId, Expr> {
