@@ -29,6 +29,7 @@ mod replay;
 mod retry;
 mod rights;
 mod routine_work;
+mod rows_read;
 mod schema_time;
 mod sequences;
 mod setting_rights;

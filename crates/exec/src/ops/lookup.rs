@@ -345,8 +345,13 @@ impl Operator for LookupJoinOp<'_> {
                 if self.found.next == self.found.left.len() {
                     self.found = Found::default();
                     let reader = self.inner.primary.as_ref().map_or(&self.inner.reader, |(_, reader)| reader);
-                    let Some(batch) =
-                        next_piece(&mut self.input, &mut self.rest, (&self.inner.points, reader), self.rows_max.unwrap_or(usize::MAX)).await?
+                    let Some(batch) = next_piece(
+                        &mut self.input,
+                        &mut self.rest,
+                        (&self.inner.points, reader),
+                        self.rows_max.unwrap_or(usize::MAX),
+                    )
+                    .await?
                     else {
                         return Ok(None);
                     };

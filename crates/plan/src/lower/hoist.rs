@@ -66,7 +66,11 @@ impl Lowerer<'_> {
     }
 
     /// Computes a single `row`, and then rows that may read its columns. Only these rows are output.
-    pub(super) fn after_row(&mut self, row: &Rel, read: impl FnOnce(&mut Self) -> Result<Lowered>) -> Result<Lowered> {
+    pub(super) fn after_row(
+        &mut self,
+        row: &Rel,
+        read: impl FnOnce(&mut Self) -> Result<Lowered>,
+    ) -> Result<Lowered> {
         self.frames.push(Vec::new());
         let rows = read(self);
         let frame = self.frames.pop().expect("pushed above");

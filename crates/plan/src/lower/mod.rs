@@ -128,9 +128,11 @@ impl<'a> Lowerer<'a> {
     /// The same for a statement's own query. A cursor prefers an index to a sort, because it may be read only in part.
     pub(crate) fn query_for(&mut self, rel: Rel, cols: &[ColId], is_cursor: bool) -> Result<Plan> {
         let rel = crate::optimize::optimize(rel, cols, &self.est);
-        let is_early = is_cursor && !limit::sort_keys(&rel).is_empty() && self.is_enabled(crate::PlanMethod::EarlyRows);
+        let is_early =
+            is_cursor && !limit::sort_keys(&rel).is_empty() && self.is_enabled(crate::PlanMethod::EarlyRows);
         let likely = is_early.then(|| self.est.rows(&rel) * CURSOR_PART);
-        let lowered = self.rel(&rel, Demand { likely, ..Demand::columns(ColSet::from_cols(cols.iter().copied())) })?;
+        let lowered =
+            self.rel(&rel, Demand { likely, ..Demand::columns(ColSet::from_cols(cols.iter().copied())) })?;
         arrange(lowered, cols)
     }
 

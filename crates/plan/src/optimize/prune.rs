@@ -82,8 +82,15 @@ pub(crate) fn candidates(
 
 /// Replaces the subqueries that a partition key is compared with by columns, and returns the row that computes these.
 /// They then run once for all partitions, and prune them as parameters do.
-pub(super) fn subqueries_first(partitions: &LogicalSetOp, conds: &mut [Expr], est: &Estimator<'_>) -> Option<Rel> {
-    if !partitions.appends || !conds.iter().any(Expr::has_subquery) || !est.guide.enabled.has(crate::PlanMethod::DerivedBounds) {
+pub(super) fn subqueries_first(
+    partitions: &LogicalSetOp,
+    conds: &mut [Expr],
+    est: &Estimator<'_>,
+) -> Option<Rel> {
+    if !partitions.appends
+        || !conds.iter().any(Expr::has_subquery)
+        || !est.guide.enabled.has(crate::PlanMethod::DerivedBounds)
+    {
         return None;
     }
     let (own, first) = (ColSet::from_cols(partitions.cols.iter().copied()), [&partitions.left]);
@@ -91,7 +98,10 @@ pub(super) fn subqueries_first(partitions: &LogicalSetOp, conds: &mut [Expr], es
         let at = partitions.cols.iter().position(|col| Some(*col) == strip_relabel(e).as_column());
         let origin = at.and_then(|at| super::Input::Rels(&first).origin(partitions.left_cols[at]));
         origin.is_some_and(|(get, ordinal)| {
-            get.places.iter().flat_map(|places| places.iter()).any(|place| place.keys.contains(&Some(ordinal)))
+            get.places
+                .iter()
+                .flat_map(|places| places.iter())
+                .any(|place| place.keys.contains(&Some(ordinal)))
         })
     };
     let (mut taken, mut exprs) = (ColSet::new(), Vec::new());
@@ -460,7 +470,9 @@ impl Place {
             _ => return None,
         };
         let ((_, key_type), element) = (self.part(get, key)?, array.ty().element()?);
-        let is_fixed = array.cols().iter().all(|col| get.ordinal(col).is_none()) && !array.has_subquery() && !array.is_volatile();
+        let is_fixed = array.cols().iter().all(|col| get.ordinal(col).is_none())
+            && !array.has_subquery()
+            && !array.is_volatile();
         if self.keys.len() > 1 || !is_like(&key_type, &element) || !is_fixed || array.as_const().is_some() {
             return None;
         }
@@ -468,15 +480,27 @@ impl Place {
             let function = lookup_operator(operator, Some(&key_type), &element).ok()?;
             let is_exact = function.arg_types.iter().all(|ty| is_like(ty, &element));
             let left = Box::new(Expr::Const(bound.clone(), key_type.clone()));
-            is_exact.then(|| Expr::AnyAll { all: false, function: Arc::new(function), left, array: array.clone() })
+            is_exact.then(|| Expr::AnyAll {
+                all: false,
+                function: Arc::new(function),
+                left,
+                array: array.clone(),
+            })
         };
         match self.bound() {
-            Bound::List(values) if values.len() <= LIST_MAX => {
-                values.iter().map(|value| any(value, "=")).collect::<Option<Vec<Expr>>>().map(crate::bind::disjunction)
-            }
+            Bound::List(values) if values.len() <= LIST_MAX => values
+                .iter()
+                .map(|value| any(value, "="))
+                .collect::<Option<Vec<Expr>>>()
+                .map(crate::bind::disjunction),
             Bound::Range(from, to) => {
                 let ends = [(&from[0], "<="), (&to[0], ">")].into_iter();
-                let ends = ends.filter_map(|(edge, operator)| if let Edge::Value(end) = edge { any(end, operator) } else { None });
+                let ends =
+                    ends.filter_map(
+                        |(edge, operator)| {
+                            if let Edge::Value(end) = edge { any(end, operator) } else { None }
+                        },
+                    );
                 Some(crate::bind::conjunction(ends.collect()))
             }
             _ => None,
