@@ -34,6 +34,7 @@ impl Lowerer<'_> {
             && aggs.len() <= ENDS_MAX
             && aggs.iter().all(|(_, call)| is_end(call)))
             || !self.is_enabled(PlanMethod::IndexEnds)
+            || self.retries == 0
             || a.input.calls_volatile()
         {
             return Ok(None);
@@ -108,6 +109,9 @@ impl Lowerer<'_> {
             ..Demand::columns(value.cols())
         };
         let Lowered { plan, cols, ordered } = self.table(get, &conds, demand)?;
+        if conds.iter().any(Expr::has_subquery) {
+            self.note_retry();
+        }
         Ok(ordered.then(|| Lowered { plan: limited(plan, Some(count(1)), None), cols, ordered }))
     }
 }

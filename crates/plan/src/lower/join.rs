@@ -8,7 +8,7 @@ use super::merge::Merging;
 use super::partial::{self, Row, all_implied};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Rel};
+use crate::logical::{ColId, ColSet, Get, Order, Rel};
 use crate::optimize::{cost, looked_up, said_by_all_arms};
 use crate::physical::{Apply, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
 use crate::same::same_expr;
@@ -98,6 +98,14 @@ impl Lowerer<'_> {
         }) {
             for (outer, inner, pairs) in ways {
                 let Some(order) = order_of(outer, inner) else { continue };
+                let may_have = |key: &Order| {
+                    super::limit::is_indexed(outer, key.col)
+                        || super::rel::has_expression(outer, key.col)
+                        || outer.any(&|rel| matches!(rel, Rel::Sort { .. }))
+                };
+                if order.first().is_some_and(|key| self.retries == 0 || !may_have(key)) {
+                    continue;
+                }
                 // Twice of what is expected: rows that match may lie together, and late.
                 let likely = Some(2.0 * wanted * self.est.rows(outer) / rows).filter(|_| 4.0 * wanted < rows);
                 let of_left = Demand { must_sort: !order.is_empty(), order, likely, ..Demand::default() };
@@ -109,8 +117,10 @@ impl Lowerer<'_> {
                     None => self.parameterized(kind, (*outer, *inner), on, asked)?,
                     found => found,
                 };
-                if let Some(early) = early.filter(|early| early.ordered || demand.order.is_empty()) {
-                    return Ok(early);
+                match early {
+                    Some(early) if early.ordered || demand.order.is_empty() => return Ok(early),
+                    Some(_) => self.note_retry(),
+                    None => {}
                 }
             }
         }

@@ -46,8 +46,8 @@ impl Lowerer<'_> {
             skipped: if pushes { skipped } else { 0.0 },
             ..Demand::columns(demand.needed)
         };
-        // A copy of a volatile count would have another value.
-        if below.limit.as_ref().is_some_and(Expr::calls_volatile) {
+        // A copy of a volatile count would have another value, and that of a subquery would run again.
+        if below.limit.as_ref().is_some_and(|limit| limit.is_volatile() || limit.has_subquery()) {
             (below.likely, below.limit) = (below.wanted(&self.est), None);
         }
         let lowered = self.rel(input, below)?;
@@ -85,7 +85,7 @@ impl Lowerer<'_> {
             return Ok(None);
         };
         let indexed = order.iter().take(PREFIX_MAX).take_while(|key| is_indexed(input, key.col)).count();
-        if indexed == 0 || input.locks() {
+        if indexed == 0 || self.retries == 0 || input.locks() {
             return Ok(None);
         }
         let wanted = self.est.guide.limit_rows(limit);
@@ -106,6 +106,7 @@ impl Lowerer<'_> {
             };
             demand.needed.extend(order.iter().map(|key| key.col));
             let Lowered { plan, cols, ordered } = self.rel(input, demand)?;
+            self.note_retry();
             if ordered {
                 let keys =
                     order.iter().map(|key| position(&cols, key.col).ok_or_else(|| lost_column(key.col)));
@@ -168,7 +169,7 @@ fn looks_back(call: &WindowCall) -> bool {
 }
 
 /// `true` if an index may have the order of a column, and the operators above it keep orders.
-fn is_indexed(rel: &Rel, col: ColId) -> bool {
+pub(super) fn is_indexed(rel: &Rel, col: ColId) -> bool {
     match rel {
         Rel::Get(get) => get.cols.iter().position(|own| *own == col).is_some_and(|ordinal| {
             let id = get.table.columns[ordinal].id;

@@ -45,6 +45,9 @@ pub(crate) use spans::index_key;
 /// The part of its rows that a cursor is expected to fetch, as in PostgreSQL.
 const CURSOR_PART: f64 = 0.1;
 
+/// Retries within retries multiply, so a statement has only so many.
+const RETRIES_MAX: usize = 256;
+
 /// The properties that an operator requires or prefers in its input.
 #[derive(Clone, Debug, Default)]
 struct Demand {
@@ -91,6 +94,8 @@ pub(crate) struct Lowerer<'a> {
     frames: Vec<Vec<(ColId, DataType)>>,
     /// The columns that stand for subqueries in the conditions of the table that is being lowered.
     hoisted: ColSet,
+    /// How often an input may still be lowered a second time, to try another plan for it.
+    retries: usize,
     /// The distinct expensive aggregates lowered so far.
     aggregates: Vec<Aggregate>,
     /// `true` once an expression was lowered that may read from the store, such as a subquery.
@@ -110,10 +115,15 @@ impl<'a> Lowerer<'a> {
             est,
             frames: Vec::new(),
             hoisted: ColSet::new(),
+            retries: RETRIES_MAX,
             aggregates: Vec::new(),
             expressions_read: false,
             has_locks: false,
         }
+    }
+
+    fn note_retry(&mut self) {
+        self.retries = self.retries.saturating_sub(1);
     }
 
     fn is_enabled(&self, method: crate::PlanMethod) -> bool {
