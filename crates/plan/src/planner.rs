@@ -233,7 +233,7 @@ fn query_statement(
     binder.name_objects(&mut bound)?;
     failing_constants::check(ctx.eval, &bound.rel)?;
     let wire_types = WireTypes::of_result(&bound);
-    let guide = Guide::new(ctx.steering, parsed.hints.as_deref(), ctx.eval);
+    let guide = Guide::new(ctx.steering, parsed.hints.as_deref(), ctx.eval, binder.draft.next_col);
     binder
         .effects
         .notices

@@ -9,7 +9,7 @@ use crate::logical::{ColId, ColSet, Rel};
 /// Passed from binder to binder within a statement, so that ids are unique and limits apply to the whole plan.
 #[derive(Debug, Default)]
 pub(crate) struct PlanDraft {
-    pub(super) next_col: ColId,
+    pub(crate) next_col: ColId,
     next_work_table: usize,
     /// Materialized common table expressions. The plan refers to them by index.
     pub(crate) ctes: Vec<Rel>,

@@ -186,10 +186,10 @@ fn add_to_guard(rel: &mut Rel, col: ColId, conds: &mut Vec<Expr>) {
 }
 
 /// Whether a condition tells nothing of a row by itself: it has neither errors nor effects, and takes no time to speak of.
-/// `own` are the row's columns. What they are compared with may be any value that is the same for all rows.
-pub(crate) fn is_leakproof(e: &Expr, own: &crate::logical::ColSet) -> bool {
-    let is_safe = |e: &Expr| is_leakproof(e, own);
-    let is_operand = |e: &Expr| is_safe(e) || !(e.cols().intersects(own) || e.calls_volatile());
+/// `is_harmless` may vouch for further operands of comparisons.
+pub(crate) fn is_leakproof(e: &Expr, is_harmless: &dyn Fn(&Expr) -> bool) -> bool {
+    let is_safe = |e: &Expr| is_leakproof(e, is_harmless);
+    let is_operand = |e: &Expr| is_safe(e) || is_harmless(e);
     let compares =
         |name: &str| matches!(name, "=" | "<>" | "<" | "<=" | ">" | ">=" | "sort_key" | "^@" | "starts_with");
     match crate::optimize::strip_relabel(e) {

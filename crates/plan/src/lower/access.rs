@@ -252,7 +252,8 @@ impl Lowerer<'_> {
     fn has_unknown_bound(&self, spans: &Spans) -> bool {
         let is_unknown = |bound: &SpanBound| match bound {
             SpanBound::Included(e) | SpanBound::Excluded(e) => {
-                e.cols().is_subset(&self.hoisted) && self.est.guide.value(e).is_none()
+                e.cols().iter().all(|col| self.hoisted.contains(col) || self.est.guide.is_new(col))
+                    && self.est.guide.value(e).is_none()
             }
             _ => false,
         };

@@ -168,7 +168,7 @@ fn test_for(wanted: &Expr, cond: &Expr, is_fixed: &dyn Fn(&Expr) -> bool) -> Opt
             let (col, value, own) = (strip_relabel(&args[0]).as_column()?, &args[1], wanted.cols());
             let is_unknown = is_fixed(value) && value.as_const().is_none() && !value.has_subquery();
             // Only comparisons are sure to treat equal values alike.
-            (is_unknown && own.iter().eq([col]) && is_leakproof(wanted, &own)).then(|| {
+            (is_unknown && own.iter().eq([col]) && is_leakproof(wanted, &|_| false)).then(|| {
                 let mut test = wanted.clone();
                 test.substitute(&[(col, value.clone())].into());
                 test

@@ -10,7 +10,7 @@ use super::{Lowered, Lowerer};
 use crate::PlanMethod;
 use crate::bind::is_leakproof;
 use crate::expr::Expr;
-use crate::logical::{ColSet, Rel};
+use crate::logical::Rel;
 use crate::optimize::{cost, restricted};
 use crate::physical::JoinKind;
 
@@ -51,8 +51,10 @@ impl Lowerer<'_> {
         {
             return Ok(None);
         }
-        let (pushed, kept): (Vec<Expr>, Vec<Expr>) =
-            on.iter().cloned().partition(|cond| can_push(cond, &own));
+        let is_open = !self.est.guide.has_barrier();
+        let can_push =
+            |cond: &Expr| !cond.has_subquery() && !cond.is_volatile() && (is_open || is_harmless(cond));
+        let (pushed, kept): (Vec<Expr>, Vec<Expr>) = on.iter().cloned().partition(can_push);
         let is_probe = !kind.emits_right() && kept.is_empty() && self.is_probe(inner, on);
         let narrowed = restricted(inner.clone(), pushed, &self.est);
         let once = if is_probe { cost::SEEK } else { self.est.cost(&narrowed) };
@@ -71,21 +73,7 @@ impl Lowerer<'_> {
     }
 }
 
-/// The inner side may have the conditions of policies, beside which only harmless ones may stand.
-fn can_push(cond: &Expr, own: &ColSet) -> bool {
-    let is_harmless = |e: &Expr| !e.cols().intersects(own) || is_leakproof(e, own);
-    !cond.has_subquery()
-        && !cond.is_volatile()
-        && match cond {
-            Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| can_push(part, own)),
-            Expr::Call { function, args }
-                if matches!(
-                    function.def.name,
-                    "@>" | "<@" | "&&" | "?" | "?|" | "?&" | "@@" | "~~" | "~~*"
-                ) =>
-            {
-                args.iter().all(is_harmless)
-            }
-            other => is_harmless(other),
-        }
+/// `true` if a condition may stand beside those of policies.
+fn is_harmless(cond: &Expr) -> bool {
+    is_leakproof(cond, &|_| false)
 }

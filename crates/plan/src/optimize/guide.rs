@@ -8,7 +8,7 @@ use meridian_datum::{Datum, EvalContext};
 use super::hints::Hints;
 use super::probe::Probe;
 use crate::expr::Expr;
-use crate::logical::{Get, Rel};
+use crate::logical::{ColId, Get, Rel};
 use crate::steering::{EnabledMethods, PlanMethod, Steering};
 
 /// See the module's documentation.
@@ -35,20 +35,29 @@ pub(super) struct Notes {
     pub(super) tried: Vec<(TableColumn, Vec<Expr>, Option<f64>)>,
     /// The expected rows of common table expressions.
     pub(super) cte_rows: Vec<f64>,
+    /// The ids that were given out after the binder's.
+    new_cols: std::ops::Range<ColId>,
+    /// A policy or a security barrier was met, whose conditions may now be in any filter.
+    pub(super) has_barrier: bool,
 }
 
 /// For what is planned alike in every session.
 pub(crate) static UNGUIDED: LazyLock<Guide> = LazyLock::new(Guide::default);
 
 impl Guide {
-    pub(crate) fn new(steering: Steering<'_>, hints: Option<&str>, eval: &EvalContext) -> Self {
+    pub(crate) fn new(
+        steering: Steering<'_>,
+        hints: Option<&str>,
+        eval: &EvalContext,
+        next_col: ColId,
+    ) -> Self {
         let hints = hints.map(Hints::parse).unwrap_or_default();
         Guide {
             enabled: steering.enabled,
             hints,
             values: steering.values.to_vec(),
             eval: Arc::new(EvalContext::new(eval.time_zone.clone(), eval.transaction_timestamp, 0)),
-            notes: Some(Mutex::default()),
+            notes: Some(Mutex::new(Notes { new_cols: next_col..next_col, ..Notes::default() })),
         }
     }
 
@@ -58,6 +67,23 @@ impl Guide {
 
     pub(super) fn notes(&self) -> Option<MutexGuard<'_, Notes>> {
         self.notes.as_ref()?.lock().ok()
+    }
+
+    /// An id for a value that is computed before a scan.
+    pub(super) fn new_col(&self) -> Option<ColId> {
+        let mut notes = self.notes()?;
+        notes.new_cols.end += 1;
+        Some(notes.new_cols.end - 1)
+    }
+
+    /// `true` for an id of [`Guide::new_col`].
+    pub(crate) fn is_new(&self, col: ColId) -> bool {
+        self.notes().is_some_and(|notes| notes.new_cols.contains(&col))
+    }
+
+    /// `true` if filters may hide rows that other conditions must not see.
+    pub(crate) fn has_barrier(&self) -> bool {
+        self.notes().is_none_or(|notes| notes.has_barrier)
     }
 
     /// Records the expected rows of the next common table expression.

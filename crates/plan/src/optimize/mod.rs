@@ -7,6 +7,7 @@
 //!
 //! Rewrites preserve results. They may change the order in which conditions are evaluated, as SQL allows.
 
+mod barrier;
 mod combinations;
 pub(crate) mod cost;
 pub(crate) mod estimate;

@@ -57,18 +57,7 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             let (below, above) = split_volatile(conds);
             filter_above(Rel::Distinct { input: Box::new(push_down(*input, below, est)) }, above, est)
         }
-        Rel::Guard { input } => {
-            let conds: Vec<Expr> = conds.into_iter().flat_map(split).collect();
-            let own = input.col_set();
-            let (below, above): (Vec<_>, Vec<_>) =
-                conds.into_iter().partition(|c| crate::bind::is_leakproof(c, &own));
-            let input = push_down(*input, below, est);
-            // Where nothing is held back, the rows are a table's like others.
-            if above.is_empty() {
-                return input;
-            }
-            filter_above(Rel::Guard { input: Box::new(input) }, above, est)
-        }
+        Rel::Guard { input } => super::barrier::cross(*input, conds, est),
         Rel::DistinctOn { input, keys, order } => {
             let key_cols = ColSet::from_cols(keys.iter().copied());
             let others = ColSet::from_cols(input.cols().into_iter().filter(|col| !key_cols.contains(*col)));
