@@ -39,6 +39,12 @@ impl Postponed {
         since
     }
 
+    /// Forgets a query, also one that has failed: binding may go on without it.
+    pub(super) fn end(&mut self, since: Since) {
+        self.names.truncate(since.0);
+        self.tables.truncate(since.1);
+    }
+
     pub(super) fn has(&self, name: &ast::ObjectName) -> bool {
         self.names.contains(&std::ptr::from_ref(name).addr())
     }
@@ -72,7 +78,6 @@ impl Binder<'_> {
 
     /// Replaces the stand-ins in `rel` by the partitions that may have rows for `conds`.
     pub(super) fn bind_postponed(&mut self, rel: &mut Rel, since: Since, conds: &[Expr]) -> Result<()> {
-        self.draft.postponed.names.truncate(since.0);
         for get in self.draft.postponed.tables.split_off(since.1) {
             let mut inputs = Vec::new();
             let lock = (get.locking, get.for_update);

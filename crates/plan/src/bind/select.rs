@@ -88,6 +88,19 @@ impl Binder<'_> {
     ) -> Result<BoundQuery> {
         unsupported_clauses(s)?;
         let postponed = self.draft.postponed.begin(if s.selection.is_some() { &s.from[..] } else { &[] });
+        let bound = self.select_clauses((s, postponed), order_by, locks, parent, consumer);
+        self.draft.postponed.end(postponed);
+        bound
+    }
+
+    fn select_clauses(
+        &mut self,
+        (s, postponed): (&ast::Select, super::pruning::Since),
+        order_by: &[ast::OrderByExpr],
+        locks: &[ast::LockClause],
+        parent: &Scope<'_>,
+        consumer: Consumer<'_>,
+    ) -> Result<BoundQuery> {
         let FromItem { mut rel, scope: from } = self.bind_from_clause(&s.from, parent)?;
         if let Some(findings) = &mut self.findings {
             findings.note_from(s, &from);

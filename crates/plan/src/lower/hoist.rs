@@ -3,15 +3,18 @@
 //! The bounds of a scan are values that are known when it begins. An operand with subqueries that does not depend on the
 //! table's row is such a value once it stands in a row of its own, which the scan follows as a lateral join does.
 
-use meridian_datum::Result;
+use meridian_datum::{DataType, Result};
 
 use super::join::output;
 use super::lock_rows::unused_col;
 use super::{Demand, Lowered, Lowerer, arrange, plan};
 use crate::PlanMethod;
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Rel};
+use crate::logical::{ColId, ColSet, Get, Rel, UnplannedKind};
 use crate::physical::{Apply, JoinKind, Operator};
+
+/// A subquery with more rows is no list of keys.
+const KEYS_MAX: f64 = 1_000.0;
 
 /// Conditions with columns in the places of some operands.
 pub(super) struct Hoisted {
@@ -38,10 +41,41 @@ impl Lowerer<'_> {
         let own = ColSet::from_cols(get.cols.iter().copied());
         let (mut conds, mut values) = (conds.to_vec(), Vec::new());
         for (_, cond) in conds.iter_mut().enumerate().filter(|(at, _)| chosen(*at)) {
+            if let Expr::Or(arms) = cond {
+                for arm in arms {
+                    if let Some(any) = self.in_array(arm, &own) {
+                        *arm = any;
+                    }
+                }
+            }
             take_operands(cond, &own, first, &mut values);
         }
         self.hoisted = ColSet::from_cols(values.iter().map(|(col, _)| *col));
         (!values.is_empty()).then_some(Hoisted { conds, values })
+    }
+
+    /// `a IN (SELECT ...)` as `a = ANY (ARRAY(SELECT ...))`, for an arm of an OR, which cannot become a semi join.
+    fn in_array(&self, cond: &Expr, own: &ColSet) -> Option<Expr> {
+        let Expr::Unplanned(subquery) = cond else { return None };
+        let (UnplannedKind::Any, [left], Some(Expr::Call { function, args })) =
+            (subquery.kind, subquery.left.as_slice(), &subquery.condition)
+        else {
+            return None;
+        };
+        let [Expr::Column { .. }, Expr::Column { ty, .. }] = args.as_slice() else { return None };
+        if function.def.name != "="
+            || ty.is_array()
+            || subquery.rel.free_cols().intersects(own)
+            || self.est.rows(&subquery.rel) > KEYS_MAX
+        {
+            return None;
+        }
+        let mut keys = subquery.clone();
+        (keys.kind, keys.ty, keys.condition) = (UnplannedKind::Array, DataType::array(ty.clone()), None);
+        keys.left.clear();
+        keys.left_cols.clear();
+        let (left, array) = (Box::new(left.clone()), Box::new(Expr::Unplanned(keys)));
+        Some(Expr::AnyAll { all: false, function: function.clone(), left, array })
     }
 
     /// `None` unless a subquery narrows the cheapest way to read the table.

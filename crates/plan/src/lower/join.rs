@@ -190,7 +190,11 @@ impl Lowerer<'_> {
         // The smaller side is kept in memory.
         match kind {
             JoinKind::Inner if l.plan.rows < r.plan.rows => self.hash(kind, r, l, swapped, &rest, rows),
-            JoinKind::Left if r.plan.rows > TURNED_ROWS.max(4.0 * l.plan.rows) => {
+            // Queries rely on the order of a sorted subquery, although SQL does not promise it.
+            JoinKind::Left
+                if (!demand.order.is_empty() || super::limit::sort_keys(left).is_empty())
+                    && r.plan.rows > TURNED_ROWS.max(4.0 * l.plan.rows) =>
+            {
                 self.hash(JoinKind::Right, r, l, swapped, &rest, rows)
             }
             _ => self.hash(kind, l, r, pairs, &rest, rows),

@@ -123,11 +123,15 @@ impl Lowerer<'_> {
     pub(super) fn window_head(
         &mut self,
         (input, needed): (&Rel, &ColSet),
-        partition: &[ColId],
+        (partition, peers): (&[ColId], &[Order]),
         functions: &[(ColId, WindowCall)],
         demand: &Demand,
     ) -> Result<Option<Lowered>> {
         let Rel::Sort { input, keys } = input else { return Ok(None) };
+        // Without keys of its own, a window may follow the sort of a subquery, and all rows are peers.
+        if partition.is_empty() && peers.is_empty() {
+            return Ok(None);
+        }
         let order = if functions.iter().all(|(_, call)| looks_back(call)) {
             &keys[..]
         } else {
@@ -193,7 +197,7 @@ pub(super) fn is_indexed(rel: &Rel, col: ColId) -> bool {
 pub(super) fn sort_keys(rel: &Rel) -> &[Order] {
     match rel {
         Rel::Sort { keys, .. } => keys,
-        Rel::Lock { input, .. } | Rel::Project { input, .. } => sort_keys(input),
+        Rel::Lock { input, .. } | Rel::Project { input, .. } | Rel::Limit { input, .. } => sort_keys(input),
         _ => &[],
     }
 }

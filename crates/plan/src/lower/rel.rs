@@ -311,7 +311,7 @@ impl Lowerer<'_> {
         for (_, f) in functions {
             f.args.iter().chain(&f.filter).for_each(|e| e.collect_cols(&mut needed));
         }
-        let input = match self.window_head((input, &needed), partition, functions, demand)? {
+        let input = match self.window_head((input, &needed), (partition, order), functions, demand)? {
             Some(head) => head,
             None => self.rel(input, Demand::columns(needed))?,
         };
