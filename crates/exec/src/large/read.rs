@@ -43,6 +43,10 @@ impl Source<'_> {
             let (mut asked, mut asked_bytes) = (Vec::new(), 0);
             while asked_bytes < BATCH_BYTES && next + asked.len() < wanted.len() {
                 let (at, number, bytes) = wanted[next + asked.len()];
+                // A request goes either to the store or to the session's temporary tables.
+                if is_temporary(&values[at]) != is_temporary(&values[wanted[next].0]) {
+                    break;
+                }
                 asked.push(keys::pieces::key(&values[at].prefix, number));
                 asked_bytes += bytes;
             }
@@ -76,7 +80,7 @@ fn is_temporary(value: &StandIn) -> bool {
     IndexKey::parse(&value.prefix).is_ok_and(|key| TableId(key.table.get() as u32).is_temporary())
 }
 
-/// The payloads of values of one table, whose rows the statement has read with `locking`.
+/// The payloads of values whose rows the statement has read with `locking`.
 pub(super) fn payloads<'a>(
     stmt: &'a Statement,
     values: &'a [StandIn],

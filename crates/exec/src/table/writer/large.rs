@@ -155,7 +155,9 @@ impl TableWriter {
         };
         self.log.is_some()
             || self.secondary.iter().any(reads)
-            || changed.is_some_and(|c| self.primary.is_constrained_by(c) || self.generated.involves(ordinal))
+            // A removal through a parent table computes the generated columns too.
+            || self.generated.involves(ordinal)
+            || changed.is_some_and(|changed| self.primary.is_constrained_by(changed))
     }
 
     /// Refuses an old row with a stand-in that would get into an entry, a generated column or the change log.
