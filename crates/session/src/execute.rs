@@ -376,7 +376,6 @@ impl Session {
         let mut described = !describes;
         loop {
             let batch = self.serve(pin!(execution.next())).await?;
-            self.take_late_locks().await?;
             // The first batch has chosen the timestamp.
             if sent == 0 {
                 self.check_read()?;

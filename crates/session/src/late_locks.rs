@@ -2,21 +2,29 @@
 
 use meridian_datum::SqlError;
 use meridian_exec::sql_error;
-use meridian_kv_api::Batching;
+use meridian_kv_api::{Batching, Reads};
+use meridian_plan::planned::CommandTag;
 use meridian_plan::{PlanMethod, PlannedStatement, StatementPlan};
 
 use crate::api::{Flow, ResultSink};
 use crate::session::Session;
 use crate::settings::Effective;
 use crate::txn::Txn;
-use crate::txn::journal::{Lost, is_transient};
+use crate::txn::journal::{Action, Lost, Step, is_transient};
+
+fn repeats_its_answer(step: &Step) -> bool {
+    let Action::Run(call) = &step.action else { return false };
+    matches!(call.plan.planned.tag, CommandTag::Plain("BEGIN" | "SET" | "SAVEPOINT"))
+}
 
 impl Txn {
     /// A late lock turns a wait into a retry. So only a first attempt has them, and only if a second can follow.
     pub(crate) fn batching(&self, planned: &PlannedStatement, effective: &Effective) -> Batching {
         let can_retry = effective.transparent_retries
             && matches!(self.journal.lost(), None | Some(Lost::NoBlock))
-            && !self.has_lasting_effects;
+            && !self.has_lasting_effects && !self.calls.has_sent_output
+// Clients at the weaker levels expect no 40001, so the replay must be certain to succeed.
+&& (self.reads == Reads::Proved || self.journal.steps().iter().all(repeats_its_answer));
         let locks = self.calls.takes_late_locks
             && can_retry
             && self.retries() == 0
@@ -40,6 +48,16 @@ impl Session {
         self.cancel.guard(kv.take_late_locks()).await?.map_err(sql_error)
     }
 
+    /// Takes the late locks and allows the statement no more, because it is about to send output.
+    pub(crate) async fn stop_late_locks(&mut self) -> Result<(), SqlError> {
+        self.take_late_locks().await?;
+        if let Some(t) = self.transaction.as_mut().filter(|t| t.calls.takes_late_locks) {
+            t.calls.has_sent_output = true;
+            t.kv.iter().for_each(|kv| kv.end_statement());
+        }
+        Ok(())
+    }
+
     /// Takes the locks on which a statement's outcome rests, be it a result or an error.
     pub(crate) async fn end_late_locks(
         &mut self,
@@ -47,7 +65,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
         let Some(t) = &mut self.transaction else { return outcome };
-        t.calls.takes_late_locks = false;
+        (t.calls.takes_late_locks, t.calls.has_sent_output) = (false, false);
         if !outcome.as_ref().is_err_and(is_transient)
             && let Err(error) = self.take_late_locks().await
         {

@@ -97,6 +97,7 @@ impl Session {
         if !sink.is_full() {
             return Ok(());
         }
+        self.stop_late_locks().await?;
         let begun = Instant::now();
         self.info.lock().awaits = Awaited::Client;
         let sent = crate::execute::drain(sink).await;

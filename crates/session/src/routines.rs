@@ -258,6 +258,9 @@ impl Host for TopLevel<'_> {
     }
 
     async fn drain(&mut self) -> Result<(), SqlError> {
+        if self.sink.is_full() {
+            self.session.stop_late_locks().await?;
+        }
         crate::execute::drain(self.sink).await
     }
 }

@@ -251,3 +251,62 @@ async fn writers_wait_for_a_locking_rewrite_until_their_lock_timeout() {
     let written: i64 = admin.query_one("SELECT n FROM t WHERE id = 1", &[]).await.unwrap().get(0);
     assert_eq!(written, 400);
 }
+
+/// Locks enough keys of its own for further locks to be late, and then those that all callers want, in one order.
+const CONTEND: &str = "CREATE TABLE seen (id int PRIMARY KEY, times int);
+    INSERT INTO t SELECT generate_series(3, 20), 0;
+    CREATE PROCEDURE contend(round int, node int) LANGUAGE plpgsql AS $$ BEGIN
+        FOR i IN 1..100 LOOP INSERT INTO seen VALUES (1000 * round + 100 * node + i, 1); END LOOP;
+        FOR i IN 1000 * round + 501..1000 * round + 510 LOOP
+            BEGIN INSERT INTO seen VALUES (i, 1);
+            EXCEPTION WHEN unique_violation THEN UPDATE seen SET times = times + 1 WHERE id = i; END;
+        END LOOP;
+        FOR i IN 1..10 LOOP
+            INSERT INTO seen VALUES (1000 * round + 600 + i, 1) ON CONFLICT (id) DO UPDATE SET times = seen.times + 1;
+        END LOOP;
+        FOR i IN 1..20 LOOP UPDATE t SET n = n + 1 - 2 * (i % 2) WHERE id = i; END LOOP;
+    END $$";
+
+/// Returns how often the client had to run the transaction again.
+async fn contend(client: &Client, begin: &str, round: usize, node: usize, start: &Barrier) -> usize {
+    client.batch_execute(begin).await.unwrap();
+    start.wait().await;
+    let mut failures = 0;
+    while let failed @ Err(_) = client.batch_execute(&format!("CALL contend({round}, {node}); COMMIT")).await
+    {
+        assert_eq!(code(failed), "40001");
+        failures += 1;
+        client.batch_execute("ROLLBACK").await.unwrap();
+        client.batch_execute(begin).await.unwrap();
+    }
+    failures
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn loops_with_late_locks_lose_no_write() {
+    let (cluster, admin) = cluster("late-locks").await;
+    admin.batch_execute(CONTEND).await.unwrap();
+    let sessions = join_all((0..3).map(|node| session(&cluster, node))).await;
+    let (start, mut round) = (Barrier::new(3), 0);
+    for level in LEVELS {
+        // A replay could not repeat the second one's answer.
+        for first in ["", "INSERT INTO seen VALUES (-pg_backend_pid(), 0) RETURNING clock_timestamp()"] {
+            round += 1;
+            let begin = format!("BEGIN ISOLATION LEVEL {level}; {first}");
+            let all = sessions
+                .iter()
+                .enumerate()
+                .map(|(node, (client, _))| contend(client, &begin, round, node, &start));
+            let failures: usize = join_all(all).await.into_iter().sum();
+            assert!(failures == 0 || level != "READ COMMITTED", "{begin}");
+            admin.batch_execute("DELETE FROM seen WHERE id < 0").await.unwrap();
+            let sums = "SELECT sum(n), sum(abs(n)), (SELECT sum(times) FROM seen) FROM t";
+            let (sums, calls) = (admin.query_one(sums, &[]).await.unwrap(), 3 * round as i64);
+            assert_eq!(
+                [0, 1, 2].map(|at: usize| sums.get::<_, i64>(at)),
+                [0, 20 * calls, 120 * calls],
+                "{begin}"
+            );
+        }
+    }
+}
