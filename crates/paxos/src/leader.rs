@@ -44,6 +44,8 @@ pub(crate) struct Leader {
     renew_at: Timestamp,
     asked_at: Timestamp,
     notify_at: Option<Timestamp>,
+    /// Followers hear at once when slots up to this one are chosen.
+    awaited: Slot,
     /// A membership that is proposed and not yet chosen.
     reconfiguring: Option<Slot>,
     /// No witness has truncated its log beyond this slot.
@@ -81,6 +83,7 @@ impl Leader {
             renew_at: now.mono,
             asked_at: now.mono,
             notify_at: None,
+            awaited: Slot::ZERO,
             reconfiguring: None,
             settled_max: chosen,
             in_flight_bytes: 0,
@@ -327,6 +330,23 @@ impl Leader {
         }
         if core.log.chosen() > before && !self.peers.is_empty() {
             self.notify_at.get_or_insert(now.mono + core.config.commit_notify);
+            if before < self.awaited {
+                self.tell_chosen(core, now, out);
+            }
+        }
+    }
+
+    /// See [`Input::Announce`](crate::Input::Announce).
+    pub(crate) fn announce(&mut self, core: &Core, now: Now, out: &mut Outputs) {
+        self.awaited = core.log.last();
+        self.tell_chosen(core, now, out);
+    }
+
+    /// Sends the commit index to the followers that have not had it.
+    fn tell_chosen(&mut self, core: &Core, now: Now, out: &mut Outputs) {
+        let chosen = core.log.chosen();
+        for (node, peer) in self.peers.iter_mut().filter(|(_, p)| p.streaming && p.commit_told < chosen) {
+            send_accept(core, self.ballot, *node, peer, &[], None, now, out);
         }
     }
 
@@ -366,11 +386,8 @@ impl Leader {
             core.write_commit();
             self.tell_settled(core, true, out);
         }
-        let chosen = core.log.chosen();
         if self.notify_at.take_if(|at| now.mono >= *at).is_some() {
-            for (node, peer) in self.peers.iter_mut().filter(|(_, p)| p.streaming && p.commit_told < chosen) {
-                send_accept(core, self.ballot, *node, peer, &[], None, now, out);
-            }
+            self.tell_chosen(core, now, out);
             self.tell_settled(core, false, out);
         }
         for (node, peer) in &mut self.peers {

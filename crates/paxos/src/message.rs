@@ -254,6 +254,8 @@ pub enum Input {
     Applied(Slot),
     /// Drop log entries up to here (below the applied slot that the data engine has made durable).
     Truncate(Slot),
+    /// A follower's read waits for the entries proposed so far, so the leader announces without delay that they are chosen.
+    Announce,
     /// A snapshot that covers everything up to `applied` has been installed in the data engine.
     SnapshotInstalled {
         /// The last slot that the snapshot covers.

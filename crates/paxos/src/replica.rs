@@ -100,6 +100,13 @@ impl Replica {
                 core.applied = core.applied.max(slot);
             }
             Input::Truncate(slot) => core.truncate(slot, out),
+            Input::Announce => {
+                if let Role::Leader(leader) = role
+                    && !self.resting
+                {
+                    leader.announce(core, now, out);
+                }
+            }
             Input::SnapshotInstalled { applied, membership } => {
                 core.snapshot_installed(applied, membership, out)
             }

@@ -52,7 +52,10 @@ pub struct FollowerBeats {
 impl Input {
     /// True for what may reach a resting replica: it changes no promise, no vote and no entry.
     fn is_harmless(&self) -> bool {
-        matches!(self, Input::Tick | Input::Persisted(_) | Input::Applied(_) | Input::Truncate(_))
+        matches!(
+            self,
+            Input::Tick | Input::Persisted(_) | Input::Applied(_) | Input::Truncate(_) | Input::Announce
+        )
     }
 }
 

@@ -278,7 +278,10 @@ impl Replica {
             return cx.reply(id, Err(ShardError::InFuture { at }));
         }
         match self.close(at, cx.now) {
-            Some(c) => cx.reply(id, Ok(Response::Closed { closed: c.closed, through: c.through })),
+            Some(c) => {
+                self.paxos(meridian_paxos::Input::Announce, cx);
+                cx.reply(id, Ok(Response::Closed { closed: c.closed, through: c.through }));
+            }
             None => cx.reply(id, Err(ShardError::Overloaded)),
         }
     }
