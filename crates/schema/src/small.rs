@@ -2,7 +2,7 @@
 //!
 //! A job takes two to four activations, so that writers need not wait while it reads the rows. But reading a few rows
 //! is quicker than one activation. So a small table is changed as in a transaction block: under shared locks, with one
-//! commit just below one activation. An attempt that misses it is repeated once. After any other failure a job
+//! commit just below one activation. An attempt that misses it is repeated twice. After any other failure a job
 //! does the change.
 
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl DdlServices {
         if self.statement_job.is_some() || self.activate_at.is_some() || !self.is_small(table).await? {
             return Ok(false);
         }
-        for ahead in [self.pace.usually_ahead(), self.block_lead_time(2)] {
+        for ahead in [self.pace.usually_ahead(), self.block_lead_time(1), self.block_lead_time(2)] {
             if let Some(is_made) = self.try_small(ddl, planned, ahead).await? {
                 return Ok(is_made);
             }
