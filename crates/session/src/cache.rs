@@ -1,6 +1,7 @@
 //! The plan cache of a session, keyed by statement text or by template.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
+use std::hash::BuildHasher;
 use std::sync::{Arc, Weak};
 
 use meridian_catalog::CatalogSnapshot;
@@ -297,6 +298,8 @@ pub(crate) struct PlanCache {
     pub(crate) settings_generation: u64,
     /// Templates without a plan, and whether they are unfit.
     templates: HashMap<Arc<str>, bool>,
+    /// Hashes of texts whose plans were not kept.
+    passed: HashSet<u64>,
 }
 
 impl PlanCache {
@@ -352,6 +355,16 @@ impl PlanCache {
         }
         self.templates.insert(template.clone(), false);
         Template::New
+    }
+
+    /// `true` the first time that a text is seen whose template has come with other literals. Such texts seldom come again,
+    /// and their plans would only push others out.
+    pub(crate) fn is_passing(&mut self, template: &str, text: &str) -> bool {
+        if self.passed.len() >= TEMPLATES_MAX {
+            self.passed.clear();
+        }
+        let hash = self.passed.hasher().hash_one(text);
+        self.templates.get(template) == Some(&true) && self.passed.insert(hash)
     }
 
     pub(crate) fn mark_unfit(&mut self, template: &Arc<str>) {

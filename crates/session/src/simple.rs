@@ -67,7 +67,8 @@ impl Session {
             return Ok(Query::One(found));
         }
         let plan = self.plan(&parsed, &[]).map_err(|e| self.unless_failed(e))?;
-        let plan = self.cache_plan(&text, &[], &parsed, plan);
+        let is_passing = template.is_some_and(|template| self.plans.is_passing(&template.text, sql));
+        let plan = if is_passing { Arc::new(plan) } else { self.cache_plan(&text, &[], &parsed, plan) };
         Ok(Query::One(Simple { parsed, plan, params: Vec::new(), text: None }))
     }
 

@@ -29,7 +29,10 @@ impl Lowerer<'_> {
             ) && call.filter.is_none()
                 && call.order_args.is_empty()
         };
-        let are_ends = a.keys.is_empty() && a.sets.is_none() && aggs.len() <= ENDS_MAX && aggs.iter().all(|(_, call)| is_end(call));
+        let are_ends = a.keys.is_empty()
+            && a.sets.is_none()
+            && aggs.len() <= ENDS_MAX
+            && aggs.iter().all(|(_, call)| is_end(call));
         if !(are_ends && self.is_enabled(PlanMethod::IndexEnds))
             || self.retries == 0
             || a.input.calls_volatile()

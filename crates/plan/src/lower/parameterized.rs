@@ -54,7 +54,9 @@ impl Lowerer<'_> {
         let is_open = !self.est.guide.has_barrier();
         // Beside an equality, an OR finds nothing more, and its parts on the outer row would spoil the estimates.
         let is_useless = |cond: &Expr| is_hashed && matches!(cond, Expr::Or(_));
-        let can_push = |cond: &Expr| !(cond.has_subquery() || cond.is_volatile() || is_useless(cond)) && (is_open || is_harmless(cond));
+        let can_push = |cond: &Expr| {
+            !(cond.has_subquery() || cond.is_volatile() || is_useless(cond)) && (is_open || is_harmless(cond))
+        };
         let (pushed, kept): (Vec<Expr>, Vec<Expr>) = on.iter().cloned().partition(can_push);
         let is_probe = !kind.emits_right() && kept.is_empty() && self.is_probe(inner, on);
         let narrowed = restricted(inner.clone(), pushed, &self.est);
