@@ -97,6 +97,13 @@ impl Run<'_, '_> {
         let planned = self.planned(sql, Usage::Expression)?;
         match self.assignment(target, &planned) {
             Some((assignment, whole)) if whole.calls == Calls::Nothing => {
+                if whole.is_integral
+                    && whole.ty.is_integer()
+                    && matches!(assignment.change, Change::Set)
+                    && let Some(word) = self.frame.word(&whole.expr)
+                {
+                    return self.frame.set_integer(assignment.place, word).map(|()| true);
+                }
                 let value = self.at_once(assignment.part.as_ref().unwrap_or(whole))?;
                 self.apply(assignment, whole, value).map(|()| true)
             }

@@ -153,8 +153,16 @@ impl<'h, 'b> Run<'h, 'b> {
         let (mut at, mut runs, mut end) = (first, false, Flow::Next);
         while if is_reverse { at >= last } else { at <= last } {
             runs = true;
-            self.frame.set(Place { slot, field: None }, Datum::Int(at))?;
-            match self.round(label, steps).await {
+            self.frame.set_integer(Place { slot, field: None }, at)?;
+            let after = match self.leading_assignments(steps) {
+                Ok([]) if !steps.is_empty() => {
+                    at += step;
+                    continue;
+                }
+                Ok(rest) => self.round(label, rest).await,
+                Err(e) => Err(e),
+            };
+            match after {
                 Ok(After::Again) => {}
                 Ok(After::Left) => break,
                 Ok(After::Flow(flow)) => {

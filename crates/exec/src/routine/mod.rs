@@ -18,6 +18,7 @@ mod definer;
 mod errors;
 mod feed;
 mod in_place;
+mod integers;
 mod loops;
 mod meter;
 mod plans;

@@ -86,6 +86,8 @@ pub(super) struct Value {
     pub(super) expr: Expr,
     pub(super) ty: DataType,
     pub(super) calls: Calls,
+    /// It has nothing but integers, booleans and their operators.
+    pub(super) is_integral: bool,
 }
 
 /// What an expression calls besides functions that only compute.
@@ -104,7 +106,7 @@ impl Value {
             true if expr.is_volatile() => Calls::Volatile,
             true => Calls::Stable,
         };
-        Value { ty: expr.ty(), expr, calls }
+        Value { ty: expr.ty(), is_integral: super::integers::is_integral(&expr), expr, calls }
     }
 }
 

@@ -6,7 +6,8 @@ use meridian_plan::routine::syntax::Sql;
 
 use super::assign::Assigned;
 use super::is_void;
-use super::sql::Rows;
+use super::plans::{Calls, Form, Usage};
+use super::sql::{Conversion, Rows};
 use super::steps::{Flow, Run};
 use super::variables::Place;
 
@@ -67,6 +68,15 @@ impl Run<'_, '_> {
         };
         if routine.has_outputs() {
             return Err(cannot_return("RETURN cannot have a parameter in function with OUT parameters"));
+        }
+        if !routine.gives_rows() {
+            let planned = self.planned(sql, Usage::Expression)?;
+            if let Form::Value(value) = &planned.form
+                && value.calls == Calls::Nothing
+                && Conversion::between(&value.ty, &routine.result) == Conversion::None
+            {
+                return Ok(vec![self.at_once(value)?]);
+            }
         }
         let assigned = self.assigned(sql).await?;
         if !routine.gives_rows() {

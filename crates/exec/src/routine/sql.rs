@@ -189,6 +189,9 @@ impl<'h, 'b> Run<'h, 'b> {
     pub(super) async fn value(&mut self, sql: &Sql) -> Result<(Datum, DataType)> {
         let planned = self.planned(sql, Usage::Expression)?;
         match &planned.form {
+            Form::Value(value) if value.calls == Calls::Nothing => {
+                Ok((self.at_once(value)?, value.ty.clone()))
+            }
             Form::Value(value) => Ok((self.computed(value).await?, value.ty.clone())),
             Form::Statement(query) => self.queried(&planned, query).await,
         }
@@ -197,6 +200,15 @@ impl<'h, 'b> Run<'h, 'b> {
     /// Computes an expression that calls nothing which waits.
     #[inline]
     pub(super) fn at_once(&self, value: &Value) -> Result<Datum> {
+        if value.is_integral
+            && let Some(word) = self.frame.word(&value.expr)
+        {
+            return Ok(if matches!(value.ty, DataType::Bool) {
+                Datum::Bool(word != 0)
+            } else {
+                Datum::Int(word)
+            });
+        }
         self.host.statement().ctx().scope().datum(&value.expr, Row::Variables(&self.frame))
     }
 
@@ -261,10 +273,11 @@ impl<'h, 'b> Run<'h, 'b> {
 
     /// Whether a condition holds; NULL does not.
     pub(super) async fn holds(&mut self, sql: &Sql) -> Result<bool> {
-        let (value, ty) = self.value(sql).await?;
-        if let Datum::Bool(holds) = value {
-            return Ok(holds);
+        let planned = self.planned(sql, Usage::Expression)?;
+        if let Form::Value(value @ Value { ty: DataType::Bool, calls: Calls::Nothing, .. }) = &planned.form {
+            return Ok(matches!(self.at_once(value)?, Datum::Bool(true)));
         }
+        let (value, ty) = self.value(sql).await?;
         Ok(self.convert(value, &ty, &DataType::Bool).await?.as_bool() == Some(true))
     }
 

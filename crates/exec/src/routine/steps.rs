@@ -20,6 +20,9 @@ use super::variables::{Frame, Place, RowValue, Slot};
 use super::{Host, Wanted, is_void, shown};
 use crate::memory::Reservation;
 
+/// The steps between two checkpoints.
+const CHECKPOINT_STEPS: u32 = 128;
+
 /// A routine that is running.
 pub struct Run<'h, 'b> {
     pub(super) host: &'h mut dyn Host,
@@ -366,7 +369,20 @@ impl<'h, 'b> Run<'h, 'b> {
     /// Counts a step. Returns `true` when a checkpoint is due.
     pub(super) fn count_step(&mut self) -> bool {
         self.steps = self.steps.wrapping_add(1);
-        self.steps.is_multiple_of(128)
+        self.steps.is_multiple_of(CHECKPOINT_STEPS)
+    }
+
+    /// Does the assignments at the start of a list, as long as none has to wait. Returns the remaining steps.
+    pub(super) fn leading_assignments(&mut self, mut steps: &'b [Step]) -> Result<&'b [Step]> {
+        while let [Step { action: action @ Action::Assign(target, value), line }, rest @ ..] = steps
+            && !self.steps.wrapping_add(1).is_multiple_of(CHECKPOINT_STEPS)
+            && !self.meter.is_due()
+            && self.assign_at_once(target, value).map_err(|e| self.at(e, *line, name_of(action)))?
+        {
+            self.count_step();
+            steps = rest;
+        }
+        Ok(steps)
     }
 
     /// Runs a list of steps. The frequent ones are done here, without an allocation; the others have futures of their own.

@@ -387,6 +387,18 @@ impl<'b> Frame<'b> {
         Ok(())
     }
 
+    /// The same for an integer.
+    #[inline]
+    pub(super) fn set_integer(&mut self, place: Place, value: i64) -> Result<()> {
+        if let Slot { held: Held::Value(Datum::Int(held)), is_constant: false, .. } =
+            &mut self.slots[place.slot]
+        {
+            *held = value;
+            return Ok(());
+        }
+        self.set(place, Datum::Int(value))
+    }
+
     /// Gives a record another row.
     pub(super) fn set_row(&mut self, slot: usize, row: RowValue) {
         let slot = &mut self.slots[slot];
@@ -511,6 +523,7 @@ impl<'b> Frame<'b> {
 }
 
 impl Columns for Frame<'_> {
+    #[inline]
     fn column(&self, index: usize) -> &Datum {
         let layout = self.layout.as_ref().expect("finding an expression's plan has settled the layout");
         self.single(layout.places[index])
