@@ -47,11 +47,14 @@ def replay_database(ports: Ports, requests: list[Request], limits: Limits, timeo
         seen[kind] += 1
         if not is_failed and MEASURED.match(request.sql) and (seen[kind] <= ALWAYS_MEASURED or seen[kind] % THEN_EVERY == 0):
             theirs, ours = (meter.measure([request], undo=False) for meter in meters)
-            states = {theirs.answer.state, ours.answer.state}
+            answers = [theirs.answer, ours.answer]
             if theirs.answer.state == SUCCESS:
                 samples[kind].append((theirs, ours))
         else:
-            states = {meter.send(request).state for meter in meters}
+            answers = [meter.send(request) for meter in meters]
+        states = {answer.state for answer in answers}
+        if len(states) > 1:
+            print(f"errors differ: {kind}\n  Postgres: {answers[0].error}\n  Meridian: {answers[1].error}")
         if states != {SUCCESS}:
             failures += 1
             # Both blocks must fail, so that the databases stay alike.
