@@ -34,6 +34,9 @@ const FULL_ROUNDS: u64 = 5;
 /// How many rounds lie between two looks for space to be given back.
 const RECLAIM_EVERY: u64 = 10;
 
+/// The size of a span is an estimate, so less than this may belong to its neighbours.
+const GARBAGE_BYTES_MIN: u64 = 16 << 20;
+
 /// After so many rounds in which a write has waited for room, a leader resigns.
 const STUCK_ROUNDS: u64 = 10;
 
@@ -180,6 +183,12 @@ impl Inner {
         }
     }
 
+    /// True if a span of versions has no rows, and still takes space.
+    fn holds_only_garbage(&self, span: &Span) -> bool {
+        self.data.approximate_bytes(Family::Data, span) >= GARBAGE_BYTES_MIN
+            && self.data.cursor(Family::Data, span).first() == Ok(false)
+    }
+
     /// Most files of the log hold entries of one group alone.
     fn drop_truncated_files(&self) {
         for group in self.cells().iter().map(|cell| cell.group) {
@@ -214,6 +223,10 @@ impl Inner {
             for span in spans {
                 if !inner.is_stopped() {
                     inner.data.reclaim(Family::Data, &span);
+                    // A compaction fails while another one has filled the disk, so it is tried again.
+                    if inner.holds_only_garbage(&span) {
+                        inner.rooms.note_deleted(&span);
+                    }
                 }
             }
             if has_shortened && !inner.is_stopped() {
