@@ -95,12 +95,16 @@ async fn memory_that_sessions_keep_is_counted_and_comes_back() {
     let cluster = Cluster::start_with("kept-memory", &["--memory-mb", "768"]).await;
     let accounted = || cluster.metric(0, "meridian_memory_accounted_bytes").unwrap() >> 20;
     let rows = "SELECT repeat(g::text, 1000000) FROM generate_series(1, 3) g";
-    assert_eq!(ask(&connect(&cluster.url(0)).await.unwrap(), "CREATE TABLE t (t text)").await, "");
+    // Compressed, these rows would take next to nothing.
+    let uncompressed =
+        "CREATE TEMP TABLE IF NOT EXISTS own (t text); ALTER TABLE own ALTER t SET STORAGE EXTERNAL";
+    let table = "CREATE TABLE t (t text); ALTER TABLE t ALTER t SET STORAGE EXTERNAL";
+    assert_eq!(ask(&connect(&cluster.url(0)).await.unwrap(), table).await, "");
     // Each step keeps less than a short statement may have. Pending writes would go to the shards before they fill the node.
     for (step, fills) in [
         (format!("DECLARE c# CURSOR WITH HOLD FOR {rows}"), true),
         (format!("DECLARE c# CURSOR FOR {rows}; MOVE c#"), true),
-        (format!("CREATE TEMP TABLE IF NOT EXISTS own (t text); INSERT INTO own {rows}"), true),
+        (format!("{uncompressed}; INSERT INTO own {rows}"), true),
         (format!("PREPARE p# AS SELECT '{}'", "x".repeat(200_000)), true),
         (format!("INSERT INTO t {rows}"), false),
     ] {
