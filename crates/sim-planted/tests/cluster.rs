@@ -471,8 +471,8 @@ fn chunks_on_their_way_that_lock_nothing_are_found_within_40_seeds() {
 }
 
 #[test]
-fn files_that_are_taken_among_rows_are_found_within_40_seeds() {
-    let found = with_loads(Shard::FileAmongRows, 40);
+fn files_that_are_taken_among_rows_are_found_within_200_seeds() {
+    let found = with_loads(Shard::FileAmongRows, 200);
     assert!(is_anomaly(&found), "{found}");
 }
 

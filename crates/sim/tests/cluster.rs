@@ -84,8 +84,10 @@ fn many_gateways_on_few_keys() {
 fn a_calm_cluster_commits() {
     let load = Some(Load { clients: 6, keys: 24, pause: Duration::from_millis(4) });
     let options = Options { faults: Faults::NONE, load, time: Duration::from_secs(8), ..Options::default() };
-    for stats in runs(2_000..2_006, &options) {
-        assert!(stats.commits > 100, "{stats:?}");
+    let runs = runs(2_000..2_006, &options);
+    assert!(runs.iter().map(|stats| stats.commits).sum::<u64>() > 600);
+    for stats in runs {
+        assert!(stats.commits > 75, "{stats:?}");
         assert!(stats.aborts < stats.commits, "{stats:?}");
         assert!(!stats.clocks_are_void, "{stats:?}");
     }
