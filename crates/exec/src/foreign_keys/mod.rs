@@ -154,8 +154,11 @@ fn pick(row: &[Datum], ordinals: &[usize]) -> Vec<Datum> {
 /// to which a row refers: whoever refers to another one later looks for its parent.
 async fn gone(stmt: &Statement, link: &Arc<Link>, cause: Cause, mut changes: Vec<KeyChange>) -> Result<()> {
     changes.retain(|change| !change.key.iter().any(Datum::is_null));
+    // The child's statement triggers fire only if an action finds rows.
+    let has_triggers = stmt.catalog.triggers(link.child()).iter().any(|trigger| !trigger.is_of_rows);
+    let looks_now = has_triggers || stmt.memory.used() > stmt.memory.least_share();
     // What the statement keeps back is not to be found yet.
-    if !changes.is_empty() && !stmt.writes_apart() && stmt.memory.used() > stmt.memory.least_share() {
+    if !changes.is_empty() && !stmt.writes_apart() && looks_now {
         changes = follow::referred_to(stmt, &link.finder(stmt)?, link.locking(cause), changes).await?;
     }
     push(stmt, link, cause, changes)
