@@ -238,7 +238,7 @@ async fn writers_wait_for_a_locking_rewrite_until_their_lock_timeout() {
     let held = "CREATE FUNCTION held(n int) RETURNS int LANGUAGE plpgsql
         AS 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN n; END'";
     admin.batch_execute(held).await.unwrap();
-    let ((writer, writer_pid), (owner, owner_pid)) = (session(&cluster, 0).await, session(&cluster, 0).await);
+    let ((writer, _), (owner, _)) = (session(&cluster, 0).await, session(&cluster, 0).await);
     writer.batch_execute("SELECT pg_advisory_lock(7); SET lock_timeout = 200").await.unwrap();
     let rewrite = send(&owner, "ALTER TABLE t ALTER n TYPE bigint USING held(n) + length(current_user)");
     // A small table is first tried without a job, and that attempt gives way to writers.
@@ -246,7 +246,10 @@ async fn writers_wait_for_a_locking_rewrite_until_their_lock_timeout() {
         !admin.query("SELECT FROM meridian.jobs WHERE phase = 'rewrite'", &[]).await.unwrap().is_empty()
     })
     .await;
-    waits_for(&admin, owner_pid, writer_pid).await;
+    eventually("its lock has taken effect", PATIENCE, || async {
+        writer.batch_execute("UPDATE t SET n = n WHERE id = 2").await.is_err()
+    })
+    .await;
     for sql in ["INSERT INTO t VALUES (3, 0)", "DELETE FROM t WHERE id = 1", "UPDATE t SET n = 0"] {
         assert_eq!(code(writer.batch_execute(sql).await), "55P03", "{sql}");
     }
