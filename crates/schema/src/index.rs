@@ -125,7 +125,10 @@ pub(crate) async fn run(services: &DdlServices, running: &Running, ids: &[IndexI
         if error.is_none() {
             let made = next.indexes.iter_mut().filter(|i| ids.contains(&i.id));
             made.for_each(|i| i.state = IndexState::Public);
-            changes.extend(foreign_key::drop_replaced_finders(services, &mut next).await?);
+            // A hidden index is built because the declared one is about to be dropped.
+            if !next.indexes.iter().any(|i| i.is_internal && ids.contains(&i.id)) {
+                changes.extend(foreign_key::drop_replaced_finders(services, &mut next).await?);
+            }
         } else {
             next.indexes.retain(|i| !ids.contains(&i.id));
             for id in ids {
