@@ -237,7 +237,8 @@ fn is_like(a: &DataType, b: &DataType) -> bool {
     a.same_type(b) || is_integer(a) && is_integer(b) || is_text(a) && is_text(b)
 }
 
-fn turned(operator: &str) -> Option<&'static str> {
+/// The comparison that says the same with its sides exchanged.
+pub(super) fn turned(operator: &str) -> Option<&'static str> {
     Some(match operator {
         "=" => "=",
         "<" => ">",

@@ -22,14 +22,7 @@ impl<'e> Comparison<'e> {
     pub(super) fn of(e: &'e Expr) -> Option<Comparison<'e>> {
         let Expr::Call { function, args } = e else { return None };
         let [a, b] = args.as_slice() else { return None };
-        let turned = match function.def.name {
-            "=" => "=",
-            "<" => ">",
-            "<=" => ">=",
-            ">" => "<",
-            ">=" => "<=",
-            _ => return None,
-        };
+        let turned = super::prune::turned(function.def.name)?;
         match (strip_relabel(a), strip_relabel(b)) {
             (Expr::Column { .. }, Expr::Const(value, _)) => {
                 Some(Comparison { operator: function.def.name, value })
