@@ -24,8 +24,8 @@ use crate::system_rows::{self, Change};
 use table::{
     AUDIT_LOG, BACKUP_RATE, CACHE_PERCENT, COPY_RATE, DEFAULT_ISOLATION, DEFINITIONS, DROPPED_TTL,
     Definition, FOLLOW_CLIENTS, GC_TTL, GLOBAL_AHEAD, LOST_AFTER, MERGE_AFTER, PLACEMENT, REST, SCRUB_EVERY,
-    SCRUB_RATE, SHARD_BYTES_MAX, SHARD_REQUESTS_MAX, SLOW_AFTER, SMALL_TABLE_ROWS, TRANSACTION_BYTES_MAX,
-    Value, WEAKEST, known,
+    SCRUB_RATE, SHARD_BYTES_MAX, SHARD_REQUESTS_MAX, SLOW_AFTER, SMALL_TABLE_ROWS, STANDBY_MAX_LAG,
+    STANDBY_SYNCHRONOUS, TRANSACTION_BYTES_MAX, Value, WEAKEST, known,
 };
 pub use table::{VERSION, VERSION_TARGET};
 
@@ -42,6 +42,8 @@ struct Values {
     last_set: Timestamp,
     /// The requested cluster version.
     target: Option<Version>,
+    /// The settings that both sites share have been read.
+    is_complete: bool,
 }
 
 /// The settings as this node knows them.
@@ -103,6 +105,21 @@ impl ClusterSettings {
     /// For how long dropped tables take room, at most.
     pub fn dropped_ttl(&self) -> Duration {
         self.duration(DROPPED_TTL)
+    }
+
+    /// Whether commits wait for the standby.
+    pub fn standby_synchronous(&self) -> bool {
+        matches!(self.parsed(STANDBY_SYNCHRONOUS), Value::Switch(true))
+    }
+
+    /// The greatest lag at which an asynchronous standby is promoted automatically.
+    pub fn standby_max_lag(&self) -> Duration {
+        self.duration(STANDBY_MAX_LAG)
+    }
+
+    /// `false` while the settings that both sites share have not been read, and so show their defaults.
+    pub fn is_complete(&self) -> bool {
+        self.values.read().is_complete
     }
 
     /// How much one transaction may write.
@@ -285,6 +302,7 @@ impl ClusterSettings {
         }
         self.values.write().target = target;
         self.take(found, before);
+        self.values.write().is_complete = true;
         Ok(())
     }
 

@@ -71,6 +71,8 @@ pub(super) const PLACEMENT: &str = "placement.automatic";
 pub(super) const COPY_RATE: &str = "placement.bytes_per_second";
 pub(super) const LOST_AFTER: &str = "placement.dead_after";
 pub(super) const GLOBAL_AHEAD: &str = "placement.global_ahead";
+pub(super) const STANDBY_MAX_LAG: &str = "standby.max_lag";
+pub(super) const STANDBY_SYNCHRONOUS: &str = "standby.synchronous";
 pub(super) const TRANSACTION_BYTES_MAX: &str = "transactions.bytes_max";
 
 pub(super) const DEFINITIONS: &[Definition] = &[
@@ -198,6 +200,18 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         default: "100",
         range: Range::Counts(0, 1_000),
         description: "A table with fewer rows than this is changed in one step, without a job. Its writers wait for that step.",
+    },
+    Definition {
+        name: STANDBY_MAX_LAG,
+        default: "5s",
+        range: Range::Durations(Duration::ZERO, Duration::from_secs(366 * 86_400)),
+        description: "An asynchronous standby that is further behind than this is promoted only on command.",
+    },
+    Definition {
+        name: STANDBY_SYNCHRONOUS,
+        default: "off",
+        range: Range::Switch,
+        description: "Whether a commit is answered only once the standby has it.",
     },
     Definition {
         name: TRANSACTION_BYTES_MAX,
