@@ -24,7 +24,7 @@ const SWEEP_EVERY: u64 = 10;
 const SYNC_EVERY: u64 = 100;
 
 /// Bytes of log after which that happens earlier.
-const SYNC_LOG_BYTES: u64 = 64 << 20;
+const SYNC_LOG_BYTES: usize = 64 << 20;
 
 /// Truncation in steps of so many slots: each leaves a range deletion in the log engine.
 const TRUNCATE_STEP: u64 = 500;
@@ -107,7 +107,8 @@ impl Inner {
             self.merge_small_files();
         }
         let written = self.counters.log_bytes.get();
-        if rounds.done - rounds.last_sync >= SYNC_EVERY || written - rounds.log_bytes >= SYNC_LOG_BYTES {
+        let has_grown = written - rounds.log_bytes >= self.rooms.log_bytes(SYNC_LOG_BYTES) as u64;
+        if rounds.done - rounds.last_sync >= SYNC_EVERY || has_grown {
             rounds.last_sync = rounds.done;
             rounds.log_bytes = written;
             self.truncate_logs(TRUNCATE_STEP);
@@ -195,7 +196,7 @@ impl Inner {
         }
         let cells = self.cells();
         let logs: Vec<Log> = cells.iter().map(|cell| measure(cell)).collect();
-        let shares = Shares::of(&logs, self.options.log_bytes);
+        let shares = Shares::of(&logs, self.rooms.log_bytes(self.options.log_bytes));
         let due: Vec<(Arc<Cell>, Slot)> = (cells.into_iter().zip(logs))
             .filter_map(|(cell, log)| {
                 let mut core = cell.core.lock();

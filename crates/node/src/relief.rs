@@ -9,13 +9,12 @@
 //!                  an engine that waits to be opened again, and room: the node fails, so that its process starts anew
 //! ```
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use meridian_keys::local;
 use meridian_paxos::MemberKind;
-use meridian_shard::{Input, Request, ShardDescriptor};
+use meridian_shard::{Input, Replica, Request, ShardDescriptor};
 use meridian_storage::{Family, Mutation, Room, StorageError, WriteBatch};
 use meridian_types::{NodeId, Slot, Span};
 use tokio::sync::oneshot;
@@ -24,6 +23,7 @@ use crate::background::Hurry;
 use crate::cell::{Cell, Phase, Waiter};
 use crate::inner::Inner;
 use crate::log_store;
+use crate::room::Saving;
 
 /// How many rounds of housekeeping lie between two attempts to give leadership away.
 const GIVE_AWAY_EVERY: u64 = 5;
@@ -61,7 +61,7 @@ impl Inner {
         self.rooms.set_space(space);
         if round.is_multiple_of(RECLAIM_EVERY) {
             // The space of deleted rows only once the disk begins to fill.
-            self.reclaim(space.free < space.total / 4);
+            self.reclaim(room != Room::Ample || space.free < space.total / 4);
         }
         self.choose_savers(room);
         if room == Room::Ample {
@@ -113,19 +113,21 @@ impl Inner {
         }
     }
 
-    /// Finds the groups that take no new rows.
+    /// Finds the groups that take no new rows. Groups that others lead count too, because this node may become their
+    /// leader before the next round.
     fn choose_savers(&self, room: Room) {
-        let mut saving = BTreeSet::new();
-        if room >= Room::Short || self.rooms.is_scarce_elsewhere() {
-            let saves = |cell: &Arc<Cell>| {
-                room >= Room::Short || !self.has_roomy_quorum(cell.core.lock().replica.descriptor())
-            };
-            saving.extend(self.leading_cells().iter().filter(|cell| saves(cell)).map(|cell| cell.group));
-        }
-        self.rooms.set_saving(saving);
+        self.rooms.set_saving(if room >= Room::Short {
+            Saving::All
+        } else if self.rooms.is_scarce_elsewhere() {
+            let lacks_room =
+                |cell: &&Arc<Cell>| !self.has_roomy_quorum(cell.core.lock().replica.descriptor());
+            Saving::Groups(self.cells().iter().filter(lacks_room).map(|cell| cell.group).collect())
+        } else {
+            Saving::None
+        });
     }
 
-    /// True unless it is for want of room that a group, which this node leads, has no quorum that stores new rows.
+    /// True unless it is for want of room that a group has no quorum that stores new rows.
     fn has_roomy_quorum(&self, descriptor: &ShardDescriptor) -> bool {
         let voting = descriptor.replicas.iter().filter(|(_, kind)| kind.votes());
         let (mut all, mut stores, mut scarce) = (0, 0, 0);
@@ -142,19 +144,20 @@ impl Inner {
     }
 
     /// A voter that could lead in this node's place.
-    fn successor(&self, descriptor: &ShardDescriptor) -> Option<NodeId> {
+    fn successor(&self, replica: &Replica) -> Option<NodeId> {
         let is_fit = |node: &NodeId| {
-            *node != self.node && self.transport.is_live(*node) && self.rooms.of_peer(*node) == Room::Ample
+            let has_room = self.transport.is_live(*node) && self.rooms.of_peer(*node) == Room::Ample;
+            // A voter may have room only because it lags behind.
+            *node != self.node && has_room && replica.keeps_up(*node)
         };
-        let mut voters = descriptor.replicas.iter().filter(|(_, kind)| *kind == MemberKind::Voter);
+        let mut voters = replica.descriptor().replicas.iter().filter(|(_, kind)| *kind == MemberKind::Voter);
         voters.find(|(node, _)| is_fit(node)).map(|(node, _)| *node)
     }
 
     fn give_leadership_away(self: &Arc<Self>, is_stuck: bool) {
         for cell in self.leading_cells() {
             let core = cell.core.lock();
-            let successor =
-                self.successor(core.replica.descriptor()).filter(|_| core.phase == Phase::Serving);
+            let successor = self.successor(&core.replica).filter(|_| core.phase == Phase::Serving);
             drop(core);
             let Some(to) = successor else { continue };
             if is_stuck {

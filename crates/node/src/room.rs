@@ -34,6 +34,20 @@ const LOOK_EVERY_PART: u64 = 128;
 /// Spans whose deleted rows are remembered one by one. Beyond it the last one grows.
 const DELETED_SPANS_MAX: usize = 64;
 
+/// Logs keep at most one part in so many of the disk. Their compactions need as much again, which the reserve must hold.
+const LOG_PART: u64 = 32;
+
+/// The groups that take no new rows while this node leads them.
+#[derive(Debug, Default)]
+pub(crate) enum Saving {
+    #[default]
+    None,
+    /// These lack a quorum with room.
+    Groups(BTreeSet<GroupId>),
+    /// This node's disk is short of room.
+    All,
+}
+
 /// What a node knows of room, here and elsewhere.
 #[derive(Debug, Default)]
 pub(crate) struct Rooms {
@@ -46,8 +60,7 @@ pub(crate) struct Rooms {
     pub(crate) look_every: AtomicU64,
     /// A copy of whether `saving` has any.
     saves: AtomicBool,
-    /// Groups that are led from here and take no new rows.
-    saving: Mutex<BTreeSet<GroupId>>,
+    saving: Mutex<Saving>,
     /// What other nodes have room for, where that is not everything.
     peers: Mutex<BTreeMap<NodeId, Room>>,
     /// Where rows were deleted that may still take room.
@@ -117,12 +130,25 @@ impl Rooms {
 
     /// True while a group that is led from here takes no new rows.
     pub(crate) fn is_saving(&self, group: GroupId) -> bool {
-        self.saves.load(Ordering::Relaxed) && self.saving.lock().contains(&group)
+        self.saves.load(Ordering::Relaxed)
+            && match &*self.saving.lock() {
+                Saving::None => false,
+                Saving::Groups(groups) => groups.contains(&group),
+                Saving::All => true,
+            }
     }
 
-    pub(crate) fn set_saving(&self, groups: BTreeSet<GroupId>) {
-        self.saves.store(!groups.is_empty(), Ordering::Relaxed);
-        *self.saving.lock() = groups;
+    pub(crate) fn set_saving(&self, saving: Saving) {
+        self.saves.store(!matches!(saving, Saving::None), Ordering::Relaxed);
+        *self.saving.lock() = saving;
+    }
+
+    /// The bytes that all logs together may keep: `wanted`, or less on a small disk.
+    pub(crate) fn log_bytes(&self, wanted: usize) -> usize {
+        match self.space().total {
+            0 => wanted,
+            total => wanted.min(usize::try_from(total / LOG_PART).unwrap_or(usize::MAX)),
+        }
     }
 
     /// Takes in what another node says.

@@ -71,6 +71,15 @@ impl Leader {
 }
 
 impl Replica {
+    /// True if this replica leads, and `node` takes its entries and is at most a pipeline behind. A hand-over to any
+    /// other voter leaves the group without a leader for a lease.
+    pub fn keeps_up(&self, node: NodeId) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        leader.peers.get(&node).is_some_and(|peer| {
+            peer.streaming && peer.matched.get() + limits::PIPELINE_SLOTS_MAX >= self.core.log.last().get()
+        })
+    }
+
     pub(crate) fn on_hand_over(
         &mut self,
         from: NodeId,

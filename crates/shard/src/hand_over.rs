@@ -12,6 +12,11 @@ use crate::replica::{Replica, Step};
 use crate::{RequestId, Response, ShardError};
 
 impl Replica {
+    /// True if this replica leads, and `node` has enough of the log to take over.
+    pub fn keeps_up(&self, node: NodeId) -> bool {
+        self.paxos.keeps_up(node)
+    }
+
     pub(crate) fn transfer_leader(&mut self, id: RequestId, to: NodeId, cx: &mut Step<'_>) {
         let voter = (to, paxos::MemberKind::Voter);
         if to == self.config.paxos.node {

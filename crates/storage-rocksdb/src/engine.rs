@@ -158,6 +158,19 @@ impl RocksEngine {
         Family::ALL.iter().filter(|family| self.families[**family as usize]).map(bytes).sum()
     }
 
+    /// Bytes of rows in level 0, rounded to MiB. One compaction may rewrite them all before it deletes any. Without
+    /// room for that, RocksDB compacts nothing more, and not even a dropped table frees space.
+    pub(crate) fn uncompacted(&self) -> u64 {
+        let levels = self
+            .db
+            .cf_handle(Family::Data.name())
+            .and_then(|data| self.db.property_value_cf(data, "rocksdb.levelstats").ok().flatten());
+        // The columns are level, files and MiB.
+        let level_zero =
+            |line: &str| line.trim_start().strip_prefix("0 ")?.split_whitespace().nth(1)?.parse::<u64>().ok();
+        levels.and_then(|text| text.lines().find_map(level_zero)).map_or(0, |mebibytes| mebibytes << 20)
+    }
+
     fn rocks_batch(&self, batch: &WriteBatch) -> rocksdb::WriteBatch {
         let overhead = 32 * batch.mutations().len();
         let mut rocks = rocksdb::WriteBatch::with_capacity_bytes(batch.bytes() + overhead);
@@ -232,10 +245,10 @@ impl Engine for RocksEngine {
     }
 
     fn space(&self) -> Space {
-        let unflushed = self.unflushed();
-        let mut space = self.space.look_beyond(unflushed);
+        let promised = self.unflushed() + self.uncompacted();
+        let mut space = self.space.look_beyond(promised);
         if self.ballast.as_ref().is_some_and(|ballast| ballast.trim(space)) {
-            space = self.space.look_beyond(unflushed);
+            space = self.space.look_beyond(promised);
         }
         let writes = !self.health.is_stopped() || self.try_again().is_ok();
         if !writes || self.health.needs_reopening() {

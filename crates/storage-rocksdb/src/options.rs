@@ -174,7 +174,10 @@ impl Options {
         // Threads are as the one that starts them.
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                meridian_kernel::give_way_to_jobs();
+                // A small device has no room for a backlog of compactions.
+                if self.memtable_bytes_max >= SMALL_MEMTABLE {
+                    meridian_kernel::give_way_to_jobs();
+                }
                 env.set_low_priority_background_threads(threads);
             });
         });

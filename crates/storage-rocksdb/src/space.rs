@@ -6,7 +6,7 @@
 //! ```
 //! R is [`Options::reserve_bytes`](crate::Options), and less on a small device. Below 2 R the engine's owner takes no new
 //! rows, so what is left serves compactions and the records that make room. What memtables hold counts as taken there: it is
-//! flushed into files before its part of the write-ahead log goes.
+//! flushed into files before its part of the write-ahead log goes. So does the room that the compaction of level 0 needs.
 //!
 //! **Ballast.** Another program may fill the device to the last byte, and then not even a dropped table could be noted. So a
 //! file of no content holds some room, and is given up when the device is nearly full. It comes back when there is plenty.

@@ -224,6 +224,20 @@ fn a_full_device_does_not_stick() {
     assert!(full.is_err() && !engine.has_failed());
 }
 
+#[test]
+fn level_zero_counts_as_taken_until_it_is_compacted() {
+    let rocks = Temporary::with(&all_families());
+    let mut rng = SeededRng::new(1);
+    let value: Vec<u8> = (0..3 << 17).flat_map(|_| rng.next_u64().to_be_bytes()).collect();
+    let mut batch = WriteBatch::new();
+    mvcc::write_version(&mut batch, b"k", ts(1), Some(&value[..]));
+    rocks.write(batch, Durability::Buffered).unwrap();
+    flush(&rocks.engine);
+    assert_eq!(rocks.engine.uncompacted(), 3 << 20);
+    rocks.engine.compact(Family::Data, &Span::ALL);
+    assert_eq!(rocks.engine.uncompacted(), 0);
+}
+
 /// The same versions in both engines, spread over files and the memtable.
 fn versioned_pair(seed: u64) -> (Temporary, MemoryEngine, Vec<Vec<u8>>) {
     let mut rng = SeededRng::new(seed);

@@ -213,15 +213,11 @@ async fn room_is_made_by_sql_on_disks_full_of_rows() {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             chunk.copy_from_slice(&(state ^ (state >> 29)).to_le_bytes());
         });
-        // Values of this size stay in their rows, so all keys ascend and no compactions pile up. DROP TABLE does not
-        // get past a backlog that exceeds the free space (docs/running.md).
-        let insert = "INSERT INTO blob SELECT $1::int + n, substring($2::bytea, 1 + n * 4096, 4096)
-            FROM generate_series(0, 63) n";
-        match client.execute(insert, &[&stored, &body]).await {
-            Ok(_) => stored += 64,
+        match client.execute("INSERT INTO blob VALUES ($1, $2)", &[&stored, &body]).await {
+            Ok(_) => stored += 1,
             Err(error) => break error,
         }
-        assert!(stored < 256_000, "the disks do not fill");
+        assert!(stored < 4_000, "the disks do not fill");
     };
     assert_eq!(refused.code().map(tokio_postgres::error::SqlState::code), Some("53100"), "{refused:?}");
     assert_eq!(single_i64(&client, "SELECT count(*) FROM blob").await.unwrap(), i64::from(stored));

@@ -56,6 +56,19 @@ fn without_room_anywhere_new_rows_are_refused_and_deletions_pass() {
 }
 
 #[test]
+fn a_node_without_room_refuses_rows_before_it_leads() {
+    let mut cluster = cluster();
+    cluster.commit(0, GROUP, &[write("k", "x")]);
+    let follower = (cluster.leader(GROUP) + 1) % 3;
+    set_room(&cluster, follower, Room::Short);
+    let full = Err(CallError::Shard(ShardError::Unfit { reason: UnfitReason::Disk }));
+    eventually("rows are refused", || {
+        let request = commit_of(cluster.txn(0), vec![write("l", "x")]);
+        (block_on(cluster.node(0).call(node_id(follower), GROUP, request)) == full).then_some(())
+    });
+}
+
+#[test]
 fn chunks_of_loads_are_refused_on_short_disks_unless_they_only_delete() {
     let mut cluster = cluster();
     cluster.commit(0, GROUP, &[write("k", "x")]);
