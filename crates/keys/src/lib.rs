@@ -31,6 +31,10 @@
 //! | `08 15 subscription` | [`SystemKey::Followed`]: how far they are followed | places of all tables | the transactions that apply them |
 //! | `08 0e folder` | [`SystemKey::Folder`]: the node that a data folder belongs to | node id | the node that admits it |
 //! | `08 30 hash` | [`SystemKey::Turn`]: a lock for a contended read | none | nobody |
+//! | `08 6b view` / `08 6e` | [`SystemKey::History`], [`SystemKey::Lineage`] | a view's bounds / an id | promotions, pairing |
+//! | `08 6c start` / `08 6d start` | [`SystemKey::Filled`], [`SystemKey::Abandoned`] | the span | jobs of a primary |
+//! | `08 70` / `08 71` / `08 72` | [`SystemKey::Site`], [`SystemKey::Frontier`], [`SystemKey::IngestLease`] | records | each site |
+//! | `08 73 name` / `08 74 name` | [`SystemKey::SiteNote`], [`SystemKey::View`] | records | each site / a view service |
 //! | `80 01 01 columns` | the [`change_log`] | records of changes | transactions on published tables |
 //! | `80 database 01 columns` | a [`large_object`] | pages, comment, head | `lo_create` and the like |
 //! | `80 table index columns` | [`IndexKey`]: a row or an index entry | encoded columns | SQL |
@@ -75,6 +79,7 @@ pub use ids::{ColumnId, DescriptorId, IndexId, JobId, TableId};
 pub use index::{CHILD_MARKER, IndexKey, index_span, root_row, table_span, user_span};
 pub use ordered::{Direction, KeyBuilder, KeyReader, KeyValue, Nulls, ValueTag};
 pub use pretty::Pretty;
+pub use system::scope::{Scope, scope_of, shared_parts, shared_spans, site_spans};
 pub use system::{
     AdvisoryId, AdvisoryKey, Counter, SystemKey, is_system_key, meta_lookup_span, meta_span, system_span,
 };

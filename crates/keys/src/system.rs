@@ -1,5 +1,7 @@
 //! Keys of the reserved `meridian` keyspace: what the cluster knows about itself.
 
+pub(crate) mod scope;
+
 use meridian_types::{FolderId, Key, NodeId, Span, Timestamp};
 
 use crate::{ColumnId, DescriptorId, Direction, JobId, KeyBuilder, KeyError, KeyReader, TableId};
@@ -31,6 +33,15 @@ const TRUNCATION: u8 = 0x13;
 const SUBSCRIPTION: u8 = 0x14;
 const FOLLOWED: u8 = 0x15;
 const TURN: u8 = 0x30;
+const HISTORY: u8 = 0x6b;
+const FILLED: u8 = 0x6c;
+const ABANDONED: u8 = 0x6d;
+const LINEAGE: u8 = 0x6e;
+const SITE: u8 = 0x70;
+const FRONTIER: u8 = 0x71;
+const INGEST_LEASE: u8 = 0x72;
+const SITE_NOTE: u8 = 0x73;
+const VIEW: u8 = 0x74;
 
 /// The state of a queue of notifications.
 const QUEUE_STATE: u8 = 0x01;
@@ -160,6 +171,24 @@ pub enum SystemKey {
     },
     /// How far a subscription is followed: written together with the rows.
     Followed(DescriptorId),
+    /// The cut, the old lease's end and the beginning of the view with this number.
+    History(u64),
+    /// A span that a job has filled, by its start. The standby copies it whole.
+    Filled(Key),
+    /// A span that the primary has abandoned, by its start. The standby abandons it too.
+    Abandoned(Key),
+    /// The identity that a primary shares with its standby.
+    Lineage,
+    /// The role of this cluster in a pair, with its view and its lease.
+    Site,
+    /// The timestamp up to which the standby has all versions.
+    Frontier,
+    /// The node of a standby that ingests, and the end of its lease.
+    IngestLease,
+    /// The progress of a copy or of a change of roles.
+    SiteNote(String),
+    /// A row of the view service.
+    View(String),
 }
 
 /// The span of the whole system keyspace.
@@ -207,13 +236,22 @@ impl SystemKey {
                 key.push_id(parent.get());
                 key.push_bytes(name.as_bytes(), asc);
             }
-            SystemKey::CatalogVersion | SystemKey::CatalogFence => {}
+            SystemKey::CatalogVersion
+            | SystemKey::CatalogFence
+            | SystemKey::Lineage
+            | SystemKey::Site
+            | SystemKey::Frontier
+            | SystemKey::IngestLease => {}
+            SystemKey::History(view) => key.push_id(*view),
+            SystemKey::Filled(start) | SystemKey::Abandoned(start) => key.push_raw(start.as_bytes()),
             SystemKey::Folder(folder) => key.push_raw(&folder.get().to_be_bytes()),
             SystemKey::Job(id) => key.push_id(id.get()),
             SystemKey::Setting(name)
             | SystemKey::Placement(name)
             | SystemKey::Role(name)
             | SystemKey::PreparedWrites(name)
+            | SystemKey::SiteNote(name)
+            | SystemKey::View(name)
             | SystemKey::Slot(name) => {
                 key.push_bytes(name.as_bytes(), asc);
             }
@@ -291,6 +329,15 @@ impl SystemKey {
                 name: read_text(&mut r)?,
             },
             FOLLOWED => SystemKey::Followed(DescriptorId::new(r.read_id()?)),
+            HISTORY => SystemKey::History(r.read_id()?),
+            FILLED => SystemKey::Filled(Key::copy_from(r.take(r.rest().len())?)),
+            ABANDONED => SystemKey::Abandoned(Key::copy_from(r.take(r.rest().len())?)),
+            LINEAGE => SystemKey::Lineage,
+            SITE => SystemKey::Site,
+            FRONTIER => SystemKey::Frontier,
+            INGEST_LEASE => SystemKey::IngestLease,
+            SITE_NOTE => SystemKey::SiteNote(read_text(&mut r)?),
+            VIEW => SystemKey::View(read_text(&mut r)?),
             TURN => SystemKey::Turn(read_u32(&mut r)?),
             JOB => SystemKey::Job(JobId::new(r.read_id()?)),
             SETTING => SystemKey::Setting(read_text(&mut r)?),
@@ -423,6 +470,31 @@ impl SystemKey {
         Span::new(key(numbers.start), Some(key(numbers.end)))
     }
 
+    /// The span of the records of all views that have begun.
+    pub fn histories() -> Span {
+        kind_span(HISTORY)
+    }
+
+    /// The span of the records of all filled spans.
+    pub fn all_filled() -> Span {
+        kind_span(FILLED)
+    }
+
+    /// The span of the records of all abandoned spans.
+    pub fn all_abandoned() -> Span {
+        kind_span(ABANDONED)
+    }
+
+    /// The span of all notes of this site.
+    pub fn site_notes() -> Span {
+        kind_span(SITE_NOTE)
+    }
+
+    /// The span of all rows of the view service.
+    pub fn views() -> Span {
+        kind_span(VIEW)
+    }
+
     fn kind(&self) -> u8 {
         match self {
             SystemKey::Meta { .. } => META,
@@ -449,6 +521,15 @@ impl SystemKey {
             SystemKey::Truncation(_) => TRUNCATION,
             SystemKey::Subscription { .. } => SUBSCRIPTION,
             SystemKey::Followed(_) => FOLLOWED,
+            SystemKey::History(_) => HISTORY,
+            SystemKey::Filled(_) => FILLED,
+            SystemKey::Abandoned(_) => ABANDONED,
+            SystemKey::Lineage => LINEAGE,
+            SystemKey::Site => SITE,
+            SystemKey::Frontier => FRONTIER,
+            SystemKey::IngestLease => INGEST_LEASE,
+            SystemKey::SiteNote(_) => SITE_NOTE,
+            SystemKey::View(_) => VIEW,
         }
     }
 }
@@ -524,7 +605,7 @@ mod tests {
         let id = DescriptorId::new(300);
         let table = TableId::new(7);
         let lock = |id| SystemKey::AdvisoryLock(AdvisoryKey { database: DescriptorId::new(1), id });
-        let cases: [(SystemKey, &[u8]); 27] = [
+        let cases: [(SystemKey, &[u8]); 39] = [
             (meta(b"\x80\x10"), b"\x08\x01\x01\x80\x10"),
             (SystemKey::Meta { end: None }, b"\x08\x01\x02"),
             (SystemKey::Node(NodeId::new(3)), b"\x08\x02\x03"),
@@ -533,7 +614,10 @@ mod tests {
             (SystemKey::CatalogVersion, b"\x08\x05"),
             (SystemKey::Job(JobId::new(9)), b"\x08\x06\x09"),
             (SystemKey::Setting("a.b".into()), b"\x08\x07\x40a.b\x00"),
+            (SystemKey::Setting("placement.x".into()), b"\x08\x07\x40placement.x\x00"),
+            (SystemKey::Setting("version".into()), b"\x08\x07\x40version\x00"),
             (SystemKey::Counter(Counter::Group), b"\x08\x08\x01"),
+            (SystemKey::Counter(Counter::Descriptor), b"\x08\x08\x03"),
             (SystemKey::Counter(Counter::Job), b"\x08\x08\x04"),
             (SystemKey::Placement("eu".into()), b"\x08\x09\x40eu\x00"),
             (SystemKey::Role("me".into()), b"\x08\x0a\x40me\x00"),
@@ -561,11 +645,23 @@ mod tests {
             (SystemKey::Followed(DescriptorId::new(5)), b"\x08\x15\x05"),
             (SystemKey::Prepared(5), b"\x08\x69\x05"),
             (SystemKey::PreparedWrites("s".into()), b"\x08\x6a\x40s\x00"),
+            (SystemKey::History(2), b"\x08\x6b\x02"),
+            (SystemKey::Filled(Key::copy_from(b"k")), b"\x08\x6ck"),
+            (SystemKey::Abandoned(Key::copy_from(b"k")), b"\x08\x6dk"),
+            (SystemKey::Lineage, b"\x08\x6e"),
+            (SystemKey::Site, b"\x08\x70"),
+            (SystemKey::Frontier, b"\x08\x71"),
+            (SystemKey::IngestLease, b"\x08\x72"),
+            (SystemKey::SiteNote("s".into()), b"\x08\x73\x40s\x00"),
+            (SystemKey::View("s".into()), b"\x08\x74\x40s\x00"),
         ];
         for (key, golden) in &cases {
             assert_eq!(key.encode().as_bytes(), *golden, "{key:?}");
             assert_eq!(SystemKey::decode(golden).as_ref(), Ok(key));
             assert!(system_span().contains(golden));
+            assert_eq!(scope::scope_of(golden), key.scope(), "{key:?}");
+            let is_copied = scope::shared_spans().iter().any(|span| span.contains(golden));
+            assert_eq!(is_copied, key.scope() == scope::Scope::Shared, "{key:?}");
         }
         assert!(cases.iter().map(|(k, _)| k.encode()).is_sorted());
         assert!(SystemKey::decode(b"\x08\x05\x00").is_err(), "trailing bytes");

@@ -51,6 +51,8 @@ pub enum Gate {
     Transactions3,
     /// The additions of version 3 to the catalog: kinds of objects, types, and fields of descriptors.
     Catalog3,
+    /// A second site: its keys and messages, and the log entries that ingest and rewind versions.
+    Standby,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
     /// to nodes that do not, with each step of an upgrade in any order.
     Rehearsal,
@@ -58,14 +60,20 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 5] =
-        [Gate::Versions, Gate::ChangeLog, Gate::Transactions3, Gate::Catalog3, Gate::Rehearsal];
+    pub const ALL: [Gate; 6] = [
+        Gate::Versions,
+        Gate::ChangeLog,
+        Gate::Transactions3,
+        Gate::Catalog3,
+        Gate::Standby,
+        Gate::Rehearsal,
+    ];
 
     /// The version that opens it. The numbers are stored and sent: they never change.
     pub const fn version(self) -> Version {
         Version(match self {
             Gate::Versions => 2,
-            Gate::ChangeLog | Gate::Transactions3 | Gate::Catalog3 => 3,
+            Gate::ChangeLog | Gate::Transactions3 | Gate::Catalog3 | Gate::Standby => 3,
             Gate::Rehearsal => 1_000_000,
         })
     }
@@ -189,7 +197,7 @@ mod tests {
 
     #[test]
     fn numbers_are_frozen() {
-        assert_eq!(Gate::ALL.map(|gate| gate.version().get()), [2, 3, 3, 3, 1_000_000]);
+        assert_eq!(Gate::ALL.map(|gate| gate.version().get()), [2, 3, 3, 3, 3, 1_000_000]);
         assert!(Gate::ALL.is_sorted_by_key(|gate| gate.version()), "a new gate comes before the rehearsal");
         assert!(Spoken::BUILD.newest < Gate::Rehearsal.version(), "no real node knows the rehearsal");
     }
