@@ -42,7 +42,9 @@ pub fn sql_error(e: KvError) -> SqlError {
         KvError::Stopped => {
             SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")
         }
-KvError::TooLargeToHold |        KvError::TooLarge { .. } => SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, e.to_string()),
+        KvError::TooLargeToHold | KvError::TooLarge { .. } => {
+            SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, e.to_string())
+        }
         KvError::SnapshotTooOld { .. } => {
             SqlError::new(SqlState::SNAPSHOT_TOO_OLD, "snapshot too old").with_detail(e.to_string())
         }
@@ -50,6 +52,8 @@ KvError::TooLargeToHold |        KvError::TooLarge { .. } => SqlError::new(SqlSt
         KvError::ReadOnly => {
             SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, "cannot write in a read-only transaction")
         }
+        KvError::Standby => SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, e.to_string())
+            .with_hint("Connect to the primary, for example with target_session_attrs=read-write."),
         KvError::DiskFull => SqlError::new(SqlState::DISK_FULL, e.to_string()).with_hint(
             "Make room with DROP TABLE, TRUNCATE or DELETE, or give the nodes larger disks. The cluster setting \
              \"gc.dropped_ttl\" says for how long dropped tables take room.",

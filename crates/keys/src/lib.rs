@@ -35,6 +35,7 @@
 //! | `08 6c start` / `08 6d start` | [`SystemKey::Filled`], [`SystemKey::Abandoned`] | the span | jobs of a primary |
 //! | `08 70` / `08 71` / `08 72` | [`SystemKey::Site`], [`SystemKey::Frontier`], [`SystemKey::IngestLease`] | records | each site |
 //! | `08 73 name` / `08 74 name` | [`SystemKey::SiteNote`], [`SystemKey::View`] | records | each site / a view service |
+//! | `08 6f gid` / `08 75 gid` | [`SystemKey::PreparedLocks`], [`SystemKey::Hold`] | spans | PREPARE TRANSACTION |
 //! | `80 01 01 columns` | the [`change_log`] | records of changes | transactions on published tables |
 //! | `80 database 01 columns` | a [`large_object`] | pages, comment, head | `lo_create` and the like |
 //! | `80 table index columns` | [`IndexKey`]: a row or an index entry | encoded columns | SQL |

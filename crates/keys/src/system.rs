@@ -37,11 +37,13 @@ const HISTORY: u8 = 0x6b;
 const FILLED: u8 = 0x6c;
 const ABANDONED: u8 = 0x6d;
 const LINEAGE: u8 = 0x6e;
+const PREPARED_LOCKS: u8 = 0x6f;
 const SITE: u8 = 0x70;
 const FRONTIER: u8 = 0x71;
 const INGEST_LEASE: u8 = 0x72;
 const SITE_NOTE: u8 = 0x73;
 const VIEW: u8 = 0x74;
+const HOLD: u8 = 0x75;
 
 /// The state of a queue of notifications.
 const QUEUE_STATE: u8 = 0x01;
@@ -189,6 +191,10 @@ pub enum SystemKey {
     SiteNote(String),
     /// A row of the view service.
     View(String),
+    /// The locks of a prepared transaction, which a new primary takes again.
+    PreparedLocks(String),
+    /// The spans in which this site's shards may hold locks of a prepared transaction.
+    Hold(String),
 }
 
 /// The span of the whole system keyspace.
@@ -252,6 +258,8 @@ impl SystemKey {
             | SystemKey::PreparedWrites(name)
             | SystemKey::SiteNote(name)
             | SystemKey::View(name)
+            | SystemKey::PreparedLocks(name)
+            | SystemKey::Hold(name)
             | SystemKey::Slot(name) => {
                 key.push_bytes(name.as_bytes(), asc);
             }
@@ -337,6 +345,8 @@ impl SystemKey {
             FRONTIER => SystemKey::Frontier,
             INGEST_LEASE => SystemKey::IngestLease,
             SITE_NOTE => SystemKey::SiteNote(read_text(&mut r)?),
+            PREPARED_LOCKS => SystemKey::PreparedLocks(read_text(&mut r)?),
+            HOLD => SystemKey::Hold(read_text(&mut r)?),
             VIEW => SystemKey::View(read_text(&mut r)?),
             TURN => SystemKey::Turn(read_u32(&mut r)?),
             JOB => SystemKey::Job(JobId::new(r.read_id()?)),
@@ -495,6 +505,16 @@ impl SystemKey {
         kind_span(VIEW)
     }
 
+    /// The span of the locks of all prepared transactions.
+    pub fn all_prepared_locks() -> Span {
+        kind_span(PREPARED_LOCKS)
+    }
+
+    /// The span of the records of this site's holds.
+    pub fn holds() -> Span {
+        kind_span(HOLD)
+    }
+
     fn kind(&self) -> u8 {
         match self {
             SystemKey::Meta { .. } => META,
@@ -530,6 +550,8 @@ impl SystemKey {
             SystemKey::IngestLease => INGEST_LEASE,
             SystemKey::SiteNote(_) => SITE_NOTE,
             SystemKey::View(_) => VIEW,
+            SystemKey::PreparedLocks(_) => PREPARED_LOCKS,
+            SystemKey::Hold(_) => HOLD,
         }
     }
 }
@@ -605,7 +627,7 @@ mod tests {
         let id = DescriptorId::new(300);
         let table = TableId::new(7);
         let lock = |id| SystemKey::AdvisoryLock(AdvisoryKey { database: DescriptorId::new(1), id });
-        let cases: [(SystemKey, &[u8]); 39] = [
+        let cases: [(SystemKey, &[u8]); 41] = [
             (meta(b"\x80\x10"), b"\x08\x01\x01\x80\x10"),
             (SystemKey::Meta { end: None }, b"\x08\x01\x02"),
             (SystemKey::Node(NodeId::new(3)), b"\x08\x02\x03"),
@@ -649,11 +671,13 @@ mod tests {
             (SystemKey::Filled(Key::copy_from(b"k")), b"\x08\x6ck"),
             (SystemKey::Abandoned(Key::copy_from(b"k")), b"\x08\x6dk"),
             (SystemKey::Lineage, b"\x08\x6e"),
+            (SystemKey::PreparedLocks("s".into()), b"\x08\x6f\x40s\x00"),
             (SystemKey::Site, b"\x08\x70"),
             (SystemKey::Frontier, b"\x08\x71"),
             (SystemKey::IngestLease, b"\x08\x72"),
             (SystemKey::SiteNote("s".into()), b"\x08\x73\x40s\x00"),
             (SystemKey::View("s".into()), b"\x08\x74\x40s\x00"),
+            (SystemKey::Hold("s".into()), b"\x08\x75\x40s\x00"),
         ];
         for (key, golden) in &cases {
             assert_eq!(key.encode().as_bytes(), *golden, "{key:?}");

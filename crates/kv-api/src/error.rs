@@ -43,7 +43,7 @@ pub enum KvError {
     /// The transaction was aborted and may be tried again: 40001.
     #[error("transaction must be retried: {reason:?}")]
     Retry { reason: RetryReason },
-    /// Whether the commit took effect could not be learned: 40003.
+    /// Whether the commit took effect could not be learned, or a failover may still lose it: 40003.
     #[error("commit outcome is unknown")]
     Ambiguous,
     /// NOWAIT found a lock: 55P03.
@@ -75,10 +75,13 @@ pub enum KvError {
     /// A write in a read-only transaction: 25006.
     #[error("read-only transaction")]
     ReadOnly,
+    /// A standby was asked to write or lock shared keys: 25006.
+    #[error("cannot write on a standby")]
+    Standby,
     /// Disks are full: only writes that free space are accepted. 53100.
     #[error("the disks that hold these rows are full")]
     DiskFull,
-    /// No quorum, no leader, or no bounded clock within the time allowed: 57P03.
+    /// No quorum, no leader, or no bounded clock within the time allowed, or the site is closed: 57P03.
     #[error("store is unavailable: {detail}")]
     Unavailable {
         /// What was tried.

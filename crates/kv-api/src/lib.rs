@@ -21,6 +21,7 @@ mod fragment;
 mod hold;
 mod memory;
 mod session;
+mod site;
 mod usage;
 mod view;
 
@@ -34,6 +35,7 @@ pub use fragment::{FragmentPage, FragmentRequest, Stretch};
 pub use hold::{Held, lock_writes};
 pub use memory::{MemoryClock, MemoryKv};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
+pub use site::{SiteRole, SiteStatus, ViewChange};
 pub use usage::{Upkeep, Usage, Use};
 pub use view::{ReadCheck, View};
 
@@ -67,7 +69,14 @@ pub trait Kv: Send + Sync {
 
     /// Makes earlier fills of a span readable, including fills whose reply was lost. Afterwards reads above the
     /// returned timestamp see them. Each call has a fixed cost on every replica, so call it once after many fills.
+    ///
+    /// A standby copies the whole span after this call, which must therefore follow the last fill.
     async fn settle_fills(&self, span: Span) -> Result<Timestamp, KvError>;
+
+    /// Like [`Kv::settle_fills`], while more fills of the span will follow. A standby hears nothing of it.
+    async fn settle_fills_so_far(&self, span: Span) -> Result<Timestamp, KvError> {
+        self.settle_fills(span).await
+    }
 
     /// Reads the changes committed to a span between two timestamps, ordered by timestamp, then by key. Any replica
     /// that can serve a snapshot at `until` can answer, because nothing commits at or below `until` afterwards. Cheap
@@ -93,6 +102,37 @@ pub trait Kv: Send + Sync {
 
     /// Ends the locks that [`KvTxn::hold`] has made durable, and prevents a late call from making them. Idempotent.
     async fn release_hold(&self, id: TxnId, spans: Vec<Span>) -> Result<(), KvError>;
+
+    /// The cluster's part in a pair of sites. Sends no message.
+    fn site(&self) -> Arc<SiteStatus> {
+        SiteStatus::alone()
+    }
+
+    /// [`SiteStatus::role`], for the price of one atomic load.
+    fn site_role(&self) -> SiteRole {
+        SiteRole::Alone
+    }
+
+    /// [`SiteStatus::epoch`], for the price of one atomic load.
+    fn site_epoch(&self) -> u64 {
+        0
+    }
+
+    /// Resolves once the role, the state or the epoch differs from `known`. A frontier that advances does not count.
+    async fn site_changed(&self, _known: &SiteStatus) {
+        std::future::pending().await
+    }
+
+    /// Resolves once a standby's frontier has reached `at`, or the site is no standby. The caller limits the wait.
+    async fn await_frontier(&self, _at: Timestamp) {}
+
+    /// Waits until a commit at `at` could be answered: the standby has it, or the primary may answer alone.
+    ///
+    /// # Errors
+    /// [`KvError::Unavailable`] if neither comes about.
+    async fn await_answerable(&self, _at: Timestamp) -> Result<(), KvError> {
+        Ok(())
+    }
 }
 
 /// Wait times of a read-write transaction, for statistics.

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use meridian_types::{Key, Span, SpanSet};
 
 use super::{
-    ADVISORY_LOCK, Counter, FOLDER, FRONTIER, INGEST_LEASE, LOCK_HOLDER, META, NODE, NOTIFICATIONS,
+    ADVISORY_LOCK, Counter, FOLDER, FRONTIER, HOLD, INGEST_LEASE, LOCK_HOLDER, META, NODE, NOTIFICATIONS,
     PLACEMENT, SETTING, SITE, SITE_NOTE, SYSTEM, SystemKey, VIEW, is_system_key, kind_span,
 };
 use crate::KeyBuilder;
@@ -43,6 +43,7 @@ impl SystemKey {
             | SystemKey::Frontier
             | SystemKey::IngestLease
             | SystemKey::SiteNote(_)
+            | SystemKey::Hold(_)
             | SystemKey::View(_) => Scope::Site,
             SystemKey::Descriptor(_)
             | SystemKey::Name { .. }
@@ -58,6 +59,7 @@ impl SystemKey {
             | SystemKey::Slot(_)
             | SystemKey::Prepared(_)
             | SystemKey::PreparedWrites(_)
+            | SystemKey::PreparedLocks(_)
             | SystemKey::Truncation(_)
             | SystemKey::Subscription { .. }
             | SystemKey::Followed(_)
@@ -72,7 +74,7 @@ impl SystemKey {
 static SITE_SPANS: LazyLock<Vec<Span>> = LazyLock::new(|| {
     let mut spans = SpanSet::default();
     let cluster = [META, NODE, PLACEMENT, FOLDER, ADVISORY_LOCK, LOCK_HOLDER, NOTIFICATIONS];
-    for kind in cluster.into_iter().chain([SITE, FRONTIER, INGEST_LEASE, SITE_NOTE, VIEW]) {
+    for kind in cluster.into_iter().chain([SITE, FRONTIER, INGEST_LEASE, SITE_NOTE, VIEW, HOLD]) {
         spans.insert(kind_span(kind));
     }
     for counter in [Counter::Group, Counter::Node] {
