@@ -1,0 +1,226 @@
+//! The changes of a site's record. Each is applied in one transaction, and messages may be late, lost or repeated.
+//!
+//! ```text
+//! Alone -> Primary <-> Switching -> Standby          Alone -> Pairing -> Standby -> Detached
+//!          Primary -> Deposed -> Rejoining -> Standby -> Promoting -> Beginning -> Primary
+//! ```
+
+use meridian_types::Timestamp;
+
+use crate::records::History;
+use crate::state::{Answering, SiteState, Step};
+use crate::view::{Renewal, Request, View, Wish};
+
+impl SiteState {
+    /// Applies a change, and begins a new term unless it was only a renewal.
+    #[must_use]
+    pub fn changed(&self, change: impl FnOnce(&mut SiteState)) -> SiteState {
+        let mut next = self.clone();
+        change(&mut next);
+        if next != (SiteState { lease_end: next.lease_end, alone_until: next.alone_until, ..self.clone() }) {
+            next.term = self.term + 1;
+        }
+        next
+    }
+
+    /// A request to the view service.
+    pub fn request(&self, wish: Wish) -> Request {
+        let (me, other) = (self.name.clone(), self.other_name.clone());
+        let (primary, standby) = if self.follows() { (other, me) } else { (me, other) };
+        Request { number: self.view, primary, standby, wish }
+    }
+
+    /// The conditions on which this term asks for a lease.
+    pub fn renewal(&self) -> Renewal {
+        let has_promised = matches!(self.answering, Answering::Lowered | Answering::WithStandby);
+        Renewal {
+            term: self.term,
+            alone_until: has_promised.then_some(self.alone_until),
+            synchronous: self.synchronous,
+            max_lag: self.max_lag,
+        }
+    }
+
+    /// Heeds the row of the present enrolment. `frontier` is read in the same transaction.
+    pub fn hear_service(&mut self, view: &View, frontier: Option<Timestamp>) {
+        if self.arbiter.is_empty() {
+            return;
+        }
+        if view.number > self.view {
+            if self.leads() {
+                self.depose();
+            } else if let Some(cut) = frontier.filter(|_| self.follows() && view.primary == self.name) {
+                self.promote(view.number, cut, view.previous_end);
+            }
+        } else if view.is_dissolved {
+            self.drop_arbiter();
+        } else if self.leads() && (view.number, view.term) == (self.view, self.term) {
+            self.take_lease(self.lease_end.max(view.lease_end));
+        }
+    }
+
+    /// Stores a lease that was granted on the conditions of this term.
+    pub fn take_lease(&mut self, end: Timestamp) {
+        self.lease_end = end;
+        match self.answering {
+            Answering::Alone => self.alone_until = end,
+            Answering::Lowered => self.answering = Answering::WithStandby,
+            Answering::Lowering | Answering::WithStandby => {}
+        }
+    }
+
+    /// Heeds a record that the other site had at some time. `frontier` is read in the same transaction.
+    pub fn hear_other(&mut self, other: &SiteState, frontier: Option<Timestamp>) {
+        let is_partner = other.pair == self.pair && other.name == self.other_name;
+        if self.other.is_empty() || self.step == Step::Pairing || other.step == Step::Pairing {
+            return;
+        }
+        if self.leads() && other.lineage == self.lineage && other.view > self.view {
+            return self.depose();
+        }
+        if !is_partner {
+            return;
+        }
+        if other.other.is_empty() {
+            if self.step == Step::Primary || self.follows() {
+                self.detach();
+            }
+        } else if self.follows() && other.is_followed() && other.view >= self.view {
+            self.mirror(other);
+        } else if self.follows() && other.follows() && other.view > self.view {
+            if let Some(cut) = frontier.filter(|frontier| *frontier >= other.cut) {
+                self.take_over(other, cut);
+            }
+        } else if other.follows()
+            && (other.view, other.enrolment) == (self.view, self.enrolment)
+            && other.arbiter.is_empty()
+            && !self.arbiter.is_empty()
+            && self.leads()
+        {
+            self.drop_arbiter();
+        }
+    }
+
+    /// Takes the view, the mode and the view service from the primary's record.
+    fn mirror(&mut self, primary: &SiteState) {
+        let is_news = primary.enrolment > self.enrolment;
+        if (is_news && primary.is_bound)
+            || (primary.enrolment >= self.enrolment && primary.arbiter.is_empty())
+        {
+            self.copy_arbiter(primary);
+        }
+        self.view = primary.view;
+        self.synchronous = primary.synchronous;
+        self.max_lag = primary.max_lag;
+        (self.answering, self.alone_until) = match primary.answering {
+            Answering::WithStandby => (Answering::WithStandby, primary.alone_until),
+            _ => (Answering::Alone, Timestamp::MAX),
+        };
+    }
+
+    fn copy_arbiter(&mut self, other: &SiteState) {
+        self.arbiter.clone_from(&other.arbiter);
+        self.enrolment = other.enrolment;
+        self.is_bound = other.is_bound;
+    }
+
+    /// Becomes the standby of `primary`, after pairing or a rewind.
+    pub fn follow(&mut self, primary: &SiteState) {
+        self.step = Step::Standby;
+        self.lineage = primary.lineage;
+        self.other_name.clone_from(&primary.name);
+        self.lease_end = Timestamp::MAX;
+        self.mirror(primary);
+    }
+
+    /// Puts a primary under the lease of a new row.
+    pub fn enrol(&mut self, arbiter: Vec<String>, enrolment: u64, view: &View) {
+        self.arbiter = arbiter;
+        self.enrolment = enrolment;
+        self.is_bound = false;
+        self.take_lease(view.lease_end);
+    }
+
+    /// Goes on without a view service. A primary may do so only if that service can no longer promote the standby.
+    pub fn drop_arbiter(&mut self) {
+        self.arbiter.clear();
+        self.is_bound = false;
+        self.take_lease(Timestamp::MAX);
+    }
+
+    /// Makes commits after `now` wait for the standby.
+    pub fn lower(&mut self, now: Timestamp) {
+        self.answering = Answering::Lowering;
+        self.alone_until = self.alone_until.min(now);
+    }
+
+    /// Notes that every gateway has heeded the lower U since before `now`.
+    pub fn lowered(&mut self, now: Timestamp) {
+        self.answering = Answering::Lowered;
+        self.alone_until = now;
+    }
+
+    /// Decides a switch-over. Nothing commits above `end`, which has passed, and which the standby's frontier has reached.
+    pub fn resign(&mut self, end: Timestamp) {
+        self.step = Step::Standby;
+        self.view += 1;
+        self.cut = end;
+        self.previous_end = end;
+        self.lease_end = Timestamp::MAX;
+    }
+
+    /// Accepts a switch-over. The other site has all commits, so a synchronous pair stays lossless.
+    fn take_over(&mut self, resigned: &SiteState, cut: Timestamp) {
+        self.copy_arbiter(resigned);
+        self.promote(resigned.view, cut, resigned.cut);
+        self.step = Step::Beginning;
+        self.synchronous = resigned.synchronous;
+        self.max_lag = resigned.max_lag;
+        if self.synchronous {
+            self.answering = Answering::Lowered;
+        }
+    }
+
+    /// Ends the following and fixes the cut. The site has no lease yet, and no standby to wait for.
+    pub fn promote(&mut self, view: u64, cut: Timestamp, previous_end: Timestamp) {
+        self.step = Step::Promoting;
+        self.view = view;
+        self.cut = cut;
+        self.previous_end = previous_end;
+        self.answering = Answering::Alone;
+        self.lease_end = Timestamp::ZERO;
+        self.alone_until = Timestamp::ZERO;
+        self.deadline = Timestamp::ZERO;
+    }
+
+    /// Opens the view at `beginning`, which has passed.
+    ///
+    /// # Panics
+    /// If an earlier view may have committed at or above `beginning`.
+    pub fn begin(&mut self, beginning: Timestamp) {
+        assert!(beginning > self.cut.max(self.previous_end), "S-2: views must not overlap");
+        self.step = if self.other.is_empty() { Step::Alone } else { Step::Primary };
+        self.beginning = beginning;
+        if self.arbiter.is_empty() {
+            self.take_lease(Timestamp::MAX);
+        }
+    }
+
+    /// How the view that this site leads began.
+    pub fn history(&self) -> History {
+        History { view: self.view, cut: self.cut, lease_end: self.previous_end, beginning: self.beginning }
+    }
+
+    fn depose(&mut self) {
+        self.step = Step::Deposed;
+        self.answering = Answering::Alone;
+    }
+
+    /// Ends the pair. A standby stays read-only, because clients that name both sites must not find two that write.
+    pub fn detach(&mut self) {
+        self.step = if self.follows() { Step::Detached } else { Step::Alone };
+        self.other.clear();
+        self.answering = Answering::Alone;
+        self.drop_arbiter();
+    }
+}
