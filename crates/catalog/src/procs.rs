@@ -58,10 +58,13 @@ pub(crate) fn all() -> &'static [Proc] {
     static ALL: OnceLock<Vec<Proc>> = OnceLock::new();
     ALL.get_or_init(|| {
         let mut all: Vec<Proc> = IO_FUNCTIONS.lines().filter(|l| !l.starts_with('#')).map(parse).collect();
-        all.extend(signatures().map(|(name, args, result)| {
-            let args = args.iter().map(DataType::oid).collect();
-            derived(Proc { result: result.oid(), volatility: "s", ..plain(name, args) })
-        }));
+        // Functions of the schema `meridian` are no part of `pg_catalog`.
+        all.extend(signatures().filter(|(name, ..)| !name.starts_with("meridian.")).map(
+            |(name, args, result)| {
+                let args = args.iter().map(DataType::oid).collect();
+                derived(Proc { result: result.oid(), volatility: "s", ..plain(name, args) })
+            },
+        ));
         all.extend(all_functions().map(scalar));
         all.extend(aggregates());
         // Tools follow each type of a function into `pg_type`, which lacks some pseudo-types.

@@ -81,6 +81,8 @@ pub struct Followed {
     pub token: u64,
     /// The tables that are followed.
     pub tables: Vec<FollowedTable>,
+    /// The publisher's lineage, as receipts name it; zero if it has none, and `None` until it was asked.
+    pub lineage: Option<u128>,
 }
 
 impl Subscription {
@@ -189,6 +191,7 @@ impl Followed {
         Ok(Followed {
             place: record.place,
             token: record.token,
+            lineage: record.lineage.try_into().ok().map(u128::from_be_bytes),
             tables: record.tables.into_iter().map(table).collect(),
         })
     }
@@ -202,7 +205,8 @@ impl Followed {
             id: t.id.map(|id| id.0),
         };
         let tables = self.tables.iter().map(table).collect();
-        FollowedRecord { place: self.place, token: self.token, tables }.encode_to_vec().into()
+        let lineage = self.lineage.map(|id| id.to_be_bytes().to_vec()).unwrap_or_default();
+        FollowedRecord { place: self.place, token: self.token, tables, lineage }.encode_to_vec().into()
     }
 }
 
@@ -262,6 +266,8 @@ struct FollowedRecord {
     token: u64,
     #[prost(message, repeated, tag = "3")]
     tables: Vec<TableRecord>,
+    #[prost(bytes = "vec", tag = "200")]
+    lineage: Vec<u8>,
 }
 
 #[cfg(test)]
@@ -293,7 +299,7 @@ mod tests {
         assert_eq!(hex(&bytes), golden);
         assert_eq!(Subscription::decode(DatabaseId(2), "s", &bytes).unwrap(), subscription);
         let table = FollowedTable { id: None, schema: "s".into(), name: "t".into(), copied: Some(4) };
-        let mut followed = Followed { place: 6, token: 5, tables: vec![table] };
+        let mut followed = Followed { place: 6, token: 5, tables: vec![table], lineage: None };
         let bytes = followed.encode();
         assert_eq!(
             hex(&bytes),

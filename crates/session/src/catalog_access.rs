@@ -239,8 +239,11 @@ impl Session {
     }
 
     /// Loads the historical catalog if the statement reads the past, by AS OF SYSTEM TIME or by the session's
-    /// staleness.
+    /// staleness. First waits for `after_receipt`, whose commits may have changed the catalog.
     pub(crate) async fn load_past_catalog(&mut self, parsed: &ParsedStatement) -> Result<(), SqlError> {
+        if self.awaits_receipt(parsed) {
+            Box::pin(self.await_receipt()).await?;
+        }
         if parsed.is_about_backups() {
             self.past.current = None;
             return Ok(());

@@ -216,7 +216,7 @@ impl Session {
 
     fn show(&self, name: &str) -> Result<String, SqlError> {
         let shown = self.transaction.as_ref().and_then(|t| t.modes.show(name));
-        if let Some(value) = shown {
+        if let Some(value) = shown.or_else(|| self.show_causes(name)) {
             return Ok(value);
         }
         let lower = name.to_ascii_lowercase();
@@ -424,6 +424,7 @@ impl Session {
                 self.plans.clear();
                 self.discard_temporary();
                 self.settings.lock().discard_all();
+                self.info.lock().causes = Default::default();
                 self.bump_settings();
                 self.note_superuser();
                 "DISCARD ALL"

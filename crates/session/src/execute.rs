@@ -119,6 +119,7 @@ impl Session {
     ) -> Result<Flow, SqlError> {
         let start = sink.position();
         let (mut params, mut rows) = (params, rows);
+        self.note_commits_apart(&plan.planned);
         let is_outermost = self.begin_late_locks();
         let mut outcome = loop {
             // Point statements read the newest row, and a routine restarts its statements one by one.
@@ -312,6 +313,10 @@ impl Session {
             self.info.lock().has_id = true;
         }
         let effective = self.settings.lock().effective().clone();
+        if effective.receipts.is_monotonic {
+            // Each statement of a pipeline may have its own snapshot.
+            self.note_reads();
+        }
         self.begin_kv(planned, &effective)?;
         let eval = self.eval_context();
         let memory = MemoryAccount::new(self.shared.memory_limits(&effective));

@@ -169,6 +169,8 @@ pub struct SessionInfo {
     pub(crate) cursors: Vec<CursorInfo>,
     /// The channels that it listens to, in the order in which it began.
     pub(crate) channels: Vec<String>,
+    /// The commits that its receipt stands for.
+    pub(crate) causes: crate::receipts::Causes,
 }
 
 impl SessionInfo {

@@ -200,6 +200,7 @@ impl SessionFactory {
             modes: None,
             prepared: Vec::new(),
             channels: Vec::new(),
+            causes: Default::default(),
             cursors: Vec::new(),
         };
         let view = View::new(

@@ -63,6 +63,7 @@ mod notify;
 mod pipeline;
 mod portal;
 mod portals;
+mod receipts;
 mod recording;
 mod replication;
 mod rerun;

@@ -145,6 +145,7 @@ impl Session {
             prepared: Vec::new(),
             cursors: Vec::new(),
             channels: Vec::new(),
+            causes: Default::default(),
         }));
         shared.sessions.lock().insert(id, info.clone());
         let settings = Arc::new(Mutex::new(settings));
@@ -541,6 +542,7 @@ impl Session {
 
     /// Sends ParameterStatus for the settings that have changed.
     pub(crate) fn report_settings(&mut self, sink: &mut dyn ResultSink) {
+        self.report_receipt(sink);
         let changed = self.settings.lock().changed_reports();
         for (name, value) in &changed {
             sink.parameter_status(name, value);

@@ -24,6 +24,7 @@ mod protocol;
 mod pruning;
 mod random_alter;
 mod random_backups;
+mod receipts;
 mod replace;
 mod replay;
 mod retry;

@@ -7,6 +7,7 @@ use meridian_plan::PlannedStatement;
 use meridian_types::TxnId;
 
 use crate::api::{Flow, ResultSink};
+use crate::receipts::Floors;
 use crate::session::Session;
 use crate::settings::Effective;
 use crate::simple::Simple;
@@ -56,7 +57,11 @@ impl Session {
             return Ok(());
         }
         let past = self.past.current.as_ref().map(|past| past.at);
-        let kv = t.new_kv(&*self.shared.kv, &self.shared.server.cluster, effective, planned, past)?;
+        // A strong read lies above every commit that has arrived.
+        let is_strong = past.is_none() && effective.staleness == Default::default();
+        let floors = if is_strong { Floors::default() } else { self.floors()? };
+        let t = self.transaction.as_mut().expect("a transaction of the session is open");
+        let kv = t.new_kv(&*self.shared.kv, &self.shared.server.cluster, effective, planned, past, floors)?;
         self.info.lock().txn = kv.id();
         t.kv = Some(match &self.temporary {
             Some(temporary) => temporary.beside(kv),
@@ -129,9 +134,16 @@ impl Session {
             if t.kv_read_only {
                 kv.commit().await.map_err(sql_error)?;
                 self.last_timestamps.read = kv.read_timestamp().or(self.last_timestamps.read);
+                self.note_reads();
             } else {
+                // The view is read first: a failover may follow the commit at once.
+                let view = self.shared.kv.site().view;
                 let committed = Box::pin(self.commit_measured(&*kv)).await?;
                 self.last_timestamps.commit = committed.or(self.last_timestamps.commit);
+                match committed {
+                    Some(at) => self.info.lock().causes.note(view, at),
+                    None => self.note_reads(),
+                }
             }
         }
         let new_tables =
@@ -140,6 +152,7 @@ impl Session {
         if let Some(temporary) = &mut self.temporary {
             temporary.end_transaction();
         }
+        self.stamp_commits_apart();
         self.info.lock().tally.commits += 1;
         self.close_portals(true);
         self.settings.lock().end_transaction();
@@ -156,6 +169,7 @@ impl Session {
 
     /// Rolls back the open transaction, if there is one.
     pub(crate) async fn roll_back(&mut self) {
+        self.note_reads();
         let Some(t) = self.transaction.take() else { return };
         self.info.lock().tally.rollbacks += 1;
         self.close_portals(false);

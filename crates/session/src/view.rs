@@ -134,7 +134,18 @@ impl meridian_catalog::SessionInfo for View {
 
     fn setting(&self, name: &str) -> Option<String> {
         let mode = self.info.lock().modes.as_ref().and_then(|modes| modes.show(name));
-        mode.or_else(|| self.settings.lock().show(name).ok().map(|(_, v)| v.to_string()))
+        mode.or_else(|| self.settings.lock().show(name).ok().map(|(_, v)| v.to_string())).or_else(|| {
+            let after = self.settings.lock().after_receipt();
+            self.info.lock().causes.show(name, after.as_deref(), &*self.shared.kv)
+        })
+    }
+
+    fn receipt_outcome(&self, receipt: &str) -> Result<&'static str, SqlError> {
+        crate::receipts::outcome(receipt, &*self.shared.kv)
+    }
+
+    fn merge_receipts(&self, first: &str, second: &str) -> Result<String, SqlError> {
+        crate::receipts::merge(first, second, &*self.shared.kv)
     }
 
     fn set_setting(&self, name: &str, value: Option<&str>, local: bool) -> Result<String, SqlError> {

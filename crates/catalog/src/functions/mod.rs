@@ -175,6 +175,8 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::SetConfig
         | F::ListeningChannels
         | F::CursorKey
+        | F::ReceiptOutcome
+        | F::MergeReceipts
         | F::EncodingToChar
         | F::CharToEncoding
         | F::ClientEncoding

@@ -248,6 +248,10 @@ catalog_functions! {
     ListeningChannels -> TextArray: "meridian_listening_channels"();
     /// A column of the key of the row on which a cursor stands, as text: for `WHERE CURRENT OF`.
     CursorKey -> Text: "meridian_cursor_key"(Text, Oid, Int4);
+    /// Whether the commits of a receipt have outlived all failovers.
+    ReceiptOutcome -> Text: "meridian.outcome"(Text);
+    /// A receipt for the commits of two others.
+    MergeReceipts -> Text: "meridian.merge_receipts"(Text, Text);
     /// How much of the queue of notifications is taken.
     NotificationQueueUsage -> Float8: "pg_notification_queue_usage"();
     /// The name under which other transactions read this one's snapshot.

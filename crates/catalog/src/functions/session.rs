@@ -55,6 +55,16 @@ pub trait SessionInfo {
         None
     }
 
+    /// `meridian.outcome`
+    fn receipt_outcome(&self, _receipt: &str) -> Result<&'static str> {
+        Err(SqlError::unsupported("meridian.outcome in this place"))
+    }
+
+    /// `meridian.merge_receipts`
+    fn merge_receipts(&self, _first: &str, _second: &str) -> Result<String> {
+        Err(SqlError::unsupported("meridian.merge_receipts in this place"))
+    }
+
     /// The channels that it listens to.
     fn channels(&self) -> Vec<String> {
         Vec::new()
@@ -157,6 +167,11 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         F::SetConfig => set_config(args, session)?,
         F::ListeningChannels => {
             describe::array(DataType::Text, session.channels().into_iter().map(Datum::from).collect())
+        }
+        F::ReceiptOutcome => Datum::from(session.receipt_outcome(args[0].as_str().unwrap_or_default())?),
+        F::MergeReceipts => {
+            let [first, second] = [0, 1].map(|at| args[at].as_str().unwrap_or_default());
+            Datum::from(session.merge_receipts(first, second)?)
         }
         F::CursorKey => cursor_key(args, scope)?,
         F::EncodingToChar => {

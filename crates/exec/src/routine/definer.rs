@@ -26,6 +26,14 @@ pub(crate) struct AsOwner {
 }
 
 impl SessionInfo for AsOwner {
+    fn receipt_outcome(&self, receipt: &str) -> Result<&'static str> {
+        self.session.receipt_outcome(receipt)
+    }
+
+    fn merge_receipts(&self, first: &str, second: &str) -> Result<String> {
+        self.session.merge_receipts(first, second)
+    }
+
     fn database(&self) -> &str {
         self.session.database()
     }

@@ -53,6 +53,7 @@ mod rewrite;
 mod roles;
 mod routines;
 mod sequences;
+mod session_only;
 mod strings;
 mod subject;
 mod subscriptions;

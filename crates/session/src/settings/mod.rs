@@ -11,6 +11,7 @@ pub(crate) mod list;
 mod listing;
 pub(crate) mod network;
 mod options;
+mod receipts;
 mod rights;
 mod routines;
 mod server;
@@ -122,6 +123,7 @@ pub(crate) struct Effective {
     pub(crate) default_isolation: Arc<str>,
     /// `read_staleness` or `spanner.read_only_staleness`, whichever is not strong.
     pub(crate) staleness: Staleness,
+    pub(crate) receipts: receipts::ReceiptSettings,
     /// `shards_per_table`
     pub(crate) shards_per_table: usize,
     /// `schema_change_mode` is `async`.
@@ -311,6 +313,7 @@ impl Settings {
             self.set("role", Some("none"), is_local)?;
         }
         let (is_path, is_built_in) = (key == "search_path", table::find(&key).is_some());
+        let is_receipt = key == receipts::AFTER_RECEIPT;
         let default = || -> Arc<str> {
             let initial = table::find(&key).map_or("", |s| s.default);
             self.defaults.get(&key).cloned().unwrap_or_else(|| initial.into())
@@ -326,6 +329,9 @@ impl Settings {
                 Some(v) => Arc::make_mut(&mut self.session).insert(key, v.into()),
                 None => Arc::make_mut(&mut self.session).remove(&key),
             };
+        }
+        if is_receipt {
+            return Ok(());
         }
         if is_built_in && !is_path {
             self.recompute();
@@ -398,8 +404,10 @@ impl Settings {
 
     /// A transaction ends: `SET LOCAL` is forgotten.
     pub(crate) fn end_transaction(&mut self) {
-        if !self.local.is_empty() {
-            self.local = Arc::default();
+        if self.local.is_empty() {
+            return;
+        }
+        if std::mem::take(&mut self.local).keys().any(|name| name != receipts::AFTER_RECEIPT) {
             self.recompute();
         }
     }
@@ -512,6 +520,7 @@ impl Settings {
             default_deferrable: &*self.value("default_transaction_deferrable") == "on",
             default_isolation: self.value("default_transaction_isolation"),
             staleness,
+            receipts: self.receipts(),
             shards_per_table: self.value("shards_per_table").parse().unwrap_or(0),
             defers_schema_changes: &*self.value("schema_change_mode") == "async",
             random_serials: &*self.value("serial_values") == "random",
@@ -565,6 +574,7 @@ impl Effective {
             default_deferrable: false,
             default_isolation: "serializable".into(),
             staleness: Staleness::Strong,
+            receipts: Default::default(),
             shards_per_table: 0,
             defers_schema_changes: false,
             random_serials: false,
@@ -577,115 +587,4 @@ impl Effective {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn logged_in(user: &str, startup: &[(String, String)]) -> Settings {
-        let catalog = meridian_catalog::CatalogSnapshot::default();
-        Settings::at_login(Setter::at_login(&catalog, user, true), &[], &[], startup).unwrap()
-    }
-
-    fn settings() -> Settings {
-        logged_in("root", &[("application_name".into(), "psql".into())])
-    }
-
-    #[test]
-    fn values_are_normalised_as_postgresql_shows_them() {
-        let mut s = settings();
-        for (name, value, shown) in [
-            ("statement_timeout", "1500", "1500ms"),
-            ("statement_timeout", "2000", "2s"),
-            ("statement_timeout", "1min", "1min"),
-            ("statement_timeout", "0", "0"),
-            ("work_mem", "8192", "8MB"),
-            ("effective_cache_size", "524288", "4GB"),
-            ("enable_seqscan", "FALSE", "off"),
-            ("enable_seqscan", "y", "on"),
-            ("DATESTYLE", "iso, mdy", "ISO, MDY"),
-            ("DateStyle", "sql, dmy", "SQL, DMY"),
-            ("DateStyle", "postgres", "Postgres, DMY"),
-            ("extra_float_digits", "3", "3"),
-            ("myapp.user_id", "42", "42"),
-            ("client_min_messages", "WARNING", "warning"),
-            ("work_mem", "1.5MB", "1536kB"),
-            ("work_mem", "0x400", "1MB"),
-            ("random_page_cost", "1e6", "1e+06"),
-            ("constraint_exclusion", "true", "on"),
-            ("standard_conforming_strings", "yes", "on"),
-        ] {
-            s.set(name, Some(value), false).unwrap();
-            assert_eq!(&*s.show(name).unwrap().1, shown, "{name} = {value}");
-        }
-    }
-
-    #[test]
-    fn wrong_names_and_values_are_refused() {
-        let mut s = settings();
-        for (name, value, code) in [
-            ("nonsense", "1", "42704"),
-            ("server_version", "16", "55P02"),
-            ("max_connections", "16", "55P02"),
-            ("work_mem", "1 lightyear", "22023"),
-            ("extra_float_digits", "9", "22023"),
-            ("enable_seqscan", "maybe", "22023"),
-            ("TimeZone", "Mars/Olympus", "22023"),
-            ("search_path", "a b", "22023"),
-            ("lock_timeout", "-5", "22023"),
-            ("work_mem", "1", "22023"),
-            ("lc_messages", "xx_YY", "22023"),
-            ("client_encoding", "sjis", "0A000"),
-            ("client_encoding", "nonsense", "22023"),
-            ("log_statement", "all", "0A000"),
-            ("DateStyle", "mdy, dmy", "22023"),
-        ] {
-            let e = s.set(name, Some(value), false).unwrap_err();
-            assert_eq!(e.state.code(), code, "{name} = {value}: {e}");
-        }
-    }
-
-    #[test]
-    fn names_are_unique_and_defaults_are_values() {
-        for (i, s) in SETTINGS.iter().enumerate() {
-            let again = SETTINGS[..i].iter().find(|o| o.name.eq_ignore_ascii_case(s.name));
-            assert!(again.is_none(), "{} is listed twice", s.name);
-            if s.can_be_set() {
-                let normal = normalise(s, s.default, s.default).unwrap();
-                assert_eq!(normal, s.default, "{}", s.name);
-            }
-        }
-    }
-
-    #[test]
-    fn local_ends_with_the_transaction_and_set_is_undone_by_rollback() {
-        let mut s = settings();
-        let begin = s.mark();
-        s.set("work_mem", Some("1MB"), false).unwrap();
-        s.set("work_mem", Some("2MB"), true).unwrap();
-        assert_eq!(&*s.show("work_mem").unwrap().1, "2MB");
-        s.end_transaction();
-        assert_eq!(&*s.show("work_mem").unwrap().1, "1MB");
-        s.restore(&begin);
-        assert_eq!(&*s.show("work_mem").unwrap().1, "4MB");
-    }
-
-    #[test]
-    fn the_startup_packet_gives_defaults() {
-        let startup =
-            [("options".to_owned(), r#"-c search_path="a\ b",public --enable-seqscan=off"#.to_owned())];
-        let mut s = logged_in("app", &startup);
-        assert_eq!(s.effective().search_path, ["a b", "public"]);
-        s.set("enable_seqscan", Some("on"), false).unwrap();
-        s.set("enable_seqscan", None, false).unwrap();
-        assert_eq!(&*s.show("enable_seqscan").unwrap().1, "off");
-        assert_eq!(&*s.show("session_authorization").unwrap().1, "app");
-    }
-
-    #[test]
-    fn only_changes_are_reported() {
-        let mut s = settings();
-        assert!(s.changed_reports().is_empty());
-        s.set("application_name", Some("x"), false).unwrap();
-        s.set("work_mem", Some("1MB"), false).unwrap();
-        assert_eq!(s.changed_reports(), [("application_name", Arc::from("x"))]);
-    }
-}
+mod tests;

@@ -126,6 +126,7 @@ pub const SERVER_VERSION: &str = "15.0";
 
 /// All settings but [those of the server](super::server), sorted by name without regard to case.
 pub(crate) static SETTINGS: &[Setting] = &[
+    user("after_receipt", "", Kind::Receipt),
     guarded("allow_in_place_tablespaces", "off", B),
     guarded("allow_system_table_mods", "off", B),
     reported("application_name", "", T),
@@ -284,6 +285,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     superuser("max_stack_depth", "2MB", kilobytes(100)),
     user("min_parallel_index_scan_size", "512kB", pages(0, 715_827_882)),
     user("min_parallel_table_scan_size", "8MB", pages(0, 715_827_882)),
+    user("monotonic_reads", "off", B),
     user("parallel_leader_participation", "on", B),
     user("parallel_setup_cost", "1000", COST),
     user("parallel_tuple_cost", "0.1", COST),
@@ -295,7 +297,9 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("quote_all_identifiers", "off", B),
     user("random_page_cost", "4", COST),
     user("read_staleness", "strong", Kind::Staleness),
+    user("receipt_timeout", "5s", milliseconds(0)),
     user("recursive_worktable_factor", "10", Kind::Real { min: 0.001, max: 1e6 }),
+    user("report_receipt", "off", B),
     user("role", "none", T),
     user("row_security", "on", B),
     user("schema_change_mode", "sync", Kind::Enum(&["sync", "async"])),

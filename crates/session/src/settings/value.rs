@@ -83,6 +83,8 @@ pub(crate) enum Kind {
     Staleness,
     /// Spanner's words for the same.
     SpannerStaleness,
+    /// The text of `SHOW receipt`.
+    Receipt,
 }
 
 fn invalid(name: &str, value: &str) -> SqlError {
@@ -356,6 +358,9 @@ impl Kind {
                     return Err(invalid(name, value).with_detail(detail));
                 }
                 Ok(format!("pg_catalog.{plain}"))
+            }
+            Kind::Receipt => {
+                value.parse::<crate::receipts::token::Receipt>().map(|_| value.trim().to_owned())
             }
             Kind::Staleness => super::staleness::parse(value).map(|_| value.trim().to_ascii_lowercase()),
             Kind::SpannerStaleness => super::staleness::parse_spanner(value).map(|_| value.trim().to_owned()),

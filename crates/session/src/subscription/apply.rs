@@ -155,6 +155,14 @@ impl Applier {
         self.commit(followed).await
     }
 
+    /// Writes down the publisher's lineage, by which receipts find the subscription.
+    pub(super) async fn note_lineage(&mut self, lineage: u128, store: &Subscriptions) -> Result<()> {
+        if self.followed.lineage.replace(lineage) != Some(lineage) {
+            store.pass(&self.subscription, &self.followed).await?;
+        }
+        Ok(())
+    }
+
     /// Nothing that is followed was committed before this place.
     pub(super) fn pass(&mut self, place: u64) {
         if self.open.is_none() && self.waiting == 0 {

@@ -129,6 +129,7 @@ async fn run(
     subscription: &Subscription,
     (target, is_of_changes): (&Target, &mut bool),
 ) -> Result<()> {
+    applier.note_lineage(lineage_of(target).await?, store).await?;
     for (at, table) in applier.uncopied() {
         let mut publisher = Connection::open(target, true).await.map_err(publisher_error)?;
         let copy = open_copy(&mut publisher, subscription, (&table.schema, &table.name), at).await?;
@@ -175,6 +176,16 @@ async fn run(
         }
         *is_of_changes = false;
     }
+}
+
+/// Zero for a publisher without receipts, such as PostgreSQL.
+async fn lineage_of(target: &Target) -> Result<u128> {
+    let mut publisher = Connection::open(target, true).await.map_err(publisher_error)?;
+    let rows = publisher
+        .query("SELECT pg_catalog.current_setting('lineage', true)")
+        .await
+        .map_err(publisher_error)?;
+    Ok(rows.first().and_then(|row| u128::from_str_radix(row.first()?.as_deref()?, 16).ok()).unwrap_or(0))
 }
 
 /// Begins to copy a table.

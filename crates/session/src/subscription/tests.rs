@@ -68,6 +68,22 @@ impl Following {
 }
 
 #[tokio::test]
+async fn a_receipt_of_the_publisher_waits_for_its_commit() {
+    use crate::receipts::token::{Receipt, Stamp};
+    let mut f = Following::new().await;
+    let store = Subscriptions::new(f.world.factory.shared.kv.clone());
+    f.applier.note_lineage(7, &store).await.unwrap();
+    let stamp = Stamp { lineage: 7, view: 1, at: meridian_types::Timestamp::from_nanos(1) };
+    let receipt = Receipt::default().with([stamp]);
+    run(&mut f.client, &format!("SET receipt_timeout = 50; SET after_receipt = '{receipt}'")).await;
+    let early = f.client.simple_query("SELECT id FROM t", &mut TextSink::default()).await;
+    assert_eq!(early.unwrap_err().state, SqlState::QUERY_CANCELED);
+    f.receive("t", insert("1")).await.unwrap();
+    run(&mut f.client, "RESET receipt_timeout").await;
+    assert_eq!(run(&mut f.client, "SELECT id FROM t").await, "[id]\n1\nSELECT 1\n");
+}
+
+#[tokio::test]
 async fn a_renamed_table_stays_followed() {
     let mut f = Following::new().await;
     f.receive("t", insert("1")).await.unwrap();

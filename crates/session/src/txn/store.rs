@@ -10,6 +10,7 @@ use meridian_types::Timestamp;
 
 use super::Txn;
 use crate::cluster_settings::ClusterSettings;
+use crate::receipts::Floors;
 use crate::settings::Effective;
 
 /// Below SERIALIZABLE, a transaction takes read locks after this many retries.
@@ -59,6 +60,7 @@ impl Txn {
         effective: &Effective,
         planned: &PlannedStatement,
         past: Option<Timestamp>,
+        floors: Floors,
     ) -> Result<Arc<dyn KvTxn>, SqlError> {
         let staleness = effective.staleness;
         let as_of = planned.as_of.or(self.modes.as_of);
@@ -71,7 +73,7 @@ impl Txn {
                 // The snapshot must not be older than the catalog version of the plan.
                 None => match (staleness.bound(store.now().map_err(sql_error)?), &self.lease) {
                     (ReadBound::AtLeast(at), Some(lease)) => {
-                        ReadBound::AtLeast(at.max(lease.guard().valid_from()))
+                        ReadBound::AtLeast(at.max(lease.guard().valid_from()).max(floors.seen))
                     }
                     (bound, _) => bound,
                 },
@@ -95,10 +97,11 @@ impl Txn {
             let old = match (staleness.age(), &self.lease) {
                 (Some(age), Some(lease)) if self.is_explicit && self.retries == 0 => {
                     let at = store.now().map_err(sql_error)?.earliest().saturating_sub(age.min(NEARBY_AGE));
-                    Some(at.max(lease.guard().valid_from()))
+                    Some(at.max(lease.guard().valid_from()).max(floors.given))
                 }
                 _ => None,
             };
+            self.began_stale = old.is_some();
             let kv = store.begin(ReadWriteOptions { retry_of: self.retry_of, reads: self.reads, old });
             kv.limit_bytes(cluster.transaction_bytes_max());
             kv

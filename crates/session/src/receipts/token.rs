@@ -1,0 +1,153 @@
+//! A receipt and its text.
+//!
+//! ```text
+//!   r1-LINEAGE.VIEW.TIMESTAMP-LINEAGE.VIEW.TIMESTAMP-CHECKSUM        all numbers in base 36
+//! ```
+//! The text needs no escaping in a cookie, a URL or an SQL string. The checksum finds a text that was cut or changed by
+//! accident. It is no signature.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use meridian_datum::SqlError;
+use meridian_types::Timestamp;
+
+/// The stamps that a receipt may have.
+pub(super) const STAMPS_MAX: usize = 16;
+
+const FORMAT: &str = "r1";
+const RADIX: u32 = 36;
+
+/// Stands for all commits of one view of one cluster up to a timestamp.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Stamp {
+    /// The id of the cluster's first primary, which its standby shares.
+    pub(crate) lineage: u128,
+    pub(crate) view: u64,
+    pub(crate) at: Timestamp,
+}
+
+/// A version vector over clusters. Each view has its own stamp, because a later view may lack commits of an earlier one.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Receipt(BTreeMap<(u128, u64), Timestamp>);
+
+impl Receipt {
+    pub(crate) fn stamps(&self) -> impl Iterator<Item = Stamp> + '_ {
+        self.0.iter().map(|(&(lineage, view), &at)| Stamp { lineage, view, at })
+    }
+
+    /// Adds stamps. Two of the same view merge into the later one.
+    pub(crate) fn with(mut self, stamps: impl IntoIterator<Item = Stamp>) -> Self {
+        for stamp in stamps {
+            let at = self.0.entry((stamp.lineage, stamp.view)).or_insert(stamp.at);
+            *at = stamp.at.max(*at);
+        }
+        self
+    }
+
+    /// Returns 22023 for more than [`STAMPS_MAX`] stamps.
+    pub(super) fn within_limit(self) -> Result<Self, SqlError> {
+        if self.0.len() <= STAMPS_MAX {
+            return Ok(self);
+        }
+        let message = format!("a receipt can name at most {STAMPS_MAX} clusters or views");
+        Err(SqlError::invalid_parameter(message)
+            .with_hint("Merge fewer receipts. DISCARD ALL forgets those that the session has taken in."))
+    }
+}
+
+fn digits(number: impl Into<u128>) -> String {
+    let radix = u128::from(RADIX);
+    let rests = std::iter::successors(Some(number.into()), |rest| (*rest >= radix).then(|| rest / radix));
+    let backwards: Vec<char> =
+        rests.filter_map(|rest| char::from_digit((rest % radix) as u32, RADIX)).collect();
+    backwards.into_iter().rev().collect()
+}
+
+/// FNV-1a.
+fn checksum(text: &str) -> u32 {
+    text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+}
+
+impl fmt::Display for Receipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        let text = |s: Stamp| [digits(s.lineage), digits(s.view), digits(s.at.as_nanos())].join(".");
+        let stamps = self.stamps().map(text).collect::<Vec<_>>().join("-");
+        write!(f, "{FORMAT}-{stamps}-{}", digits(checksum(&stamps)))
+    }
+}
+
+fn parse_stamp(text: &str) -> Option<Stamp> {
+    let mut numbers = text.split('.').map(|digits| u128::from_str_radix(digits, RADIX).ok());
+    Some(Stamp {
+        lineage: numbers.next()??,
+        view: numbers.next()??.try_into().ok()?,
+        at: Timestamp::from_nanos(numbers.next()??.try_into().ok()?),
+    })
+}
+
+impl FromStr for Receipt {
+    type Err = SqlError;
+
+    /// The empty text is the receipt of nothing.
+    fn from_str(text: &str) -> Result<Self, SqlError> {
+        let text = text.trim();
+        let stamps = text.split('-').skip(1).take(STAMPS_MAX + 1).map_while(parse_stamp);
+        let receipt = Receipt::default().with(stamps).within_limit()?;
+        // A receipt has one spelling, so this comparison checks the format and the checksum.
+        if receipt.to_string() != text {
+            return Err(SqlError::invalid_parameter("malformed receipt")
+                .with_hint("Pass the whole text of SHOW receipt, or an empty one."));
+        }
+        Ok(receipt)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(stamps: &[(u128, u64, u64)]) -> Receipt {
+        let stamp =
+            |&(lineage, view, at): &(u128, u64, u64)| Stamp { lineage, view, at: Timestamp::from_nanos(at) };
+        Receipt::default().with(stamps.iter().map(stamp))
+    }
+
+    #[test]
+    fn the_text_stays_as_it_is() {
+        assert_eq!(of(&[(36, 1, 35), (0, 2, 1_296)]).to_string(), "r1-0.2.100-10.1.z-1aatjoh");
+    }
+
+    #[test]
+    fn a_text_that_was_cut_or_changed_is_refused() {
+        let receipt = of(&[(u128::MAX, u64::MAX, u64::MAX), (7, 1, 0)]);
+        let text = receipt.to_string();
+        assert_eq!(text.parse::<Receipt>().unwrap(), receipt);
+        for at in 1..text.len() {
+            assert!(text[..at].parse::<Receipt>().is_err(), "cut at {at}");
+            for other in ["0", "z", "-", ".", "+", "é", ""] {
+                let changed = format!("{}{other}{}", &text[..at], &text[at + 1..]);
+                assert_eq!(changed.parse::<Receipt>().is_ok(), changed == text, "{changed}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_merge_keeps_the_later_timestamp_of_each_view() {
+        let (a, b) = (of(&[(1, 1, 5), (2, 1, 9)]), of(&[(1, 1, 7), (2, 1, 3), (2, 2, 20)]));
+        let both = of(&[(1, 1, 7), (2, 1, 9), (2, 2, 20)]);
+        assert_eq!(a.clone().with(b.stamps()), both);
+        assert_eq!(b.with(a.stamps()), both);
+    }
+
+    #[test]
+    fn sixteen_clusters_are_the_limit() {
+        let text = |count| of(&(0..count).map(|lineage| (lineage, 1, 1)).collect::<Vec<_>>()).to_string();
+        assert!(text(16).parse::<Receipt>().is_ok());
+        assert!(text(17).parse::<Receipt>().unwrap_err().message.contains("at most 16"));
+    }
+}
