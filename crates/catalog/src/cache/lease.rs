@@ -51,6 +51,7 @@ use crate::store::CatalogState;
 #[derive(Clone, Debug)]
 pub struct CatalogGuard {
     version: Arc<Version>,
+    frontier: Option<Timestamp>,
 }
 
 impl CatalogGuard {
@@ -67,7 +68,12 @@ impl CatalogGuard {
     /// The greatest timestamp at which a transaction that was planned on this snapshot may read or commit. It grows for
     /// as long as the version stays current, and shrinks when the next one is announced.
     pub fn limit(&self) -> Timestamp {
-        self.version.limit()
+        self.frontier.unwrap_or_else(|| self.version.limit())
+    }
+
+    /// On a standby, the timestamp at which the transaction reads.
+    pub fn frontier(&self) -> Option<Timestamp> {
+        self.frontier
     }
 }
 
@@ -98,6 +104,10 @@ pub struct SchemaLease {
     has_left: bool,
     /// Fences that the store does not know, until a refresh has read above them.
     told: Vec<Timestamp>,
+    /// The store may have other contents under the number of `current`.
+    pub(super) is_doubtful: bool,
+    /// On a standby, the frontier at which `current` was last found in force.
+    frontier: Option<Timestamp>,
 }
 
 /// A version that refreshes found in force at `from` and at `through`, and therefore at all times in between.
@@ -119,6 +129,8 @@ impl Default for SchemaLease {
             confirmed: None,
             has_left: false,
             told: Vec::new(),
+            is_doubtful: false,
+            frontier: None,
         }
     }
 }
@@ -170,7 +182,40 @@ impl SchemaLease {
     pub fn usable(&mut self, now: TtInterval) -> Option<CatalogGuard> {
         self.activate(now);
         let is_usable = now.latest() <= self.current.limit();
-        is_usable.then(|| CatalogGuard { version: Arc::clone(&self.current) })
+        is_usable.then(|| CatalogGuard { version: Arc::clone(&self.current), frontier: None })
+    }
+
+    /// Ends the lease, and makes the next refresh load the whole catalog. Fences still reach the versions in use.
+    pub(super) fn forget(&mut self) {
+        let unleased = Version::new(Arc::clone(self.current()), Timestamp::ZERO, Timestamp::ZERO);
+        self.retired.push(std::mem::replace(&mut self.current, Arc::new(unleased)));
+        self.retired.extend(self.pending.take());
+        self.retired.retain(|v| Arc::strong_count(v) > 1);
+        (self.confirmed, self.frontier, self.is_doubtful) = (None, None, true);
+    }
+
+    /// The snapshot to which a refresh may apply the changes of later versions.
+    pub(super) fn trusted(&self) -> Arc<CatalogSnapshot> {
+        if self.is_doubtful { Arc::default() } else { Arc::clone(self.newest_snapshot()) }
+    }
+
+    /// Records the catalog that a standby has found at its frontier.
+    pub(super) fn mirror(&mut self, snapshot: Arc<CatalogSnapshot>, frontier: Timestamp) -> CatalogGuard {
+        if !Arc::ptr_eq(&snapshot, self.current()) {
+            self.current = Arc::new(Version::new(snapshot, Timestamp::ZERO, Timestamp::ZERO));
+        }
+        (self.frontier, self.is_doubtful) = (Some(frontier), false);
+        self.confirm(frontier);
+        self.pinned_at(frontier)
+    }
+
+    /// A standby's catalog, if it is known for the frontier `wanted` or a later one.
+    pub(super) fn mirrored(&self, wanted: Timestamp) -> Option<CatalogGuard> {
+        self.frontier.filter(|known| *known >= wanted).map(|known| self.pinned_at(known))
+    }
+
+    pub(super) fn pinned_at(&self, frontier: Timestamp) -> CatalogGuard {
+        CatalogGuard { version: Arc::clone(&self.current), frontier: Some(frontier) }
     }
 
     /// Moves a transaction to the current version; see [`super::CatalogCache::advance`].
@@ -180,7 +225,7 @@ impl SchemaLease {
         used: &[ObjectId],
         now: TtInterval,
     ) -> Option<CatalogGuard> {
-        let newest = self.usable(now)?;
+        let newest = self.usable(now).filter(|_| guard.frontier.is_none())?;
         is_same(guard.snapshot(), newest.snapshot(), used).then_some(newest)
     }
 
@@ -212,11 +257,11 @@ impl SchemaLease {
     /// node read in the past, which says nothing about the present.
     pub fn apply_refresh(&mut self, refresh: Refresh, now: TtInterval) {
         let Refresh { found, next, read_at, lease_end } = refresh;
-        if found.stored.version < self.newest_version() {
+        if !self.is_doubtful && found.stored.version < self.newest_version() {
             tracing::debug!(%read_at, "a look at the catalog has found an older version than is known");
             return;
         }
-        self.has_left = lease_end.is_none();
+        (self.has_left, self.is_doubtful) = (lease_end.is_none(), false);
         let lease_end = lease_end.unwrap_or(Timestamp::ZERO);
         match next {
             None => {

@@ -8,15 +8,16 @@
 //! 2013), section 3.
 
 mod lease;
+mod site;
 #[cfg(test)]
 mod tests;
 mod version;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions};
+use meridian_kv_api::{Kv, KvError, KvTxn, Locking, ReadBound, ReadOnlyOptions};
 use meridian_types::{Duration, Key, Timestamp, TtInterval};
 use parking_lot::Mutex;
 
@@ -31,6 +32,8 @@ pub use version::CommitPermit;
 const ACQUIRE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 /// Pause after a refresh that did not yield a usable version.
 const ACQUIRE_PAUSE: std::time::Duration = std::time::Duration::from_millis(1);
+/// Pause after a standby could not read the catalog of its frontier.
+const FOLLOW_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 /// Number of old snapshots cached for reads of the past.
 const HISTORY: usize = 4;
 /// Two refreshes may fail before statements have to wait. A commit tries to start with at least one refresh interval of
@@ -58,6 +61,10 @@ pub struct CatalogCache {
     version: AtomicU64,
     /// Serialises refreshes, so that a slow one cannot overwrite the result of a later one.
     refreshing: tokio::sync::Mutex<()>,
+    /// Locked before `state`.
+    standing: Mutex<site::Standing>,
+    was_paired: AtomicBool,
+    term: AtomicU64,
 }
 
 impl std::fmt::Debug for CatalogCache {
@@ -73,6 +80,9 @@ impl CatalogCache {
     /// An empty cache. The first [`CatalogCache::acquire`] loads the catalog.
     pub fn new(kv: Arc<dyn Kv>, lease: Duration) -> Self {
         CatalogCache {
+            standing: Mutex::new(site::Standing::of(&kv.site())),
+            was_paired: AtomicBool::new(false),
+            term: AtomicU64::new(0),
             kv,
             lease,
             licence: None,
@@ -90,13 +100,20 @@ impl CatalogCache {
     }
 
     /// Loads the catalog of a starting node, which must plan nothing before. The node may have missed a told fence, so
-    /// it reads again once all such fences have passed.
+    /// it reads again once all such fences have passed. At a site that serves nothing yet, the first statement loads it.
     ///
     /// # Errors
     /// As for [`CatalogCache::acquire`].
     pub async fn start(&self) -> Result<(), KvError> {
-        self.acquire().await?;
+        let serves = self.check_serves().is_ok();
+        if serves {
+            self.acquire().await?;
+        }
         self.wait_past(self.kv.now()?.latest() + Self::TOLD_AHEAD_MAX).await?;
+        if !serves && self.check_serves().is_err() {
+            self.state.lock().forget();
+            return Ok(());
+        }
         self.refresh().await.map_err(kv_error)
     }
 
@@ -121,6 +138,12 @@ impl CatalogCache {
 
     /// The current version, or `None` if its lease has expired or its fence may have been reached.
     pub fn try_acquire(&self) -> Result<Option<CatalogGuard>, KvError> {
+        if self.was_paired() {
+            let site = self.site();
+            if !site.role.writes() {
+                return Ok(site::readable(&site).and_then(|frontier| self.state.lock().mirrored(frontier)));
+            }
+        }
         let now = self.kv.now()?;
         let mut state = self.state.lock();
         let usable = state.usable(now);
@@ -143,6 +166,14 @@ impl CatalogCache {
         }
         let wait = async {
             loop {
+                let site = self.site();
+                if !site.role.writes() {
+                    match self.follow(&site).await? {
+                        Some(guard) => return Ok(guard),
+                        None => tokio::time::sleep(FOLLOW_PAUSE).await,
+                    }
+                    continue;
+                }
                 let pause = self.state.lock().until_activation(self.kv.now()?);
                 match pause {
                     Some(pause) => tokio::time::sleep(pause.into()).await,
@@ -251,6 +282,13 @@ impl CatalogCache {
         &self,
         is_done: impl FnOnce(TtInterval, &mut SchemaLease) -> bool,
     ) -> Result<(), CatalogError> {
+        let site = self.site();
+        if site::readable(&site).is_some() {
+            return self.follow(&site).await.map(drop);
+        }
+        if !site.role.writes() {
+            return Ok(());
+        }
         let _serial = self.refreshing.lock().await;
         let start = self.kv.now()?;
         let known = {
@@ -260,7 +298,7 @@ impl CatalogCache {
             if is_done(start, &mut state) {
                 return Ok(());
             }
-            Arc::clone(state.newest_snapshot())
+            state.trusted()
         };
         let lease_end = start.earliest() + self.lease;
         // Read at a fresh timestamp, which sees every commit below it, even an unacknowledged one. Only such a read
@@ -282,16 +320,14 @@ impl CatalogCache {
         };
         let now = self.kv.now()?;
         let lease_end = is_licensed.then_some(lease_end);
-        let mut state = self.state.lock();
-        state.apply_refresh(Refresh { found, next, read_at, lease_end }, now);
-        self.note_version(&state);
+        self.unless_changed(&site, |state| state.apply_refresh(Refresh { found, next, read_at, lease_end }, now));
         Ok(())
     }
 
     /// Refreshes the cache, and waits until no transaction planned on an earlier version can commit at or above the
     /// fence. A schema change calls this on every node after it announces `version`, and again after it commits.
     pub async fn publish(&self, version: u64) -> Result<(), CatalogError> {
-        self.refresh_unless(|_, state| state.newest_version() >= version).await?;
+        self.refresh_unless(|_, state| !state.is_doubtful && state.newest_version() >= version).await?;
         self.await_fenced_commits().await
     }
 
@@ -322,11 +358,8 @@ impl CatalogCache {
         }
     }
 
-    /// The catalog that transactions at a timestamp use.
-    pub async fn at(&self, timestamp: Timestamp) -> Result<Arc<CatalogSnapshot>, CatalogError> {
-        if let Some(known) = self.state.lock().confirmed_at(timestamp) {
-            return Ok(Arc::clone(known));
-        }
+    /// A snapshot of the store that shows the version in force at a timestamp, and the number of that version.
+    async fn in_force_at(&self, timestamp: Timestamp) -> Result<(Box<dyn KvTxn>, u64), CatalogError> {
         let begin = |at| {
             let options = ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false };
             self.kv.begin_read_only(options)
@@ -338,10 +371,18 @@ impl CatalogCache {
             txn = begin(stored.before.min(timestamp));
             stored = CatalogStore::version(&*txn).await?;
         }
-        let version = stored.version;
+        Ok((txn, stored.version))
+    }
+
+    /// The catalog that transactions at a timestamp use.
+    pub async fn at(&self, timestamp: Timestamp) -> Result<Arc<CatalogSnapshot>, CatalogError> {
+        if let Some(known) = self.state.lock().confirmed_at(timestamp) {
+            return Ok(Arc::clone(known));
+        }
+        let (txn, version) = self.in_force_at(timestamp).await?;
         {
             let (state, history) = (self.state.lock(), self.history.lock());
-            let mut known = std::iter::once(state.current()).chain(&*history);
+            let mut known = (!state.is_doubtful).then(|| state.current()).into_iter().chain(&*history);
             if let Some(snapshot) = known.find(|s| s.version() == version) {
                 return Ok(Arc::clone(snapshot));
             }
