@@ -159,6 +159,11 @@ impl Pace {
         self.0.jobless_version.load(Ordering::Relaxed) == version
     }
 
+    /// Forgets which catalog version had no jobs, because its number may be used again.
+    pub fn forget_versions(&self) {
+        self.note_jobless(u64::MAX);
+    }
+
     pub(crate) fn note_jobless(&self, version: u64) {
         self.0.jobless_version.store(version, Ordering::Relaxed);
     }

@@ -156,7 +156,10 @@ impl DdlServices {
                 databases,
                 tables,
             };
-            if let Step::After(last) = next {
+            // A backup of an earlier primary may have rows that were lost with it, and no later change removes those.
+            if let Step::After(last) = next
+                && !self.is_before_view(last.moment())
+            {
                 let whole = async { check_sizes(&*folder, &chain_of(&*folder, &found, &last)?).await };
                 match whole.await {
                     Ok(()) => {

@@ -179,7 +179,11 @@ impl DdlServices {
                 self.await_newest_catalog().await?;
             }
             match job.state {
-                JobState::Succeeded => return Ok(()),
+                JobState::Succeeded => {
+                    // The record can be read before a synchronous standby has it.
+                    let answerable = self.kv.await_answerable(self.timestamp()?).await;
+                    return answerable.map_err(|_| sql_error(KvError::Ambiguous));
+                }
                 JobState::Cancelled => {
                     let recorded = job.error.as_ref().map(|e| e.to_sql());
                     return Err(interrupted.or(recorded).unwrap_or_else(super::cancelled));
@@ -353,6 +357,11 @@ impl DdlServices {
             *of_kind += 1;
             if *of_kind > KEEP_MAX || job.finished.is_some_and(|end| end + KEEP < now.earliest()) {
                 self.forget_job(job.id).await?;
+            }
+        }
+        for job in &jobs {
+            if job.state == JobState::Paused && self.is_stranded(job) {
+                self.wish(job.id, JobWish::Cancel).await?;
             }
         }
         let mut adopted = Vec::new();

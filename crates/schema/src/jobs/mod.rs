@@ -17,6 +17,9 @@
 //! A runner that was wrongly taken for dead can do no harm. Its descriptor changes require its claim number in the
 //! job's record, and the store refuses its row writes above the end of its lease. So two runners never both end a job.
 //!
+//! A change of sites cancels the jobs that were filling an index or a storage, because the new primary may lack some of
+//! their fills.
+//!
 //! This file has the runner's side: lease, progress and end. `control` has the operations on job records: adoption,
 //! waiting, PAUSE, RESUME and CANCEL.
 
@@ -61,6 +64,10 @@ pub struct Running {
     state: Mutex<State>,
     /// Serialises heartbeats, so that an old checkpoint never overwrites a newer one.
     beat: tokio::sync::Mutex<()>,
+    /// The runner stops when this term of its site ends.
+    term: u64,
+    /// See [`DdlServices::is_stranded`].
+    is_stranded: bool,
 }
 
 struct State {
@@ -78,8 +85,9 @@ impl Running {
     /// A job that this node has claimed.
     pub fn new(services: &DdlServices, job: Job) -> Arc<Self> {
         let directive = directive(job.wish);
+        let (term, is_stranded) = (services.catalog.term(), services.is_stranded(&job));
         let (services, state) = (services.detached(), Mutex::new(State { job, directive }));
-        Arc::new(Running { services, state, beat: Default::default() })
+        Arc::new(Running { services, state, beat: Default::default(), term, is_stranded })
     }
 
     /// The local copy of the job, which may be ahead of its record.
@@ -97,7 +105,7 @@ impl Running {
 
     /// The user's request as of the last heartbeat.
     pub fn directive(&self) -> Directive {
-        self.state.lock().directive
+        if self.is_stranded { Directive::Cancel } else { self.state.lock().directive }
     }
 
     /// The runner's row writes must not take effect above this timestamp.
@@ -155,6 +163,9 @@ impl Running {
     /// Renews the lease, stores the checkpoint and reads the user's request. Returns `false` if the job is lost.
     async fn heartbeat(&self) -> Result<bool> {
         let _alone = self.beat.lock().await;
+        if self.services.catalog.term() != self.term {
+            return Ok(false);
+        }
         let mine = self.job();
         let lease_end = self.services.timestamp()? + LEASE;
         let is_ours = |stored: &Job| stored.claim == mine.claim && stored.state == JobState::Running;
@@ -188,6 +199,9 @@ impl Running {
     /// A catalog change that ends the job, to commit together with its last descriptor change.
     pub(crate) fn over(&self, error: Option<&SqlError>) -> Result<CatalogChange> {
         let at = self.services.timestamp()?;
+        let message = "the schema change was cancelled because the other site became the primary; run it again";
+        let stranded = self.is_stranded.then(|| SqlError::new(SqlState::QUERY_CANCELED, message));
+        let error = error.map(|error| stranded.as_ref().unwrap_or(error));
         Ok(CatalogChange::SetJob(Box::new(self.job().ended(at, error))))
     }
 
@@ -258,6 +272,19 @@ pub(crate) fn cancelled() -> SqlError {
 }
 
 impl DdlServices {
+    /// `true` if this site has become the primary since `at`.
+    pub(crate) fn is_before_view(&self, at: Timestamp) -> bool {
+        self.kv.site().history.last().is_some_and(|change| at < change.beginning)
+    }
+
+    /// `true` if the job was filling a span under an earlier primary. A restore needs no such care: its next runner
+    /// starts again anyway.
+    fn is_stranded(&self, job: &Job) -> bool {
+        let fills = matches!(job.work, JobWork::AddIndexes { .. } | JobWork::Rewrite { .. })
+            || job.transition.as_ref().is_some_and(|t| t.moves() || !t.new_indexes().is_empty());
+        fills && self.is_before_view(job.started.unwrap_or(job.created))
+    }
+
     /// A copy for background work, without the statement's cancellation, notices, schedule and catalog version.
     pub(crate) fn detached(&self) -> DdlServices {
         let cancel = Default::default();
