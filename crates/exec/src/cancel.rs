@@ -20,6 +20,8 @@ const BY_TIMEOUT: u8 = 2;
 const BY_ADMINISTRATOR: u8 = 3;
 /// This reason ends the session, too.
 const BY_TRANSACTION_TIMEOUT: u8 = 4;
+/// So does this one.
+const BY_DEMOTION: u8 = 5;
 
 /// Cancels the statement that a session is running (57014). Cheap to clone; outlives the session harmlessly.
 ///
@@ -45,6 +47,11 @@ impl CancelHandle {
     /// Ends the session: the running statement, or the next one, fails with 57P01, after which the connection is closed.
     pub fn terminate(&self) {
         self.set(BY_ADMINISTRATOR);
+    }
+
+    /// Ends the session with 57P01, because its site is no longer the primary.
+    pub fn end_by_demotion(&self) {
+        self.set(BY_DEMOTION);
     }
 
     /// Ends the session with 25P04, because its transaction has taken too long.
@@ -223,6 +230,11 @@ fn elapsed_micros() -> u64 {
 fn cancelled(reason: u8) -> SqlError {
     match reason {
         BY_ADMINISTRATOR => session_terminated(),
+        BY_DEMOTION => SqlError::new(
+            SqlState::ADMIN_SHUTDOWN,
+            "terminating connection because this site is no longer the primary",
+        )
+        .with_hint("Connect again. With target_session_attrs=read-write the driver finds the new primary."),
         BY_TRANSACTION_TIMEOUT => {
             SqlError::new(SqlState::TRANSACTION_TIMEOUT, "terminating connection due to transaction timeout")
         }

@@ -86,6 +86,7 @@ pub use memory::{MemoryAccount, MemoryLimits, Reservation};
 pub use node_memory::{Holding, NodeMemory, ProcessMemory};
 pub use notifications::{Notification, PendingNotifications, queue_is_full};
 pub use ops::sessions::check_may_signal;
+pub use ops::standby::refuse_on_standby;
 pub use panics::contained;
 pub use point::CompiledPoint;
 pub use run::Execution;

@@ -130,8 +130,11 @@ pub(crate) async fn heed_settings(
             // They stay as they were.
             tracing::debug!(%error, "cluster settings could not be read");
         }
-        horizons.set_retention(settings.gc_ttl());
-        horizons.set_dropped_retention(settings.dropped_ttl());
+        // Defaults could let versions go that the stored settings keep.
+        if settings.is_complete() {
+            horizons.set_retention(settings.gc_ttl());
+            horizons.set_dropped_retention(settings.dropped_retention(&gateway));
+        }
         node.keep_pages(settings.cache_percent());
         node.limit_copies(settings.copy_rate());
         tokio::time::sleep(Duration::from_secs(1)).await;

@@ -4,6 +4,7 @@
 //!   reads and writes of now   the leased version; its limit bounds what is read and committed
 //!   a block's own changes     a draft over the leased version
 //!   reads of the past         the version of that moment
+//!   reads on a standby        the version of the frontier, to which the lease is pinned
 //! ```
 //!
 //! The catalog may change while a block is open. If the change touches nothing that the block has used, later
@@ -194,6 +195,9 @@ impl Session {
         if t.is_failed {
             return Ok(());
         }
+        if t.follows_frontier() {
+            t.lease = None;
+        }
         let catalog = &self.shared.catalog;
         let snapshot = t.snapshot_timestamp();
         if let Some(lease) = &mut t.lease {
@@ -231,10 +235,13 @@ impl Session {
         }
         let guard = match catalog.try_acquire() {
             Ok(Some(guard)) => guard,
-            _ => Box::pin(self.cancel.guard(catalog.acquire())).await?.map_err(sql_error)?,
+            _ => Box::pin(self.await_catalog()).await?,
         };
         self.identity.follow_roles(guard.snapshot().shared_roles(), &self.settings);
-        t.lease = Some(Lease::new(guard));
+        self.transaction.as_mut().expect("the transaction is open").lease = Some(Lease::new(guard));
+        if self.shared.catalog.was_paired() {
+            self.heed_role()?;
+        }
         Ok(())
     }
 
@@ -269,6 +276,9 @@ impl Session {
             }
             None => match self.stale_timestamp(parsed)? {
                 Some(at) => at,
+                None if self.transaction.as_ref().is_some_and(Txn::follows_frontier) && parsed.is_query() => {
+                    return Box::pin(self.bound_lag()).await;
+                }
                 None => return Ok(()),
             },
         };

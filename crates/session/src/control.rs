@@ -57,6 +57,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
         self.adopt_read_only();
+        self.check_command_on_standby(statement)?;
         let tag = match statement {
             SessionStatement::Empty => {
                 sink.empty_query();

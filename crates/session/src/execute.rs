@@ -307,7 +307,11 @@ impl Session {
     ) -> Result<Statement, SqlError> {
         if !planned.is_read_only && needs_kv(planned) {
             self.adopt_read_only();
-            if self.transaction.as_ref().is_some_and(|t| t.modes.read_only) && !planned.writes_by_calls {
+            // A standby splits and moves its own shards.
+            let is_of_site = |t: &crate::txn::Txn| t.frontier().is_some() && planned.changes_cluster();
+            if self.transaction.as_ref().is_some_and(|t| t.modes.read_only && !is_of_site(t))
+                && !planned.writes_by_calls
+            {
                 return Err(read_only_violation(command_name(planned)));
             }
             self.info.lock().has_id = true;

@@ -155,6 +155,8 @@ pub struct SessionInfo {
     pub(crate) awaits: Awaited,
     /// Interrupts the session.
     pub(crate) cancel: CancelHandle,
+    /// The [term](CatalogCache::term) in which the session began.
+    pub(crate) term: u64,
     /// Counts the session's transactions.
     pub transactions: i64,
     /// What it adds to `pg_stat_database`.
@@ -276,9 +278,7 @@ impl SessionFactory {
     /// Starts what a node does beside its sessions: jobs, subscriptions, advisory locks and notifications. It ends with `shutdown`.
     pub fn start_background(&self, shutdown: BoxFuture<'static, ()>) {
         let shutdown = shutdown.shared();
-        tokio::spawn(self.clone().run_jobs(shutdown.clone()));
-        tokio::spawn(self.clone().run_subscriptions(shutdown.clone()));
-        tokio::spawn(self.clone().keep_change_log(shutdown.clone()));
+        tokio::spawn(self.clone().follow_role(shutdown.clone()));
         tokio::spawn(self.clone().keep_advisory_locks(shutdown.clone()));
         tokio::spawn(self.clone().deliver_notifications(shutdown));
     }
@@ -288,7 +288,11 @@ impl SessionFactory {
     /// # Errors
     /// 3D000 for an unknown database; the errors of `SET` for settings of the start-up packet.
     pub async fn open(&self, params: SessionParams) -> Result<Session, SqlError> {
-        if params.database == TEMPLATE && self.shared.catalog.latest().database(TEMPLATE).is_none() {
+        self.check_site().await?;
+        if params.database == TEMPLATE
+            && self.shared.kv.site_role().writes()
+            && self.shared.catalog.latest().database(TEMPLATE).is_none()
+        {
             self.create_template().await?;
         }
         let catalog = self.shared.catalog.acquire().await.map_err(sql_error)?;
@@ -335,6 +339,7 @@ impl SessionFactory {
         let seed = self.shared.rng.lock().random();
         let session = Session::new(self.shared.clone(), (id, seed), params, settings, login.is_unlisted);
         session.note_superuser();
+        session.settings.lock().note_standby(!self.shared.catalog.site().role.writes());
         // The client is told of all settings at start-up.
         session.settings.lock().changed_reports();
         Ok(session)
@@ -345,6 +350,7 @@ impl SessionFactory {
     /// # Errors
     /// It can't be read.
     pub async fn role(&self, name: &str) -> Result<Option<RoleDesc>, SqlError> {
+        self.shared.catalog.check_serves().map_err(sql_error)?;
         let role = roles::role(&*self.shared.kv, name).await?;
         let now = self.shared.clock.now();
         // A password that is over is none.

@@ -194,6 +194,7 @@ impl SessionFactory {
             txn: None,
             awaits: meridian_kv_api::Awaited::Nothing,
             cancel: CancelHandle::default(),
+            term: shared.catalog.term(),
             transactions: 0,
             tally: crate::usage::Tally::default(),
             has_id: false,

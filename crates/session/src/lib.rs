@@ -75,6 +75,7 @@ mod session;
 mod settings;
 mod several;
 mod simple;
+mod site;
 mod statements;
 mod statistics;
 mod step_kind;

@@ -138,6 +138,7 @@ impl Session {
             txn: None,
             awaits: Awaited::Nothing,
             cancel: cancel.clone(),
+            term: shared.catalog.term(),
             transactions: 0,
             tally: crate::usage::Tally::default(),
             has_id: false,
@@ -248,10 +249,7 @@ impl Session {
             return self.lease().await;
         }
         if !matches!(self.shared.catalog.try_acquire(), Ok(Some(_))) {
-            self.cancel
-                .guard(Box::pin(self.shared.catalog.acquire()))
-                .await?
-                .map_err(meridian_exec::sql_error)?;
+            Box::pin(self.await_catalog()).await?;
         }
         Ok(())
     }

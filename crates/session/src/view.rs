@@ -267,6 +267,7 @@ impl SessionView for View {
             (AdvisoryAction::Lock, Some(key)) => (true, key),
             (AdvisoryAction::TryLock, Some(key)) => (false, key),
         };
+        meridian_exec::refuse_on_standby(&*self.shared.kv, "advisory locks")?;
         let patience = self.settings.lock().effective().lock_timeout;
         let wanted = Wanted { key, is_exclusive, is_of_transaction: call.is_of_transaction };
         self.locks.lock(wanted, waits, patience, cancel).await

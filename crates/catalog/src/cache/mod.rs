@@ -320,7 +320,9 @@ impl CatalogCache {
         };
         let now = self.kv.now()?;
         let lease_end = is_licensed.then_some(lease_end);
-        self.unless_changed(&site, |state| state.apply_refresh(Refresh { found, next, read_at, lease_end }, now));
+        self.unless_changed(&site, |state| {
+            state.apply_refresh(Refresh { found, next, read_at, lease_end }, now)
+        });
         Ok(())
     }
 

@@ -152,6 +152,8 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::ResetSharedCounts
         | F::ResetStatementCounts
         | F::EmitMessage
+        | F::StandbyLsn
+        | F::StandbyTime
         | F::CurrentLsn => Err(SqlError::unsupported("a function that has to be waited for in this place")),
         F::Version
         | F::CurrentDatabase
@@ -182,7 +184,8 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::ClientEncoding
         | F::DatabaseEncoding => session::evaluate(function, args, scope),
         F::False => Ok(Datum::Bool(false)),
-        F::StandbyLsn | F::Never => Ok(Datum::Null),
+        F::IsStandby => Ok(Datum::Bool(scope.session.setting("in_hot_standby").is_some_and(|on| on == "on"))),
+        F::Never => Ok(Datum::Null),
         F::IsVisible => Ok(Datum::Bool(true)),
         F::CollationIsVisible | F::CollationVersion | F::DatabaseCollationVersion => {
             Ok(collation::evaluate(function, args, scope))

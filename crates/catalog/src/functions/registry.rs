@@ -219,8 +219,10 @@ catalog_functions! {
     CurrentSetting -> Text: "current_setting"(Text), "current_setting"(Text, Bool);
     /// Changes a setting of the session.
     SetConfig -> Text: "set_config"(Text, Text, Bool);
+    /// Whether the session runs on a standby.
+    IsStandby -> Bool: "pg_is_in_recovery"();
     /// Always false.
-    False -> Bool: "pg_is_in_recovery"(), "pg_is_wal_replay_paused"(), "pg_jit_available"(),
+    False -> Bool: "pg_is_wal_replay_paused"(), "pg_jit_available"(),
         "pg_is_other_temp_schema"(Oid);
     /// Whether policies decide which rows of a table the current role sees.
     RowSecurityActive -> Bool: "row_security_active"(Object);
@@ -299,7 +301,9 @@ catalog_functions! {
     IsPublishable -> Bool: "pg_relation_is_publishable"(Class);
     /// The index by which subscribers know the rows of a table.
     ReplicaIndex -> RegClass: "pg_get_replica_identity_index"(Class);
-    /// How far a standby is: NULL, as on every server that is none.
+    /// A standby's frontier; NULL on a primary.
+    StandbyTime -> TimestampTz: "pg_last_xact_replay_timestamp"();
+    /// The same as a place in the changes.
     StandbyLsn -> Lsn: "pg_last_wal_receive_lsn"(), "pg_last_wal_replay_lsn"();
     /// `seq_scan` of the statistics views.
     Scans -> Int8: "pg_stat_get_numscans"(Oid);
@@ -338,7 +342,7 @@ catalog_functions! {
     /// Has nothing to do, since each statement reads the current counts.
     RefreshCounts -> Void: "pg_stat_clear_snapshot"(), "pg_stat_force_next_flush"();
     /// The time of something that never happens here: NULL.
-    Never -> TimestampTz: "pg_last_xact_replay_timestamp"(), "pg_stat_get_snapshot_timestamp"(),
+    Never -> TimestampTz: "pg_stat_get_snapshot_timestamp"(),
         "pg_stat_get_last_autovacuum_time"(Oid);
     /// Up to where all changes are known.
     CurrentLsn -> Lsn: "pg_current_wal_lsn"(), "pg_current_wal_flush_lsn"(), "pg_current_wal_insert_lsn"();
@@ -625,6 +629,7 @@ impl CatalogFunction {
     pub fn is_about_slots(self) -> bool {
         use CatalogFunction as F;
         matches!(self, F::CreateSlot | F::DropSlot | F::AdvanceSlot | F::CurrentLsn | F::EmitMessage)
+            || matches!(self, F::StandbyLsn | F::StandbyTime)
     }
 
     /// Whether it changes a large object.

@@ -49,6 +49,8 @@ pub enum ClusterTable {
     Moves,
     /// `meridian.scrubs`
     Scrubs,
+    /// `meridian.standby`
+    Standby,
     /// `meridian.regions`
     Regions,
     /// `meridian.database_regions`
@@ -278,6 +280,7 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("meridian", "hot_ranges") => Cluster(C::HotRanges),
         ("meridian", "moves") => Cluster(C::Moves),
         ("meridian", "scrubs") => Cluster(C::Scrubs),
+        ("meridian", "standby") => Cluster(C::Standby),
         ("meridian", "regions") => Cluster(C::Regions),
         ("meridian", "database_regions") => Cluster(C::DatabaseRegions),
         ("meridian", "localities") => Cluster(C::Localities),

@@ -210,6 +210,7 @@ fn walk<'f>(
 async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Result<Datum> {
     use CatalogFunction as F;
     if function == F::Notify {
+        crate::ops::standby::refuse_on_standby(&*stmt.kv, "NOTIFY")?;
         // It takes NULL for nothing said.
         let text = |at: usize| args[at].as_str().unwrap_or_default();
         stmt.deferred.notify(text(0), text(1))?;

@@ -41,6 +41,7 @@ mod short_spans;
 pub(crate) mod slots;
 mod sort;
 mod source;
+pub(crate) mod standby;
 mod subscriptions;
 mod table_function;
 mod twins;

@@ -8,7 +8,8 @@ use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, parse_text, to
 use meridian_stream::Lsn;
 use meridian_types::Timestamp;
 
-use super::cluster::text;
+use super::cluster::{text, timestamptz};
+use super::standby::refuse_on_standby;
 use crate::context::Statement;
 use crate::kv_error::sql_error;
 use crate::slots::{Slots, lsn_text};
@@ -46,8 +47,17 @@ fn current(stmt: &Statement) -> Result<Timestamp> {
 
 /// Calls a function; none of the arguments is NULL.
 pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Result<Datum> {
-    if function == CatalogFunction::CurrentLsn {
-        return lsn(stmt, current(stmt)?);
+    let site = stmt.kv.site();
+    let frontier = site.frontier.filter(|_| !site.role.writes());
+    match function {
+        CatalogFunction::StandbyTime => return Ok(frontier.map_or(Datum::Null, timestamptz)),
+        CatalogFunction::StandbyLsn => return frontier.map_or(Ok(Datum::Null), |at| lsn(stmt, at)),
+        CatalogFunction::CurrentLsn if frontier.is_some() => {
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress")
+                .with_hint("Use pg_last_wal_replay_lsn() on a standby."));
+        }
+        CatalogFunction::CurrentLsn => return lsn(stmt, current(stmt)?),
+        _ => refuse_on_standby(&*stmt.kv, "logical replication")?,
     }
     if function == CatalogFunction::EmitMessage {
         let content = match &args[2] {

@@ -199,7 +199,8 @@ impl Running {
     /// A catalog change that ends the job, to commit together with its last descriptor change.
     pub(crate) fn over(&self, error: Option<&SqlError>) -> Result<CatalogChange> {
         let at = self.services.timestamp()?;
-        let message = "the schema change was cancelled because the other site became the primary; run it again";
+        let message =
+            "the schema change was cancelled because the other site became the primary; run it again";
         let stranded = self.is_stranded.then(|| SqlError::new(SqlState::QUERY_CANCELED, message));
         let error = error.map(|error| stranded.as_ref().unwrap_or(error));
         Ok(CatalogChange::SetJob(Box::new(self.job().ended(at, error))))

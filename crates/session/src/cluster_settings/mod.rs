@@ -3,6 +3,7 @@
 //! Each setting is a row of the system keyspace, written in its own transaction. Every node reads all of them each
 //! second from the nearest replica, so statements never wait for a setting.
 
+mod site;
 mod table;
 mod version;
 
@@ -285,7 +286,13 @@ impl ClusterSettings {
         };
         let mut found = BTreeMap::new();
         let mut target = None;
-        for (key, value) in system_rows::read_all(kv, SystemKey::all_settings(), since).await? {
+        let (rows, has_shared) = site::read(kv, since).await?;
+        if !has_shared {
+            found.extend(
+                self.values.read().known.clone().into_iter().filter(|(name, _)| site::is_shared(name)),
+            );
+        }
+        for (key, value) in rows {
             let Ok(SystemKey::Setting(name)) = SystemKey::decode(key.as_bytes()) else { continue };
             let Ok(value) = std::str::from_utf8(&value) else { continue };
             let value = self.decoded(value);
@@ -302,7 +309,7 @@ impl ClusterSettings {
         }
         self.values.write().target = target;
         self.take(found, before);
-        self.values.write().is_complete = true;
+        self.values.write().is_complete |= has_shared;
         Ok(())
     }
 

@@ -81,6 +81,11 @@ fn of_slot(name: &str, error: SqlError) -> SqlError {
         .with_hint("Drop the slot, make it anew and copy the tables again.")
 }
 
+/// The cut of a change of views, if `at` lies between it and the beginning of the next view.
+fn cut_below(kv: &dyn meridian_kv_api::Kv, at: Timestamp) -> Option<Timestamp> {
+    kv.site().history.iter().find(|change| change.cut < at && at < change.beginning).map(|change| change.cut)
+}
+
 fn text_fields(names: &[(&str, DataType)]) -> Arc<RowDescription> {
     let field = |(name, data_type): &(&str, DataType)| Field {
         name: (*name).into(),
@@ -152,6 +157,7 @@ impl Session {
             if self.is_failed() {
                 return Err(crate::txn::in_failed_transaction());
             }
+            meridian_exec::refuse_on_standby(&*self.shared.kv, "logical replication")?;
             let tag = match command {
                 Command::IdentifySystem => {
                     self.identify(sink)?;
@@ -355,6 +361,15 @@ impl Session {
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
         let database = self.snapshot().database(&self.database).map(|d| d.id).unwrap_or_default();
+        if let Some(cut) = cut_below(&*self.shared.kv, from.seen()) {
+            let message = format!("cannot read from logical replication slot \"{name}\"");
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_detail(format!(
+                    "The subscriber has read up to {from}, but changes after {} were lost with the former primary.",
+                    Lsn::after(cut)
+                ))
+                .with_hint("Drop the slot, make it anew and copy the tables again."));
+        }
         let (slots, reader) = (self.slots(), self.slot_reader());
         let replication = self.replication.get_or_insert_default();
         let own = replication.temporary.iter().position(|slot| slot.name == name);
@@ -439,7 +454,9 @@ impl Session {
             bytes += frame.len();
         }
         if reading.unsent.is_empty() {
-            reading.sent = reading.changes.seen();
+            let seen = reading.changes.seen();
+            // A place between two views would look like one that was read from the former primary.
+            reading.sent = cut_below(&*self.shared.kv, seen).unwrap_or(seen);
         }
         // Also between the rows of a transaction: while these keep coming, PostgreSQL's subscriber answers only when it is asked.
         let asks = reading.asked.is_none() && is_over(reading.heard);

@@ -15,6 +15,7 @@ mod receipts;
 mod rights;
 mod routines;
 mod server;
+mod site;
 pub(crate) mod staleness;
 pub(crate) mod table;
 pub(crate) mod value;

@@ -70,7 +70,7 @@ pub(super) static SETTINGS: &[Setting] = &[
     setting(Reloaded, "fsync", "on", Bool),
     setting(Reloaded, "full_page_writes", "on", Bool),
     setting(Server, "hba_file", "", Text),
-    setting(Server, "hot_standby", "off", Bool),
+    setting(Server, "hot_standby", "on", Bool),
     setting(Reloaded, "hot_standby_feedback", "off", Bool),
     setting(Server, "huge_page_size", "0", int(0, MAX, Unit::Kilobytes)),
     setting(Server, "huge_pages", "off", Enum(&["off", "on", "try"])),

@@ -119,6 +119,10 @@ impl Txn {
             }
         }
         if wanted.read_only == Some(false) && self.modes.read_only {
+            if self.frontier().is_some() {
+                let message = "cannot set transaction read-write mode on a standby";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
             if has_savepoint {
                 return refuse("cannot set transaction read-write mode inside a read-only transaction");
             }

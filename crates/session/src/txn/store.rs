@@ -67,7 +67,7 @@ impl Txn {
         let stays_read_only = self.modes.read_only && self.savepoints.iter().all(|mark| mark.read_only);
         let only_reads = as_of.is_some() || stays_read_only || (planned.is_read_only && !self.may_write());
         let kv = if only_reads {
-            let bound = match past {
+            let bound = match past.or(self.frontier()) {
                 Some(at) => ReadBound::At(at),
                 None if staleness == Default::default() => ReadBound::Strong,
                 // The snapshot must not be older than the catalog version of the plan.

@@ -1,0 +1,58 @@
+//! Settings at a site that is not an open primary. Its own settings are those of the present. The shared ones are those
+//! of the frontier, and cannot be read without one.
+
+use bytes::Bytes;
+use meridian_keys::{Scope, SystemKey};
+use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, SiteRole};
+use meridian_types::{Duration, Key, Timestamp};
+
+use super::{ClusterSettings, DEFINITIONS, VERSION_TARGET};
+use crate::system_rows;
+
+/// Covers the time until a node computes the retention of dropped tables again.
+const RETENTION_MARGIN: Duration = Duration::from_secs(5);
+
+pub(super) fn is_shared(name: &str) -> bool {
+    SystemKey::Setting(name.to_owned()).scope() == Scope::Shared
+}
+
+/// The stored settings, and whether the shared ones are among them.
+pub(super) async fn read(kv: &dyn Kv, since: Timestamp) -> Result<(Vec<(Key, Bytes)>, bool), KvError> {
+    let site = kv.site();
+    if site.is_open(kv.now()?.latest()) {
+        return Ok((system_rows::read_all(kv, SystemKey::all_settings(), since).await?, true));
+    }
+    let mut rows = read_scope(kv, Scope::Site, ReadBound::Strong).await?;
+    let frontier = site.frontier.filter(|_| site.role == SiteRole::Standby);
+    if let Some(frontier) = frontier {
+        rows.extend(read_scope(kv, Scope::Shared, ReadBound::At(frontier)).await?);
+    }
+    Ok((rows, frontier.is_some()))
+}
+
+async fn read_scope(kv: &dyn Kv, scope: Scope, bound: ReadBound) -> Result<Vec<(Key, Bytes)>, KvError> {
+    let keys: Vec<Key> = DEFINITIONS
+        .iter()
+        .map(|setting| setting.name)
+        .chain([VERSION_TARGET])
+        .map(|name| SystemKey::Setting(name.to_owned()))
+        .filter(|key| key.scope() == scope)
+        .map(|key| key.encode())
+        .collect();
+    let txn = kv.begin_read_only(ReadOnlyOptions { bound, single_operation: true });
+    let values = txn.multi_get(keys.clone(), Locking::SHARED).await?;
+    Ok(keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect())
+}
+
+impl ClusterSettings {
+    /// For how long dropped tables are kept at this moment. Removing one raises the horizon of its shards, which must
+    /// not pass the standby's frontier before `gc.ttl` does.
+    pub fn dropped_retention(&self, kv: &dyn Kv) -> Duration {
+        let site = kv.site();
+        if site.role == SiteRole::Alone {
+            return self.dropped_ttl();
+        }
+        let lag = kv.now().ok().and_then(|now| site.lag(now.latest() + RETENTION_MARGIN));
+        self.dropped_ttl().max(lag.unwrap_or_else(|| self.gc_ttl()))
+    }
+}
